@@ -36,8 +36,9 @@ unpack_golden() {
 	done < "tests/golden/$1.txt"
 }
 
-# The first byte selects the type. A proposal also needs the id of a log entry and the tag of its payload.
-unpack_golden proposals 8003010101
+# The first byte selects the type. A proposal also needs the start of a log entry: the numbers of fields of three
+# nested structs, its id, and the tag of its payload.
+unpack_golden proposals 8002020203010101
 unpack_golden rows 85
 
 # Keep one input for each edge of the program, and all inputs with a descriptive name.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use ampora_collector::parts::{self, Part};
-use ampora_fleet::records::FileRules;
 use ampora_proto::config::File;
 
 use super::*;

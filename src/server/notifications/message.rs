@@ -191,6 +191,7 @@ fn escape_for_slack(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ampora_fleet::records::AlertCode;
     use ampora_flow::Signal;
     use ampora_ids::RolloutId;
     use ampora_time::FleetTime;
@@ -199,7 +200,8 @@ mod tests {
 
     fn body(format: MessageFormat, kind: NoticeKind, subject: Subject) -> Value {
         let (at, at_fleet, group) = (WallTime::from_ms(1_700_000_000_000), FleetTime::ZERO, Some("prod".into()));
-        let notice = Notice { seq: 7, lineage: 0xa1, at, at_fleet, kind, team: Some("pay".into()), group, subject };
+        let team = Some("pay".into());
+        let notice = Notice { seq: 7, lineage: 0xa1, at, at_fleet, kind, team, group, subject, only_for_groups: None };
         Message::from(&notice).body(format, "https://ampora.example", Some("eu"))
     }
 
@@ -209,7 +211,7 @@ mod tests {
             id: RolloutId(52),
             configuration,
             version: 2,
-            title: "edge@2+logs@4".into(),
+            revision: Some(RevisionName { number: 7, summary: "added part logs".into() }),
             actor,
             reason,
             confirmed: 3,
@@ -225,7 +227,7 @@ mod tests {
             "type": "rollout.rolling_back",
             "timestamp": "2023-11-14T22:13:20.000Z",
             "cluster": "eu",
-            "text": "The rollout of edge@2+logs@4 to prod is being rolled back.",
+            "text": "prod revision 7: added part logs. The rollout is being rolled back.",
             "reason": "refused: password=[REDACTED]",
             "link": "https://ampora.example/rollouts/52",
             "data": {"group": "prod", "team": "pay", "rollout": "52", "configuration": "edge", "version": 2},
@@ -234,16 +236,35 @@ mod tests {
     }
 
     #[test]
+    fn a_rollout_whose_revision_was_removed_is_named_by_its_version() {
+        let mut subject = rollout("");
+        if let Subject::Rollout { revision, .. } = &mut subject {
+            *revision = None;
+        }
+        let message = body(MessageFormat::Json, NoticeKind::RolloutStarted, subject);
+        assert_eq!(message["text"], "The rollout of edge@2 to prod has started.");
+    }
+
+    #[test]
     fn a_loss_names_its_signals_and_destinations() {
-        let loss = GroupLoss {
-            team: None,
-            agents: 1,
+        let alert = Alert {
+            groups: vec!["prod".into()],
+            title: "prod loses logs".into(),
+            detail: "1 agent loses logs on the way to logs.example:443.".into(),
             signals: [Signal::Logs].into(),
-            destinations: ["logs.example:443".into()].into(),
+            destination: Some("logs.example:443".into()),
+            ..Alert::new(AlertCode::DataLoss)
         };
-        let message = body(MessageFormat::Json, NoticeKind::DataLoss, Subject::Loss(loss));
-        assert_eq!(message["text"], "Agents of prod lose data.");
-        assert_eq!(message["reason"], "at least 1 agent lost logs on the way to logs.example:443");
+        let mut incident = Incident::opened(9, alert, FleetTime::ZERO);
+        let message = body(MessageFormat::Json, NoticeKind::DataLoss, Subject::Incident(incident.clone().into()));
+        assert_eq!(message["text"], "prod loses logs.");
+        assert_eq!(message["reason"], "1 agent loses logs on the way to logs.example:443.");
+        assert_eq!(message["data"]["signals"], json!(["logs"]));
+        assert_eq!(message["data"]["destinations"], json!(["logs.example:443"]));
+
+        incident.close(WallTime::from_ms(60_000), FleetTime::ZERO);
+        let message = body(MessageFormat::Json, NoticeKind::DataLossEnded, Subject::Incident(incident.into()));
+        assert_eq!(message["text"], "Over: prod loses logs.");
     }
 
     #[test]
@@ -258,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn an_excerpt_links_to_the_activity_of_its_team() {
+    fn an_excerpt_links_to_the_timeline_of_its_team() {
         let (request, groups) = (Some((ampora_ids::ChangeRequestId(214), "".into())), vec!["prod".into()]);
         let subject =
             Subject::Approval { request, groups, omitted: 2, actor: None, comment: "".into(), is_excerpt: true };
@@ -270,7 +291,7 @@ mod tests {
     #[test]
     fn an_agents_text_stays_inside_its_code_block_in_slack() {
         let message = body(MessageFormat::Slack, NoticeKind::RolloutPaused, rollout("bad `key` in <receiver> & more"));
-        let expected = "[eu] The rollout of edge@2+logs@4 to prod is paused. <https://ampora.example/rollouts/52|Open in Ampora>\n\
+        let expected = "[eu] prod revision 7: added part logs. The rollout is paused. <https://ampora.example/rollouts/52|Open in Ampora>\n\
                         ```\nbad 'key' in &lt;receiver&gt; &amp; more\n```";
         assert_eq!(message["text"], expected);
     }

@@ -20,7 +20,7 @@ fn header() -> Header {
         created_at: WallTime::from_ms(1_700_000_000_000),
         node: NodeId(1),
         version: "1.2.3".to_owned(),
-        feature_level: FEATURE_LEVEL,
+        feature_level: Feature::newest_level(),
     }
 }
 
@@ -122,18 +122,18 @@ fn newer_and_foreign_files_are_reported_as_such() {
     assert_eq!(error_for(b"PK\x03\x04 something else"), "it is not a backup of ampora");
     let mut newer = encode_backup(&header(), &sample_rows());
     // byte 19 is the last byte of the format version
-    newer[19] = 3;
-    assert_eq!(error_for(&newer), "it has backup format 3, this program reads up to 2: use a newer ampora");
-    let newer_header = Header { version: "9.0.0".to_owned(), feature_level: FEATURE_LEVEL + 1, ..header() };
+    newer[19] = 4;
+    assert_eq!(error_for(&newer), "it has backup format 4, this program reads up to 3: use a newer ampora");
+    let newer_header = Header { version: "9.0.0".to_owned(), feature_level: Feature::newest_level() + 1, ..header() };
     let message = error_for(&encode_backup(&newer_header, &sample_rows()));
-    let expected = format!("by ampora 9.0.0 at feature level {}", FEATURE_LEVEL + 1);
+    let expected = format!("by ampora 9.0.0 at feature level {}", Feature::newest_level() + 1);
     assert!(message.contains(&expected), "{message}");
 }
 
 #[test]
-fn a_backup_of_the_retired_format_is_refused_with_the_way_across() {
+fn a_backup_of_the_retired_format_is_refused_with_the_steps_to_take() {
     let message = read(b"ampora backup\r\n\x1a\0\0\0\x01H").unwrap_err().to_string();
-    assert!(message.contains("`ampora export`") && message.contains("`ampora apply`"), "{message}");
+    assert!(message.contains("backup save") && message.contains("backup restore"), "{message}");
 }
 
 /// Each swapped chunk still has a valid checksum, so only the hash of the whole backup detects the swap.

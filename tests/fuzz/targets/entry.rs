@@ -42,8 +42,9 @@ fn check_round_trip<T: Serialize + DeserializeOwned>(kind: EnvelopeKind, bytes: 
 }
 
 fn wrap_in_envelope(kind: EnvelopeKind, body: &[u8]) -> Vec<u8> {
-    let mut out = vec![0xA5, 0, 1];
-    out.extend_from_slice(&(kind as u16).to_be_bytes());
+    // The first five bytes are the magic byte, the format and the kind.
+    let mut out = encode(kind, &()).expect("an empty value can be encoded");
+    out.truncate(5);
     let length = u32::try_from(body.len()).expect("inputs are small");
     out.extend_from_slice(&length.to_be_bytes());
     out.extend_from_slice(body);

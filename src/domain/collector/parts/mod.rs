@@ -8,7 +8,7 @@ mod ids;
 mod judge;
 mod remove;
 #[cfg(test)]
-mod second_rules_tests;
+mod rules_tests;
 #[cfg(test)]
 mod tests;
 mod write;

@@ -47,16 +47,12 @@ pub(super) fn files(texts: &[(&str, &str)]) -> Files {
 }
 
 /// Merges files. The parts are named `0`, `1` and so on, and override if they start with `#!`.
-pub(super) fn merged_by(rules: FileRules, base: &str, parts: &[&str]) -> Result<Merged, MergeError> {
+pub(super) fn merged(base: &str, parts: &[&str]) -> Result<Merged, MergeError> {
     let owned: Vec<_> =
         parts.iter().zip(0..).map(|(it, index)| (format!("{index}"), files(&[("p", *it)]), it)).collect();
     let parts: Vec<_> =
-        owned.iter().map(|(name, files, it)| Part { name, files, overrides: it.starts_with("#!"), rules }).collect();
+        owned.iter().map(|(name, files, it)| Part { name, files, overrides: it.starts_with("#!") }).collect();
     merge("base", &files(&[("", base)]), &parts)
-}
-
-fn merged(base: &str, parts: &[&str]) -> Result<Merged, MergeError> {
-    merged_by(FileRules::LATEST, base, parts)
 }
 
 pub(super) fn text(merged: &Merged) -> String {
@@ -74,7 +70,7 @@ fn lines(merged: &Merged) -> Vec<(String, Origin)> {
 }
 
 #[test]
-fn the_first_rules_merge_maps_and_join_the_lists_of_the_service() {
+fn maps_are_merged_and_the_lists_of_the_service_are_joined() {
     let part = "\
 processors::batch::timeout: 5s
 exporters: {otlp: {endpoint: \"a:1\", retry: [1, 2]}, debug: }
@@ -87,7 +83,7 @@ processors:
       one
       two
 ";
-    let merged = merged_by(FileRules::First, BASE, &[part, "exporters: {otlp: }", "# nothing"]).unwrap();
+    let merged = merged(BASE, &[part, "exporters: {otlp: }", "# nothing"]).unwrap();
     let shown = lines(&merged).into_iter().map(|(line, origin)| format!("{}:{} {line}\n", origin.source, origin.line));
     let expected = "\
 base:1 processors:
@@ -106,15 +102,15 @@ base:4       - 2
 0:2   debug:
 base:5 service:
 base:6   extensions:
-base:6     - a
 0:4     - b
+base:6     - a
 base:7   pipelines:
 base:8     logs:
 base:8       receivers:
 base:8         - a
 base:8       processors:
-base:8         - a
 0:5         - b
+base:8         - a
 0:5         - c
 base:8         - batch/2
 base:8       exporters:

@@ -51,8 +51,6 @@ pub struct Judgment {
     pub old: Figures,
 }
 
-impl Judgment {}
-
 /// The figures of the agents on one release, between their last two exports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Figures {

@@ -1,11 +1,10 @@
-//! What a control explains and what it does not: liars, chronic illness, the past, and a cluster with older nodes.
+//! What a control explains and what it does not: liars, chronic illness and the past.
 
-use ampora_fleet::proposal::SetFeatureLevel;
 use ampora_fleet::records::Illness;
 
 use super::agent::Wellness;
 use super::fleets::Platform;
-use super::platforms::{assert_succeeds, fleet, fleet_at, outcome, start};
+use super::platforms::{assert_succeeds, fleet, outcome, start};
 use super::*;
 
 fn start_with(world: &mut World, shares: &[u32], soak_seconds: u32) {
@@ -174,50 +173,6 @@ fn ill_health_that_the_control_shares_pauses_without_a_quarantine() {
     assert!(rollout.reason.contains("not blamed: the collector is down"), "{}", rollout.reason);
     world.set_sick(0..20, false);
     world.steer("prod", RolloutCommand::Resume).unwrap();
-    assert_succeeds(&mut world);
-}
-
-#[test]
-fn a_cluster_with_older_nodes_still_stops_faulty_versions() {
-    for flaw in [Flaw::Rejected, Flaw::CrashLoop, Flaw::Evicted, Flaw::CutsOff] {
-        let mut world = fleet_at(1, Platform::Deployment, 20);
-        world.spoil(2, flaw);
-        start(&mut world);
-        let (rollout, _) = outcome(&mut world);
-        assert!(rollout.gate.is_some() && rollout.current_stage == 0, "{flaw:?}: {rollout:#?}");
-    }
-}
-
-#[test]
-fn a_cluster_with_older_nodes_waits_with_a_reason_where_it_cannot_pause() {
-    let mut outage = fleet_at(1, Platform::Hosts, 20);
-    start(&mut outage);
-    outage.run(10);
-    outage.set_sick(0..20, true);
-    let mut evictions = fleet_at(1, Platform::Deployment, 3);
-    evictions.spoil(2, Flaw::Evicted);
-    start_with(&mut evictions, &[50, 100], 90);
-    for mut world in [outage, evictions] {
-        let (rollout, _) = outcome(&mut world);
-        assert!(rollout.current_stage == 0 && rollout.progress.obstacle.is_some(), "{rollout:#?}");
-    }
-    let mut world = fleet_at(1, Platform::Hosts, 10);
-    world.spoil(2, Flaw::CutsOff);
-    start(&mut world);
-    assert_eq!(outcome(&mut world).0.gate, Some(Gate::Disconnected));
-}
-
-#[test]
-fn finalizing_an_upgrade_stalls_no_rollout() {
-    let mut world = World::at_level(1);
-    world.join(2, Kind::Supervisor, "env=prod,canary=yes");
-    world.join(8, Kind::Supervisor, "env=prod");
-    world.settle(put("prod").selector("env=prod").version(1));
-    world.set_sick([0], true);
-    world.run(5);
-    world.edit(put("prod").version(2).start(canaries_first(90)));
-    world.run(10);
-    world.commit(SetFeatureLevel { level: 2 }).check().unwrap();
     assert_succeeds(&mut world);
 }
 

@@ -2,7 +2,6 @@
 
 use ampora_comparison::Answer;
 use ampora_fleet::records::{FORGET_AFTER_LABEL, Rollout};
-use ampora_fleet::state::FEATURE_LEVEL;
 
 use super::fleets::Platform;
 use super::*;
@@ -10,11 +9,7 @@ use crate::departures::Departures;
 
 /// Returns a world whose group `prod` has run version 1 for some minutes, without a departure.
 pub(super) fn fleet(platform: Platform, size: usize) -> World {
-    fleet_at(FEATURE_LEVEL, platform, size)
-}
-
-pub(super) fn fleet_at(level: u16, platform: Platform, size: usize) -> World {
-    let mut world = World::at_level(level);
+    let mut world = World::new();
     world.churn.platform = platform;
     for _ in 0..size {
         world.boot(None, platform.kind());

@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use ampora_fleet::proposal::{CreateEnrollmentToken, DeleteConfiguration, PutGroup, PutRolloutRules, PutTeam};
 use ampora_fleet::records::{ALL_TEAMS, Approval, RolloutRules, TEAM_LABEL};
-use ampora_fleet::state::FEATURE_LEVEL;
 use ampora_test_pipelines::{Edit as Leak, Outage};
 
 use super::gates::{enroll, token};
@@ -301,11 +300,9 @@ fn a_lift_during_the_rollout_offers_the_version_again() {
 }
 
 #[test]
-fn a_single_team_and_a_cluster_with_older_nodes_are_judged_as_a_whole() {
-    for (level, sizes) in [(FEATURE_LEVEL, &[10][..]), (1, &[5, 5])] {
-        let mut world = teams_in(World::at_level(level), sizes);
-        world.spoil_on(0..3, 2, Flaw::Rejected);
-        world.edit(put("prod").version(2).start(plan([percent(100, 30)])));
-        assert_eq!((outcome(&mut world), stopped(&world).len()), (RolloutState::RolledBack, 0));
-    }
+fn a_single_team_is_judged_as_a_whole() {
+    let mut world = teams_in(World::new(), &[10]);
+    world.spoil_on(0..3, 2, Flaw::Rejected);
+    world.edit(put("prod").version(2).start(plan([percent(100, 30)])));
+    assert_eq!((outcome(&mut world), stopped(&world).len()), (RolloutState::RolledBack, 0));
 }

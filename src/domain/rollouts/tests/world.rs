@@ -9,11 +9,11 @@ use std::sync::Arc;
 use ampora_fleet::effect::Effect;
 use ampora_fleet::outcome::{OpOutcome, Outcome};
 use ampora_fleet::proposal::{
-    CreateVersion, Entry, MoveRollouts, NodeBatch, NoteSilence, Origin, Proposal, RegisterNode, SessionOp,
-    SetFeatureLevel, SilenceNote, StageBody,
+    CreateVersion, Entry, Initialize, MoveRollouts, NodeBatch, NoteSilence, Origin, Proposal, RegisterNode, SessionOp,
+    SilenceNote, StageBody,
 };
 use ampora_fleet::records::{ReleaseReason, Rollout, Silence, Synopsis, Transport};
-use ampora_fleet::state::{FEATURE_LEVEL, Fleet, Restore};
+use ampora_fleet::state::{Fleet, Restore};
 use ampora_ids::{Epoch, NodeId};
 use ampora_time::{FleetTime, WallTime};
 use rand::rngs::SmallRng;
@@ -71,13 +71,9 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new() -> Self {
-        Self::at_level(FEATURE_LEVEL)
-    }
-
-    pub(super) fn at_level(level: u16) -> Self {
         let mut world = Self { now: 1, ..Self::default() };
         world.restart_node();
-        world.commit(SetFeatureLevel { level }).check().unwrap();
+        world.commit(Initialize { lineage: 1, ..Initialize::default() }).check().unwrap();
         for version in 1..=VERSIONS {
             let hash = Files { version, gateway: 0 }.hash();
             world.commit(StageBody { hash, part: 0, parts: 1, bytes: vec![version].into() }).check().unwrap();

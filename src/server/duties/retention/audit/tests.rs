@@ -6,6 +6,7 @@ use ampora_cluster::origin;
 use ampora_fleet::effect::Effect;
 use ampora_fleet::outcome::Outcome;
 use ampora_fleet::proposal::{Edit, Proposal, PutGroup, TrimAudit};
+use ampora_fleet::records::AuditSubject;
 use ampora_fleet::selector::Selector;
 use ampora_ids::NodeId;
 use ampora_raft::type_config::Runtime;
@@ -182,6 +183,7 @@ fn an_unreadable_record_expires_when_a_later_record_does() {
             previous: [0; 32],
             hash: [0; 32],
             team: None,
+            subject: AuditSubject::default(),
         };
         Ok(Some(Arc::new(record)))
     };

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use ampora_fleet::records::AuditRecord;
+use ampora_fleet::records::{AuditRecord, AuditSubject};
 use ampora_ids::{ConfigHash, DispatchId, Fence, NodeId};
 use ampora_storage_history::postgres::audit::{AuditQuery, audit, write_audit};
 use ampora_storage_history::postgres::cursor::dispatch_key;
@@ -52,6 +52,7 @@ fn audit_chain(count: u64) -> Vec<Arc<AuditRecord>> {
             previous,
             hash: [0; 32],
             team: None,
+            subject: AuditSubject::default(),
         };
         if seq == 2 {
             record.before = r#"{"text":"\u0000"}"#.into();

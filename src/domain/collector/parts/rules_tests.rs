@@ -1,10 +1,10 @@
-//! Tests of what the second rules add: order, removal, spellings and remarks.
+//! Tests of the rules of a merge: order, removal, spellings and remarks.
 
 use proptest::prelude::*;
 
 use super::combine::is_same;
 use super::ids::{entries_mut, id, lists_for};
-use super::tests::{files, merged_by, text, tree};
+use super::tests::{files, merged as merged_into, text, tree};
 use super::*;
 use crate::components::ComponentKind;
 use crate::tree::YamlValue;
@@ -34,7 +34,7 @@ const REAL_FILES: [&str; 7] = [
 ];
 
 fn merged(parts: &[&str]) -> Result<Merged, MergeError> {
-    merged_by(FileRules::Second, BASE, parts)
+    merged_into(BASE, parts)
 }
 
 /// Returns the items or keys at a path such as `service::extensions`.
@@ -92,34 +92,31 @@ service::pipelines: {metrics: null, logs: {exporters: [otlp/b, new]}}
         assert_eq!(names(&result, path), expected, "{path}");
     }
     assert_eq!(remarks(&result), []);
-    let first = merged_by(FileRules::First, BASE, &[part]).unwrap();
-    assert_eq!(names(&first, "service::pipelines::logs::exporters"), "otlphttp, otlp/b, count, new");
     let added = merged(&["#!\nreceivers: {otlp/2: {protocols: {grpc: null}}}"]).unwrap();
     assert_eq!(names(&added, "receivers::otlp/2::protocols"), "grpc");
 }
 
 #[test]
 fn a_tilde_removes_like_null_and_a_missing_value_does_not() {
-    let settings = |rules, value: &str| {
+    let settings = |value: &str| {
         let part = format!("#!\nexporters:\n  otlphttp:{value}");
-        names(&merged_by(rules, BASE, &[&part]).unwrap(), "exporters::otlphttp")
+        names(&merged(&[&part]).unwrap(), "exporters::otlphttp")
     };
     for value in [" {endpoint: b, timeout: ~}", "\n    timeout: ~ # a\n    endpoint: b", "\n    timeout:\n      ~"] {
-        assert_eq!(settings(FileRules::Second, value), "endpoint", "{value}");
-        assert_eq!(settings(FileRules::First, value), "endpoint, timeout", "{value}");
+        assert_eq!(settings(value), "endpoint", "{value}");
     }
     let in_flow = ["timeout", "timeout: ", "timeout: , endpoint: b", "timeout, endpoint: b", "timeout: &a "];
     let in_block =
         ["timeout:", "timeout: # ~\n", "timeout:  \n    endpoint: b", "? timeout\nservice:", "timeout: &a\n"];
     for value in in_flow.map(|it| format!(" {{{it}}}")).into_iter().chain(in_block.map(|it| format!("\n    {it}"))) {
-        assert_eq!(settings(FileRules::Second, &value), "endpoint, timeout", "{value}");
+        assert_eq!(settings(&value), "endpoint, timeout", "{value}");
     }
 }
 
 #[test]
 fn a_lenient_merge_removes_nothing_without_override() {
     let part = files(&[("", "exporters: {otlp/b: null, otlphttp: {endpoint: b}}")]);
-    let part = Part { name: "", files: &part, overrides: false, rules: FileRules::Second };
+    let part = Part { name: "", files: &part, overrides: false };
     assert_eq!(names(&merge_leniently("", &files(&[("", BASE)]), &[part]).unwrap(), "exporters"), "otlphttp, otlp/b");
 }
 
@@ -131,8 +128,6 @@ fn a_tag_replaces_a_list_or_a_map() {
     assert_eq!(names(&result, "service::pipelines::logs::exporters"), "count");
     assert!(!text(&result).contains('!'));
     assert!(matches!(merged(&[part]), Err(MergeError::Conflict { .. })));
-    let first = merged_by(FileRules::First, BASE, &[&format!("#!\n{part}")]).unwrap();
-    assert_eq!(names(&first, "exporters::otlphttp"), "endpoint, timeout");
 }
 
 #[test]
@@ -208,7 +203,7 @@ fn assert_returns(file: &str, components: &[(ComponentKind, String)], reach: usi
     let mut parts: Vec<_> = parts.map(|part| format!("{mark}\n{}", written(&part))).collect();
     parts.reverse();
     let parts: Vec<_> = parts.iter().map(String::as_str).collect();
-    let result = merged_by(FileRules::Second, &written(&base), &parts);
+    let result = merged_into(&written(&base), &parts);
     let is_told = result.as_ref().map_or(true, |it| it.remarks.iter().any(|it| it.0 == RemarkKind::UnstatedOrder));
     if reach > 0 || !is_told {
         let result = text(&result.unwrap());
