@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_fleet::outcome::{ApprovalRejection, EnrollmentRefusal, OpOutcome, Outcome};
 use ampora_fleet::proposal::{Answer, DecideRequest, Edit, Proposal, RequestChange, Retention, SetLabels};
 use ampora_fleet::records::{
-    Account, ChangeRequest, Decision, Ending, IdempotencyRow, PersonName, Premises, Requester, Subject,
+    Account, ChangeRequest, Decision, Ending, IdempotencyRow, Membership, PersonName, Premises, Requester, Subject,
 };
 use ampora_fleet::rows::Row;
 use ampora_ids::{ChangeRequestId, InstanceUid, RolloutId};
@@ -61,7 +61,11 @@ pub(crate) fn rows() -> Vec<Row> {
             agents: vec![SetLabels { agent: InstanceUid::from_u128(3), labels: vec![("a".into(), "b".into())] }],
             alters_membership: true,
             digest: [4; 32],
-            memberships: Vec::new(),
+            memberships: vec![Membership {
+                selector: super::proposals::selector(),
+                team: Some("pay".into()),
+                teams: vec!["web".into()],
+            }],
         },
         requested_at: at,
         expires_at: DeadlineTime::from_ms(5),
@@ -73,6 +77,7 @@ pub(crate) fn rows() -> Vec<Row> {
         ApprovalRejection::UnknownRequest(ID),
         ApprovalRejection::Closed(ID),
         ApprovalRejection::OwnChange,
+        ApprovalRejection::OtherOwner,
     ];
     let endings = [Ending::Applied, Ending::Rejected, Ending::Withdrawn, Ending::Outdated, Ending::Expired];
     let others =

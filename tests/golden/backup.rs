@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use ampora_fleet::records::{FleetMeta, Health, LogProgress, MemberNote};
+use ampora_fleet::records::{FleetMeta, LogProgress, MemberNote};
 use ampora_fleet::rows::{Row, RowKey};
-use ampora_fleet::state::FEATURE_LEVEL;
+use ampora_fleet::state::Feature;
 use ampora_ids::NodeId;
 use ampora_storage::backup::{Header, Reader, Writer};
 use ampora_time::{FleetTime, WallTime};
@@ -15,13 +15,12 @@ const FILE: &str = "backup.txt";
 
 #[test]
 fn the_backup_format_is_unchanged() {
-    assert_eq!(FEATURE_LEVEL, 2, "add a sample of the new level");
-    check_level("level_1", 1, Health { healthy: false, ..proposals::health() });
-    check_level("level_2", 2, super::level_2::ill_health());
-    check_coverage(FILE, &[], &["level_1", "level_2"].map(str::to_owned));
+    assert_eq!(Feature::newest_level(), Feature::Base.level(), "add a sample of the new level");
+    check_level("base", Feature::Base.level());
+    check_coverage(FILE, &[], &["base".to_owned()]);
 }
 
-fn check_level(name: &str, feature_level: u16, health: Health) {
+fn check_level(name: &str, feature_level: u16) {
     let header = Header {
         id: "5eb1".to_owned(),
         lineage: 7,
@@ -42,8 +41,7 @@ fn check_level(name: &str, feature_level: u16, health: Health) {
     rows.push((RowKey::MemberNote(NodeId(2)), demoted));
     let progress = LogProgress { confirmed: vec![(NodeId(2), 300)] };
     rows.push((RowKey::LogProgress, Row::LogProgress(Arc::new(progress))));
-    let mut agent = super::rows::agents().remove(0);
-    agent.health = Some(health);
+    let agent = super::rows::agents().remove(0);
     rows.insert(1, (RowKey::Agent(agent.uid), Row::Agent(Arc::new(agent))));
     let (mut writer, mut bytes) = Writer::begin(&header).unwrap();
     for (key, row) in &rows {

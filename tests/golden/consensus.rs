@@ -3,7 +3,7 @@
 //! Their types are private, so the samples are written as JSON.
 
 use ampora_fleet::outcome::Outcome;
-use ampora_fleet::proposal::{Initialize, Proposal};
+use ampora_fleet::proposal::Proposal;
 use ampora_raft::type_config::TypeConfig;
 use ampora_raft::{RaftRequest, RaftResponse};
 use ampora_storage::codec::EnvelopeKind;
@@ -19,7 +19,7 @@ fn requests() -> Value {
     let candidacy = json!({"vote": vote, "last_log_id": id, "leadership_transfer": true});
     let membership = json!({"log_id": log_id(2), "membership": {"configs": [[1]], "nodes": {"1": {"addr": "a:1"}}}});
     let meta = json!({"last_log_id": id, "last_membership": membership});
-    let entry = super::proposals::entry(Proposal::Initialize(Initialize::default()));
+    let entry = super::proposals::entry(Proposal::Initialize(super::proposals::initialize()));
     json!({
         "append": {"Append": {"vote": vote, "prev_log_id": id, "entries": entries(), "leader_commit": log_id(2)}},
         "vote": {"Vote": candidacy},

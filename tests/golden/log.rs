@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_fleet::effect::Effect;
-use ampora_fleet::proposal::{Initialize, Proposal};
+use ampora_fleet::proposal::Proposal;
 use ampora_raft::type_config::{Runtime, TypeConfig};
 use ampora_raft::{EffectSink, RowStore, StateMachine};
 use ampora_storage::codec::EnvelopeKind;
@@ -61,7 +61,7 @@ pub(crate) fn log_id(index: u64) -> LogIdOf<TypeConfig> {
 pub(crate) fn entries() -> Vec<EntryOf<TypeConfig>> {
     let members = BTreeMap::from([(1, BasicNode::new("a:1")), (2, BasicNode::new("b:2"))]);
     let membership = Membership::new(vec![[1].into(), [1, 2].into()], members).unwrap();
-    let normal = super::proposals::entry(Proposal::Initialize(Initialize { lineage: 1, ..Initialize::default() }));
+    let normal = super::proposals::entry(Proposal::Initialize(super::proposals::initialize()));
     let payloads = [EntryPayload::Membership(membership), EntryPayload::Blank, EntryPayload::Normal(normal)];
     (300..).zip(payloads).map(|(index, payload)| EntryOf::<TypeConfig>::new(log_id(index), payload)).collect()
 }

@@ -4,6 +4,8 @@
 //! The `.txt` files in this directory have one line for each sample value, with its name and its bytes in hex. A new
 //! kind of stored value needs a sample in these tests. `AMPORA_REWRITE=1 cargo test --test golden`
 //! adds the missing lines. It changes none, because a released line must stay. Each file belongs to one test.
+//!
+//! Only a release that breaks all formats deletes the files first, so that the same command writes them anew.
 #![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod approval;
@@ -13,8 +15,8 @@ mod consensus;
 mod credentials;
 mod flow;
 mod history;
+mod incidents;
 mod last_backup;
-mod level_2;
 mod log;
 mod notifications;
 mod packages;

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use ampora_fleet::outcome::{Outcome, Rejection};
-use ampora_fleet::proposal::{DeleteNotification, DropNotices, NoteAttempt, NoteLosses, Proposal, PutNotification};
+use ampora_fleet::proposal::{DeleteNotification, DropNotices, NoteAttempt, Proposal, PutNotification};
 use ampora_fleet::records::{
-    GroupLoss, IdempotencyRow, MessageFormat, Notice, NoticeKind, Notification, NotificationSettings, Outbox, Sealed,
+    IdempotencyRow, MessageFormat, Notice, NoticeKind, Notification, NotificationSettings, Outbox, PolicyMode, Sealed,
     SendFailure, Subject,
 };
 use ampora_fleet::rows::Row;
-use ampora_flow::Signal;
 use ampora_ids::{KeyId, NodeId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 
@@ -19,22 +18,12 @@ fn settings(format: MessageFormat) -> NotificationSettings {
     NotificationSettings { url, signing_key: key, format, kinds, group, team: Some("pay".into()) }
 }
 
-fn loss() -> GroupLoss {
-    GroupLoss {
-        team: Some("pay".into()),
-        agents: 5,
-        signals: [Signal::Logs].into(),
-        destinations: ["logs.example:443".into()].into(),
-    }
-}
-
-pub(crate) fn proposals() -> [Proposal; 5] {
+pub(crate) fn proposals() -> [Proposal; 4] {
     [
         PutNotification { name: "chat".into(), replaces: Some(6), settings: settings(MessageFormat::Json) }.into(),
         DeleteNotification { name: "chat".into() }.into(),
         NoteAttempt { notification: "chat".into(), revision: 6, seq: 7, error: Some("refused".into()) }.into(),
         DropNotices { notices: vec![7, 300] }.into(),
-        NoteLosses { groups: vec![("edge".into(), Some(loss())), ("".into(), None)] }.into(),
     ]
 }
 
@@ -54,7 +43,6 @@ pub(crate) fn rows() -> Vec<Row> {
     let mut rows = vec![
         Row::Notification(notification.into()),
         Row::Outbox(Outbox { last: 12, dropped: [("chat".into(), 13)].into() }.into()),
-        Row::AnnouncedLoss(loss().into()),
         Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at: FleetTime::from_ms(3) })),
     ];
     let (configuration, actor, reason) = ("edge".into(), "admin".into(), "paused".into());
@@ -63,22 +51,31 @@ pub(crate) fn rows() -> Vec<Row> {
             id: RolloutId(14),
             configuration,
             version: 2,
-            title: "edge@2".into(),
+            revision: Some(super::rows::rollouts::revision().name()),
             actor,
             reason,
             confirmed: 15,
             stranded: 16,
         },
-        Subject::Loss(loss()),
         Subject::Node { id: NodeId(17), name: "one".into() },
         super::approval::subject(),
+        super::incidents::subject(),
+        Subject::Policy { name: "tls".into(), mode: PolicyMode::Warn, message: "why".into(), actor: "admin".into() },
     ];
     // A sample only pins bytes, so its kind need not fit its subject.
     for (kind, subject) in NoticeKind::ALL.iter().copied().zip(subjects.into_iter().cycle()) {
-        let (at_fleet, group) = (FleetTime::from_ms(18), Some(kind.as_str().into()));
-        rows.push(Row::Notice(
-            Notice { seq: 12, lineage: 19, at, at_fleet, kind, team: Some("pay".into()), group, subject }.into(),
-        ));
+        let notice = Notice {
+            seq: 12,
+            lineage: 19,
+            at,
+            at_fleet: FleetTime::from_ms(18),
+            kind,
+            team: Some("pay".into()),
+            group: Some(kind.as_str().into()),
+            subject,
+            only_for_groups: Some(vec!["core".into()]),
+        };
+        rows.push(Row::Notice(notice.into()));
     }
     rows
 }

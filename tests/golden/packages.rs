@@ -1,12 +1,12 @@
 //! Golden samples of packages, and of the records that name them.
 
-use ampora_fleet::outcome::{PackageRejection, Rejection};
-use ampora_fleet::proposal::{Change, DeletePackage, Edit, Proposal, PutPackage};
-use ampora_fleet::records::{HashKey, ObjectionCause, Obstacle, Package, PackageAggregate, PackageFile, PackageState};
-use ampora_fleet::rows::Row;
-use ampora_time::WallTime;
+use std::sync::Arc;
 
-use super::level_2::check;
+use ampora_fleet::outcome::{Outcome, PackageRejection};
+use ampora_fleet::proposal::{DeletePackage, Proposal, PutPackage};
+use ampora_fleet::records::{Collector, IdempotencyRow, Package, PackageAggregate, PackageFile, PackageState};
+use ampora_fleet::rows::Row;
+use ampora_time::{FleetTime, WallTime};
 
 fn package() -> Package {
     let file = |platform: &str, byte| PackageFile {
@@ -21,37 +21,30 @@ fn package() -> Package {
     Package { id: "otelcol@0.164.0".into(), files: vec![file("linux-amd64", 1), file("linux-arm64", 2)] }
 }
 
-pub(super) fn proposals() -> [Proposal; 3] {
-    let edits = vec![Edit::SetCollector { group: "edge".into(), collector: package().to_collector().map(Into::into) }];
-    let (put, delete) = (PutPackage { signature: "signature".into() }, DeletePackage { id: package().id });
-    [put.into(), delete.into(), Change { edits, ..Change::default() }.into()]
+pub(super) fn collector() -> Option<Arc<Collector>> {
+    package().to_collector().map(Into::into)
 }
 
-pub(super) fn row() -> Row {
-    Row::Package(package().into())
+pub(super) fn proposals() -> [Proposal; 2] {
+    [PutPackage { signature: "signature".into() }.into(), DeletePackage { id: package().id }.into()]
 }
 
-#[test]
-fn the_records_that_name_packages_are_unchanged() {
-    let collector = package().to_collector().map(Into::into);
-    check("collector", super::rows::rollouts::release(3).with_collector(collector, HashKey([5; 32])));
+pub(super) fn rows() -> Vec<Row> {
     let states = [PackageState::Downloading(40), PackageState::Stored, PackageState::Failed("no".into())];
-    check(
-        "package_states",
-        PackageAggregate { states: states.map(|it| ([6; 32], it)).into(), ..super::proposals::packages() },
-    );
-    let id = || package().id;
+    let packages =
+        PackageAggregate { states: states.map(|state| ([6; 32], state)).into(), ..super::proposals::packages() };
+    let mut agent = super::rows::agents().remove(0);
+    Arc::make_mut(&mut agent.profile).packages = Some(Box::new(packages));
+    let mut rows = vec![Row::Package(package().into()), Row::Agent(Arc::new(agent))];
+
     let rejections = [
-        PackageRejection::Unknown(id()),
-        PackageRejection::InUse(id(), "edge".into()),
-        PackageRejection::Differs(id(), "linux-amd64".into()),
+        PackageRejection::Unknown(package().id),
+        PackageRejection::InUse(package().id, "edge".into()),
+        PackageRejection::Differs(package().id, "linux-amd64".into()),
     ];
-    check(
-        "package_words",
-        (
-            rejections.map(Rejection::from),
-            ObjectionCause::Collector,
-            [Obstacle::Downloading, Obstacle::DownloadFailed, Obstacle::CollectorUntried],
-        ),
-    );
+    rows.extend(rejections.map(|rejection| {
+        let outcome = Outcome::Rejected(rejection.into());
+        Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at: FleetTime::from_ms(3) }))
+    }));
+    rows
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use ampora_fleet::proposal::*;
 use ampora_fleet::records::*;
 use ampora_fleet::selector::Selector;
+use ampora_fleet::state::Feature;
 use ampora_fleet::state::sizes::encoded_bytes;
 use ampora_ids::{BodyHash, ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, TraceContext};
 use ampora_storage::codec::{EnvelopeKind, encode};
@@ -26,6 +27,11 @@ pub(crate) fn uid(n: u8) -> InstanceUid {
 
 pub(crate) fn hash(n: u8) -> ConfigHash {
     ConfigHash([n; 32])
+}
+
+/// Returns a proposal that, unlike the default, stays the same in later versions.
+pub(crate) fn initialize() -> Initialize {
+    Initialize { lineage: 1, hash_key: HashKey([6; 32]), feature_level: Feature::Base.level() }
 }
 
 pub(crate) fn selector() -> Selector {
@@ -62,7 +68,7 @@ pub(crate) fn health() -> Health {
         last_error: "none".into(),
         since: WallTime::from_ms(1_700_000_000_000),
         body: Some(BodyHash([9; 32])),
-        ..Health::default()
+        components: Illness::default().with_component("exporter:kafka"),
     }
 }
 
@@ -196,7 +202,7 @@ fn dispatches() -> Vec<Proposal> {
 fn proposals() -> Vec<Proposal> {
     let file = |name: &str| FileMeta { name: name.into(), content_type: "text/yaml".into(), size: 1_000 };
     let mut samples = vec![
-        Proposal::Initialize(Initialize { lineage: u128::MAX, hash_key: HashKey([6; 32]) }),
+        Proposal::Initialize(Initialize { lineage: u128::MAX, feature_level: 300, ..initialize() }),
         Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
             name: "n".into(),
@@ -246,7 +252,7 @@ fn proposals() -> Vec<Proposal> {
     samples.extend(access::tokens());
     samples.extend(super::people::proposals());
     samples.extend(super::credentials::proposals());
-    samples.push(super::level_2::note_incidents());
+    samples.push(super::incidents::proposal());
     samples.extend(super::policies::proposals());
     samples.extend(super::samples::proposals());
     samples.extend(super::packages::proposals());

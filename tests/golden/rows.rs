@@ -10,7 +10,6 @@ use std::sync::Arc;
 use ampora_fleet::outcome::{OpOutcome, Outcome, Rejection};
 use ampora_fleet::records::*;
 use ampora_fleet::rows::{Row, RowKey, RowKind};
-use ampora_fleet::state::limits::{AUDIT_VALUE_BYTES_MAX, TEXT_BYTES_MAX};
 use ampora_fleet::state::sizes::record_bytes;
 use ampora_ids::{BodyHash, ChangeRequestId, DispatchId, Epoch, Fence, NodeId, ReleaseId, RolloutId};
 use ampora_storage::codec::{EnvelopeKind, encode};
@@ -68,6 +67,18 @@ pub(crate) fn agents() -> Vec<AgentRecord> {
     records.collect()
 }
 
+fn forgotten_agent() -> ForgottenAgent {
+    ForgottenAgent {
+        agent: uid(9),
+        account: "id".into(),
+        labels: vec![("env".into(), "prod".into()), ("rack".into(), "7".into())],
+        granted: vec![("env".into(), "prod".into())],
+        was_protected: true,
+        team_since: WallTime::from_ms(3),
+        removed: 4,
+    }
+}
+
 fn version() -> Arc<Version> {
     Arc::new(Version {
         number: 3,
@@ -109,9 +120,9 @@ pub(crate) fn group(pace: Pace, admission: Admission) -> Arc<Group> {
         team: None,
         teams: Vec::new(),
         approval: Approval::Destinations,
-        own_silence_seconds: None,
-        volume: false,
-        samples: false,
+        own_silence_seconds: Some(600),
+        volume: true,
+        samples: pace == Pace::SlowStart,
     })
 }
 
@@ -261,25 +272,12 @@ fn rows() -> Vec<Row> {
     rows.extend([cluster::member_notes(), cluster::progress()].concat());
     rows.extend(super::approval::rows());
     rows.extend(super::credentials::rows());
-    rows.extend(super::level_2::rows());
+    rows.push(Row::Forgotten(Arc::new(forgotten_agent())));
+    rows.push(super::incidents::row());
     rows.extend(super::policies::rows());
     rows.extend(super::samples::rows());
-    rows.push(super::packages::row());
+    rows.extend(super::packages::rows());
     [rows, super::regions::rows(), super::secrets::rows(), super::teams::rows(), super::notifications::rows()].concat()
-}
-
-#[test]
-fn the_largest_audit_record_fits_into_one_stored_value() {
-    let value: Arc<str> = "x".repeat(AUDIT_VALUE_BYTES_MAX).into();
-    let record = AuditRecord {
-        index: u64::MAX,
-        at: WallTime::MAX,
-        before: value.clone(),
-        after: value,
-        ..audit::record(TEXT_BYTES_MAX)
-    };
-    let bytes = encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).unwrap();
-    assert!(bytes.len() <= AuditRecord::BYTES_MAX, "{}", bytes.len());
 }
 
 #[test]
@@ -350,7 +348,6 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Notification("chat".into()),
         RowKey::Notice(300),
         RowKey::Outbox,
-        RowKey::AnnouncedLoss("".into()),
         RowKey::ChangeRequest(ChangeRequestId(267)),
         RowKey::Credential(uid(9)),
         RowKey::EnrollmentRule("pods".into()),

@@ -1,12 +1,10 @@
 //! Golden samples of taps, samples and volume.
 
-use ampora_fleet::proposal::{
-    Change, Edit, MoveSamples, Observe, Proposal, SampleStep, SampleUse, TakeSample, UseSample,
-};
-use ampora_fleet::records::{GroupTaps, HashKey, Overlay, RevisionVolume, Sample, Source, Tap, TapShape, VolumeFigure};
+use ampora_fleet::proposal::{MoveSamples, Proposal, SampleStep, SampleUse, TakeSample, UseSample};
+use ampora_fleet::records::{GroupTaps, RevisionVolume, Sample, Tap, TapShape, VolumeFigure};
 use ampora_fleet::rows::Row;
 use ampora_flow::Signal;
-use ampora_ids::{BodyHash, ConfigHash, InstanceUid, NodeId, ReleaseId, RolloutId};
+use ampora_ids::{BodyHash, InstanceUid, NodeId, ReleaseId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 
 pub(super) const VOLUME: RevisionVolume = RevisionVolume {
@@ -15,7 +13,7 @@ pub(super) const VOLUME: RevisionVolume = RevisionVolume {
     after: Some(VolumeFigure { records: 200, bytes: Some(4000), minutes: 1 }),
 };
 
-fn taps() -> GroupTaps {
+pub(super) fn taps() -> GroupTaps {
     let shapes = [TapShape::Standing, TapShape::Temporary { signal: Signal::Logs, has_forward: true }];
     let (agent, components) = (InstanceUid::from_u128(1), BodyHash::of(b"components"));
     let taps =
@@ -35,9 +33,8 @@ pub(super) fn proposals() -> Vec<Proposal> {
         SampleStep::SetTaps(taps()),
         SampleStep::NoteVolume("edge".into(), 7, VOLUME),
     ];
-    let edits = vec![Edit::Observe(Observe { group: "edge".into(), volume: Some(true), samples: None })];
     let uses = [SampleUse::Read, SampleUse::Save, SampleUse::SaveRaw, SampleUse::Delete];
-    let others = [take().into(), MoveSamples { steps }.into(), Change { edits, ..Change::default() }.into()];
+    let others = [take().into(), MoveSamples { steps }.into()];
     uses.into_iter().map(|purpose| UseSample { id: take().id, purpose }.into()).chain(others).collect()
 }
 
@@ -60,11 +57,4 @@ pub(super) fn rows() -> [Row; 2] {
         taken_by,
     };
     [Row::Taps(taps().into()), Row::Sample(sample.into())]
-}
-
-/// Returns the records of earlier releases, with the fields that they have gained.
-pub(super) fn counted_and_tapped() -> (Source, Overlay) {
-    let source = Source { counts_volume: true, ..Source::fixed(ConfigHash([1; 32]), ConfigHash([2; 32])) };
-    let (key, tap) = (HashKey([5; 32]), taps().taps.pop());
-    (source, Overlay { key, parts: Vec::new(), failure: None, was_failing: false, sent: Vec::new(), tap })
 }

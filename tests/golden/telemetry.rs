@@ -3,9 +3,9 @@
 //! Many of their fields are private, so the samples are written as JSON.
 
 use ampora_agents::flow::{Message, Reply};
-use ampora_flow::Signal;
+use ampora_flow::{Delivery, Signal, State};
 use ampora_ids::InstanceUid;
-use ampora_index::flow::{Digest, FlowKey, SharedLoss};
+use ampora_index::flow::{Digest, FlowKey, SharedLoss, Standing};
 use ampora_storage::codec::{EnvelopeKind, encode_message};
 use ampora_time::WallTime;
 use serde_json::{Value, json};
@@ -44,6 +44,8 @@ fn digest() -> Message {
     let causes = ["offline", "no_capability", "starting", "own_readers", "metrics_off", "unreachable", "stopped"];
     let mut standings = Vec::from(["Losing", "Flowing", "Idle", "Off"].map(|standing| json!([UID, standing])));
     standings.extend(causes.map(|cause| json!([UID, {"Silent": cause}])));
+    standings
+        .extend([Standing::CannotBeJudged, Standing::Stuck, Standing::Held].map(|standing| json!([UID, standing])));
     let mut digest: Digest = serde_json::from_value(json!({"figures": figures(), "standings": standings})).unwrap();
     let place = FlowKey { destination: Some("d".into()), signal: Signal::Logs, group: "g".into() };
     digest.figures.losses.insert(place.clone(), SharedLoss { agents: 2, since: WallTime::from_ms(3) });
@@ -86,6 +88,14 @@ fn agent_answer(state: &str, cause: Option<&str>) -> Value {
     json!({"Answer": {"Agent": {"standing": "Losing", "report": report, "losing_since": 5, "hour": [point()]}}})
 }
 
+fn unconfirmed_answer() -> Value {
+    let mut answer = agent_answer("flowing", None);
+    let report = &mut answer["Answer"]["Agent"]["report"];
+    report["state"] = json!(State::CannotBeJudged);
+    report["exporters"][0]["delivery"] = json!(Delivery::Unconfirmed);
+    answer
+}
+
 fn evidence() -> Value {
     let steps = [1, 2, 3].map(|passed| json!({"passed": passed, "dropped": 4, "queue": 5}));
     let component = json!({
@@ -108,12 +118,13 @@ fn replies() -> Value {
         "taken": "Taken",
         "answer.agent.flowing": agent_answer("flowing", None),
         "answer.agent.idle": agent_answer("idle", None),
+        "answer.agent.unconfirmed": unconfirmed_answer(),
         "answer.selection": {"Answer": {"Selection": [figures(), {"3": [2, point()]}]}},
         "answer.log": {"Answer": {"Log": {"lines": [[2, line("warn")]], "dropped": 3}}},
         "evidence": {"Evidence": [[UID, evidence()]]},
         "series": {"Series": [["Fleet", series]]},
     });
-    for cause in ["Failing", "Stuck", "Refusing", "Backlog", "Filtered", "Missing", "Silent"] {
+    for cause in ["Failing", "Stuck", "Refusing", "Backlog", "Filtered", "Missing", "Silent", "Fallen", "Unmade"] {
         replies[format!("answer.agent.{}", cause.to_lowercase())] = agent_answer("losing", Some(cause));
     }
     replies

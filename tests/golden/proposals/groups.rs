@@ -4,21 +4,32 @@ use ampora_fleet::proposal::*;
 use ampora_fleet::records::*;
 use ampora_time::WallTime;
 
-use super::super::rows::rollouts::{ROLLOUT, plan, progress, release, rendered, temporary_part, variables};
+use super::super::rows::rollouts::{
+    ROLLOUT, explanation, plan, progress, release, rendered, stopped_team, temporary_part, variables,
+};
 use super::{hash, selector, synopsis, uid};
 
-fn puts() -> [PutGroup; 5] {
+fn puts() -> [PutGroup; 6] {
     let put = |assign| PutGroup { name: "edge".into(), assign, ..PutGroup::default() };
     let rendered = Some(Box::new(rendered()));
     [
         put(Assign::Keep),
-        PutGroup { pace: Some(Pace::SlowStart), plan: Some(None), ..put(Assign::Nothing) },
+        PutGroup { pace: Some(Pace::SlowStart), plan: Some(None), collector: Some(None), ..put(Assign::Nothing) },
         PutGroup { start: Some(Start::default()), ..put(Assign::version("conf", None)) },
         PutGroup {
             telemetry: Some(true),
             addresses: Some(vec!["gateway.example:4317".into()]),
             start: Some(Start { plan: Some(plan(GateAction::Pause)) }),
             ..put(Assign::version("conf", Some(3)))
+        },
+        PutGroup {
+            team: Some("pay".into()),
+            teams: Some(vec!["web".into()]),
+            volume: Some(true),
+            samples: Some(false),
+            silence_seconds: Some(600),
+            collector: Some(crate::packages::collector()),
+            ..put(Assign::Revision(7))
         },
         PutGroup {
             revision: Some(u64::MAX),
@@ -54,6 +65,7 @@ fn edits() -> Vec<Edit> {
             labels: vec![("team".into(), "core".into()), ("zone".into(), "".into())],
         }),
         Edit::PauseAll,
+        Edit::Explain(explanation()),
         Edit::Arrive(Arrival {
             group: "edge".into(),
             sources: vec!["core".into(), "old".into()],
@@ -82,6 +94,9 @@ pub(super) fn proposals() -> Vec<Proposal> {
         Step::MarkFailed(vec![uid(3)]),
         Step::Stop { gate: Gate::Disconnected, agents: 300 },
         Step::End,
+        Step::Halt { gate: Gate::Disconnected, agents: 300, reason: "evicted".into(), may_roll_back: true },
+        Step::AskToRestart("stuck".into()),
+        Step::StopTeam(stopped_team()),
     ];
     let idle =
         RolloutMove { rollout: ROLLOUT, revision: 301, failures_seen: 302, progress: Progress::default(), step: None };

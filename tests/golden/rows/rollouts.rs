@@ -70,6 +70,49 @@ pub(crate) fn release_with_parts() -> ReleaseRef {
     release(3).made_of(base, parts, HashKey([5; 32]))
 }
 
+/// Returns releases with the later rules, with volume and with a collector. Their hashes are computed too.
+fn later_releases() -> [ReleaseRef; 3] {
+    let key = HashKey([5; 32]);
+    let Rendered { mut base, mut parts, .. } = rendered();
+    base.rules = FileRules::Second;
+    parts[0].source.rules = FileRules::Second;
+    [
+        release(3).made_of(base, parts, key),
+        release(3).with_volume(true, key),
+        release(3).with_collector(crate::packages::collector(), key),
+    ]
+}
+
+pub(crate) fn explanation() -> Explanation {
+    Explanation { comment: "why".into(), commit: Some("4f2a91c".into()) }
+}
+
+pub(crate) fn revision() -> Revision {
+    Revision {
+        group: "edge".into(),
+        number: 7,
+        release: Release { reference: release(3), variables: variables() },
+        summary: "added part cut".into(),
+        parent: Some(5),
+        created_at: WallTime::from_ms(4),
+        by: "admin".into(),
+        explanation: explanation(),
+        volume: Some(crate::samples::VOLUME),
+    }
+}
+
+pub(crate) fn stopped_team() -> StoppedTeam {
+    StoppedTeam {
+        team: Some("pay".into()),
+        release: release(2).id,
+        gate: Some(Gate::Data),
+        reason: "lost".into(),
+        is_returned: true,
+        at: FleetTime::from_ms(300),
+        kept: Some(ReleaseId([3; 16])),
+    }
+}
+
 pub(crate) fn temporary_part() -> Arc<TemporaryPart> {
     let selector = Some(Selector::everyone());
     let part = Part { configuration: "debug".into(), version: 300, source: source(), selector, overrides: true };
@@ -98,15 +141,15 @@ pub(crate) fn progress(obstacle: Option<Obstacle>) -> Progress {
     let counts = RolloutCounts { agents: 70_000, confirmed: 300, failed: 4, unhealthy: 3, silent: 2, stranded: 1 };
     let failure = RolloutFailure { message: "no such exporter".into(), agents: 3, examples: vec![uid(1), uid(2)] };
     let stages = vec![StageProgress { counts, counted: PER_GATE, limits: PerGate::default() }];
-    let data = obstacle.filter(|it| *it != Obstacle::CannotRender).map(|it| data_check(it as usize));
+    let data = obstacle.and_then(|obstacle| data_check(obstacle as usize));
     Progress { counts, stages, failures: vec![failure], obstacle, is_untried: true, data }
 }
 
-/// Returns a check with the verdict and the cause that have this index.
-fn data_check(n: usize) -> Arc<DataCheck> {
+/// Returns a check with the cause that has this index, if there is one. Together they have every verdict.
+fn data_check(n: usize) -> Option<Arc<DataCheck>> {
     use {Cause::*, Verdict::*};
-    let verdict = [Pending, Suspect, Ok, Losing, Backend, TooLittleTraffic, NoTelemetry][n];
-    let cause = [Failing, Stuck, Refusing, Backlog, Filtered, Missing, Silent][n];
+    let verdict = [Pending, Suspect, Ok, Losing, Backend, TooLittleTraffic, NoTelemetry, CannotBeJudged][n % 8];
+    let cause = *[Failing, Stuck, Refusing, Backlog, Filtered, Missing, Silent, Fallen, Unmade].get(n)?;
     let loss =
         Loss { signal: Signal::ALL[n % 3], cause, component: Some("otlp".into()), destination: Some("a:1".into()) };
     let per_minute = Counts { accepted: 1, refused: 2, filtered: 3, sent: 4, failed: 5 };
@@ -116,7 +159,7 @@ fn data_check(n: usize) -> Arc<DataCheck> {
     let judgment =
         Judgment { verdict, may_roll_back: true, text: "no".into(), loss: Some(loss), new, old: Figures::default() };
     let (at, at_fleet, doubted_since) = (WallTime::from_ms(1), FleetTime::from_ms(2), Some(FleetTime::from_ms(3)));
-    Arc::new(DataCheck { judgment, examples: vec![uid(1)], at, at_fleet, doubted_since })
+    Some(Arc::new(DataCheck { judgment, examples: vec![uid(1)], at, at_fleet, doubted_since }))
 }
 
 pub(super) fn rollout_history() -> Arc<RolloutHistory> {
@@ -133,7 +176,8 @@ pub(super) fn rollout_history() -> Arc<RolloutHistory> {
             episodes: 5,
             past_ms: 6,
             since: Some(FleetTime::from_ms(7)),
-            ..BadHealth::default()
+            illness_before: Some(Illness::default().with_component("exporter:kafka")),
+            was_lost: true,
         },
         timed_out_at: Some(FleetTime::from_ms(8)),
         failure: Some(Box::new(Failure {
@@ -159,10 +203,13 @@ pub(super) fn rollout_history() -> Arc<RolloutHistory> {
             failure: Some("no".into()),
             was_failing: true,
             sent: vec![hash(6)],
-            tap: None,
+            tap: crate::samples::taps().taps.pop(),
         })),
         unrenderable: [Unrenderable { hash: hash(4), reason: "conflict".into() }].into(),
-        ..RolloutHistory::default()
+        team_since: WallTime::from_ms(10),
+        departures: [12, 11].map(FleetTime::from_ms).into(),
+        was_protected: true,
+        has_strayed: true,
     })
 }
 
@@ -179,8 +226,8 @@ fn stages() -> Vec<OpenedStage> {
         .into()
 }
 
-/// Returns a rollout in every state. Together they have every plan, gate and obstacle.
-pub(crate) fn rollouts() -> impl Iterator<Item = Rollout> {
+/// Returns a rollout with every obstacle. Together they have every state, plan and gate.
+fn rollouts() -> impl Iterator<Item = Rollout> {
     let obstacles = [
         Obstacle::NoAgent,
         Obstacle::NoWorkingAgent,
@@ -190,9 +237,16 @@ pub(crate) fn rollouts() -> impl Iterator<Item = Rollout> {
         Obstacle::DataInDoubt,
         Obstacle::NoData,
         Obstacle::CannotRender,
+        Obstacle::Outage,
+        Obstacle::Departures,
+        Obstacle::Updating,
+        Obstacle::NoConfirmation,
+        Obstacle::Downloading,
+        Obstacle::DownloadFailed,
+        Obstacle::CollectorUntried,
     ];
     let plans = [RolloutPlan::Staged(plan(GateAction::Pause)), RolloutPlan::SlowStart, RolloutPlan::AllAtOnce];
-    STATES.into_iter().enumerate().map(move |(n, state)| Rollout {
+    obstacles.into_iter().enumerate().map(move |(n, obstacle)| Rollout {
         current_stage: 1,
         id: ROLLOUT,
         continues: RolloutId(299),
@@ -208,7 +262,7 @@ pub(crate) fn rollouts() -> impl Iterator<Item = Rollout> {
         rollback_targets: vec![ReleaseId([3; 16])],
         started_by: "admin".into(),
         started_at: WallTime::from_ms(5),
-        state,
+        state: STATES[n % STATES.len()],
         reason: "why".into(),
         gate: Gate::ALL.get(n).copied(),
         changed_at: WallTime::from_ms(6),
@@ -222,9 +276,9 @@ pub(crate) fn rollouts() -> impl Iterator<Item = Rollout> {
         held_until: Some(WallTime::from_ms(12)),
         stages: if n == 0 { stages() } else { Vec::new() },
         settled_at: Some(FleetTime::from_ms(13)),
-        progress: progress(obstacles.get(n).copied()),
+        progress: progress(Some(obstacle)),
         trace: (n == 0).then_some(TraceContext { trace_id: [15; 16], span_id: [16; 8] }),
-        stopped_teams: Vec::new(),
+        stopped_teams: if n == 0 { vec![stopped_team()] } else { Vec::new() },
     })
 }
 
@@ -242,7 +296,11 @@ pub(super) fn rows() -> Vec<Row> {
         Row::Quarantines(Arc::new(Quarantines { group: "edge".into(), releases: vec![quarantined] })),
         Row::RolloutRules(Arc::new(RolloutRules { quarantine_failures: 3, confirm_timeout_ms: 60_000 })),
         Row::StagedEdits(Arc::new(crate::proposals::groups::staged_edits())),
+        Row::Revision(Arc::new(revision())),
     ];
+    rows.extend(
+        later_releases().map(|reference| Row::Release(Arc::new(Release { reference, variables: variables() }))),
+    );
     rows.extend(rollouts().map(Arc::new).map(Row::Rollout));
     rows
 }

@@ -1,0 +1,108 @@
+//! Golden samples of alerts and incidents.
+
+use ampora_fleet::proposal::{IncidentStep, NoteIncidents, Proposal};
+use ampora_fleet::records::{Alert, AlertCode, Cause, Incident, IncidentEvent, Subject, Transition, WatchedSource};
+use ampora_fleet::rows::Row;
+use ampora_flow::Signal;
+use ampora_ids::{NodeId, ReleaseId};
+use ampora_time::{FleetTime, WallTime};
+
+use super::rows::rollouts::ROLLOUT;
+
+const CODES: [AlertCode; 20] = [
+    AlertCode::NoQuorum,
+    AlertCode::NodeDown,
+    AlertCode::NotListening,
+    AlertCode::Refused,
+    AlertCode::Drift,
+    AlertCode::RevisionBlocked,
+    AlertCode::TeamsLeftOut,
+    AlertCode::RolloutPaused,
+    AlertCode::DataLoss,
+    AlertCode::Silence,
+    AlertCode::AgentsLost,
+    AlertCode::AgentsStale,
+    AlertCode::Stranded,
+    AlertCode::EndedPart,
+    AlertCode::ConfigFailed,
+    AlertCode::Unhealthy,
+    AlertCode::Diverged,
+    AlertCode::NoCapability,
+    AlertCode::Held,
+    AlertCode::CannotRender,
+];
+
+/// Returns every kind of cause. Together they have every source and every code.
+fn causes() -> Vec<Cause> {
+    let mut causes = vec![
+        Cause::Node(NodeId(300)),
+        Cause::Refusal("clone".into()),
+        Cause::Drift("git".into()),
+        Cause::Release { group: "edge".into(), release: ReleaseId([4; 16]) },
+        Cause::LossTo("logs.example:443".into()),
+        Cause::LossWithin(Some("edge".into())),
+        Cause::AgentsLost(Some("edge".into())),
+        Cause::Silence("edge".into()),
+    ];
+    let sources = [
+        WatchedSource::Agents,
+        WatchedSource::OwnMetrics,
+        WatchedSource::Signal(Signal::Metrics),
+        WatchedSource::Receiver(Signal::Logs, "otlp".into()),
+    ];
+    causes.extend(sources.map(|source| Cause::SilentSource { group: "edge".into(), source }));
+    causes.extend(CODES.map(|code| Cause::Agents { code, error_pattern: Some("no".into()) }));
+    causes
+}
+
+fn alert() -> Alert {
+    Alert {
+        code: AlertCode::DataLoss,
+        is_error: true,
+        team: Some("pay".into()),
+        is_for_all_teams: true,
+        causes: vec![Cause::LossTo("logs.example:443".into())],
+        groups: vec!["core".into(), "edge".into()],
+        title: "title".into(),
+        detail: "detail".into(),
+        message: Some("message".into()),
+        figure: "figure".into(),
+        baseline: "baseline".into(),
+        agents: 3,
+        filter: Some("flow=losing".into()),
+        rollout: Some(ROLLOUT),
+        signals: [Signal::Logs].into(),
+        destination: Some("logs.example:443".into()),
+        since: WallTime::from_ms(5),
+    }
+}
+
+fn incident() -> Incident {
+    let event = |transition, ms| IncidentEvent { transition, at: WallTime::from_ms(ms), alert: alert() }.into();
+    Incident {
+        id: 268,
+        alert: alert(),
+        until: Some(WallTime::from_ms(6)),
+        changed_at: FleetTime::from_ms(7),
+        relapses: 2,
+        opened_as: AlertCode::RolloutPaused,
+        events: vec![event(Transition::Opened, 8), event(Transition::Closed, 9)],
+    }
+}
+
+pub(super) fn proposal() -> Proposal {
+    let steps = vec![
+        IncidentStep::Open(Box::new(Alert { causes: causes(), ..alert() })),
+        IncidentStep::Continue(1, Box::new(alert())),
+        IncidentStep::Close(2, WallTime::from_ms(6)),
+    ];
+    NoteIncidents { steps }.into()
+}
+
+pub(super) fn row() -> Row {
+    Row::Incident(incident().into())
+}
+
+pub(super) fn subject() -> Subject {
+    Subject::Incident(Incident { events: Vec::new(), ..incident() }.into())
+}
