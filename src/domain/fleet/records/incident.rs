@@ -106,6 +106,8 @@ impl Incident {
     #[expect(clippy::wildcard_enum_match_arm, reason = "nothing else has a notice of its own")]
     pub(super) fn equivalent_notices(&self) -> impl Iterator<Item = NoticeKind> + use<> {
         let own = match self.opened_as {
+            // The notice of a rollout reaches only its own group.
+            _ if self.alert.groups.len() > 1 => None,
             AlertCode::NodeDown => Some((NoticeKind::NodeDown, NoticeKind::NodeUp)),
             AlertCode::RolloutPaused => Some((NoticeKind::RolloutPaused, NoticeKind::RolloutResumed)),
             AlertCode::RevisionBlocked => Some((NoticeKind::RolloutRollingBack, NoticeKind::RolloutRolledBack)),
