@@ -285,7 +285,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         settled_at: Some(FleetTime::from_ms(13)),
         progress: progress(Some(obstacle)),
         trace: (n == 0).then_some(TraceContext { trace_id: [15; 16], span_id: [16; 8] }),
-                pause_cause: PAUSE_CAUSES.get(n).copied(),
+        pause_cause: PAUSE_CAUSES.get(n).copied(),
         stopped_teams: if n == 0 { vec![stopped_team()] } else { Vec::new() },
     })
 }
