@@ -111,7 +111,7 @@ fn about_revision(action: AuditAction, record: &AuditRecord, reason: Option<&str
 
 /// Words any record. `after` is its redacted state after the change.
 fn about_record(record: &AuditRecord, after: &Value, reason: Option<&str>, has_actor: bool) -> Wording {
-    let agent_name = record.subject.agent_name.as_deref().map(ampora_redact::text);
+    let agent_name = record.subject.agent_name.as_deref().filter(|name| !name.is_empty()).map(ampora_redact::text);
     let mut title = sentence::of(&RecordFacts {
         action: &record.action,
         target: &ampora_redact::text(&record.target),
@@ -203,9 +203,9 @@ pub(super) fn of_incident(incident: &Incident, position: usize, event: &Incident
 
 /// Describes an event of an agent's history. Its body is a stored document, whose fields depend on its kind.
 ///
-/// History does not record the agent's group, and only the hash of its configuration. `group` and the name of the version
-/// are therefore those that the fleet knows now.
-pub(super) fn of_report(item: &HistoryItem, group: Option<Arc<str>>) -> TimelineEvent {
+/// History does not record the agent's group, so the event has none. Of a configuration it records only the hash, so the
+/// version has a name only as long as the fleet knows that hash.
+pub(super) fn of_report(item: &HistoryItem) -> TimelineEvent {
     let field = |name: &str| item.body[name].as_str().filter(|text| !text.is_empty());
     let version = item.version.as_ref().map_or("a configuration".to_owned(), ToString::to_string);
     let (what, detail) = match (item.kind.as_str(), field("status")) {
@@ -223,5 +223,5 @@ pub(super) fn of_report(item: &HistoryItem, group: Option<Arc<str>>) -> Timeline
     let wording = Wording { title: format!("The agent {what}"), detail };
     let id = format!("{}.{}", item.stream, item.seq);
     let action = format!("agent.{}", item.kind).into();
-    TimelineEvent { group, ..new_event(id, item.at.clone(), EventKind::Agent, action, wording) }
+    new_event(id, item.at.clone(), EventKind::Agent, action, wording)
 }

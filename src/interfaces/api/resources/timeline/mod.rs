@@ -151,7 +151,7 @@ async fn list(
             cursor.below = position;
             Some(match other {
                 OtherEvent::Incident(incident, index) => events::of_incident(incident, index, &incident.events[index]),
-                OtherEvent::Report(item) => events::of_report(&history_item(item, &offers), filter.group.clone()),
+                OtherEvent::Report(item) => events::of_report(&history_item(item, &offers)),
             })
         } else {
             None
