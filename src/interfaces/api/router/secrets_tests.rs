@@ -19,7 +19,6 @@ const SECRET: &str = "S3CRETx9";
 /// Creates a test API and an agent whose text fields all contain the secret.
 async fn app() -> (TestApp, InstanceUid) {
     let app = TestApp::new();
-    app.apply(ampora_fleet::proposal::SetFeatureLevel { level: ampora_fleet::state::FEATURE_LEVEL }.into());
     let error = format!("refused: password={SECRET}");
     let labels = [("env", "prod"), ("db.password", SECRET), ("source", &*format!("http://u:{SECRET}@h/"))];
     let uid = app.add_agent(1, &labels);
@@ -116,13 +115,11 @@ fn report_secret(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
 
 /// Gives the group `edge` the sample `1`.
 fn open_sample(app: &TestApp) {
-    use ampora_fleet::proposal::{Change, Edit, Observe, PutGroup, SetFeatureLevel, TakeSample};
-    app.apply(SetFeatureLevel { level: ampora_fleet::state::FEATURE_LEVEL }.into());
+    use ampora_fleet::proposal::{Edit, PutGroup, TakeSample};
     let (id, group, signal, node) =
         ("1".into(), Arc::<str>::from("edge"), ampora_flow::Signal::Logs, ampora_ids::NodeId(1));
-    let switches = Observe { group: Arc::clone(&group), volume: None, samples: Some(true) };
-    let put = PutGroup { name: Arc::clone(&group), ..PutGroup::default() };
-    app.apply(Change { edits: vec![Edit::Observe(switches), Edit::PutGroup(put)], ..Change::default() }.into());
+    let put = PutGroup { name: Arc::clone(&group), samples: Some(true), ..PutGroup::default() };
+    app.apply(Edit::PutGroup(put).into());
     app.apply(TakeSample { id, group, signal, taps: Vec::new(), node, wanted: 1, seconds: 1 }.into());
 }
 
@@ -157,6 +154,8 @@ async fn no_endpoint_returns_a_secret_to_a_viewer() {
     let (app, uid) = app().await;
     open_sample(&app);
     app.add_package("otelcol@0.1.0", "linux-amd64");
+    app.record_incidents();
+    assert_ne!(app.get("/incidents").await.ok(200)["items"], json!([]));
     let document = openapi::document();
     let mut checked_count = 0;
     for (path, item) in document["paths"].as_object().unwrap() {
@@ -171,6 +170,10 @@ async fn no_endpoint_returns_a_secret_to_a_viewer() {
         }
         if path == "/api/v1/agents" {
             paths.push(format!("{path}?at=2033-11-14T22:13:20.003Z"));
+        }
+        if path == "/api/v1/timeline" {
+            paths.push(format!("{path}?agent={uid}"));
+            paths.push(format!("{path}?kind=access"));
         }
         for path in paths {
             let response = app.request(Method::GET, &path).role("viewer").send().await;

@@ -19,7 +19,7 @@ use crate::http::route::Route;
 use crate::testing::{TestApp, TestResponse};
 
 /// Queries that make a route show more, or take another way to its data.
-const QUERIES: [(&str, &str); 11] = [
+const QUERIES: [(&str, &str); 14] = [
     ("/agents", "fields=row&sort=name"),
     ("/agents", "selector=env%3Dprod"),
     ("/agents/counts", "by=group,name,site,configuration"),
@@ -30,7 +30,10 @@ const QUERIES: [(&str, &str); 11] = [
     ("/flow", "since=24h"),
     ("/flow", "filter=group%3Dedge&since=24h"),
     ("/flow", "filter=group%3Dzq7&since=24h"),
+    ("/incidents", "state=all"),
     ("/rollouts", "state=open"),
+    ("/timeline", "agent=00000000-0000-0000-0000-000000000001"),
+    ("/timeline", "kind=change,rollout,incident,agent,cluster,access"),
 ];
 
 /// The routes that take a caller. Reads come first and deletions last, so that each call finds its object.
@@ -61,6 +64,7 @@ async fn call(app: &TestApp, token: &str, route: &Route, target: &str) -> TestRe
 #[tokio::test]
 async fn no_route_shows_or_changes_anything_outside_the_team() {
     let it = TwoTeams::new().await;
+    it.app.record_incidents();
     let (before, mut marked_for_others) = (it.rows_of_others(), 0);
     for route in guarded_routes() {
         let method = &route.endpoint.method;

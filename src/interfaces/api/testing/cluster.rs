@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_fleet::proposal::{Origin, Proposal, PutPeer, RegisterNode};
 use ampora_fleet::records::{MemberRole, Peer};
-use ampora_fleet::state::FEATURE_LEVEL;
+use ampora_fleet::state::Feature;
 use ampora_ids::{InstanceUid, NodeId};
 
 use super::{MemoryBackend, TestApp};
@@ -34,7 +34,7 @@ fn peer(id: u64) -> Peer {
         id: NodeId(id),
         key: [u8::try_from(id).unwrap(); 32],
         address: format!("127.0.0.{id}:4322").into(),
-        level: FEATURE_LEVEL,
+        level: Feature::Base.level(),
     }
 }
 
@@ -103,9 +103,9 @@ impl TestApp {
         self.memory.state.lock().presence.remove(&uid);
     }
 
-    /// Lets a member announce that it runs the next version, which supports one more feature level.
+    /// Lets a member announce that it runs the next version, which supports [`Feature::TestOnly`].
     pub(crate) fn upgrade_node(&self, id: u64) {
-        self.apply(Proposal::PutPeer(PutPeer { peer: Peer { level: FEATURE_LEVEL + 1, ..peer(id) } }));
+        self.apply(Proposal::PutPeer(PutPeer { peer: Peer { level: Feature::TestOnly.level(), ..peer(id) } }));
     }
 
     /// Creates live members: nodes 1 to `voters` are voters, and the rest are learners.

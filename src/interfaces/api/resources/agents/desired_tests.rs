@@ -48,6 +48,7 @@ async fn rollout_history(app: &TestApp, number: u128) -> Value {
 
 /// Returns the agents that the filter of a concern lists, or `None` if the summary has no such concern.
 async fn concerned(app: &TestApp, code: &str) -> Option<Vec<u128>> {
+    app.record_incidents();
     let summary = app.get("/summary").await.ok(200);
     let concern = summary["attention"].as_array().unwrap().iter().find(|concern| concern["code"] == code)?;
     let agents = app.filter_agents(concern["filter"].as_str().unwrap()).await;
@@ -127,7 +128,9 @@ async fn agents_without_a_rollback_target_are_stranded_until_they_get_another_ve
     let ended = app.get(&format!("/rollouts/{rollout}")).await.ok(200);
     assert_eq!((&ended["state"], &ended["counts"]["stranded"]), (&json!("failed"), &json!(4)));
     assert_eq!(ended["reason"], "rolled back by operator; 4 agents could not return and keep the version");
-    assert_eq!(app.get("/activity").await.ok(200)["items"][0]["actor"], Value::Null);
+    let event = app.get("/timeline?kind=rollout").await.ok(200)["items"][0].take();
+    assert_eq!([&event["action"], &event["severity"]], ["rollout.failed", "error"]);
+    assert_eq!(event["by"], Value::Null);
     assign(&app, "a: 2\n").await;
     assert_eq!(concerned(&app, "stranded").await, None);
 }

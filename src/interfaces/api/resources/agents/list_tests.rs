@@ -258,6 +258,7 @@ async fn keys_with_unique_values_are_suggested_only_when_typed() {
 #[tokio::test]
 async fn summary_groups_similar_errors_with_a_filter_for_their_agents() {
     let app = app_with_agents().await;
+    app.record_incidents();
     let silent = app.get("/summary").await.ok(200)["attention"][2].take();
     assert_eq!((&silent["code"], &silent["agents"]), (&json!("silent"), &json!(1)));
     // These agents take the place of the silent one.
@@ -265,6 +266,7 @@ async fn summary_groups_similar_errors_with_a_filter_for_their_agents() {
         let error = format!("dial \"10.0.0.{number}:4317\":\n{} bad token after {number}s", "é ".repeat(90));
         app.report_health(app.add_agent(number, &[]), &error);
     }
+    app.record_incidents();
     let summary = app.get("/summary").await.ok(200);
     let agents =
         json!({"total": 9, "healthy": 1, "unhealthy": 4, "unknown": 2, "stale": 1, "disconnected": 1, "left": 1});
@@ -276,8 +278,9 @@ async fn summary_groups_similar_errors_with_a_filter_for_their_agents() {
         assert_eq!(concern["agents"], agents.len());
         found.push(json!([concern["code"], agents, concern["groups"]]));
     }
+    // The newest comes first, and bad health takes longer to open an incident than a failure does.
     let expected =
-        json!([["unhealthy", [7, 8, 9], []], ["config_failed", [2], ["prod"]], ["unhealthy", [3], ["prod"]],]);
+        json!([["unhealthy", [7, 8, 9], []], ["unhealthy", [3], ["prod"]], ["config_failed", [2], ["prod"]]]);
     assert_eq!(Value::from(found), expected);
 }
 
@@ -394,6 +397,7 @@ async fn an_updated_index_equals_a_rebuilt_one() {
 #[tokio::test]
 async fn no_response_to_a_viewer_depends_on_a_secret() {
     let mut paths = vec!["/summary".to_owned(), "/agents?fields=row&labels=db.password,url".to_owned()];
+    paths.extend(["/incidents", "/timeline"].map(str::to_owned));
     for guess in ["url=~*:aaa*", "url=\"http://u:aaaa1111@h/\"", "url!=\"http://u:aaaa1111@h/\"", "error=~*aaa*"] {
         for prefix in ["/agents?filter", "/agents?selector", "/agents/counts?filter"] {
             paths.push(format!("{prefix}={}", encoded(guess)));
@@ -411,6 +415,7 @@ async fn no_response_to_a_viewer_depends_on_a_secret() {
             let agent = app.add_agent(number, &[("db.password", secret), ("url", &format!("http://u:{secret}@h/"))]);
             app.report_health(agent, &format!("refused: password={secret}"));
         }
+        app.record_incidents();
         app
     });
     for path in paths {

@@ -7,10 +7,9 @@ mod shown;
 mod teams;
 mod ways_around;
 
-use ampora_fleet::proposal::{PutToken, Retention, SetFeatureLevel};
+use ampora_fleet::proposal::{PutToken, Retention};
 use ampora_fleet::records::{ConfigStatus, PersonName, Role, Subject, Token};
 use ampora_fleet::rows::{Row, RowKey};
-use ampora_fleet::state::FEATURE_LEVEL;
 use ampora_fleet::state::limits::{NOTICE_GROUPS_MAX, REQUEST_KEPT_MS, REQUEST_OPEN_MS};
 use ampora_ids::InstanceUid;
 use ampora_test_kit::TestProvider;
@@ -43,12 +42,7 @@ struct Site {
 
 impl Site {
     async fn new(approval: &str) -> Self {
-        Self::at_level(FEATURE_LEVEL, approval).await
-    }
-
-    async fn at_level(level: u16, approval: &str) -> Self {
         let app = TestApp::with(Settings { agents_enroll: true, ..Settings::default() });
-        app.apply(SetFeatureLevel { level }.into());
         let agents = [1, 2].map(|n| app.add_agent(n, &[("env", "prod")]));
         let site = Self { app, agents };
         for (token, owner) in [("mara", "mara"), ("mara-2", "Mara"), ("jonas", "jonas")] {
@@ -402,7 +396,6 @@ async fn a_request_counts_the_agents_of_each_stage() {
 #[tokio::test]
 async fn several_secrets_are_one_request() {
     let site = Site::new("always").await;
-    site.app.apply(ampora_fleet::proposal::SetFeatureLevel { level: 2 }.into());
     let pair = |cert: &str, key: &str| json!({"secrets": {"cert": {"value": cert}, "key": {"value": key}}});
     site.make("POST /secrets", pair("first certificate", "first key")).await;
     let uses = "extensions: {a: {cert: '${ampora:secret.cert}', key: '${ampora:secret.key}'}}\n";

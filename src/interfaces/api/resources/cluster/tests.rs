@@ -3,7 +3,7 @@
 use ampora_cluster::token::DecodedJoinToken;
 use ampora_fleet::proposal::{LeaveNode, Proposal, SessionOp};
 use ampora_fleet::records::{ConfigStatus, Transport};
-use ampora_fleet::state::FEATURE_LEVEL;
+use ampora_fleet::state::Feature;
 use ampora_ids::{Epoch, InstanceUid, NodeId};
 use http::Method;
 use serde_json::{Value, json};
@@ -213,11 +213,22 @@ async fn feature_level_cannot_decrease_or_exceed_the_supported_level() {
     app.add_members(2, 0);
     let finalize = async |body| app.post_cluster("/feature-level", body).await;
     app.upgrade_node(1);
-    assert_eq!(finalize(json!({})).await.ok(200)["feature_level"], FEATURE_LEVEL);
-    finalize(json!({"level": FEATURE_LEVEL + 1})).await.problem(409, "level_refused");
+    assert_eq!(finalize(json!({})).await.ok(200)["feature_level"], Feature::Base.level());
+    finalize(json!({"level": Feature::TestOnly.level()})).await.problem(409, "level_refused");
     app.upgrade_node(2);
-    assert_eq!(finalize(json!({})).await.ok(200)["feature_level"], FEATURE_LEVEL + 1);
-    finalize(json!({"level": FEATURE_LEVEL})).await.problem(409, "level_refused");
+    assert_eq!(finalize(json!({})).await.ok(200)["feature_level"], Feature::TestOnly.level());
+    finalize(json!({"level": Feature::Base.level()})).await.problem(409, "level_refused");
+}
+
+#[tokio::test]
+async fn a_single_node_refuses_a_level_above_its_own() {
+    let app = TestApp::new();
+    let own = Feature::Base.level();
+    for level in [own + 1, Feature::TestOnly.level()] {
+        app.post_cluster("/feature-level", json!({"level": level})).await.problem(409, "level_refused");
+    }
+    assert_eq!(app.post_cluster("/feature-level", json!({})).await.ok(200)["feature_level"], own);
+    assert_eq!(app.get("/cluster").await.ok(200)["feature_level"], own);
 }
 
 #[tokio::test]

@@ -40,7 +40,8 @@ async fn group_has_all_fields_and_current_counts() {
     app.plan_rollouts();
     let response = app.get("/groups/prod").await;
     let group = response.ok(200);
-    let reference = json!({"name": "edge", "version": 1, "hash": hash});
+    let reference =
+        json!({"name": "edge", "version": 1, "hash": hash, "revision_number": 1, "revision_summary": "edge@1"});
     let rollouts = app.get("/rollouts").await.ok(200);
     assert!(rollouts["items"][0]["id"].is_string(), "{rollouts}");
     let expected = json!({
@@ -66,9 +67,9 @@ async fn group_has_all_fields_and_current_counts() {
         "quarantined_hashes": [],
         "rollout": rollouts["items"][0]["id"],
         "rollout_state": rollouts["items"][0]["state"],
-        "running": [{"name": "edge", "version": 1, "hash": hash, "agents": 1}],
-        "revision_number": null,
-        "revision_summary": null,
+        "running": [{"name": "edge", "version": 1, "hash": hash, "revision_number": 1, "agents": 1}],
+        "revision_number": 1,
+        "revision_summary": "edge@1",
         "silence_seconds": 300,
         "taken_by": [],
         "addresses": [],

@@ -15,6 +15,13 @@ impl Watched {
         self.column("/incidents", "text").await
     }
 
+    /// Returns the kinds of the notices that a notification has yet to deliver.
+    fn backlog(&self, notification: &str) -> Vec<&'static str> {
+        let fleet = self.app.memory.view().fleet;
+        let notices = fleet.backlog(fleet.notification(notification).unwrap());
+        notices.map(|notice| notice.kind.as_str()).collect()
+    }
+
     /// Sets the rates of logs that the receivers of `prod` get.
     fn receive(&self, rates: &[(&str, f64)]) {
         let receivers = rates.iter().map(|(id, rate)| (Some((*id).into()), *rate));
@@ -55,6 +62,49 @@ async fn agents_with_one_error_are_one_incident_that_names_their_label() {
     node.agents.iter().for_each(|uid| node.app.report_health(*uid, ""));
     node.run(20);
     assert!(node.texts().await.is_empty() && node.column("/incidents?state=all", "until").await[0].is_string());
+}
+
+#[tokio::test]
+async fn an_incident_of_forty_groups_is_shown_and_announced_for_the_last_one() {
+    for joins_later in [false, true] {
+        let mut node = Watched::new().await;
+        let mut agents = Vec::new();
+        for number in 1..=40_u128 {
+            let name = format!("g{number:02}");
+            agents.push(node.app.add_agent(100 + number, &[("env", name.as_str())]));
+            node.app.set_group(&name, json!({"selector": format!("env={name}")})).await;
+        }
+        for (name, group) in [("all", None), ("first", Some("g01")), ("last", Some("g40")), ("other", Some("prod"))] {
+            let body = json!({"url": "https://chat.example", "kinds": ["incident.*"], "group": group});
+            node.app.as_admin(Method::PUT, &format!("/notifications/{name}")).json(&body).send().await.ok(201);
+        }
+        for uid in &agents[..39] {
+            node.app.report_health(*uid, "broken");
+        }
+        if joins_later {
+            node.run(60);
+            assert_eq!(node.column("/incidents", "title").await, ["39 agents are unhealthy"]);
+            assert!(node.column("/incidents?group=g40", "id").await.is_empty());
+            assert!(node.backlog("last").is_empty());
+        }
+        node.app.report_health(agents[39], "broken");
+        node.run(60);
+        let timeline = "/timeline?group=g40&kind=incident";
+        assert_eq!(node.column("/incidents?group=g40", "title").await, ["40 agents are unhealthy"]);
+        assert_eq!(node.column(timeline, "action").await, ["incident.opened"]);
+        assert_eq!(node.backlog("last"), ["incident.opened"]);
+
+        for uid in &agents {
+            node.app.report_health(*uid, "");
+        }
+        node.run(30);
+        assert_eq!(node.column("/incidents?state=all", "id").await.len(), 1);
+        assert_eq!(node.column(timeline, "action").await, ["incident.closed", "incident.opened"]);
+        for name in ["all", "first", "last"] {
+            assert_eq!(node.backlog(name), ["incident.opened", "incident.closed"], "{name}");
+        }
+        assert!(node.backlog("other").is_empty());
+    }
 }
 
 #[tokio::test]

@@ -1,7 +1,6 @@
 //! Tests of the settings of notifications, and that their credentials stay hidden.
 
-use ampora_fleet::proposal::{NoteAttempt, NoteLosses};
-use ampora_fleet::records::GroupLoss;
+use ampora_fleet::proposal::NoteAttempt;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -67,7 +66,7 @@ async fn a_mistake_is_named_without_repeating_a_credential() {
 async fn no_answer_and_no_row_has_a_credential() {
     let app = TestApp::new();
     let mut shown = vec![put(&app, json!({"url": URL, "signing_secret": SIGNING_SECRET})).await.ok(201)];
-    for path in ["/notifications", "/notifications/chat", "/activity", "/audit"] {
+    for path in ["/notifications", "/notifications/chat", "/timeline", "/audit"] {
         shown.push(as_admin(&app, Method::GET, path).await.ok(200));
     }
     assert_eq!(shown[4]["items"][0]["after"]["url"], "new");
@@ -90,7 +89,7 @@ async fn a_lasting_failure_needs_attention() {
         seq: 1,
         error: error.map(Into::into),
     };
-    app.apply(NoteLosses { groups: vec![("prod".into(), Some(GroupLoss::default()))] }.into());
+    app.open_loss(None, Some("prod"));
     app.apply(attempt(Some("refused")).into());
     let shown = as_admin(&app, Method::GET, "/notifications/chat").await.ok(200);
     assert_eq!((&shown["waiting"], &shown["failure"]["error"]), (&json!(1), &json!("refused")));

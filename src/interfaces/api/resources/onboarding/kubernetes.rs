@@ -248,8 +248,6 @@ fn split_image(image: &str) -> (&str, &str, &str) {
 
 #[cfg(test)]
 mod tests {
-    use ampora_fleet::proposal::SetFeatureLevel;
-    use ampora_fleet::state::FEATURE_LEVEL;
     use ampora_oidc::OwnCluster;
     use ampora_test_kit::TestProvider;
     use http::Method;
@@ -306,7 +304,6 @@ mod tests {
     #[tokio::test]
     async fn a_repetition_keeps_the_team_of_the_rule_and_its_time_to_forget() {
         let app = TestApp::with(Settings { agents_enroll: true, ..Settings::default() });
-        app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
         app.as_admin(Method::PUT, "/teams/pay").json(&json!({})).send().await.ok(201);
         let query = "cluster=eu&issuer=https://eu.example";
         let mut body = show(&app, query).await["rule"]["body"].clone();

@@ -1,11 +1,11 @@
 //! Tests a group's collector: what a change tells, who must agree to it, and how its rollout treats downloads.
 
-use ampora_fleet::proposal::{PutToken, SetFeatureLevel, Step};
+use ampora_fleet::proposal::{PutToken, Step};
 use ampora_fleet::records::{
     AgentUpdate, ConfigStatus, Obstacle, PackageAggregate, PackageState, PersonName, ReleaseReason, Role, RolloutState,
     Token,
 };
-use ampora_fleet::state::{FEATURE_LEVEL, PackageNeed};
+use ampora_fleet::state::PackageNeed;
 use ampora_ids::InstanceUid;
 use ampora_packaging::{Fault, PLATFORM_ATTRIBUTE};
 use http::Method;
@@ -31,7 +31,6 @@ impl Site {
     /// The group has one member for each platform. An empty one stands for a stock supervisor.
     async fn new(platforms: &[&str]) -> Self {
         let app = TestApp::new();
-        app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
         ["otelcol@0.149.0", "otelcol@0.164.0"].iter().for_each(|id| app.add_package(id, "linux-amd64"));
         let add = |(number, platform): (u128, &str)| {
             let uid = app.add_agent(

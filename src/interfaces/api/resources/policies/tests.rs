@@ -2,9 +2,8 @@
 
 mod series;
 
-use ampora_fleet::proposal::{PutToken, SetFeatureLevel, Step};
+use ampora_fleet::proposal::{PutToken, Step};
 use ampora_fleet::records::{ConfigStatus, PersonName, Role, Token};
-use ampora_fleet::state::FEATURE_LEVEL;
 use ampora_ids::InstanceUid;
 use http::Method;
 use serde_json::{Value, json};
@@ -45,7 +44,6 @@ struct Site {
 impl Site {
     async fn new() -> Self {
         let app = TestApp::new();
-        app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
         let agents = [(1, "prod"), (2, "legacy")].map(|(number, env)| app.add_agent(number, &[("env", env)]));
         for (name, text) in [
             ("good", sending_to("https://a.example")),

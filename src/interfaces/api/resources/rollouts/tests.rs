@@ -48,8 +48,11 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     assert_ne!(first["rollout"], second["rollout"]);
     assert_eq!(assign_version(&app, 2, "slow-start").await["rollout"], id);
     let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
-    let version = |number: usize| json!({"name": "edge", "version": number, "hash": versions[number - 1]["hash"]});
-    assert_eq!((&body["from"], &body["to"]), (&version(1), &version(2)));
+    let version = |number: usize, summary: &str| {
+        let hash = &versions[number - 1]["hash"];
+        json!({"name": "edge", "version": number, "hash": hash, "revision_number": number, "revision_summary": summary})
+    };
+    assert_eq!((&body["from"], &body["to"]), (&version(1, "edge@1"), &version(2, "edge@1 → edge@2")));
     let fields = ["state", "plan", "group", "started_by"].map(|key| body[key].clone());
     assert_eq!(fields, ["running", "slow-start", "prod", "operator"]);
     assert_eq!((&body["until"], &body["stages"]), (&Value::Null, &json!([])));

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use ampora_api_types::replays::ReplayConfig;
 use ampora_changes::replays::Stack;
 use ampora_changes::taps::TapSearch;
-use ampora_fleet::proposal::{MoveSamples, SampleStep, SetFeatureLevel, Step};
+use ampora_fleet::proposal::{MoveSamples, SampleStep, Step};
 use ampora_fleet::records::{AgentUpdate, ConfigStatus, ReleaseReason};
-use ampora_fleet::state::FEATURE_LEVEL;
 use ampora_fleet::state::limits::GROUP_SAMPLES_MAX;
 use ampora_ids::InstanceUid;
 use ampora_rollouts::overlays::OverlayPlanner;
@@ -31,7 +30,6 @@ impl Site {
     /// Lets the agents report this version of `failover`.
     async fn new(failover: &str) -> Self {
         let app = TestApp::new();
-        app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
         let site = Self { agents: (1..=5).map(|number| app.add_agent(number, &[("env", "prod")])).collect(), app };
         site.agents.iter().for_each(|uid| site.report_failover(*uid, failover));
         site.app.upload_version("edge", PIPELINE).await;
@@ -196,4 +194,14 @@ async fn a_group_has_few_samples_and_the_oldest_closed_one_makes_room() {
     site.call("operator", &export, json!({"raw": true})).await.problem(403, "forbidden");
     let refusal = site.call("operator", &export.replace("exports", "replays"), json!({})).await.json();
     assert!(refusal["detail"].as_str().unwrap().contains("--collector PATH"), "{refusal}");
+}
+
+#[tokio::test]
+async fn the_timeline_of_a_group_has_its_samples() {
+    let site = Site::with_samples("v0.146.0").await;
+    site.place_taps().await;
+    site.take(json!({})).await.ok(201);
+    let event = site.app.get("/timeline?group=prod").await.ok(200)["items"][0].take();
+    assert_eq!([&event["action"], &event["group"], &event["by"]], ["sample.take", "prod", "operator"]);
+    assert_eq!(event["text"], "Took a sample of prod");
 }

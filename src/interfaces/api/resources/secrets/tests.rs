@@ -3,8 +3,8 @@
 mod other_rollouts;
 mod several;
 
-use ampora_fleet::proposal::{PutKeyring, SetFeatureLevel, Step};
-use ampora_fleet::records::ConfigStatus;
+use ampora_fleet::proposal::{PutKeyring, Step};
+use ampora_fleet::records::{ConfigStatus, Gate};
 use ampora_fleet::rows::Row;
 use ampora_ids::{InstanceUid, KeyId};
 use http::Method;
@@ -29,6 +29,13 @@ async fn put(app: &TestApp, query: &str, body: Value) -> TestResponse {
 async fn roll_back(app: &TestApp) {
     let id = app.memory.view().fleet.open_rollout("prod").unwrap().id;
     app.write(Method::POST, &format!("/rollouts/{id}/rollback")).send().await.ok(200);
+}
+
+/// Checks that no operator can roll the open rollout of `prod` back to a revoked value, and then lets a gate stop it.
+async fn stop_after_revocation(app: &TestApp) {
+    let id = app.memory.view().fleet.open_rollout("prod").unwrap().id;
+    app.write(Method::POST, &format!("/rollouts/{id}/rollback")).send().await.problem(409, "secret_revoked");
+    app.take_step("prod", Step::Stop { gate: Gate::Failed, agents: 1 });
 }
 
 async fn assign(app: &TestApp, name: &str, text: &str, mut group: Value) -> TestResponse {
@@ -182,7 +189,11 @@ async fn a_failing_agent_returns_to_the_old_value_unless_that_is_revoked() {
         app.open_to_all("prod", 2);
         app.answer_offers(&[agent], ConfigStatus::Failed, "refused");
         assert_eq!(desired_values(&app, agent), [rollback_target]);
-        roll_back(&app).await;
+        if revoke_old {
+            stop_after_revocation(&app).await;
+        } else {
+            roll_back(&app).await;
+        }
         assert_eq!(desired_values(&app, agent).contains(&1), !revoke_old);
     }
 }
@@ -194,7 +205,6 @@ async fn a_revert_refuses_a_revoked_value_while_the_new_one_is_rolled_out() {
     app.write(Method::POST, "/groups/prod/revert").send().await.problem(409, "secret_revoked");
     let rollout = app.get("/rollouts").await.ok(200)["items"][0].take();
     assert_eq!(rollout["renewed_secrets"], json!(["key"]));
-    app.apply(ampora_fleet::proposal::SetFeatureLevel { level: 2 }.into());
     let by_id = format!("/rollouts/{}/rollback", rollout["id"].as_str().unwrap());
     app.write(Method::POST, &by_id).send().await.problem(409, "secret_revoked");
 }
@@ -209,7 +219,7 @@ async fn the_check_of_a_draft_finds_an_unknown_secret() {
 }
 
 #[tokio::test]
-async fn a_revert_refuses_a_revoked_value_and_unused_values_are_dropped() {
+async fn a_revert_refuses_a_revoked_value_that_nodes_keep_to_find_it_in_reports() {
     let (app, agent) = app().await;
     for value in ["second value", "third value", "fourth value", "fifth value"] {
         put(&app, "?now=routine", json!({"value": value})).await.ok(200);
@@ -220,7 +230,10 @@ async fn a_revert_refuses_a_revoked_value_and_unused_values_are_dropped() {
     let revoked = put(&app, "", json!({"revoke_old": true})).await.ok(200);
     assert_eq!(revoked["effect"]["starts"], json!([]));
     app.write(Method::POST, "/groups/prod/revert").send().await.problem(409, "secret_revoked");
-    assert_eq!(app.memory.view().fleet.secret_values().count(), 2);
+    let fleet = app.memory.view().fleet;
+    let mut values: Vec<_> = fleet.secret_values().map(|value| (value.version, value.is_revoked)).collect();
+    values.sort_unstable();
+    assert_eq!(values, [(1, true), (2, true), (3, true), (4, true), (5, false)]);
 }
 
 #[tokio::test]
@@ -377,7 +390,6 @@ async fn a_value_that_does_not_fit_its_setting_is_named_whichever_of_them_change
 #[tokio::test]
 async fn nodes_still_find_a_value_that_only_a_host_has() {
     let (app, agent) = app().await;
-    app.apply(SetFeatureLevel { level: 2 }.into());
     for value in ["second value", "third value", "fourth value", "fifth value"] {
         put(&app, "?now=routine", json!({"value": value})).await.ok(200);
         app.open_to_all("prod", 1);

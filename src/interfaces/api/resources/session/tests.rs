@@ -65,7 +65,7 @@ async fn a_session_has_the_role_of_its_token_until_the_user_signs_out() {
     assert!(sign_out.header("set-cookie").contains("Max-Age=0"));
     assert!(!is_signed_in(&app, &first).await);
     assert!(is_signed_in(&app, &other).await);
-    assert_eq!(app.get("/activity").await.ok(200)["items"][0]["action"], "session.delete");
+    assert_eq!(app.get("/timeline?kind=access").await.ok(200)["items"][0]["action"], "session.delete");
 }
 
 #[tokio::test]

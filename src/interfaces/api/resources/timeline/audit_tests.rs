@@ -1,4 +1,4 @@
-//! Tests of the activity list for each role.
+//! Tests what the timeline shows of audit records, and to whom.
 
 use ampora_fleet::proposal::{Proposal, PutRolloutRules};
 use ampora_fleet::records::{ConfigStatus, RolloutRules};
@@ -7,18 +7,17 @@ use serde_json::{Value, json};
 
 use crate::testing::{TestApp, TestResponse};
 
-async fn get_activity(app: &TestApp, role: &str, query: &str) -> TestResponse {
-    let path = format!("/api/v1/activity{query}");
-    app.request(Method::GET, &path).role(role).send().await
+async fn get_as(app: &TestApp, role: &str, path: &str) -> TestResponse {
+    app.request(Method::GET, &format!("/api/v1{path}")).role(role).send().await
 }
 
-async fn items(app: &TestApp, role: &str, query: &str) -> Vec<Value> {
-    let list = get_activity(app, role, query).await.ok(200);
+async fn items(app: &TestApp, role: &str, path: &str) -> Vec<Value> {
+    let list = get_as(app, role, path).await.ok(200);
     list["items"].as_array().unwrap().clone()
 }
 
 async fn actions(app: &TestApp, query: &str) -> Vec<Value> {
-    let items = items(app, "viewer", query).await;
+    let items = items(app, "viewer", &format!("/timeline{query}")).await;
     items.into_iter().map(|item| item["action"].clone()).collect()
 }
 
@@ -47,43 +46,82 @@ async fn app_with_quarantine() -> TestApp {
 #[tokio::test]
 async fn changes_and_events_are_listed_in_one_order() {
     let app = app_with_quarantine().await;
-    let all_actions = ["group.quarantined", "group.put", "group.put", "version.create"];
+    let all_actions = ["group.quarantine", "group.put", "group.put", "version.create"];
     assert_eq!(actions(&app, "").await, all_actions);
-    assert_eq!(actions(&app, "?kind=version").await, ["version.create"]);
-    assert!(actions(&app, "?kind=vers").await.is_empty());
-    assert_eq!(actions(&app, "?actor=operator").await, &all_actions[1..]);
-    assert!(actions(&app, "?actor=rollout").await.is_empty());
+    assert_eq!(actions(&app, "?kind=rollout").await, &all_actions[..1]);
+    assert_eq!(actions(&app, "?kind=change").await, &all_actions[1..]);
+    assert_eq!(actions(&app, "?text=operator").await, &all_actions[1..]);
     assert_eq!(actions(&app, "?since=2023-11-14T22:13:20Z").await, all_actions);
     assert!(actions(&app, "?since=2023-11-14T22:13:21Z").await.is_empty());
     assert_eq!(actions(&app, "?until=2023-11-14T22:13:21Z").await, all_actions);
     assert!(actions(&app, "?until=2023-11-14T22:13:20Z").await.is_empty());
     assert_eq!(actions(&app, "?text=PROD").await, &all_actions[..3]);
     assert!(actions(&app, "?text=hunter").await.is_empty());
-    let first = get_activity(&app, "viewer", "?limit=3").await.ok(200);
+    let first = app.get("/timeline?limit=3").await.ok(200);
     let next = first["continue"].as_str().unwrap();
     let rest = actions(&app, &format!("?limit=3&continue={next}")).await;
     assert_eq!(rest, &all_actions[3..]);
-    let other_filter = get_activity(&app, "viewer", &format!("?kind=group&continue={next}")).await;
-    other_filter.problem(400, "continue_invalid");
-    let invalid_time = get_activity(&app, "viewer", "?since=yesterday").await;
-    invalid_time.problem(400, "invalid_parameter");
+    app.get(&format!("/timeline?kind=change&continue={next}")).await.problem(400, "continue_invalid");
+    app.get("/timeline?since=yesterday").await.problem(400, "invalid_parameter");
 }
 
 #[tokio::test]
-async fn only_admins_see_states_and_addresses_and_secrets_are_redacted() {
+async fn a_blocked_revision_is_a_warning_without_an_author() {
     let app = app_with_quarantine().await;
+    let event = items(&app, "viewer", "/timeline?group=prod").await.remove(0);
+    assert_eq!([&event["action"], &event["severity"]], ["group.quarantine", "warning"]);
+    assert_eq!(event["title"], "A gate has blocked prod revision 1");
+    assert!(event["detail"].as_str().unwrap().contains("1 agent failed"), "{event}");
+    assert_eq!(event["by"], Value::Null);
+}
+
+#[tokio::test]
+async fn secrets_are_redacted_and_only_the_audit_has_states_and_addresses() {
+    let app = app_with_quarantine().await;
+    app.record_incidents();
+    app.set_group("lab", json!({"selector": "env=lab"})).await;
+    app.set_group("lab", json!({"selector": "env=test"})).await;
+    let record = items(&app, "admin", "/audit").await.remove(0);
+    assert_eq!([&record["before"]["selector"], &record["after"]["selector"]], ["env=lab", "env=test"]);
+    let address = record["from"].as_str().unwrap();
+    assert!(!address.is_empty());
+    for role in ["viewer", "operator"] {
+        get_as(&app, role, "/audit").await.problem(403, "forbidden");
+    }
+
     for role in ["viewer", "operator", "admin"] {
-        let items = items(&app, role, "").await;
-        let text = json!(items).to_string();
-        assert!(!text.contains("hunter22"), "{role}: {text}");
-        let (event, change) = (&items[0], &items[1]);
-        assert_eq!((&event["actor"], &change["actor"]), (&Value::Null, &json!("operator")));
-        let message = event["message"].as_str().unwrap();
-        assert!(message.contains("1 agent failed"), "{message}");
-        let details = if role == "admin" { "changed who belongs to prod" } else { "changed group prod" };
-        assert_eq!(change["sentence"], details);
-        for key in ["before", "after", "from"] {
-            assert_eq!(change.get(key).is_some(), role == "admin", "{role} {key}");
+        let events = items(&app, role, "/timeline").await;
+        assert_eq!([&events[0]["text"], &events[0]["by"]], ["Changed who belongs to lab", "operator"]);
+        let text = Value::from(events).to_string();
+        assert!(text.contains("incident.opened") && text.contains("password=[REDACTED]"), "{role}: {text}");
+        for hidden in ["hunter22", "api_key", "env=", address] {
+            assert!(!text.contains(hidden), "{role} sees {hidden}: {text}");
         }
     }
+}
+
+#[tokio::test]
+async fn skipping_the_approval_of_many_groups_is_recorded_for_each() {
+    let app = TestApp::new();
+    app.upload_version("edge", "a: 1\n").await;
+    let names: Vec<String> = (1..=20).map(|number| format!("payments-production-europe-{number:02}")).collect();
+    for name in &names {
+        let group = json!({"selector": format!("env={name}"), "approval": "always", "configuration": {"name": "edge"}});
+        app.set_group(name, group).await;
+    }
+    app.upload_version("edge", "a: 2\n").await;
+    app.as_admin(Method::POST, "/configurations/edge/rollout?emergency=outage").json(&json!({})).send().await.ok(200);
+
+    for name in &names {
+        let events = items(&app, "viewer", &format!("/timeline?group={name}")).await;
+        let skips: Vec<_> = events.iter().filter(|event| event["action"] == "change.emergency").collect();
+        assert_eq!(skips.len(), 1, "{name}: {events:?}");
+        assert_eq!([&skips[0]["by"], &skips[0]["comment"]], ["admin", "outage"]);
+        assert!(skips[0]["text"].as_str().unwrap().contains(name.as_str()), "{name}: {events:?}");
+    }
+    let records = items(&app, "admin", "/audit?action=change.emergency").await;
+    let mut audited: Vec<&str> =
+        records.iter().flat_map(|record| record["target"].as_str().unwrap().split(", ")).collect();
+    audited.sort_unstable();
+    assert_eq!(audited, names);
 }

@@ -1,11 +1,16 @@
-//! Tests the order, the filters and the pages of the timeline.
+//! Tests the order, the filters and the pages of the timeline, and that its rows never change.
 
+use ampora_fleet::records::ReleaseReason;
+use ampora_ids::{Fence, NodeId};
+use ampora_storage_history::event::{EventKind, StreamId};
+use ampora_storage_history::query::{Item, Position};
 use ampora_time::timestamp::rfc3339;
 use http::Method;
 use serde_json::{Value, json};
 
 use crate::http::backend::Backend;
 use crate::testing::incidents::Watched;
+use crate::testing::{TestApp, WALL_TIME};
 
 /// Returns a node at which a change, an incident and a rollback follow each other, and the time before the change.
 async fn eventful() -> (Watched, String) {
@@ -55,19 +60,115 @@ async fn changes_and_incidents_are_listed_by_the_clock_with_their_comments() {
     );
 }
 
+/// Reads all pages of the timeline with this query.
+async fn all_rows(app: &TestApp, query: &str) -> Vec<Value> {
+    let mut rows = Vec::new();
+    let mut next = Some(String::new());
+    while let Some(token) = next {
+        let page = app.get(&format!("/timeline?{query}{token}")).await.ok(200);
+        rows.extend(page["items"].as_array().unwrap().iter().cloned());
+        next = page["continue"].as_str().map(|token| format!("&continue={token}"));
+    }
+    rows
+}
+
 #[tokio::test]
 async fn pages_of_any_size_add_up_to_the_whole() {
     let (node, _) = eventful().await;
-    let whole = node.app.get("/timeline").await.ok(200)["items"].take();
+    // One comment belongs to three rows, which small pages separate.
+    let groups = json!({"a": {"selector": "env=a"}, "b": {"selector": "env=b"}, "c": {"selector": "env=c"}});
+    node.app.write(Method::POST, "/apply?comment=new%20sites").json(&json!({"groups": groups})).send().await.ok(200);
+    let whole = node.app.get("/timeline").await.ok(200);
+    assert_eq!(whole["continue"], Value::Null);
     for limit in 1..=3 {
-        let (mut items, mut next) = (Vec::new(), Some(String::new()));
-        while let Some(token) = next {
-            let page = node.app.get(&format!("/timeline?limit={limit}{token}")).await.ok(200);
-            items.extend(page["items"].as_array().unwrap().iter().cloned());
-            next = page["continue"].as_str().map(|token| format!("&continue={token}"));
-        }
-        assert_eq!(Value::from(items), whole);
+        let rows = all_rows(&node.app, &format!("limit={limit}")).await;
+        assert_eq!(rows.iter().filter(|row| row["comment"] == "new sites").count(), 3);
+        assert_eq!(Value::from(rows), whole["items"]);
     }
+}
+
+/// The rows that the whole timeline and that of `prod` had when they were last read.
+#[derive(Default)]
+struct SeenRows([Vec<Value>; 2]);
+
+impl SeenRows {
+    /// Checks that the earlier rows are unchanged and in the same order, and that there are new ones if `is_longer`.
+    async fn check(&mut self, app: &TestApp, step: &str, is_longer: bool) {
+        let count = self.0[0].len();
+        for (seen, query) in self.0.iter_mut().zip(["limit=100", "group=prod"]) {
+            let rows = all_rows(app, query).await;
+            let is_known = |row: &&Value| seen.iter().any(|earlier| earlier["id"] == row["id"]);
+            let known: Vec<Value> = rows.iter().filter(is_known).cloned().collect();
+            assert_eq!(known, *seen, "{step}: {query}");
+            *seen = rows;
+        }
+        assert_eq!(self.0[0].len() > count, is_longer, "{step}");
+    }
+}
+
+#[tokio::test]
+async fn a_row_never_changes() {
+    let mut node = Watched::new().await;
+    let mut seen = SeenRows::default();
+    let leaving = node.agents[9];
+    let in_lab = node.app.add_agent(20, &[("env", "lab")]);
+    node.app.set_group("lab", json!({"selector": "env=lab"})).await;
+    node.app.upload_version("edge", "a: 2\n").await;
+    let change = node.app.write(Method::PUT, "/groups/prod?comment=less%20noise");
+    change.json(&json!({"configuration": {"name": "edge"}})).send().await.ok(200);
+    node.settle();
+    let labels = node.app.write(Method::PUT, &format!("/agents/{leaving}/labels"));
+    labels.json(&json!({"ring": "last"})).send().await.ok(200);
+    node.app.report_health(node.agents[0], "broken");
+    node.run(60);
+    seen.check(&node.app, "opened", true).await;
+
+    let failing = [node.agents[0], node.agents[1], in_lab];
+    for uid in failing {
+        node.app.report_health(uid, "broken");
+    }
+    node.run(60);
+    assert_eq!(node.column("/incidents?group=lab", "title").await, ["3 agents are unhealthy"]);
+    seen.check(&node.app, "continued", false).await;
+
+    for uid in failing {
+        node.app.report_health(uid, "");
+    }
+    node.run(30);
+    seen.check(&node.app, "closed", true).await;
+
+    node.app.report_health(node.agents[2], "broken");
+    node.run(60);
+    assert_eq!(node.column("/incidents?state=all", "until").await, [Value::Null]);
+    seen.check(&node.app, "reopened", true).await;
+
+    node.app.release(leaving, ReleaseReason::Goodbye);
+    assert_eq!(node.app.write(Method::DELETE, &format!("/agents/{leaving}")).send().await.status, 204);
+    seen.check(&node.app, "agent forgotten", true).await;
+    let texts = node.column("/timeline?kind=agent", "text").await;
+    assert_eq!(texts, ["Removed agent host-10", "Changed the labels of host-10"]);
+
+    assert_eq!(node.app.write(Method::DELETE, "/groups/prod?max_affected=10").send().await.status, 204);
+    seen.check(&node.app, "group deleted", true).await;
+}
+
+#[tokio::test]
+async fn the_report_of_an_agent_does_not_follow_it_to_another_group() {
+    let app = TestApp::new();
+    let uid = app.add_agent(1, &[("env", "prod")]);
+    let report = Item {
+        position: Position { at: WALL_TIME, stream: StreamId(9), seq: 1 },
+        node: NodeId(1),
+        fence: Fence(1),
+        kind: EventKind::Health,
+        body: json!({"healthy": true}).to_string(),
+    };
+    app.set_history(uid, vec![report]);
+    let query = format!("agent={uid}&kind=agent");
+    let before = all_rows(&app, &query).await;
+    assert_eq!(before[0]["text"], "The agent is healthy");
+    app.set_group("prod", json!({"selector": "env=prod"})).await;
+    assert_eq!(all_rows(&app, &query).await, before);
 }
 
 #[tokio::test]

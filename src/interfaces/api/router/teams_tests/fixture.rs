@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use ampora_fleet::proposal::{PutToken, SetFeatureLevel, TakeSample};
+use ampora_fleet::proposal::{PutToken, TakeSample};
 use ampora_fleet::records::{AgentUpdate, Health, Role, Token};
 use ampora_fleet::rows::{Row, RowKey};
-use ampora_fleet::state::FEATURE_LEVEL;
 use ampora_flow::{PerSignal, Rates, Signal, Sum};
 use ampora_ids::{Fence, InstanceUid, NodeId};
 use ampora_index::flow::{Board, FlowKey, SharedLoss, Tiers, Traffic};
@@ -105,7 +104,6 @@ impl TwoTeams {
     }
 
     pub(super) async fn with_objects(app: TestApp) -> Self {
-        app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
         app.upload_version(SHARED, "exporters: {debug: {verbosity: '${ampora:secret.level}'}}\n").await;
         app.add_package("otelcol@1.0.0", "linux-amd64");
         app.add_agent(0xbad, &[("env", "prod"), ("site", MARK)]);

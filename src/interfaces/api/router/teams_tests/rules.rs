@@ -1,7 +1,7 @@
 //! Tests the rules by which teams share one fleet: secrets, labels, groups without a team, pruning, notifications and names.
 
-use ampora_fleet::proposal::{NoteLosses, PutKeyring};
-use ampora_fleet::records::{GroupLoss, Role};
+use ampora_fleet::proposal::PutKeyring;
+use ampora_fleet::records::Role;
 use ampora_flow::Signal;
 use ampora_ids::KeyId;
 use ampora_index::flow::{Board, FlowKey, SharedLoss};
@@ -142,12 +142,42 @@ async fn a_team_sees_in_its_audit_what_an_administrator_did_to_its_objects() {
 }
 
 #[tokio::test]
+async fn a_team_reads_the_comment_on_a_change_of_several_owners_only_with_its_own_revision() {
+    let app = TwoTeams::without_objects().await;
+    app.upload_version(SHARED, "a: 1\n").await;
+    let group = |team: &str, priority: i32| {
+        let configuration = json!({"name": SHARED});
+        json!({"selector": "*", "team": team, "priority": priority, "configuration": configuration})
+    };
+    let both = |priority: i32| json!({"groups": {OURS: group(OURS, priority), THEIRS: group(THEIRS, priority)}});
+    let newest_comment = async |token: &str| {
+        read(&app, token, &format!("/timeline?group={OURS}&kind=change")).await["items"][0]["comment"].take()
+    };
+    send(&app, "admin", Method::POST, "/apply", both(0)).await;
+
+    send(&app, "admin", Method::PUT, &format!("/groups/{OURS}?comment=only+ours"), group(OURS, 1)).await;
+    assert_eq!(newest_comment(OURS).await, "only ours");
+
+    send(&app, "admin", Method::POST, &format!("/apply?comment=because+of+{MARK}"), both(2)).await;
+    assert_eq!(newest_comment("admin").await, format!("because of {MARK}"));
+    assert_eq!(newest_comment(OURS).await, Value::Null);
+    for path in ["/timeline", "/audit"] {
+        let seen = read(&app, OURS, path).await.to_string();
+        assert!(!seen.contains(MARK), "{path}: {seen}");
+    }
+    assert_eq!(read(&app, OURS, "/timeline?text=because").await["items"], json!([]));
+
+    app.upload_version(SHARED, "a: 2\n").await;
+    send(&app, "admin", Method::POST, &format!("/configurations/{SHARED}/rollout?comment=for+all"), json!({})).await;
+    assert_eq!(newest_comment(OURS).await, "for all");
+}
+
+#[tokio::test]
 async fn the_notification_of_a_team_gets_only_its_events() {
     let TwoTeams { app, .. } = TwoTeams::new().await;
-    let loss = |team: Option<&str>| {
-        (team.unwrap_or("").into(), Some(GroupLoss { team: team.map(Into::into), ..GroupLoss::default() }))
-    };
-    app.apply(NoteLosses { groups: [Some(OURS), Some(THEIRS), None].map(loss).into() }.into());
+    for team in [Some(OURS), Some(THEIRS), None] {
+        app.open_loss(team, team);
+    }
     let fleet = app.memory.view().fleet;
     let backlog = |name: &str| -> Vec<_> {
         let notices = fleet.backlog(fleet.notification(name).unwrap());
@@ -207,11 +237,18 @@ async fn a_team_that_takes_the_name_of_a_group_does_not_see_its_last_figures() {
     board.figures.losses.insert(place, SharedLoss { agents: 1, since: WALL_TIME });
     board.figures.note_teams(&app.memory.view().fleet);
     app.set_flow(board);
-    let sees_loss = async |team| read(&app, team, "/summary").await.to_string().contains("logs.example");
-    assert!(sees_loss(THEIRS).await);
+    let views_of_loss = async |team: &str| {
+        app.record_incidents();
+        let mut count = 0;
+        for path in ["/summary", "/incidents?state=all", "/timeline"] {
+            count += usize::from(read(&app, team, path).await.to_string().contains("logs.example"));
+        }
+        count
+    };
+    assert_eq!(views_of_loss(THEIRS).await, 3);
     assert_eq!(app.as_admin(Method::DELETE, "/groups/web").send().await.status, 204);
     send(&app, OURS, Method::PUT, "/groups/web", json!({"selector": "a=b"})).await;
-    assert!(!sees_loss(OURS).await);
+    assert_eq!(views_of_loss(OURS).await, 0);
 }
 
 #[tokio::test]

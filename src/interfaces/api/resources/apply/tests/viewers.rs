@@ -57,12 +57,25 @@ async fn a_right_and_a_wrong_guess_get_the_same_answer() {
 }
 
 #[tokio::test]
+async fn a_guess_of_an_earlier_value_does_not_get_the_number_of_its_revision() {
+    let (app, body) = app_with_secrets().await;
+    app.write(Method::PUT, "/groups/b").json(&json!({"variables": {"word": "other"}})).send().await.ok(200);
+    let earlier = json!({"variables": {"word": "hunter22"}});
+    let of_operator = app.dry_run_of_group("b", "operator", &earlier).await.ok(200);
+    assert_eq!(of_operator["effect"]["starts"][0]["to"]["revision_number"], 1);
+
+    assert_eq!(guess(&app, Method::PUT, "/groups/b", &earlier).await["effect"]["starts"], json!([]));
+    guess(&app, Method::POST, "/apply", &body).await;
+    guess(&app, Method::PUT, "/groups/b", &json!({"variables": {"word": "hunter22", "unused": "1"}})).await;
+}
+
+#[tokio::test]
 async fn a_viewers_template_is_not_rendered_with_stored_values() {
-    let (app, mut body) = app_with_secrets().await;
-    body["configurations"]["template"] = version("'${ampora:word}': 1\n");
     let mut answers = Vec::new();
-    // The second value would be refused in that template.
-    for word in ["hunter22", "hunter::22"] {
+    // The second value would be refused in that template. Each gets its own node, so that both have as many revisions.
+    for word in ["hunter33", "hunter::33"] {
+        let (app, mut body) = app_with_secrets().await;
+        body["configurations"]["template"] = version("'${ampora:word}': 1\n");
         app.write(Method::PUT, "/groups/b").json(&json!({"variables": {"word": word}})).send().await.ok(200);
         let answer = as_viewer(&app, Method::POST, "/apply?dry_run=true", &body).await.ok(200);
         answers.push(answer["effect"]["starts"][0]["to"].clone());

@@ -3,7 +3,6 @@
 use ampora_fleet::outcome::{EnrollmentRefusal, OpOutcome};
 use ampora_fleet::proposal::SessionOp;
 use ampora_fleet::records::{Principal, ReleaseReason};
-use ampora_fleet::state::FIRST_LEVEL;
 
 use super::*;
 
@@ -115,10 +114,12 @@ async fn an_unprotected_pod_with_only_the_labels_of_its_token_leaves_no_labels_b
 }
 
 #[tokio::test]
-async fn before_the_upgrade_is_finalized_an_agent_with_protected_labels_is_not_forgotten() {
-    let site = Site::at_level(FIRST_LEVEL, "always").await;
+async fn forgetting_an_agent_does_not_take_its_approved_labels() {
+    let site = Site::new("always").await;
     let uid = site.app.add_agent(3, &[]);
     site.approved(&format!("PUT /agents/{uid}/labels"), json!({"env": "prod"})).await;
     site.app.release(uid, ReleaseReason::Goodbye);
-    site.call("mara", &format!("DELETE /agents/{uid}"), Value::Null).await.problem(409, "approval_required");
+    site.make(&format!("DELETE /agents/{uid}"), Value::Null).await;
+    site.app.add_agent(3, &[]);
+    assert_eq!(site.group_of(uid).as_deref(), Some("prod"));
 }

@@ -1,8 +1,6 @@
 //! Tests that missing components are reported and prevent an assignment.
 
-use ampora_fleet::proposal::SetFeatureLevel;
 use ampora_fleet::records::AgentUpdate;
-use ampora_fleet::state::FEATURE_LEVEL;
 use ampora_ids::{BodyHash, InstanceUid};
 use http::Method;
 use serde_json::{Value, json};
@@ -108,7 +106,6 @@ async fn assignment_with_missing_components_requires_allow_missing() {
 #[tokio::test]
 async fn only_the_components_of_the_merged_file_are_required() {
     let app = app();
-    app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
     app.upload_version("edge", KAFKA).await;
     let part = "exporters: {kafka/a: null, debug: }\nservice::pipelines::logs::exporters: [debug]";
     app.upload_version("local", part).await;
@@ -126,7 +123,7 @@ async fn a_list_that_cannot_be_read_fails_the_check_and_an_absent_one_is_noted()
     app.upload_version("edge", &KAFKA.replace("kafka/a", "debug")).await;
     let mut body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
     let checked = app.write(Method::PUT, "/groups/prod?dry_run=true").json(&body).send().await.json();
-    let note = "the components of edge@1 are not checked for 1 agent of prod that reports none";
+    let note = "the components of revision 1 are not checked for 1 agent of prod that reports none";
     assert_eq!(checked["effect"]["notes"], json!([note]));
 
     let lost = AgentUpdate { components: Some(BodyHash([7; 32])), ..AgentUpdate::default() };

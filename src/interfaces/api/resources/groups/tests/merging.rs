@@ -1,8 +1,7 @@
 //! Tests of the rules for merging and filling in, and of what changes and checks say about merged files.
 
-use ampora_fleet::proposal::SetFeatureLevel;
-use ampora_fleet::records::{AgentUpdate, ConfigStatus, FileRules, PipelineSet};
-use ampora_fleet::state::FEATURE_LEVEL;
+use ampora_fleet::proposal::{Assign, Edit, PutGroup, Rendered};
+use ampora_fleet::records::{AgentUpdate, ConfigStatus, FileRules, PipelineSet, Source, Variables};
 use ampora_ids::InstanceUid;
 use http::Method;
 use serde_json::{Value, json};
@@ -23,18 +22,48 @@ exporters:
       X-Key: ${ampora:secret.key}
 service: {pipelines: {logs: {receivers: [otlp], processors: [filter, batch], exporters: [otlphttp]}}}
 ";
-const FIRST: &str = "processors: {transform: }\nservice::pipelines::logs::processors: [transform, filter]\n";
+const PART: &str = "processors: {transform: }\nservice::pipelines::logs::processors: [transform, filter]\n";
 
-/// Creates the group `prod` below feature level 2, with [`EDGE`] and the part [`FIRST`], and then raises the level.
-async fn upgraded() -> (TestApp, InstanceUid) {
+/// Returns a node with one agent, and the secret that [`EDGE`] needs.
+async fn app_without_group() -> (TestApp, InstanceUid) {
     let app = TestApp::new();
     let agent = app.add_agent(1, &[("env", "prod"), ("tenant", "4711")]);
     put_secret(&app, "first value").await.ok(201);
-    apply(&app, EDGE, FIRST).await.ok(200);
-    settle(&app, agent);
-    assert!(is_by_first_rules(&app, agent).await);
-    app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
     (app, agent)
+}
+
+/// Creates the group `prod`, whose agent runs [`EDGE`] with [`PART`].
+async fn app_with_part() -> (TestApp, InstanceUid) {
+    let (app, agent) = app_without_group().await;
+    apply(&app, EDGE, PART).await.ok(200);
+    settle(&app, agent);
+    (app, agent)
+}
+
+/// Creates the group `prod`, whose agent runs [`EDGE`] by [`FileRules::First`].
+async fn app_with_first_rules() -> (TestApp, InstanceUid) {
+    let (app, agent) = app_without_group().await;
+    post_apply(&app, &json!({"groups": {"prod": {"selector": "env=prod", "pace": "all-at-once"}}})).await.ok(200);
+    assign_by_first_rules(&app, agent, EDGE).await;
+    (app, agent)
+}
+
+/// Gives `prod` a release whose values are typed by [`FileRules::First`], as a restored backup can. No request makes one
+/// for files with labels, so this proposes the release of a short-lived group with other rules.
+async fn assign_by_first_rules(app: &TestApp, agent: InstanceUid, edge: &str) {
+    let mut with_model = declared_without_parts(edge);
+    with_model["groups"] =
+        json!({"model": {"selector": "env=none", "pace": "all-at-once", "configuration": {"name": "edge"}}});
+    post_apply(app, &with_model).await.ok(200);
+    let model = app.memory.view().fleet.group("model").unwrap().assigned.clone().unwrap();
+    assert_eq!(app.write(Method::DELETE, "/groups/model").send().await.status, 204);
+
+    let base = Source { rules: FileRules::First, ..model.base().into_owned() };
+    let rendered = Some(Box::new(Rendered { base, parts: Vec::new(), variables: Variables::new() }));
+    let assign = Assign::Version { configuration: "edge".into(), version: Some(model.version), rendered };
+    app.apply(Edit::PutGroup(PutGroup { name: "prod".into(), assign, ..PutGroup::default() }).into());
+    settle(app, agent);
+    assert!(is_by_first_rules(app, agent).await);
 }
 
 async fn put_secret(app: &TestApp, value: &str) -> TestResponse {
@@ -51,8 +80,19 @@ fn declared(edge: &str, part: &str) -> Value {
     })
 }
 
+fn declared_without_parts(edge: &str) -> Value {
+    json!({
+        "configurations": {"edge": {"files": [{"body": edge}]}},
+        "groups": {"prod": {"selector": "env=prod", "pace": "all-at-once", "configuration": {"name": "edge"}}},
+    })
+}
+
+async fn post_apply(app: &TestApp, body: &Value) -> TestResponse {
+    app.write(Method::POST, "/apply").json(body).send().await
+}
+
 async fn apply(app: &TestApp, edge: &str, part: &str) -> TestResponse {
-    app.write(Method::POST, "/apply").json(&declared(edge, part)).send().await
+    post_apply(app, &declared(edge, part)).await
 }
 
 fn settle(app: &TestApp, agent: InstanceUid) {
@@ -64,71 +104,73 @@ async fn file(app: &TestApp, agent: InstanceUid) -> String {
     desired(app, agent).await["files"][0]["body"].as_str().unwrap().to_owned()
 }
 
+/// Returns `true` if the agent's label has become a number, although a header is a string.
 async fn is_by_first_rules(app: &TestApp, agent: InstanceUid) -> bool {
     let file = file(app, agent).await;
-    let is_first = file.contains("X-Tenant: 4711\n");
-    assert_eq!(file.find("- filter") < file.find("- transform"), is_first, "{file}");
-    is_first
+    let is_number = file.contains("X-Tenant: 4711\n");
+    assert_eq!(file.contains("X-Tenant: \"4711\"\n"), !is_number, "{file}");
+    is_number
+}
+
+#[tokio::test]
+async fn a_part_places_its_processors_and_a_value_takes_the_type_of_its_setting() {
+    let (app, agent) = app_with_part().await;
+    let merged = file(&app, agent).await;
+    assert!(merged.find("- transform").unwrap() < merged.find("- filter").unwrap(), "{merged}");
+    assert!(!is_by_first_rules(&app, agent).await);
 }
 
 #[tokio::test]
 async fn an_unchanged_apply_and_a_new_secret_keep_the_rules() {
-    let (app, agent) = upgraded().await;
+    let (app, agent) = app_with_first_rules().await;
     let before = desired(&app, agent).await;
-    assert_eq!(apply(&app, EDGE, FIRST).await.ok(200)["changes"], json!([]));
+    let unchanged = declared_without_parts(EDGE);
+    assert_eq!(post_apply(&app, &unchanged).await.ok(200)["changes"], json!([]));
     let same = json!({"priority": 1, "configuration": {"name": "edge"}, "variables": {"unused": "1"}});
     assert_eq!(put_group(&app, "prod", same).await.ok(200)["effect"]["changed"], 0);
-    let mut renamed = declared(EDGE, FIRST);
-    (renamed["groups"], renamed["prune"]) = (json!({"live": renamed["groups"]["prod"]}), json!(true));
+    let mut renamed = unchanged.clone();
+    renamed["groups"] = json!({"live": unchanged["groups"]["prod"]});
+    renamed["prune"] = json!(true);
     let tried = app.write(Method::POST, "/apply?dry_run=true").json(&renamed).send().await.ok(200);
     assert_eq!(tried["effect"]["changed"], 0);
     assert_eq!(desired(&app, agent).await, before);
 
     assert_eq!(put_secret(&app, "second value").await.ok(200)["effect"]["changed"], 1);
     assert!(is_by_first_rules(&app, agent).await);
-    assert_eq!(apply(&app, EDGE, FIRST).await.ok(200)["effect"]["changed"], 0);
+    assert_eq!(post_apply(&app, &unchanged).await.ok(200)["effect"]["changed"], 0);
 }
 
 #[tokio::test]
-async fn another_change_shows_what_the_new_rules_do_and_going_back_restores_the_old_ones() {
-    for way_back in ["revert", "revert to", "apply"] {
-        let (app, agent) = upgraded().await;
+async fn another_change_brings_the_new_rules_and_going_back_restores_the_old_ones() {
+    for rollback in ["revert", "revert to", "apply"] {
+        let (app, agent) = app_with_first_rules().await;
         let hash = desired(&app, agent).await["hash"].clone();
-        let effect = apply(&app, &format!("{EDGE}# new\n"), FIRST).await.ok(200)["effect"].clone();
-        let diff = effect["diffs"][0]["text"].as_str().unwrap();
-        assert!(diff.contains("# the value on line 7 in edge@2 takes its type from its setting\n"), "{diff}");
-        assert!(diff.contains("+++ merged by rules 2") && diff.contains("\n+        - "), "{diff}");
-        assert!(effect["notes"].to_string().contains("prod gets the newer rules"), "{effect}");
+        post_apply(&app, &declared_without_parts(&format!("{EDGE}# new\n"))).await.ok(200);
         assert!(!is_by_first_rules(&app, agent).await);
         settle(&app, agent);
         let revert = |body| app.write(Method::POST, "/groups/prod/revert").json(&body).send();
-        match way_back {
+        match rollback {
             "revert" => revert(json!({})).await,
             "revert to" => revert(json!({"to": "edge@1"})).await,
-            _ => apply(&app, EDGE, FIRST).await,
+            _ => post_apply(&app, &declared_without_parts(EDGE)).await,
         }
         .ok(200);
-        assert_eq!(desired(&app, agent).await["hash"], hash, "{way_back}");
+        assert_eq!(desired(&app, agent).await["hash"], hash, "{rollback}");
     }
 }
 
 #[tokio::test]
 async fn apply_does_not_bring_back_under_new_rules_what_was_withdrawn_under_the_old_ones() {
-    let app = TestApp::new();
-    let agent = app.add_agent(1, &[("env", "prod"), ("tenant", "4711")]);
-    put_secret(&app, "first value").await.ok(201);
-    for part in ["processors: {batch: {timeout: 1s}}", FIRST] {
-        apply(&app, EDGE, part).await.ok(200);
-        settle(&app, agent);
-    }
+    let (app, agent) = app_with_first_rules().await;
+    let withdrawn = format!("{EDGE}# new\n");
+    assign_by_first_rules(&app, agent, &withdrawn).await;
     app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
-    app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
-    assert_eq!(apply(&app, EDGE, FIRST).await.ok(200)["skipped"][0]["group"], "prod");
+    assert_eq!(post_apply(&app, &declared_without_parts(&withdrawn)).await.ok(200)["skipped"][0]["group"], "prod");
 }
 
 #[tokio::test]
 async fn files_to_which_the_rules_make_no_difference_keep_their_hash() {
-    let (app, _) = upgraded().await;
+    let app = TestApp::new();
     app.upload_version("plain", "exporters:\n  otlphttp:\n    headers:\n      X-Tenant: ${ampora:tenant}\n").await;
     for (tenant, rules) in [("acme", FileRules::First), ("4711", FileRules::Second)] {
         let group = json!({"selector": "a=b", "configuration": {"name": "plain"}, "variables": {"tenant": tenant}});
@@ -139,7 +181,7 @@ async fn files_to_which_the_rules_make_no_difference_keep_their_hash() {
 
 #[tokio::test]
 async fn errors_of_the_check_do_not_block_the_way_back_or_a_new_secret() {
-    let (app, agent) = upgraded().await;
+    let (app, agent) = app_with_part().await;
     // A group runs these errors, as it runs those that the check has learned since.
     let (edge, part) = (format!("{EDGE}unknown: 1\n"), "service::pipelines::logs::exporters: [lost]");
     let mut faulty = declared(&edge, part);
@@ -150,14 +192,14 @@ async fn errors_of_the_check_do_not_block_the_way_back_or_a_new_secret() {
     let renewed = put_secret(&app, "second value").await.ok(200);
     assert!(!renewed["effect"]["notes"].to_string().contains("errors"), "{renewed}");
     settle(&app, agent);
-    apply(&app, EDGE, FIRST).await.ok(200);
+    apply(&app, EDGE, PART).await.ok(200);
     settle(&app, agent);
     assert_eq!(apply(&app, &edge, part).await.ok(200)["effect"]["changed"], 1);
 }
 
 #[tokio::test]
 async fn a_change_names_conflicting_orders_warnings_and_lines_without_effect() {
-    let (app, _) = upgraded().await;
+    let (app, _) = app_with_part().await;
     let conflict = apply(&app, EDGE, "service::pipelines::logs::processors: [batch, filter]").await;
     assert!(conflict.problem(422, "parts_conflict")["detail"].to_string().contains("has one order on line 9"));
     let part = "\
@@ -172,7 +214,7 @@ service::pipelines::logs::processors: [batch, memory_limiter]
 
 #[tokio::test]
 async fn a_removed_exporter_is_a_removed_destination_and_no_divergence() {
-    let (app, agent) = upgraded().await;
+    let (app, agent) = app_with_part().await;
     let part =
         "exporters: {otlphttp: null, otlp: {endpoint: 'new.example:1'}}\nservice::pipelines::logs::exporters: [otlp]";
     app.upload_version("swap", part).await;
@@ -192,7 +234,7 @@ async fn a_removed_exporter_is_a_removed_destination_and_no_divergence() {
 
 #[tokio::test]
 async fn a_draft_is_judged_by_the_merged_file() {
-    let (app, _) = upgraded().await;
+    let (app, _) = app_with_part().await;
     let check = async |name: &str, role: &str, draft: &str| {
         let body = json!({"group": "prod", "configuration": name, "files": [{"body": draft}]});
         let checked = app.request(Method::POST, "/api/v1/configurations/check").role(role).json(&body).send().await;
@@ -201,7 +243,7 @@ async fn a_draft_is_judged_by_the_merged_file() {
         let findings: Vec<_> = findings.map(|it| format!("{} {}", it["rule"].as_str().unwrap(), it["line"])).collect();
         (findings.join(", "), checked)
     };
-    let (findings, checked) = check("extra", "operator", FIRST).await;
+    let (findings, checked) = check("extra", "operator", PART).await;
     assert_eq!((&*findings, &checked["merge_order"]), ("", &json!(["edge@1", "this draft"])));
     assert_eq!(checked["pipelines"][0]["processors"], json!(["transform", "filter", "batch"]));
     for (name, draft, expected) in [
@@ -213,7 +255,7 @@ async fn a_draft_is_judged_by_the_merged_file() {
     ] {
         assert_eq!(check(name, "operator", draft).await.0, expected, "{draft}");
     }
-    apply(&app, &EDGE.replace("${ampora:secret.key}", "a\n    password: hunter22"), FIRST).await.ok(200);
+    apply(&app, &EDGE.replace("${ampora:secret.key}", "a\n    password: hunter22"), PART).await.ok(200);
     for (role, guess, conflicts) in [("operator", "hunter23", true), ("viewer", "hunter23", false)] {
         let (findings, _) = check("extra", role, &format!("exporters:\n  otlphttp:\n    password: {guess}")).await;
         assert_eq!(findings.contains("parts_conflict"), conflicts, "{findings}");

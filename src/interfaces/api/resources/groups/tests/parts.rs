@@ -74,7 +74,11 @@ async fn only_the_agents_whose_files_change_are_offered_a_part_or_become_canarie
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!((&group["settled"]["parts"], &group["confirmed"]), (&json!(["export@1"]), &json!(3)));
     assert_eq!(group["running"].as_array().unwrap().len(), 1, "{group}");
-    assert_eq!(config(&app, other).await, before);
+    // The new revision gives this agent the files that it has, so the agent runs it without an offer.
+    let mut expected = before;
+    expected["revision_number"] = json!(2);
+    expected["revision_summary"] = json!("added part export");
+    assert_eq!(config(&app, other).await, expected);
 }
 
 #[tokio::test]
@@ -151,7 +155,8 @@ async fn an_agent_without_a_label_keeps_what_it_runs_until_it_gets_one() {
     assert_eq!([&held["why"], &held["error"]], ["cannot_render", "the agent lacks the label zone"]);
     assert!(held["desired_hash"].is_null());
     let warnings = app.get("/groups/prod").await.ok(200)["warnings"].to_string();
-    assert!(warnings.contains("edge@1+export@2 cannot be rendered for 1 member"), "{warnings}");
+    assert!(warnings.contains("revision 2 cannot be rendered for 1 member"), "{warnings}");
+    app.record_incidents();
     let concern = app.get("/summary").await.ok(200)["attention"][0].clone();
     assert_eq!((&concern["code"], &concern["agents"]), (&json!("cannot_render"), &json!(1)), "{concern}");
     assert_ne!(config(&app, first).await["desired_hash"], config(&app, second).await["desired_hash"]);
@@ -280,8 +285,8 @@ async fn the_combinations_of_both_releases_are_listed_with_their_own_variables()
         let versions = json!([
             {"name": "edge@1", "override": false, "variables": {}},
             {"name": "edge@1", "override": false, "variables": {"host": host}},
-            {"name": "export@2", "override": false, "variables": {"host": host}},
-            {"name": "verbose@1", "override": true, "variables": {"host": host}},
+            {"name": "export@2", "override": false, "rules": 2, "variables": {"host": host}},
+            {"name": "verbose@1", "override": true, "rules": 2, "variables": {"host": host}},
         ]);
         assert_eq!(list["versions"], versions);
     }

@@ -35,12 +35,13 @@ async fn a_new_version_of_a_part_skips_a_group_whose_configuration_is_quarantine
     quarantine(&app, json!({"configuration": {"name": "edge"}}), agents[0]).await;
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!([&group["quarantined"]["parts"], &group["running"][0]["parts"]], [&json!(["export@1"]); 2]);
+    app.record_incidents();
     let attention = app.get("/summary").await.ok(200)["attention"].to_string();
-    assert!(attention.contains("prod could not roll out edge@2+export@1"), "{attention}");
+    assert!(attention.contains("prod could not roll out revision 3"), "{attention}");
 
     let moved = roll_out_new_version(&app, "export", "exporters: {nop: }\n").await;
     assert_eq!([&moved["groups"], &moved["effect"]["starts"]], [&json!([]); 2]);
-    assert!(moved["effect"]["notes"].to_string().contains("prod is skipped, because edge@2+export@1"), "{moved}");
+    assert!(moved["effect"]["notes"].to_string().contains("prod is skipped, because revision 3"), "{moved}");
     assert_eq!(desired(&app, agents[1]).await["sources"], json!(["edge@1", "export@1"]));
     assert_eq!(roll_out_new_version(&app, "edge", &format!("{BASE}# good\n")).await["groups"], json!(["prod"]));
 }

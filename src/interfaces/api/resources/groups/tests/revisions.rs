@@ -1,7 +1,6 @@
 //! Tests how revisions are numbered, compared and returned to.
 
-use ampora_fleet::proposal::{SetFeatureLevel, Step};
-use ampora_fleet::state::FEATURE_LEVEL;
+use ampora_fleet::proposal::Step;
 use ampora_fleet::state::limits::REVISIONS_KEPT;
 
 use super::*;
@@ -150,20 +149,4 @@ async fn the_oldest_revisions_go_and_their_numbers_are_not_used_again() {
         node.change(json!({"configuration": {"name": "edge"}, "variables": {"size": size.to_string()}})).await;
     }
     assert_eq!(node.column(REVISIONS, "number").await, Vec::from_iter((3..=REVISIONS_KEPT + 2).rev()));
-}
-
-#[tokio::test]
-async fn a_group_of_the_first_level_gets_numbers_with_the_upgrade() {
-    let app = TestApp::new();
-    let agent = app.add_agent(1, &[]);
-    for text in ["a: 1\n", "a: 2\n"] {
-        app.upload_version("edge", text).await;
-        app.set_group("prod", json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": "edge"}})).await;
-        app.answer_offers(&[agent], ConfigStatus::Applied, "");
-        app.take_step("prod", Step::End);
-    }
-    assert_eq!(app.get("/groups/prod").await.ok(200)["revision_number"], Value::Null);
-    app.apply(SetFeatureLevel { level: FEATURE_LEVEL }.into());
-    let group = app.get("/groups/prod").await.ok(200);
-    assert_eq!((&group["revision_number"], &group["revision_summary"]), (&json!(2), &json!("edge@1 → edge@2")));
 }

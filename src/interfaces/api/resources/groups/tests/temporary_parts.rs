@@ -85,8 +85,8 @@ async fn a_failure_ends_the_part_and_is_not_held_against_the_open_rollout() {
     app.plan_rollouts();
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!([&group["parts"], &group["failed"], &group["rollout"]], [&json!([]), &json!(0), &rollout]);
-    let activity = app.get("/activity").await.ok(200).to_string();
-    assert!(activity.contains("part.failed") && activity.contains("verbose@1 in prod"), "{activity}");
+    let timeline = app.get("/timeline?group=prod").await.ok(200).to_string();
+    assert!(timeline.contains("part.failed") && timeline.contains("verbose@1 in prod"), "{timeline}");
 }
 
 #[tokio::test]
@@ -176,6 +176,7 @@ async fn an_agent_that_cannot_be_rid_of_an_ended_part_is_shown() {
     app.answer_offers(&[late], ConfigStatus::Applied, "");
     set_labels(&app, late, json!({})).await;
     let concern = async || {
+        app.record_incidents();
         let attention = app.get("/summary").await.ok(200)["attention"].clone();
         attention.as_array().unwrap().iter().find(|it| it["code"] == "ended_part").cloned()
     };

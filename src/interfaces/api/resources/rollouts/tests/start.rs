@@ -98,7 +98,7 @@ async fn a_version_is_rendered_and_checked_like_any_assignment() {
 }
 
 #[tokio::test]
-async fn opening_a_stage_and_pausing_at_a_gate_are_listed_as_activity() {
+async fn opening_a_stage_and_pausing_at_a_gate_are_in_the_timeline() {
     let (app, mut body) = app_and_request().await;
     body["on_gate"] = json!("pause");
     let rollout = start(&app, "", &body).await.ok(201);
@@ -108,13 +108,15 @@ async fn opening_a_stage_and_pausing_at_a_gate_are_listed_as_activity() {
         app.report_config(uid, hash, ConfigStatus::Failed, "no exporter");
     }
     app.plan_rollouts();
-    let activity = app.get("/activity?kind=rollout").await.ok(200);
-    for (index, action, message) in
-        [(0, "rollout.gate_paused", "3 agents failed"), (1, "rollout.stage_opened", "stage 1 of 1")]
-    {
-        let item = &activity["items"][index];
-        assert_eq!([&item["action"], &item["target"]], [action, "edge@2 to prod"]);
-        assert_eq!(item["actor"], Value::Null);
-        assert!(item["message"].as_str().unwrap().starts_with(message), "{item}");
+    let timeline = app.get("/timeline?kind=rollout&group=prod").await.ok(200);
+    let paused = "A gate has paused prod revision 2: edge@1 → edge@2. The reason is: 3 agents failed";
+    for (index, action, severity, text) in [
+        (0, "rollout.gate_paused", "warning", paused),
+        (1, "rollout.stage_opened", "progress", "prod revision 2 has reached stage 1 of 1"),
+    ] {
+        let event = &timeline["items"][index];
+        assert_eq!([&event["action"], &event["severity"]], [action, severity]);
+        assert_eq!([&event["by"], &event["rollout"]], [&Value::Null, &rollout["id"]]);
+        assert!(event["text"].as_str().unwrap().starts_with(text), "{event}");
     }
 }

@@ -2,7 +2,7 @@
 
 use ampora_changes::{ChangeError, RequestedChange};
 use ampora_fleet::proposal::{Assign, ChangeRegion, Edit, Origin, PutGroup, RegionStep, Start};
-use ampora_fleet::records::{Gate, Grant, Invitation, Role};
+use ampora_fleet::records::{Grant, Invitation, Role};
 use ampora_time::DeadlineTime;
 
 use super::*;
@@ -64,7 +64,7 @@ async fn revoking_a_value_that_an_open_rollout_drops_needs_that_rollout_and_a_ro
     assert_eq!(named["effect"]["changed"], 1);
     assert_eq!(revoked_concern(&app).await.unwrap(), "warning");
 
-    super::roll_back(&app).await;
+    stop_after_revocation(&app).await;
     assert_eq!(revoked_concern(&app).await.unwrap(), "error");
     put(&app, "?now=leak", json!({"value": "second value"})).await.ok(200);
     app.open_to_all("prod", 1);

@@ -16,8 +16,6 @@ async fn put_all(app: &TestApp, query: &str, body: &Value) -> TestResponse {
 /// Creates the first pair, and the group `prod`, whose agent runs it.
 async fn app_with_pair() -> (TestApp, InstanceUid) {
     let app = TestApp::new();
-    put_all(&app, "", &pair(1)).await.problem(503, "unavailable");
-    app.apply(SetFeatureLevel { level: 2 }.into());
     put_all(&app, "", &pair(1)).await.ok(200);
     assign(&app, "prod", PAIR, json!({})).await.ok(201);
     let agent = app.add_agent(1, &[("env", "prod")]);
