@@ -45,7 +45,6 @@ const STAMP_PERIOD: Duration = Duration::from_millis(500);
 /// The configuration of consensus on one node.
 #[derive(Clone, Debug)]
 pub struct ConsensusConfig {
-    /// The node.
     pub node: NodeId,
     /// The address at which other nodes reach this one.
     pub address: String,

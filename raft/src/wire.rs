@@ -158,7 +158,6 @@ impl ProposeError {
 pub enum MemberStep {
     /// Adds a node as a learner. The leader sends it the log, however far behind it is.
     AddLearner {
-        /// The node.
         node: NodeId,
         /// The address at which peers reach the node. It is only displayed.
         address: String,

@@ -62,9 +62,7 @@ pub(super) struct NodeParts {
     pub(super) consensus: Consensus,
     /// The clocks.
     pub(super) clock: Arc<dyn Clock>,
-    /// The store.
     pub(super) store: Arc<Store>,
-    /// The metrics.
     pub(super) metrics: Metrics,
     /// The connections to other nodes.
     pub(super) peering: Arc<Peering>,

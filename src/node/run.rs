@@ -86,7 +86,6 @@ pub enum RunError {
         "node {node} already runs at {address}, and this data directory is a copy of that node's directory: stop that process first, or start this one with an empty directory and let it join as a new node"
     )]
     Copied {
-        /// The node.
         node: NodeId,
         /// The peer address of the other process.
         address: Arc<str>,
@@ -117,7 +116,6 @@ pub enum RunError {
     Listen {
         /// The configuration key.
         key: &'static str,
-        /// The address.
         address: SocketAddr,
         /// The I/O error.
         source: io::Error,

@@ -84,6 +84,7 @@ fn incident() -> Incident {
         alert: alert(),
         until: Some(WallTime::from_ms(6)),
         changed_at: FleetTime::from_ms(7),
+        earlier_groups: vec!["old".into()],
         relapses: 2,
         opened_as: AlertCode::RolloutPaused,
         events: vec![event(Transition::Opened, 8), event(Transition::Closed, 9)],

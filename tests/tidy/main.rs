@@ -14,6 +14,7 @@ mod layers;
 mod manifests;
 mod pages;
 mod release;
+mod style;
 mod suites;
 mod tree;
 mod words;
@@ -31,6 +32,8 @@ const CHECKS: &[(&str, Check)] = &[
     ("modules use only allowed imports", imports::misplaced),
     ("the protocol performs no I/O", imports::io_in_the_protocol),
     ("long-lived tasks are supervised", imports::unsupervised),
+    ("product code is plain Rust", style::hard_to_read),
+    ("public items are documented", style::undocumented),
     ("modules import in one direction", layers::violations),
     ("crates match the diagram of the architecture", manifests::against_the_diagram),
     ("crates have only allowed dependencies", manifests::rule_violations),

@@ -36,7 +36,6 @@ impl Outgoing {
 /// The result of processing one message.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MessageOutcome {
-    /// The reply.
     pub reply: Outgoing,
     /// The reported state; `None` for a heartbeat or a repetition.
     pub report: Option<Box<Report>>,

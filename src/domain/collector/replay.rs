@@ -67,7 +67,6 @@ const DOUBTS: [(&[&str], &str); 3] = [
 /// The components of the collector that replays.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Build {
-    /// Its version.
     pub version: String,
     /// The names of its types, by section and by the spelling that holds for all versions.
     types: BTreeMap<(String, String), String>,
@@ -115,11 +114,9 @@ pub enum Treatment {
 /// A processor in a pipeline, or a connector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// Its ID.
     pub id: String,
     /// Its type, in the spelling without underscores.
     pub kind: String,
-    /// Its treatment.
     pub treatment: Treatment,
     /// Its settings as they are replayed, in the flow style of YAML.
     pub settings: String,
@@ -167,9 +164,7 @@ impl Step {
 /// A pipeline in a replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lane {
-    /// Its ID.
     pub id: String,
-    /// Its signal.
     pub signal: Signal,
     /// The IDs of its receivers, including connectors.
     pub receivers: Vec<String>,

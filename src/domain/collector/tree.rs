@@ -38,7 +38,6 @@ pub struct SourceRange {
     pub line: usize,
     /// The start column.
     pub column: usize,
-    /// The end line.
     pub end_line: usize,
     /// The column after the last character.
     pub end_column: usize,

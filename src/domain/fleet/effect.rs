@@ -38,22 +38,11 @@ pub enum Effect {
         name: Arc<str>,
     },
     /// A dispatch was created or changed.
-    DispatchChanged {
-        /// The dispatch.
-        dispatch: DispatchId,
-    },
+    DispatchChanged { dispatch: DispatchId },
     /// A delivery was queued or changed.
-    DeliveryChanged {
-        /// The dispatch.
-        dispatch: DispatchId,
-        /// The agent.
-        agent: InstanceUid,
-    },
+    DeliveryChanged { dispatch: DispatchId, agent: InstanceUid },
     /// A node registered or its liveness changed.
-    NodeChanged {
-        /// The node.
-        node: NodeId,
-    },
+    NodeChanged { node: NodeId },
     /// A token changed.
     TokensChanged,
     /// A named lease was granted, released or lost.
@@ -64,8 +53,5 @@ pub enum Effect {
     /// The trusted peers or their addresses changed.
     PeersChanged,
     /// The record of a rollout was created, changed or removed. Desired configurations depend only on groups.
-    RolloutChanged {
-        /// The rollout.
-        rollout: RolloutId,
-    },
+    RolloutChanged { rollout: RolloutId },
 }

@@ -79,14 +79,12 @@ outcomes! {
     Done,
     /// The node is registered with a new epoch.
     Registered as Registration {
-        /// The epoch.
         epoch: Epoch,
     },
     /// One result for each operation of a batch.
     Batch(Vec<OpOutcome>),
     /// The version exists.
     Version as StoredVersion {
-        /// The version.
         version: Arc<Version>,
         /// False if the newest version already had the same content.
         created: bool,
@@ -230,7 +228,6 @@ pub enum Rejection {
     /// The version does not exist.
     #[error("there is no version {version} of configuration {configuration}")]
     UnknownVersion {
-        /// The configuration.
         configuration: Arc<str>,
         /// The number.
         version: u32,
@@ -298,7 +295,6 @@ pub enum Rejection {
     LeaseBusy {
         /// The holder.
         node: NodeId,
-        /// Its fence.
         fence: Fence,
     },
     /// The proposer does not hold the lease under this fence.
@@ -356,7 +352,6 @@ pub enum Rejection {
     /// A group uses the configuration.
     #[error("group {group} uses configuration {configuration}")]
     ConfigurationInUse {
-        /// The configuration.
         configuration: Arc<str>,
         /// The first group that uses it.
         group: Arc<str>,
@@ -407,7 +402,6 @@ pub enum Rejection {
     /// A group uses the secret, or its open rollout may return to it.
     #[error("group {group} uses secret {secret}")]
     SecretInUse {
-        /// The secret.
         secret: Arc<str>,
         /// The first group that uses it.
         group: Arc<str>,

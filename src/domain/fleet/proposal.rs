@@ -44,7 +44,6 @@ pub struct Entry {
     pub wall_time: WallTime,
     /// The author of the proposal, and the key that identifies a retry.
     pub origin: Origin,
-    /// The proposal.
     pub proposal: Proposal,
 }
 

@@ -59,7 +59,6 @@ pub struct Report {
 pub struct ReceiverRates {
     /// The ID in the configuration.
     pub id: Arc<str>,
-    /// The signal.
     pub signal: Signal,
     /// Items taken per second.
     pub accepted: f64,
@@ -72,7 +71,6 @@ pub struct ReceiverRates {
 pub struct ProcessorRates {
     /// The ID in the configuration.
     pub id: Arc<str>,
-    /// The signal.
     pub signal: Signal,
     /// Items passed on per second.
     pub passed: f64,
@@ -85,7 +83,6 @@ pub struct ProcessorRates {
 pub struct ExporterRates {
     /// The ID in the configuration.
     pub id: Arc<str>,
-    /// The signal.
     pub signal: Signal,
     /// The `host:port`, if an export has named it.
     pub destination: Option<Arc<str>>,

@@ -23,7 +23,6 @@ pub const MAX_POINTS: usize = 16;
 /// The entrance or the exit of pipelines.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TapPoint {
-    /// The signal.
     pub signal: Signal,
     /// The IDs of the receivers, or at an exit those of the exporters.
     pub components: Vec<Arc<str>>,

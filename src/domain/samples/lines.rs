@@ -18,7 +18,6 @@ use crate::batch::{Batch, Data};
 pub struct SampleFile {
     /// The group from which the sample was taken.
     pub group: Option<Arc<str>>,
-    /// The batches.
     pub batches: Vec<Batch>,
 }
 

@@ -8,7 +8,6 @@
 //!
 //! A client may be older or newer than the node that it calls. Responses therefore ignore unknown fields, an enum keeps
 //! an unknown name, and a field that is added after a release must be optional. Requests reject unknown fields.
-#![expect(missing_docs, reason = "a field has no description if its name says everything")]
 
 #[macro_use]
 mod closed_enum;

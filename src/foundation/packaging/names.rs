@@ -137,7 +137,6 @@ impl FromStr for Platform {
 /// The text is a comment in YAML, so it does no harm if it reaches a collector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Choice {
-    /// The package.
     pub package: PackageId,
     /// The hash of its file.
     pub file: Digest,

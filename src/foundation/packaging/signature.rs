@@ -22,9 +22,7 @@ pub struct Content {
 /// All that a signature vouches for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
-    /// The package.
     pub package: PackageId,
-    /// The platform.
     pub platform: Platform,
     /// The file that is downloaded, of at most [`FILE_BYTES_MAX`] bytes.
     pub file: Content,
@@ -62,7 +60,6 @@ impl fmt::Display for PublicKey {
 /// A manifest with a signature of its text. It is written as that text, the key, and the signature in hexadecimal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Signature {
-    /// The manifest.
     pub manifest: Manifest,
     /// The key that is said to have signed it.
     pub key: PublicKey,

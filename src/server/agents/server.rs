@@ -27,7 +27,6 @@ use crate::sessions::full_states::FullStateLimiter;
 /// This node's identity in its proposals. The epoch is kept in [`LocalLiveness`].
 #[derive(Clone, Copy, Debug)]
 pub struct Proposer {
-    /// The node.
     pub node: NodeId,
     /// New agents beyond this many are refused (`agents.max`).
     pub agents_max: u32,

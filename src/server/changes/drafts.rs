@@ -31,7 +31,6 @@ const RULES_OF_THE_TEXT: [&str; 4] = ["foreign_file", "ignored_document", "inval
 pub struct Draft<'a> {
     /// The name of the configuration.
     pub configuration: &'a str,
-    /// The files.
     pub files: &'a Files,
     /// Whether the caller may not know secrets. A conflict could otherwise confirm a guess.
     pub hides_secrets: bool,

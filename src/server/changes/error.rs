@@ -17,7 +17,6 @@ use ampora_text::pluralize;
 
 /// The reason why a change is refused. A `pointer` is a JSON pointer into the request.
 #[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum ChangeError {
     /// The fleet would reject the proposal.
     #[error("{0}")]

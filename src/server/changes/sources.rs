@@ -19,7 +19,6 @@ const NOTES_MAX: usize = 5;
 /// The source of a request, which belongs to the team to which the fleet is narrowed.
 #[derive(Clone, Debug)]
 pub struct NamedSource {
-    /// The name.
     pub name: Arc<str>,
     /// The commit of the request.
     pub commit: Option<Arc<str>>,

@@ -31,9 +31,7 @@ const ABSENCE_MS: u64 = 120_000;
 pub struct TapSearch<'a> {
     /// The stored bodies.
     pub bodies: &'a dyn Bodies,
-    /// The fleet.
     pub fleet: &'a Fleet,
-    /// The group.
     pub group: &'a Group,
     /// The agents whose queue a restart would discard.
     pub stuck: &'a BTreeSet<InstanceUid>,

@@ -39,7 +39,6 @@ pub struct NodeIdentity {
 pub struct RunningNode {
     /// The process ID.
     pub pid: u32,
-    /// The node ID.
     pub node_id: u64,
     /// The program's version.
     pub version: String,

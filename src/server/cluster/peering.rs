@@ -40,7 +40,6 @@ pub enum PeeringError {
     /// The peer listener cannot be opened.
     #[error("cannot listen on {address} (`peer.listen`)")]
     Listen {
-        /// The address.
         address: SocketAddr,
         /// The I/O error.
         source: io::Error,

@@ -43,7 +43,6 @@ const EVENT_OVERHEAD_BYTES: usize = 256;
 pub struct PendingEvent {
     /// The time of the event.
     pub at: WallTime,
-    /// The agent.
     pub agent: InstanceUid,
     /// The fence of the agent's session: a number that grows each time a node takes ownership of the agent.
     pub fence: Fence,

@@ -25,7 +25,6 @@ use super::postgres::PostgresHandle;
 /// A page of an agent's history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HistorySlice {
-    /// The page.
     pub page: PartialPage,
     /// Whether every source answered and was up to date.
     pub complete: bool,

@@ -41,7 +41,6 @@ pub enum SendError {
     /// The receiver answered with a status other than 2xx.
     #[error("the receiver answered {status}")]
     Refused {
-        /// The status.
         status: StatusCode,
         /// The pause for which the receiver has asked.
         retry_after: Option<Duration>,

@@ -50,7 +50,6 @@ pub struct CredentialRequest<'a> {
     pub certified: Option<&'a Certified>,
     /// See [`ClientInfo::can_use_certificate`].
     pub can_use_certificate: bool,
-    /// The body.
     pub body: Bytes,
 }
 

@@ -66,7 +66,6 @@ impl From<std::io::Error> for ReplayError {
 pub struct Subject {
     /// The name, such as `edge@8`.
     pub name: String,
-    /// The files.
     pub files: Files,
 }
 

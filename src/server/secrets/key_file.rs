@@ -19,7 +19,6 @@ const KEYS_KEPT: usize = 16;
 /// The place of a node's secrets keys.
 #[derive(Clone, Debug)]
 pub struct KeyFile {
-    /// The path.
     pub path: PathBuf,
     /// Whether the node writes the file and shares its keys with other members. It does neither with `secrets.key_file`.
     pub is_managed: bool,

@@ -78,7 +78,6 @@ impl EventKind {
 pub struct Event {
     /// The time of the event, by the clock of the node that recorded it.
     pub at: WallTime,
-    /// The agent.
     pub agent: InstanceUid,
     /// The fence of the session in which the event happened.
     ///
@@ -106,6 +105,5 @@ pub struct Document {
 pub struct SpooledEvent {
     /// The number, starting at 1. A gap means that events were removed from the spool, not lost in a crash.
     pub seq: u64,
-    /// The event.
     pub event: Event,
 }

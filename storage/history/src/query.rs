@@ -28,7 +28,6 @@ pub struct Position {
 /// A query for a page of the history of one agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Query {
-    /// The agent.
     pub agent: InstanceUid,
     /// Earliest wall time, inclusive.
     pub since: Option<WallTime>,
@@ -72,7 +71,6 @@ pub struct Item {
 /// The state of an agent at a past time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AgentSnapshot {
-    /// The agent.
     pub agent: InstanceUid,
     /// The newest event of each kind up to that time, at least one.
     ///

@@ -271,7 +271,6 @@ impl ConfigState {
 pub struct ConfigReport {
     /// The hash; empty if the agent has no configuration.
     pub hash: Vec<u8>,
-    /// The status.
     pub status: ConfigStatus,
     /// The error text, at most 512 bytes.
     pub error: Arc<str>,

@@ -162,7 +162,6 @@ impl AlertCode {
 
 /// A class of [`AlertCode`]s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "`AlertCode::kind` defines each")]
 pub enum AlertKind {
     NoQuorum,
     NodeDown,

@@ -37,15 +37,12 @@ impl ApplySource {
 /// Something that a directory can define.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Object {
-    /// The kind.
     pub kind: ObjectKind,
-    /// The name.
     pub name: Arc<str>,
 }
 
 /// The kind of an [`Object`]. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the names describe the variants")]
 pub enum ObjectKind {
     Configuration,
     Group,

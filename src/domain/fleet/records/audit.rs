@@ -71,9 +71,7 @@ pub struct AuditSubject {
     pub revision: Option<RevisionName>,
     /// The author of that revision, if this change has created it. An approved change has its approver as the actor.
     pub revision_created_by: Option<Arc<str>>,
-    /// The rollout.
     pub rollout: Option<RolloutId>,
-    /// The change request.
     pub change_request: Option<ChangeRequestId>,
     /// The name of the configuration and the number of the version that was saved.
     pub version: Option<(Arc<str>, u32)>,

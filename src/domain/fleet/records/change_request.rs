@@ -56,7 +56,6 @@ pub type GroupsByTeam = BTreeMap<Arc<str>, Vec<Arc<str>>>;
 /// A change that waits, or has waited, for approval.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeRequest {
-    /// The id.
     pub id: ChangeRequestId,
     /// The team that sees and decides the request: that of the requester, or the one that owns all that it changes.
     pub team: Option<Arc<str>>,
@@ -85,7 +84,6 @@ pub struct ChangeRequest {
 /// The author of a change request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Requester {
-    /// The actor.
     pub actor: Arc<str>,
     /// The team in whose name the change is made.
     pub team: Option<Arc<str>>,

@@ -45,7 +45,6 @@ impl CredentialSource {
 /// The credential of one agent. While it exists, nothing else opens the uid. It outlives the agent's record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credential {
-    /// The agent.
     pub agent: InstanceUid,
     /// The origin.
     pub source: CredentialSource,

@@ -12,7 +12,6 @@ use crate::selector::Selector;
 /// An instruction from an operator to one or more agents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dispatch {
-    /// The id.
     pub id: DispatchId,
     /// The team of its creator. It then reaches only agents of that team.
     pub team: Option<Arc<str>>,
@@ -30,7 +29,6 @@ pub struct Dispatch {
     pub expires_at: DeadlineTime,
     /// The same deadline as wall time, computed at creation, for display.
     pub expires_at_wall: WallTime,
-    /// The state.
     pub state: DispatchState,
     /// The number of deliveries in each state.
     pub counts: Counts,
@@ -140,11 +138,8 @@ impl Counts {
 /// A dispatch for one agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivery {
-    /// The dispatch.
     pub dispatch: DispatchId,
-    /// The agent.
     pub agent: InstanceUid,
-    /// The state.
     pub state: DeliveryState,
     /// Wall time at which it was queued, for display.
     pub queued_at: WallTime,

@@ -51,7 +51,6 @@ pub struct EnrollmentToken {
 /// The enrollment of an agent. The agent cannot use another token while its current token exists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Enrollment {
-    /// The agent.
     pub agent: InstanceUid,
     /// The id of the token. Empty if the token was revoked and the agent has not enrolled with another one yet.
     pub token: Arc<str>,

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 /// while the uid has a record with a description.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForgottenAgent {
-    /// The agent.
     pub agent: InstanceUid,
     /// The id of the token or the name of the rule that had admitted it; empty if there was none.
     pub account: Arc<str>,

@@ -10,7 +10,6 @@ use crate::outcome::Outcome;
 pub struct IdempotencyRow {
     /// The digest of the request.
     pub digest: [u8; 32],
-    /// The outcome.
     pub outcome: Outcome,
     /// The log index of the entry. If there are too many keys, the oldest are removed first.
     pub index: u64,

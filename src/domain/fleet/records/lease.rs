@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 /// A lease that a node holds, or held until it failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
-    /// The name.
     pub name: Arc<str>,
     /// The holder.
     pub node: NodeId,

@@ -11,7 +11,6 @@ use super::HashKey;
 /// A registered node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// The id.
     pub id: NodeId,
     /// The display name.
     pub name: Arc<str>,

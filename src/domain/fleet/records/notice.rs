@@ -22,7 +22,6 @@ pub struct Notice {
     pub at: WallTime,
     /// Fleet time of the event.
     pub at_fleet: FleetTime,
-    /// The kind.
     pub kind: NoticeKind,
     /// The team that the event concerns.
     pub team: Option<Arc<str>>,
@@ -150,7 +149,6 @@ impl NoticeKind {
 pub enum Subject {
     /// A rollout.
     Rollout {
-        /// The id.
         id: RolloutId,
         /// The configuration that it rolls out.
         configuration: Arc<str>,
@@ -169,7 +167,6 @@ pub enum Subject {
     },
     /// A node.
     Node {
-        /// The id.
         id: NodeId,
         /// The display name.
         name: Arc<str>,
@@ -194,11 +191,8 @@ pub enum Subject {
     Incident(Arc<Incident>),
     /// A policy.
     Policy {
-        /// The name.
         name: Arc<str>,
-        /// The mode.
         mode: PolicyMode,
-        /// The message.
         message: Arc<str>,
         /// The actor that saved or deleted it.
         actor: Arc<str>,

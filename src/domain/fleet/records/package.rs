@@ -23,7 +23,6 @@ pub struct Package {
 /// The facts about the file of a package for one platform.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PackageFile {
-    /// The platform.
     pub platform: Arc<str>,
     /// The name under which the file is downloaded.
     pub name: Arc<str>,
@@ -59,7 +58,6 @@ impl Package {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Collector {
-    /// The package.
     pub package: PackageId,
     /// Its files, sorted by platform.
     pub files: Vec<CollectorFile>,
@@ -68,7 +66,6 @@ pub struct Collector {
 /// One file of a [`Collector`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CollectorFile {
-    /// The platform.
     pub platform: Arc<str>,
     /// The SHA-256 of the file.
     pub sha256: Digest,

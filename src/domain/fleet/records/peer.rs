@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 /// The address and key of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
-    /// The id.
     pub id: NodeId,
     /// SHA-256 of the `SubjectPublicKeyInfo` of the node's peer certificate. It is unique among peers.
     pub key: [u8; 32],

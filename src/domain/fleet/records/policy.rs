@@ -10,7 +10,6 @@ use super::Group;
 /// A policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
-    /// The name.
     pub name: Arc<str>,
     /// The team to whose groups it applies; `None` for all groups.
     pub team: Option<Arc<str>>,

@@ -46,7 +46,6 @@ pub struct Source {
 /// A label whose value goes into the files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LabelUse {
-    /// The key.
     pub key: Arc<str>,
     /// Whether every reference to it has a default.
     pub has_default: bool,
@@ -55,7 +54,6 @@ pub struct LabelUse {
 /// A version that a group adds to its configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
-    /// The configuration.
     pub configuration: Arc<str>,
     /// The number of the version.
     pub version: u32,
@@ -70,7 +68,6 @@ pub struct Part {
 /// A part with an end time. It belongs to no release; agents get it as an [`Overlay`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TemporaryPart {
-    /// The part.
     pub part: Part,
     /// The variables that it uses, with the values that they had when it was added.
     pub variables: Variables,

@@ -42,7 +42,6 @@ pub struct ReleaseRef {
     pub id: ReleaseId,
     /// The team of the groups that have the release. It is part of the identity, so teams share no release.
     pub team: Option<Arc<str>>,
-    /// The configuration.
     pub configuration: Arc<str>,
     /// The number of the version.
     pub version: u32,
@@ -179,7 +178,6 @@ pub struct Quarantines {
 /// A release that no rollout of a group offers until an operator lifts the quarantine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quarantined {
-    /// The release.
     pub release: ReleaseRef,
     /// The release's [twin](ReleaseRef::twin), which is quarantined with it. `None` if the rollout only switched
     /// telemetry, so that the files are not to blame.

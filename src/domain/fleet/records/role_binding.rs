@@ -12,7 +12,6 @@ pub type Claim = (Arc<str>, Arc<str>);
 /// Gives a role to everyone who has certain claims at an issuer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RoleBinding {
-    /// The name.
     pub name: Arc<str>,
     /// The URL of the issuer, exactly as in the claim `iss`.
     pub issuer: Arc<str>,
@@ -21,7 +20,6 @@ pub struct RoleBinding {
     pub audience: Option<Arc<str>>,
     /// The claims that a caller must all have, sorted.
     pub claims: Vec<Claim>,
-    /// The role.
     pub role: Role,
     /// The team to which the role is confined; `None` for the whole cluster.
     pub team: Option<Arc<str>>,

@@ -47,7 +47,6 @@ pub struct Rollout {
     pub cluster: Option<Arc<str>>,
     /// Wall time of the start.
     pub started_at: WallTime,
-    /// The state.
     pub state: RolloutState,
     /// The reason for the state, at most [`crate::state::limits::DETAIL_BYTES_MAX`] bytes; may be empty.
     pub reason: Arc<str>,
@@ -106,7 +105,6 @@ pub enum PauseCause {
 pub struct StoppedTeam {
     /// The team; `None` for the agents without a team.
     pub team: Option<Arc<str>>,
-    /// The release.
     pub release: ReleaseId,
     /// The gate; `None` if the team has only held the others back.
     pub gate: Option<Gate>,
@@ -239,7 +237,6 @@ pub enum RolloutPlan {
 /// A stage that has been opened. An agent belongs to the first stage that covers it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenedStage {
-    /// The state.
     pub state: StageState,
     /// A stage without a selector covers the agents whose placement is below this value.
     pub threshold: u64,

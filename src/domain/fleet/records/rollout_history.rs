@@ -55,7 +55,6 @@ impl RolloutHistory {
 /// An attempt to move an agent to a release.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
-    /// The release.
     pub release: ReleaseId,
     /// The rollout that made the offer; `None` if the release had long settled.
     pub rollout: Option<RolloutId>,

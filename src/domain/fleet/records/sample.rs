@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 /// The components that are added to the files of one agent, so that it offers some of its records to Ampora.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tap {
-    /// The agent.
     pub agent: InstanceUid,
     /// The list of components for which the tap was chosen. A collector with another list loses the tap.
     pub components: BodyHash,
@@ -31,7 +30,6 @@ pub enum TapShape {
     Standing,
     /// Offers all records of one signal, for the time of one sample.
     Temporary {
-        /// The signal.
         signal: Signal,
         /// Whether the collector has the connector `forward`, without which only its receivers can be tapped.
         has_forward: bool,
@@ -52,13 +50,10 @@ pub struct GroupTaps {
 /// The facts about a sample. Its records are only in the memory of its `node`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sample {
-    /// The id.
     pub id: Arc<str>,
-    /// The group.
     pub group: Arc<str>,
     /// The team of the group.
     pub team: Option<Arc<str>>,
-    /// The signal.
     pub signal: Signal,
     /// The taps that are opened, at most [`crate::state::limits::TAPS_MAX`].
     pub taps: Vec<Tap>,
@@ -99,7 +94,6 @@ pub struct VolumeFigure {
 /// The volume around the latest rollout of a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevisionVolume {
-    /// The rollout.
     pub rollout: RolloutId,
     /// The volume before the rollout started.
     pub before: VolumeFigure,

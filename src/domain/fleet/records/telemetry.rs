@@ -21,7 +21,6 @@ pub struct TelemetryOffer {
 /// An operator's request for the own log of an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogStream {
-    /// The agent.
     pub agent: InstanceUid,
     /// Fleet time at which the stream ends.
     pub until: FleetTime,

@@ -40,7 +40,6 @@ pub enum Expr {
 /// A comparison of one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Term {
-    /// The key.
     pub key: Key,
     /// The condition for its value.
     pub test: Test,

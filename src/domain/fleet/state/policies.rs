@@ -23,7 +23,6 @@ pub struct PutPolicy {
 /// Removes a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletePolicy {
-    /// The name.
     pub name: Arc<str>,
 }
 

@@ -26,7 +26,6 @@ pub struct TakeSample {
     pub id: Arc<str>,
     /// The group, which must have samples switched on.
     pub group: Arc<str>,
-    /// The signal.
     pub signal: Signal,
     /// See [`Sample::taps`].
     pub taps: Vec<Tap>,

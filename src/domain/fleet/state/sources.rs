@@ -43,7 +43,6 @@ pub enum Claim {
 /// Removes a source of the proposer's team. Its objects stay, and belong to no source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteSource {
-    /// The name.
     pub name: Arc<str>,
     /// The team; `None` for that of the proposer.
     pub team: Option<Arc<str>>,

@@ -118,13 +118,9 @@ impl Size {
 /// The place of some records. `team` is that of the agent, which pays for the name.
 #[derive(Clone, Copy, Debug)]
 pub struct Place<'a> {
-    /// The team.
     pub team: Option<&'a Arc<str>>,
-    /// The group.
     pub group: &'a Arc<str>,
-    /// The signal.
     pub signal: Signal,
-    /// The destination.
     pub destination: &'a Arc<str>,
 }
 
@@ -273,7 +269,6 @@ pub fn merge(sum: &mut Tallies, other: Tallies) {
 /// The rates of one service on one route, per second.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Rate {
-    /// The records.
     pub records: f64,
     /// Their bytes; `None` if no record of the route was measured.
     pub bytes: Option<f64>,

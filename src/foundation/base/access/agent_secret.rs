@@ -13,7 +13,6 @@ const ENCODED_BYTES: usize = 64;
 /// A secret. Its text contains the uid, so that a node needs no index of secrets.
 #[derive(Clone, Copy)]
 pub struct AgentSecret {
-    /// The agent.
     pub agent: InstanceUid,
     /// The random bytes, which the host has drawn.
     pub random: [u8; 32],

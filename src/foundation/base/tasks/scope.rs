@@ -9,7 +9,6 @@ tokio::task_local! {
 /// A task whose panic the node survives. The names are the values of the label `task` in metrics and logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, strum::VariantNames)]
 #[strum(serialize_all = "snake_case")]
-#[expect(missing_docs, reason = "the place that spawns a task says what it does")]
 pub enum TaskName {
     Backup,
     BodyCollection,

@@ -15,9 +15,7 @@ pub(crate) const KEY_BYTES_MAX: usize = 128;
 /// The parts of a request that must match when a key is reused.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestFingerprint<'a> {
-    /// The method.
     pub method: &'a str,
-    /// The path.
     pub path: &'a str,
     /// The query, empty when there is none.
     pub query: &'a str,

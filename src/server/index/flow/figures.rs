@@ -17,9 +17,7 @@ pub const NO_GROUP: &str = "";
 /// A group, a destination and a signal. Without a destination, it stands for receivers and for exporters that name none.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FlowKey {
-    /// The destination.
     pub destination: Option<Arc<str>>,
-    /// The signal.
     pub signal: Signal,
     /// The group of the agents.
     pub group: Arc<str>,

@@ -76,7 +76,6 @@ pub struct PointFigures {
 /// The figures of one agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AgentFigures {
-    /// Its standing.
     pub standing: Standing,
     /// Its last known rates.
     pub report: Option<Report>,

@@ -19,9 +19,7 @@ use crate::query::PAGE_MAX;
 /// A finished delivery. Times are wall times in milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FinishedDelivery {
-    /// The dispatch.
     pub dispatch: DispatchId,
-    /// The agent.
     pub agent: InstanceUid,
     /// The name of the requested action, such as `restart`.
     pub action: String,

@@ -25,7 +25,6 @@ pub enum Error {
     /// The server does not respond, or the connection was lost.
     #[error("Postgres at {server} is unavailable")]
     Unavailable {
-        /// The server.
         server: String,
         /// The cause.
         source: tokio_postgres::Error,
@@ -33,7 +32,6 @@ pub enum Error {
     /// The server refuses the connection because of the user, the password, the database, or its own rules.
     #[error("Postgres at {server} refuses the connection: {server_error}")]
     Refused {
-        /// The server.
         server: String,
         /// The message of the server.
         server_error: String,
@@ -41,7 +39,6 @@ pub enum Error {
     /// The client or the server rejected the TLS connection.
     #[error("TLS to Postgres at {server} failed")]
     Tls {
-        /// The server.
         server: String,
         /// The cause.
         source: tokio_postgres::Error,
@@ -49,7 +46,6 @@ pub enum Error {
     /// The server did not respond in time.
     #[error("Postgres at {server} did not respond within {seconds} s ({what})")]
     Timeout {
-        /// The server.
         server: String,
         /// The name of the query, or `connect`.
         what: &'static str,
@@ -59,7 +55,6 @@ pub enum Error {
     /// All connections of the pool are in use.
     #[error("all {size} connections to Postgres at {server} are in use (`postgres.max_pool_size`)")]
     Full {
-        /// The server.
         server: String,
         /// The size of the pool.
         size: usize,
@@ -111,20 +106,13 @@ pub enum Error {
         "Postgres at {server} is behind a pooler in transaction mode, through which a migration cannot hold its lock: \
          run `ampora cluster migrate` with a `postgres.url` that leads to the server itself"
     )]
-    BehindPooler {
-        /// The server.
-        server: String,
-    },
+    BehindPooler { server: String },
     /// Another migration is running and did not finish in time.
     #[error("another node is migrating Postgres at {server}")]
-    Migrating {
-        /// The server.
-        server: String,
-    },
+    Migrating { server: String },
     /// A migration failed. Earlier ones stay applied.
     #[error("Postgres at {server} cannot be migrated")]
     Migration {
-        /// The server.
         server: String,
         /// The failed migration and the cause.
         source: Box<refinery::Error>,

@@ -163,7 +163,6 @@ impl Postgres {
 
 /// A connection for read queries.
 pub struct ReadConnection {
-    /// The connection.
     pub connection: PooledConnection,
     /// Whether the server has everything that existed [`BEHIND_MAX`] ago. The data of a replica may be old while its
     /// primary is unavailable.

@@ -21,7 +21,6 @@ const ROWS_PER_DELIVERY: usize = 2;
 /// Removes a disconnected agent from the fleet. Takes several entries if many deliveries wait for the agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForgetAgent {
-    /// The agent.
     pub agent: InstanceUid,
     /// The fence of a silent agent's session. That session is ended instead of preventing the removal.
     pub fence: Option<Fence>,

@@ -13,7 +13,6 @@ use crate::state::context::Context;
 /// Records that an operator reads unredacted data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteRead {
-    /// The agent.
     pub agent: InstanceUid,
     /// The kind of data.
     pub body: RawBody,

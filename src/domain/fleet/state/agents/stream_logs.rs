@@ -22,7 +22,6 @@ const SHARE_PERCENT: usize = 90;
 /// Asks an agent for its own log, for as long as it also sends its own metrics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamLogs {
-    /// The agent.
     pub agent: InstanceUid,
     /// The stream ends after this time, at most [`LOG_STREAM_SECONDS_MAX`]. 0 ends it now.
     pub seconds: u32,

@@ -19,7 +19,6 @@ use crate::state::limits::KEY_BYTES_MAX;
 pub struct NoteBackup {
     /// The name of the backup.
     pub name: Arc<str>,
-    /// The backup.
     pub backup: LastBackup,
 }
 

@@ -72,7 +72,6 @@ pub enum Edit {
     SetLabels(SetLabels),
     /// Pauses, resumes, advances, rolls back or cancels a rollout.
     Steer {
-        /// The rollout.
         rollout: RolloutId,
         /// The action.
         command: RolloutCommand,
@@ -92,12 +91,7 @@ pub enum Edit {
     },
     /// Assigns a group its release again, with the current value of a secret. All such edits
     /// of one group make one release.
-    RenewSecret {
-        /// The group.
-        group: Arc<str>,
-        /// The secret.
-        secret: Arc<str>,
-    },
+    RenewSecret { group: Arc<str>, secret: Arc<str> },
     /// Says why the other edits are made.
     Explain(Explanation),
     /// Says from which source the other edits come.
@@ -161,7 +155,6 @@ pub enum Assign {
     Nothing,
     /// Assigns a version.
     Version {
-        /// The configuration.
         configuration: Arc<str>,
         /// The number; `None` for the newest version.
         version: Option<u32>,
@@ -185,7 +178,6 @@ impl Assign {
 pub struct Rendered {
     /// The files of the version.
     pub base: Source,
-    /// The parts.
     pub parts: Vec<Part>,
     /// The variables that the version and the parts use.
     pub variables: Variables,
@@ -208,7 +200,6 @@ pub struct Start {
 /// The agents that a change moves into a group. `apply` never scans agents, so the proposer finds them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Arrival {
-    /// The group.
     pub group: Arc<str>,
     /// The groups from which they come, or which last gave them a release. `group` inherits their quarantines.
     pub sources: Vec<Arc<str>>,

@@ -24,7 +24,6 @@ use crate::state::tokens::create_enrollment_token::labels_fit;
 /// Replaces the labels that operators gave an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetLabels {
-    /// The agent.
     pub agent: InstanceUid,
     /// The complete new set of labels. If a key is repeated, its last value is used. Limits are
     /// [`crate::state::limits::SERVER_LABELS_MAX`] and related constants.

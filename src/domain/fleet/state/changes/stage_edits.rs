@@ -17,7 +17,6 @@ pub struct StageEdits {
     pub change: u128,
     /// The number of the part, from 0 and below [`CHANGE_PARTS_MAX`].
     pub part: u16,
-    /// The edits.
     pub edits: Vec<Edit>,
 }
 

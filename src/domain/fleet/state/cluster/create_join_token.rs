@@ -16,7 +16,6 @@ use crate::state::{Fleet, limit_reached};
 /// Creates a join token with a new id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateJoinToken {
-    /// The token.
     pub token: JoinToken,
 }
 

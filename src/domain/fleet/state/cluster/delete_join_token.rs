@@ -14,7 +14,6 @@ use crate::state::context::Context;
 /// Revokes a join token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteJoinToken {
-    /// The id.
     pub id: Arc<str>,
 }
 

@@ -13,7 +13,6 @@ use crate::state::context::Context;
 /// Starts the shutdown of a node. Its leases are released; its sessions stay until the node releases them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainNode {
-    /// The node.
     pub node: NodeId,
     /// The node's epoch. The proposal is rejected unless this epoch is live.
     pub epoch: Epoch,

@@ -13,7 +13,6 @@ use crate::state::context::Context;
 /// Completes the orderly shutdown of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaveNode {
-    /// The node.
     pub node: NodeId,
     /// The node's epoch. The proposal is rejected unless this epoch is live.
     pub epoch: Epoch,

@@ -20,7 +20,6 @@ use crate::state::limits::{NODES_MAX, TEXT_BYTES_MAX};
 /// Registers a starting node. It gets a new epoch, and all sessions of its older epochs become void.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterNode {
-    /// The node.
     pub node: NodeId,
     /// The display name.
     pub name: Arc<str>,

@@ -14,7 +14,6 @@ use crate::state::limits::REMOVED_MAX;
 /// Removes a node that is no longer a member. Its sessions and leases become void, and its id is never reused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveNode {
-    /// The node.
     pub node: NodeId,
 }
 

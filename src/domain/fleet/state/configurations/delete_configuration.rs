@@ -17,7 +17,6 @@ use crate::state::retention::BODY_ROWS;
 /// Removes a configuration that no group uses. Takes several entries if it has many versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteConfiguration {
-    /// Its name.
     pub name: Arc<str>,
 }
 

@@ -15,7 +15,6 @@ use crate::state::context::Context;
 /// Records that an operator reads a configuration version unredacted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteVersionRead {
-    /// The configuration.
     pub configuration: Arc<str>,
     /// The version that is read.
     pub version: u32,

@@ -15,7 +15,6 @@ use crate::state::context::Context;
 /// Removes an enrollment rule. The credentials that it has granted become void.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteEnrollmentRule {
-    /// The name.
     pub name: Arc<str>,
 }
 

@@ -21,7 +21,6 @@ const DAY_MS: u64 = 86_400_000;
 /// Makes a proof the newest one of an agent. Repeating it changes nothing, and takes no further use of a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IssueCredential {
-    /// The agent.
     pub agent: InstanceUid,
     /// The secret or key that the host has created.
     pub proof: Proof,

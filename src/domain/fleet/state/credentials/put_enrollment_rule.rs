@@ -18,7 +18,6 @@ use crate::state::{Fleet, limit_reached};
 /// Creates an enrollment rule, or replaces the one with the same name. Its team cannot change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutEnrollmentRule {
-    /// The rule.
     pub rule: EnrollmentRule,
 }
 

@@ -19,7 +19,6 @@ use crate::state::limits::DELIVERIES_STEP;
 /// Cancels the queued deliveries of a dispatch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CancelDispatch {
-    /// The dispatch.
     pub dispatch: DispatchId,
 }
 

@@ -16,7 +16,6 @@ use crate::state::{Fleet, limit_reached};
 /// Creates the next deliveries of a dispatch with a selector.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpandDispatch {
-    /// The dispatch.
     pub dispatch: DispatchId,
     /// The cursor that the proposer read. If it changed, another proposal expanded the dispatch first.
     pub cursor: Option<InstanceUid>,

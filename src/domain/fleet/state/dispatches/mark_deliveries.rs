@@ -33,9 +33,7 @@ pub struct MarkDeliveries {
 /// The new state of one delivery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark {
-    /// The dispatch.
     pub dispatch: DispatchId,
-    /// The agent.
     pub agent: InstanceUid,
     /// The new state.
     pub to: MarkTo,

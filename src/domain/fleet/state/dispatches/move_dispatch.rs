@@ -24,7 +24,6 @@ use crate::state::limits::{DELIVERIES_STEP, FAILURES_MAX};
 /// Advances a bulk action.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveDispatch {
-    /// The dispatch.
     pub dispatch: DispatchId,
     /// The step.
     pub to: DispatchMove,
@@ -41,7 +40,6 @@ pub enum DispatchMove {
     Release {
         /// The number of the batch. The current number extends the current batch; the next number opens a new batch.
         batch: u32,
-        /// The agents.
         agents: Vec<InstanceUid>,
         /// The agents of all batches so far that were not healthy after their restart.
         unhealthy: Vec<InstanceUid>,

@@ -28,7 +28,6 @@ pub struct MoveOverlays {
 /// The end of a temporary part.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedPart {
-    /// The group.
     pub group: Arc<str>,
     /// The part as the planner saw it. It stays if an operator has extended it since.
     pub part: Arc<TemporaryPart>,

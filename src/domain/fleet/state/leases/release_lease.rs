@@ -15,7 +15,6 @@ use crate::state::context::Context;
 pub struct ReleaseLease {
     /// The lease.
     pub name: Arc<str>,
-    /// The fence.
     pub fence: Fence,
 }
 

@@ -16,7 +16,6 @@ use crate::state::context::Context;
 pub struct UnderLease {
     /// The lease.
     pub name: Arc<str>,
-    /// The fence.
     pub fence: Fence,
     /// The proposal. It must belong to [`ProposerKind::System`] and must not be wrapped itself.
     #[serde(deserialize_with = "deserialize_inner")]

@@ -16,7 +16,6 @@ use crate::state::limits::KEY_BYTES_MAX;
 /// Removes a notification. Its backlog is not delivered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteNotification {
-    /// The name.
     pub name: Arc<str>,
 }
 

@@ -17,7 +17,6 @@ use crate::state::{Fleet, limit_reached};
 /// Stores the settings of a notification. A new one gets only later notices; an existing one keeps its backlog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutNotification {
-    /// The name.
     pub name: Arc<str>,
     /// The [`Notification::revision`] that the proposer has seen. The proposal is rejected if there is another one.
     pub replaces: Option<u64>,

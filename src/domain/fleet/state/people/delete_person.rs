@@ -14,7 +14,6 @@ use crate::state::context::Context;
 /// Removes a person with all sessions. The person can sign in again, as far as the provider and the bindings allow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletePerson {
-    /// The id.
     pub id: Arc<str>,
 }
 

@@ -14,7 +14,6 @@ use crate::state::context::Context;
 /// Deletes a role binding. Callers lose its role with their next request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteRoleBinding {
-    /// The name.
     pub name: Arc<str>,
 }
 

@@ -15,7 +15,6 @@ use crate::state::{Fleet, limit_reached};
 /// Creates a role binding, or replaces the one with the same name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutRoleBinding {
-    /// The binding.
     pub binding: RoleBinding,
 }
 

@@ -45,10 +45,7 @@ pub enum Retention {
         bare_after_ms: u64,
     },
     /// Removes unreferenced versions beyond [`crate::state::limits::VERSIONS_KEPT`], with their bodies.
-    TrimVersions {
-        /// The configuration.
-        configuration: Arc<str>,
-    },
+    TrimVersions { configuration: Arc<str> },
     /// Removes dispatches that finished [`crate::state::limits::DISPATCH_KEPT_MS`] ago, with their deliveries.
     RetireDispatches {
         /// The candidates, at most [`crate::state::limits::DISPATCHES_STEP`].

@@ -37,7 +37,6 @@ pub struct MoveRollouts {
 /// The census of one rollout, and the step that is due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutMove {
-    /// The rollout.
     pub rollout: RolloutId,
     /// The [`Rollout::revision`] that the planner saw.
     pub revision: u64,
@@ -86,7 +85,6 @@ pub enum Step {
     End,
     /// Like [`Self::Stop`], for a sign that the planner has compared with a control.
     Halt {
-        /// The gate.
         gate: Gate,
         /// The number of agents that are blamed on the release.
         agents: u32,

@@ -12,7 +12,6 @@ use crate::state::context::Context;
 /// Sets when a rollout counts as failed. A node proposes it at startup if its settings differ from the stored ones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutRolloutRules {
-    /// The rules.
     pub rules: RolloutRules,
 }
 

@@ -17,7 +17,6 @@ use crate::state::context::Context;
 pub struct ChangeBrowserSessions {
     /// The id of the API token or of the person.
     pub holder: Arc<str>,
-    /// The change.
     pub change: BrowserChange,
 }
 

@@ -14,7 +14,6 @@ use crate::state::context::Context;
 /// Revokes an enrollment token. The enrollments of its agents become void.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteEnrollmentToken {
-    /// The id.
     pub id: Arc<str>,
 }
 

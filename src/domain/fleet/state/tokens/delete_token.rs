@@ -16,7 +16,6 @@ use crate::state::context::Context;
 /// Revokes a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteToken {
-    /// The id.
     pub id: Arc<str>,
 }
 

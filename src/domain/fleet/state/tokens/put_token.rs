@@ -13,7 +13,6 @@ use crate::state::{Fleet, limit_reached};
 /// Creates a token, or replaces the one with the same id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutToken {
-    /// The token.
     pub token: Token,
 }
 

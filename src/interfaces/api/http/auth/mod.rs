@@ -55,7 +55,6 @@ pub struct Caller {
     pub(crate) named: Vec<PersonName>,
     /// The ID of the token, or of the person, binding or cluster that takes its place. Names are not unique.
     pub token: Arc<str>,
-    /// The role.
     pub role: Role,
     /// The team to which the role is confined; `None` for the whole cluster.
     pub team: Option<Arc<str>>,

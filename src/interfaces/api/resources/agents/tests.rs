@@ -80,7 +80,7 @@ async fn drift_follows_the_latest_status_report() {
         assert_eq!((found.is_drifted(), found), (drifted, why), "{record:?}");
         let unassigned_condition = config_condition(&record, &Desired::default(), state);
         assert_eq!(unassigned_condition, Condition::Unmanaged);
-        assert_eq!(found == Condition::Current, hint(found, &record, &desired, "").is_empty());
+        assert_eq!(found == Condition::Current, hint(found, &record, &desired, "", None).is_empty());
     };
     let applied = |hash: &[u8]| reported(hash, ConfigStatus::Applied);
     let applying = reported(&desired_bytes, ConfigStatus::Applying);
