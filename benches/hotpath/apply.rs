@@ -142,11 +142,8 @@ fn report(number: u64, position: u64) -> SessionOp {
         uid: uid(sequence * STRIDE % AGENTS),
         update: Box::new(AgentUpdate {
             health: Some(Health {
-                healthy,
-                status: if healthy { "StatusOK" } else { "StatusRecoverableError" }.into(),
-                last_error: "".into(),
                 since: WallTime::from_ms(1),
-                ..Health::default()
+                ..Health::new(healthy, if healthy { "StatusOK" } else { "StatusRecoverableError" }, "")
             }),
             ..AgentUpdate::default()
         }),

@@ -289,12 +289,9 @@ pub(super) fn agent_record(n: u128) -> AgentRecord {
         }),
         capabilities: 0xffff,
         health: Some(Health {
-            healthy: true,
-            status: "StatusOK".into(),
-            last_error: "".into(),
             since: WallTime::from_ms(1),
             body: Some(BodyHash([1; 32])),
-            ..Health::default()
+            ..Health::new(true, "StatusOK", "")
         }),
         config: Arc::new(ConfigState {
             reported_hash: Some([7; 32].into()),

@@ -5,10 +5,7 @@
 
 use std::borrow::Cow;
 
-use ampora_text::truncate_bytes;
-
-/// Marks the omitted part.
-pub const CUT: &str = "[... cut ...]";
+use ampora_text::{CUT, truncate_bytes};
 
 /// The minimum length of a shortened line. A shorter line would not be useful.
 const LINE_BYTES_MIN: usize = 48;

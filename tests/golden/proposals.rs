@@ -63,12 +63,10 @@ pub(crate) fn description() -> Arc<Description> {
 
 pub(crate) fn health() -> Health {
     Health {
-        healthy: true,
-        status: "fine".into(),
-        last_error: "none".into(),
         since: WallTime::from_ms(1_700_000_000_000),
         body: Some(BodyHash([9; 32])),
         components: Illness::default().with_component("exporter:kafka"),
+        ..Health::new(true, "fine", "none")
     }
 }
 
@@ -158,7 +156,7 @@ fn ops() -> Vec<SessionOp> {
             description: Some(description()),
             capabilities: Some(0x2000),
             health: Some(health()),
-            config: Some(ConfigReport { hash: vec![8; 32], status, error: "no".into() }),
+            config: Some(ConfigReport::new(vec![8; 32], status, "no")),
             sent_hash: Some(hash(1)),
             sent_telemetry: Some(Some(crate::rows::telemetry_offer())),
             unrenderable: Some(

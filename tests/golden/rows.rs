@@ -51,6 +51,7 @@ pub(crate) fn agents() -> Vec<AgentRecord> {
             sent_hash: Some(hash(3)),
             pipelines: Some(synopsis().pipelines),
             is_failure_retracted: n == 1,
+            error_class: ampora_fleet::records::ErrorClass::of("exited unexpectedly"),
         }),
         rollout_history: if n == 0 { Arc::default() } else { rollouts::rollout_history() },
         effective: Some(BodyHash([4; 32])),

@@ -2,6 +2,9 @@
 
 use std::fmt::Display;
 
+/// Marks the omitted middle of a long text.
+pub const CUT: &str = "[... cut ...]";
+
 /// Returns the longest prefix of at most `bytes_max` bytes that does not split a character.
 pub fn truncate_bytes(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]

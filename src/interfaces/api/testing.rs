@@ -398,7 +398,7 @@ impl TestApp {
         self.report(
             uid,
             AgentUpdate {
-                config: Some(ConfigReport { hash: hex::decode(hash).unwrap(), status, error: Arc::from(error) }),
+                config: Some(ConfigReport::new(hex::decode(hash).unwrap(), status, error)),
                 ..AgentUpdate::default()
             },
         );

@@ -9,8 +9,8 @@ use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Attempt, Condition, Description, Health, PackageAggregate, PipelineSet, ReleaseRef, RolloutHistory, TelemetryOffer,
-    Unrenderable,
+    Attempt, Condition, Description, ErrorClass, Health, PackageAggregate, PipelineSet, ReleaseRef, RolloutHistory,
+    TelemetryOffer, Unrenderable,
 };
 
 /// The replicated record of one agent.
@@ -251,12 +251,15 @@ pub struct ConfigState {
     /// Whether `failed_hash` counts as failed only because the agent was unhealthy when it retracted an earlier failure
     /// of it. Its collector may still be starting.
     pub is_failure_retracted: bool,
+    /// What `error` says.
+    pub error_class: ErrorClass,
 }
 
 impl ConfigState {
     pub(crate) fn clear_failure(&mut self) {
         self.failed_hash = None;
         self.error = Arc::default();
+        self.error_class = ErrorClass::default();
         self.is_failure_retracted = false;
     }
 
@@ -274,6 +277,17 @@ pub struct ConfigReport {
     pub status: ConfigStatus,
     /// The error text, at most 512 bytes.
     pub error: Arc<str>,
+    /// What `error` says.
+    pub error_class: ErrorClass,
+}
+
+impl ConfigReport {
+    /// Creates a report, and classifies its error.
+    pub fn new(hash: Vec<u8>, status: ConfigStatus, error: impl Into<Arc<str>>) -> Self {
+        let error: Arc<str> = error.into();
+        let error_class = ErrorClass::of(&error);
+        Self { hash, status, error, error_class }
+    }
 }
 
 /// How an agent is connected.

@@ -7,14 +7,7 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// The statuses of a collector that starts or stops. A supervisor reports none before its collector runs.
-const TRANSIENT_STATUSES: [&str; 4] = ["", "StatusStarting", "StatusStopping", "StatusStopped"];
-
-/// The other statuses of a collector and its components.
-const LASTING_STATUSES: [&str; 4] = ["StatusOK", "StatusRecoverableError", "StatusPermanentError", "StatusFatalError"];
-
-/// The error with which a supervisor says goodbye.
-pub const SHUTDOWN_ERROR: &str = "Supervisor is shutdown";
+use super::{ErrorClass, HealthClass};
 
 /// A summary of a health report. The complete tree is stored as a body.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +24,8 @@ pub struct Health {
     pub body: Option<BodyHash>,
     /// The components that are ill.
     pub components: Illness,
+    /// What `status` and `last_error` say. [`Health::new`] derives it.
+    pub class: HealthClass,
 }
 
 /// The meaning of a health report.
@@ -47,43 +42,44 @@ pub enum Condition {
 }
 
 impl Health {
-    /// Returns `true` if a status or an error is one of the fixed texts by which gates judge an agent.
-    pub fn is_keyword(text: &str) -> bool {
-        TRANSIENT_STATUSES.contains(&text)
-            || LASTING_STATUSES.contains(&text)
-            || text == SHUTDOWN_ERROR
-            || pods(text).is_some()
+    /// Creates the summary of a report, and classifies its texts.
+    pub fn new(healthy: bool, status: impl Into<Arc<str>>, last_error: impl Into<Arc<str>>) -> Self {
+        let status: Arc<str> = status.into();
+        let last_error: Arc<str> = last_error.into();
+        let class = HealthClass::of(&status, &last_error);
+        Self { healthy, status, last_error, class, ..Self::default() }
     }
 
     /// Returns the meaning of the report.
     pub fn condition(&self) -> Condition {
-        if self.healthy {
-            Condition::Healthy
-        } else if pods(&self.status).is_some() {
-            Condition::Updating
-        } else if TRANSIENT_STATUSES.contains(&&*self.status) && ["", SHUTDOWN_ERROR].contains(&&*self.last_error) {
-            Condition::Starting
-        } else {
-            Condition::Ill
+        match self.class {
+            _ if self.healthy => Condition::Healthy,
+            HealthClass::Transient => Condition::Starting,
+            HealthClass::ReadyPods(_) => Condition::Updating,
+            HealthClass::Other(_) => Condition::Ill,
         }
+    }
+
+    /// Returns the number of ready pods, at most 255, if the status counts pods.
+    pub fn ready_pods(&self) -> Option<u8> {
+        if let HealthClass::ReadyPods(ready) = self.class { Some(ready) } else { None }
+    }
+
+    /// Returns the class of the error; `None` if the agent starts, stops or counts pods.
+    pub fn error_class(&self) -> Option<ErrorClass> {
+        if let HealthClass::Other(class) = self.class { Some(class) } else { None }
     }
 
     /// Returns the ill components, or else the kind of the error; `None` if the agent is healthy or starting.
     pub fn illness(&self) -> Option<Illness> {
         match self.condition() {
             Condition::Healthy | Condition::Starting => None,
-            Condition::Updating if self.status.starts_with("0/") => Some(Illness::of_text("no pod")),
+            Condition::Updating if self.ready_pods() == Some(0) => Some(Illness::of_text("no pod")),
             Condition::Updating => Some(Illness::of_text("some pods")),
             Condition::Ill if self.components.names_components() => Some(self.components),
             Condition::Ill => Some(Illness::of_text(self.last_error.lines().next().unwrap_or(&self.status))),
         }
     }
-}
-
-/// Returns the numbers of ready and of desired pods in a status that a bridge reports as `READY/DESIRED`.
-pub fn pods(status: &str) -> Option<(u32, u32)> {
-    let (ready, desired) = status.split_once('/')?;
-    ready.parse().ok().zip(desired.parse().ok())
 }
 
 /// A set of ill components, or one kind of error, as a Bloom filter that fits into an agent's record.
@@ -133,9 +129,10 @@ pub fn normalized_words(text: &str) -> impl Iterator<Item = &str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::records::SHUTDOWN_ERROR;
 
     fn unhealthy(status: &str, last_error: &str) -> Health {
-        Health { status: status.into(), last_error: last_error.into(), ..Health::default() }
+        Health::new(false, status, last_error)
     }
 
     #[test]

@@ -13,6 +13,7 @@ mod authority;
 mod browser_session;
 mod bulk;
 mod change_request;
+mod classify;
 mod cluster_head;
 mod configuration;
 mod credential;
@@ -73,6 +74,7 @@ pub use bulk::{Bulk, BulkProgress, Selection, StopReason};
 pub use change_request::{
     Account, Approval, ChangeRequest, Decision, Ending, GroupsByTeam, Objection, ObjectionCause, Premises, Requester,
 };
+pub use classify::{ErrorClass, ErrorFact, HealthClass, SHUTDOWN_ERROR, is_error_status, pods};
 pub use cluster_head::ClusterHead;
 pub use configuration::{BodyMeta, Configuration, FileMeta, Version};
 pub use credential::{AgentIdentity, Credential, CredentialSource, Principal, Proof, RuleGrant};
@@ -86,7 +88,7 @@ pub use file_rules::FileRules;
 pub use forgotten::ForgottenAgent;
 pub use group::{Admission, Group, Pace};
 pub use hash_key::HashKey;
-pub use health::{Condition, Health, Illness, SHUTDOWN_ERROR, normalized_words, pods};
+pub use health::{Condition, Health, Illness, normalized_words};
 pub use idempotency::IdempotencyRow;
 pub use incident::{Incident, IncidentEvent, Transition};
 pub use join_token::JoinToken;
@@ -106,7 +108,7 @@ pub use person::{Person, PersonName};
 pub use policy::{Policy, PolicyMode};
 pub use recipe::{LabelUse, Overlay, Part, Recipe, Source, TemporaryPart, Unrenderable, UnrenderableCause};
 pub use region::{Grant, Invitation, Region, Regions, Roster};
-pub use release::{EXITED_MARKER, NO_REASON, Quarantined, Quarantines, Release, ReleaseRef, Variables, release_id};
+pub use release::{NO_REASON, Quarantined, Quarantines, Release, ReleaseRef, Variables, release_id};
 pub use revision::{Explanation, Revision, RevisionName};
 pub use role_binding::{Claim, RoleBinding};
 pub use rollout::{

@@ -11,10 +11,8 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::classify::reports_exit;
 use super::{AgentRecord, ConfigKind, Gate, HashKey, Part, Recipe, Source, Synopsis};
-
-/// Part of a supervisor's error when its collector has exited.
-pub const EXITED_MARKER: &str = "exited unexpectedly";
 
 /// The message of a failure that the agent has not explained.
 pub const NO_REASON: &str = "no reason was reported";
@@ -215,7 +213,7 @@ impl Quarantined {
 /// that log is the cause, unless it is an ordinary record, as after `kill -9`.
 fn gist(error: &str) -> String {
     let error = error.trim();
-    let crash = error.split_once('\n').filter(|(first, _)| first.contains(EXITED_MARKER));
+    let crash = error.split_once('\n').filter(|(first, _)| reports_exit(first));
     let cause = crash.map(|(first, log)| log.lines().next_back().filter(|last| !last.ends_with('}')).unwrap_or(first));
     let line = cause.unwrap_or(error).split_whitespace().collect::<Vec<_>>().join(" ");
     if line.len() > QUOTED_BYTES_MAX { format!("{}…", truncate_bytes(&line, QUOTED_BYTES_MAX)) } else { line }

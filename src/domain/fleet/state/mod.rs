@@ -57,7 +57,7 @@ mod write;
 
 use std::sync::Arc;
 
-pub use agents::bad_health::{SIGNAL_MARKER, SIGNAL_TEXT};
+pub use agents::bad_health::SIGNAL_TEXT;
 pub use agents::desired::{Basis, Desired, Reason, placement};
 pub use agents::search::{Search, SearchStep};
 use ampora_time::DeadlineTime;

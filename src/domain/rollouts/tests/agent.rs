@@ -305,7 +305,7 @@ impl Agent {
         AgentUpdate {
             description: old.is_none().then(|| Arc::clone(&self.description)),
             capabilities: old.is_none().then_some(capabilities | self.collector.as_ref().map_or(0, |_| 0x40)),
-            config: has_status.then(|| ConfigReport { hash, status: new.status, error: error.into() }),
+            config: has_status.then(|| ConfigReport::new(hash, new.status, error)),
             health: has_health.then(|| self.health(new.health)),
             effective: (self.kind == Kind::Job).then(|| BodyHash::of(b"its own files")),
             ..AgentUpdate::default()
@@ -322,8 +322,7 @@ impl Agent {
             Wellness::Pods(ready) => (format!("{ready}/{BRIDGE_PODS}"), ""),
         };
         let components = if let Wellness::Ill(components) = wellness { components } else { Illness::default() };
-        let (healthy, status, last_error) = (wellness == Wellness::Healthy, status.into(), last_error.into());
-        Health { healthy, status, last_error, components, ..Health::default() }
+        Health { components, ..Health::new(wellness == Wellness::Healthy, status, last_error) }
     }
 
     pub(super) fn full_state(&self, now: u64) -> AgentUpdate {

@@ -97,13 +97,7 @@ fn report_secret(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
         uid,
         AgentUpdate {
             description: Some(Arc::new(description)),
-            health: Some(Health {
-                healthy: false,
-                status: Arc::from(error),
-                last_error: Arc::from(error),
-                body: Some(app.store_json(tree)),
-                ..Health::default()
-            }),
+            health: Some(Health { body: Some(app.store_json(tree)), ..Health::new(false, error, error) }),
             effective: Some(app.store_files(&[(&format!("http://u:{SECRET}@h/c.yaml"), document)])),
             components_hash: Some(vec![1]),
             components: Some(app.store_json(json!({"receivers": {"note": error}}))),

@@ -30,13 +30,7 @@ impl TestApp {
 
     /// Reports an agent's health. It is healthy if the error is empty.
     pub(crate) fn report_health(&self, uid: InstanceUid, error: &str) {
-        let health = Health {
-            healthy: error.is_empty(),
-            status: Arc::default(),
-            last_error: error.into(),
-            since: WALL_TIME,
-            ..Health::default()
-        };
+        let health = Health { since: WALL_TIME, ..Health::new(error.is_empty(), "", error) };
         self.report(uid, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
     }
 

@@ -193,27 +193,23 @@ pub fn description(uid: InstanceUid, reported: &wire::AgentDescription) -> Descr
 
 /// Summarizes a health tree, without its time and body.
 fn health(tree: &wire::ComponentHealth) -> Health {
-    let top = Health {
-        healthy: tree.healthy,
-        status: redacted_excerpt(&tree.status, 2 * SHORT_TEXT_BYTES_MAX),
-        last_error: clip_error(&tree.last_error),
-        ..Health::default()
-    };
+    let top = Health::new(
+        tree.healthy,
+        redacted_excerpt(&tree.status, 2 * SHORT_TEXT_BYTES_MAX),
+        clip_error(&tree.last_error),
+    );
     super::health::with_components(top, tree)
 }
 
 /// Converts a configuration status. An unknown status number is treated as unset (C-314).
 pub(super) fn config_report(status: &wire::RemoteConfigStatus) -> ConfigReport {
-    ConfigReport {
-        hash: clip_hash(&status.last_remote_config_hash),
-        status: match wire::RemoteConfigStatuses::try_from(status.status) {
-            Ok(wire::RemoteConfigStatuses::Applied) => ConfigStatus::Applied,
-            Ok(wire::RemoteConfigStatuses::Applying) => ConfigStatus::Applying,
-            Ok(wire::RemoteConfigStatuses::Failed) => ConfigStatus::Failed,
-            Ok(wire::RemoteConfigStatuses::Unset) | Err(_) => ConfigStatus::Unset,
-        },
-        error: clip_error(&status.error_message),
-    }
+    let outcome = match wire::RemoteConfigStatuses::try_from(status.status) {
+        Ok(wire::RemoteConfigStatuses::Applied) => ConfigStatus::Applied,
+        Ok(wire::RemoteConfigStatuses::Applying) => ConfigStatus::Applying,
+        Ok(wire::RemoteConfigStatuses::Failed) => ConfigStatus::Failed,
+        Ok(wire::RemoteConfigStatuses::Unset) | Err(_) => ConfigStatus::Unset,
+    };
+    ConfigReport::new(clip_hash(&status.last_remote_config_hash), outcome, clip_error(&status.error_message))
 }
 
 fn packages(statuses: &wire::PackageStatuses) -> PackageAggregate {
@@ -373,6 +369,7 @@ mod tests {
                 reported_hash: Some(config.hash.into()),
                 status: config.status,
                 error: config.error,
+                error_class: config.error_class,
                 sent_hash: Some(ConfigHash([1; 32])),
                 failed_hash: Some(ConfigHash([2; 32])),
                 pipelines: Some(PipelineSet::default()),

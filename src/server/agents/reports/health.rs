@@ -1,6 +1,6 @@
 //! Reads from a health tree what its top does not say: the ill components, and the pods of a bridge's collectors.
 
-use ampora_fleet::records::{Condition, Health, Illness, pods};
+use ampora_fleet::records::{Condition, Health, Illness, is_error_status, pods};
 use ampora_proto::wire::ComponentHealth;
 
 /// Completes the summary of a tree's top with what only its components say.
@@ -8,7 +8,7 @@ pub(super) fn with_components(top: Health, tree: &ComponentHealth) -> Health {
     if tree.healthy
         && let Some((ready, desired)) = collector_pods(tree)
     {
-        return Health { healthy: ready >= desired, status: format!("{ready}/{desired}").into(), ..top };
+        return Health::new(ready >= desired, format!("{ready}/{desired}"), top.last_error);
     }
     if top.condition() == Condition::Ill {
         return Health { components: ill_components(tree, Illness::default()), ..top };
@@ -30,7 +30,7 @@ fn collector_pods(tree: &ComponentHealth) -> Option<(u32, u32)> {
 /// Adds the innermost components that report an error. The decoder limits the depth of the recursion.
 fn ill_components(tree: &ComponentHealth, known: Illness) -> Illness {
     let is_ill = |component: &ComponentHealth| {
-        !component.healthy && (!component.last_error.is_empty() || component.status.contains("Error"))
+        !component.healthy && (!component.last_error.is_empty() || is_error_status(&component.status))
     };
     tree.component_health_map.iter().filter(|(_, component)| !component.healthy).fold(
         known,
@@ -55,7 +55,7 @@ mod tests {
     }
 
     fn summary(tree: &ComponentHealth) -> Health {
-        let top = Health { healthy: tree.healthy, status: tree.status.as_str().into(), ..Health::default() };
+        let top = Health::new(tree.healthy, tree.status.as_str(), "");
         with_components(top, tree)
     }
 

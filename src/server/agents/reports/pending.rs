@@ -8,7 +8,7 @@ mod schedule;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use ampora_base::net::limits::QuotaKey;
-use ampora_fleet::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Health, pods};
+use ampora_fleet::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Health};
 use ampora_ids::InstanceUid;
 use ampora_time::BootTime;
 
@@ -305,9 +305,12 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
         return Urgency::Immediate;
     }
     let condition_differs = update.health.as_ref().is_some_and(|new| {
-        // The gates read the ready pods of a bridge from its status.
-        let meaning = |health: &Health| (health.condition(), health.components, pods(&health.status));
-        record.health.as_ref().map(meaning) != Some(meaning(new))
+        // The gates read the ready pods of a bridge.
+        let counts_pods = |health: &Health| health.ready_pods().is_some();
+        record.health.as_ref().is_none_or(|old| {
+            let pods_differ = (counts_pods(old) || counts_pods(new)) && old.status != new.status;
+            pods_differ || old.condition() != new.condition() || old.components != new.components
+        })
     });
     let state_differs = condition_differs
         || update.moves_body_node

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_base::tasks::Tasks;
-use ampora_fleet::records::{AgentRecord, ConfigReport, Group, Health, Principal, ReleaseRef};
+use ampora_fleet::records::{AgentRecord, ConfigReport, Group, HealthClass, Principal, ReleaseRef};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Export;
 use ampora_ids::{InstanceUid, ValueId};
@@ -241,10 +241,10 @@ impl Scrub {
 
     /// The decoder limits the depth of the recursion, also that in [`Self::value`].
     fn health(&self, health: &mut wire::ComponentHealth) {
-        if !Health::is_keyword(&health.last_error) {
+        if !HealthClass::is_keyword(&health.last_error) {
             self.text(&mut health.last_error);
         }
-        if !Health::is_keyword(&health.status) {
+        if !HealthClass::is_keyword(&health.status) {
             self.replace(&mut health.status, 0);
         }
         if self.withholds {

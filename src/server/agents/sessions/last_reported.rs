@@ -152,6 +152,7 @@ fn summary_hash(record: &AgentRecord, kind: EventKind) -> u64 {
             hash: record.config.reported_hash.as_deref().unwrap_or_default().to_vec(),
             status: record.config.status,
             error: record.config.error.clone(),
+            error_class: record.config.error_class,
         })),
         EventKind::EffectiveConfig => record.effective.as_ref().map(hash),
         EventKind::Packages => record.profile.packages.as_deref().map(hash_counts),

@@ -7,9 +7,9 @@ use std::any::type_name;
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, AuditRecord, BadHealth, ChangeRequest, ConfigState, FileRules, Gate, Group, Health, Incident,
-    LabelUse, NO_REASON, Overlay, PackageAggregate, Premises, Profile, Quarantined, Rollout, RolloutHistory, Source,
-    Unrenderable, UnrenderableCause,
+    AgentRecord, AuditRecord, BadHealth, ChangeRequest, ConfigState, ErrorClass, FileRules, Gate, Group, Health,
+    Incident, LabelUse, NO_REASON, Overlay, PackageAggregate, Premises, Profile, Quarantined, Rollout, RolloutHistory,
+    Source, Unrenderable, UnrenderableCause,
 };
 use ampora_time::{DeadlineTime, WallTime};
 use serde::Deserializer;
@@ -123,13 +123,13 @@ fn agent(input: &mut Input<'_>) -> Result<AgentRecord, CodecError> {
 
 fn health(input: &mut Input<'_>) -> Result<Health, CodecError> {
     let flag = GrowthFlag::read(input)?;
+    let status: Arc<str> = input.read()?;
+    let last_error: Arc<str> = input.read()?;
     Ok(Health {
-        healthy: flag.value,
-        status: input.read()?,
-        last_error: input.read()?,
         since: input.read()?,
         body: input.read()?,
         components: flag.added(input)?,
+        ..Health::new(flag.value, status, last_error)
     })
 }
 
@@ -142,7 +142,9 @@ fn config_state(input: &mut Input<'_>) -> Result<ConfigState, CodecError> {
         sent_hash: input.read()?,
         pipelines: input.read()?,
         is_failure_retracted: false,
+        error_class: ErrorClass::default(),
     };
+    config.error_class = ErrorClass::of(&config.error);
     config.is_failure_retracted = &*config.error == "the agent is still unhealthy";
     Ok(config)
 }

@@ -12,15 +12,13 @@ use ampora_time::FleetTime;
 use super::desired::Basis;
 use crate::effect::Effect;
 use crate::records::{
-    Admission, AgentRecord, AgentUpdate, Attempt, ConfigStatus, Gate, Offer, ReleaseRef, Rollout, Unrenderable,
+    Admission, AgentRecord, AgentUpdate, Attempt, ConfigStatus, ErrorFact, Gate, Offer, ReleaseRef, Rollout,
+    Unrenderable,
 };
 use crate::rows::RowKey;
 use crate::state::Fleet;
 use crate::state::context::Context;
 use crate::state::limits::{GROUPS_MAX, ROLLBACK_TARGETS_MAX, TEXT_BYTES_MAX, UNRENDERABLE_MAX};
-
-/// Part of a supervisor's error when its collector did not become healthy in time.
-const APPLY_TIMEOUT: &str = "apply timeout exceeded";
 
 impl Fleet {
     /// Notes that an agent has entered a group by itself, if its labels differ from those in `before` in such a way.
@@ -328,7 +326,7 @@ impl Fleet {
         }
         self.follow_health(&mut attempt.bad_health, now, update, [before, agent], is_confirmed);
         let has_failed = update.config.is_some() && config.failed_hash == Some(hash);
-        let may_recover = config.error.contains(APPLY_TIMEOUT) || config.is_failure_retracted;
+        let may_recover = config.error_class.has(ErrorFact::TimedOut) || config.is_failure_retracted;
         if has_failed && config.reported() == Some(hash) && may_recover {
             attempt.timed_out_at = if is_unhealthy { attempt.timed_out_at.or(Some(now)) } else { None };
         } else if has_failed {

@@ -9,8 +9,8 @@ use ampora_ids::ConfigHash;
 use ampora_time::FleetTime;
 
 use crate::records::{
-    AgentRecord, AgentUpdate, Attempt, BadHealth, Condition, Failure, Gate, Health, NO_REASON, ReleaseReason,
-    Transport, pods,
+    AgentRecord, AgentUpdate, Attempt, BadHealth, Condition, ErrorFact, Failure, Gate, Health, NO_REASON,
+    ReleaseReason, Transport,
 };
 use crate::state::Fleet;
 use crate::state::limits::DEPARTURES_MAX;
@@ -22,10 +22,7 @@ const EPISODES_MAX: u8 = 3;
 /// The most confirmation timeouts that the update of a bridge may take, however many pods it claims.
 const UPDATE_TIMEOUTS_MAX: u64 = 60;
 
-/// Part of a supervisor's error when a signal has ended its collector.
-pub const SIGNAL_MARKER: &str = "exit code=-1";
-
-/// The meaning of [`SIGNAL_MARKER`].
+/// The explanation of [`ErrorFact::KilledBySignal`].
 pub const SIGNAL_TEXT: &str = "a signal killed the collector, as the kernel does when it exceeds its memory limit";
 
 const KILLED_TEXT: &str =
@@ -64,7 +61,7 @@ impl Fleet {
                 return since.map(|since| (since + limit_ms, gate));
             }
             Some(Condition::Updating) => {
-                let ready = agent.health.as_ref().and_then(|health| pods(&health.status)).map_or(0, |(ready, _)| ready);
+                let ready = agent.health.as_ref().and_then(Health::ready_pods).unwrap_or(0);
                 start_ms.saturating_mul(UPDATE_TIMEOUTS_MAX.min(2 + u64::from(ready))).saturating_sub(past_ms)
             }
             Some(Condition::Ill) if episodes >= EPISODES_MAX => 0,
@@ -213,11 +210,12 @@ const HEALTHY: Option<Condition> = Some(Condition::Healthy);
 
 /// Returns the reason for bad health whose own text would mislead.
 fn explain(health: &Health, bad_health: BadHealth) -> Option<Arc<str>> {
+    let is_killed = health.error_class().is_some_and(|class| class.has(ErrorFact::KilledBySignal));
     match health.condition() {
         Condition::Starting if bad_health.episodes >= EPISODES_MAX => Some(KILLED_TEXT.into()),
         Condition::Starting => Some("the agent did not finish starting in time".into()),
         Condition::Updating => Some(format!("only {} pods of the bridge's collectors are ready", health.status).into()),
-        Condition::Ill if health.last_error.contains(SIGNAL_MARKER) => Some(SIGNAL_TEXT.into()),
+        Condition::Ill if is_killed => Some(SIGNAL_TEXT.into()),
         Condition::Ill | Condition::Healthy => None,
     }
 }

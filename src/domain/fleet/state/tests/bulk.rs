@@ -110,7 +110,7 @@ impl BulkRestart {
     }
 
     fn set_health(&mut self, n: u64, healthy: bool) {
-        let health = Some(Health { healthy, status: "".into(), last_error: "".into(), ..Health::default() });
+        let health = Some(Health::new(healthy, "", ""));
         self.log.apply_batch(vec![report(n, AgentUpdate { health, ..AgentUpdate::default() })]);
     }
 

@@ -208,7 +208,7 @@ impl Log {
     }
 
     fn report_health(&mut self, n: u64, healthy: bool) {
-        let health = Health { healthy, status: "".into(), last_error: "exited".into(), ..Health::default() };
+        let health = Health::new(healthy, "", "exited");
         self.update(n, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
     }
 
@@ -246,6 +246,6 @@ impl Log {
 }
 
 fn status_update(version: u8, status: ConfigStatus, error: &str) -> AgentUpdate {
-    let config = ConfigReport { hash: hash(version).0.to_vec(), status, error: error.into() };
+    let config = ConfigReport::new(hash(version).0.to_vec(), status, error);
     AgentUpdate { config: Some(config), ..AgentUpdate::default() }
 }

@@ -74,14 +74,11 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
         )
     });
     let health = (any::<bool>(), text()).prop_map(|(healthy, status)| Health {
-        healthy,
-        last_error: status.clone(),
-        status,
         since: WallTime::from_ms(7),
-        ..Health::default()
+        ..Health::new(healthy, status.clone(), status)
     });
     let report = (config_hash(), status(), text(), 0..70_usize).prop_map(|(hash, status, error, length)| {
-        ConfigReport { hash: hash.0.iter().cycle().take(length).copied().collect(), status, error }
+        ConfigReport::new(hash.0.iter().cycle().take(length).copied().collect(), status, error)
     });
     let packages = (vec(any::<u8>(), 0..70), packages::states()).prop_map(|(offered_hash, states)| PackageAggregate {
         offered_hash,

@@ -81,7 +81,7 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
     let samples = PutGroup { name: text.clone(), samples: Some(true), ..PutGroup::default() };
     proposals.push(Edit::PutGroup(samples).into());
     if has_failure {
-        let config = ConfigReport { hash: hash(2).0.to_vec(), status: ConfigStatus::Failed, error: text };
+        let config = ConfigReport::new(hash(2).0.to_vec(), ConfigStatus::Failed, text);
         let update = AgentUpdate { config: Some(config), sent_hash: Some(hash(2)), ..AgentUpdate::default() };
         proposals.push(batch(NODE, Epoch(1), 2, vec![report(0, update)]));
     }

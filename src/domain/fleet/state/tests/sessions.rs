@@ -116,10 +116,7 @@ fn only_new_agents_are_rejected_at_the_limit() {
 fn reports_replace_only_the_fields_that_they_contain() {
     let mut log = Log::with_node();
     log.add_agent(1, "prod");
-    let unhealthy = |error: &str| AgentUpdate {
-        health: Some(Health { healthy: false, status: "".into(), last_error: error.into(), ..Health::default() }),
-        ..AgentUpdate::default()
-    };
+    let unhealthy = |error: &str| AgentUpdate { health: Some(Health::new(false, "", error)), ..AgentUpdate::default() };
     log.fleet_time = FleetTime::from_ms(5_000);
     log.apply_batch(vec![report(1, unhealthy("a"))]);
     log.fleet_time = FleetTime::from_ms(9_000);
@@ -142,7 +139,7 @@ fn a_failure_is_kept_after_a_rollback_until_the_failed_version_is_applied() {
     log.add_agent(1, "prod");
     let mut report_status = |n: u8, status, error: &str| {
         let update = AgentUpdate {
-            config: Some(ConfigReport { hash: hash(n).0.to_vec(), status, error: error.into() }),
+            config: Some(ConfigReport::new(hash(n).0.to_vec(), status, error)),
             ..AgentUpdate::default()
         };
         log.apply_batch(vec![report(1, update)]);

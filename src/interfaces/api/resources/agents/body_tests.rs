@@ -1,7 +1,5 @@
 //! Tests of the endpoints that serve an agent's effective configuration, health tree and components.
 
-use std::sync::Arc;
-
 use ampora_fleet::records::{self, AgentUpdate};
 use ampora_proto::capabilities::agent::REPORTS_EFFECTIVE_CONFIG;
 use axum::http::Method;
@@ -46,13 +44,7 @@ async fn health_and_components_come_from_their_bodies() {
         "components": {"p": child},
     });
     let components = json!({"receivers": {"components": {"otlp": {}}}});
-    let health = |body| records::Health {
-        healthy: true,
-        status: Arc::from("ok"),
-        last_error: Arc::from(""),
-        body,
-        ..records::Health::default()
-    };
+    let health = |body| records::Health { body, ..records::Health::new(true, "ok", "") };
     app.report(
         uid,
         AgentUpdate { health: Some(health(None)), components_hash: Some(vec![1, 2]), ..AgentUpdate::default() },

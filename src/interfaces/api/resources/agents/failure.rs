@@ -3,19 +3,12 @@
 use std::borrow::Cow;
 
 use ampora_api_types::agents::{ConfigCondition, ConfigErrorCode};
-use ampora_fleet::records::{AgentRecord, EXITED_MARKER, Gate, UnrenderableCause};
-use ampora_fleet::state::{Desired, Reason, SIGNAL_MARKER, SIGNAL_TEXT};
+use ampora_fleet::records::{AgentRecord, ErrorClass, ErrorFact, Gate, Health, UnrenderableCause};
+use ampora_fleet::state::{Desired, Reason, SIGNAL_TEXT};
 use ampora_ids::InstanceUid;
 use ampora_index::collector::remedy;
 use ampora_index::state::{keeps_ended_part, withheld};
 use ampora_packaging::Fault;
-use ampora_proto::excerpt::CUT;
-
-/// Part of the supervisor's error when its collector did not become healthy in time.
-const TIMEOUT_MARKER: &str = "apply timeout exceeded";
-
-/// The text that precedes the collector's log excerpt in a supervisor's error.
-const LOG_TAIL_MARKER: &str = "Collector log tail:";
 
 /// The hint for errors that do not include the collector's log.
 const COLLECTOR_LOG_HINT: &str = "the reason is in the collector's log on the agent's host: `agent.log` in the supervisor's \
@@ -23,12 +16,14 @@ const COLLECTOR_LOG_HINT: &str = "the reason is in the collector's log on the ag
     `agent.collector_crash_log_snippet_kib: 4` sends it along";
 
 /// Returns a hint for an agent's last health error, or an empty string if none is needed.
-pub(super) fn health_hint(uid: InstanceUid, error: &str) -> String {
-    if error.contains(SIGNAL_MARKER) {
+pub(super) fn health_hint(uid: InstanceUid, health: &Health) -> String {
+    // A record has no room for the class of an error beside a number of pods.
+    let class = health.error_class().unwrap_or_else(|| ErrorClass::of(&health.last_error));
+    if class.has(ErrorFact::KilledBySignal) {
         SIGNAL_TEXT.to_owned()
-    } else if error.contains(CUT) {
+    } else if class.has(ErrorFact::Shortened) {
         format!("`ampora agents show {uid} --health` shows all of this error")
-    } else if error.contains(EXITED_MARKER) && !error.contains(LOG_TAIL_MARKER) {
+    } else if class.has(ErrorFact::Exited) && !class.has(ErrorFact::IncludesLog) {
         format!("the collector has exited; {COLLECTOR_LOG_HINT}")
     } else {
         String::new()
@@ -60,15 +55,16 @@ fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String 
 
 /// Explains the error of an agent that reported a configuration as failed.
 fn config_hint(uid: InstanceUid, error: &str) -> String {
+    let class = ErrorClass::of(error);
     if error.is_empty() {
         "the agent reports that this configuration failed, without a reason: read its log".to_owned()
-    } else if error.contains(CUT) {
+    } else if class.has(ErrorFact::Shortened) {
         format!("this configuration failed; `ampora timeline --agent {uid}` shows more of the error")
-    } else if error.contains(LOG_TAIL_MARKER) {
+    } else if class.has(ErrorFact::IncludesLog) {
         "the collector exited when it started with this configuration; the end of its log is in the error".to_owned()
-    } else if error.contains(EXITED_MARKER) {
+    } else if class.has(ErrorFact::Exited) {
         format!("the collector exited when it started with this configuration; {COLLECTOR_LOG_HINT}")
-    } else if error.contains(TIMEOUT_MARKER) {
+    } else if class.has(ErrorFact::TimedOut) {
         format!(
             "the collector was not healthy within `agent.config_apply_timeout` of its supervisor; {COLLECTOR_LOG_HINT}"
         )
@@ -79,8 +75,9 @@ fn config_hint(uid: InstanceUid, error: &str) -> String {
 
 /// Returns `true` if a supervisor's error says that its collector did not work, but not why.
 fn needs_collector_log(error: &str) -> bool {
-    let has_log = error.contains(CUT) || error.contains(LOG_TAIL_MARKER);
-    !has_log && (error.contains(EXITED_MARKER) || error.contains(TIMEOUT_MARKER))
+    let class = ErrorClass::of(error);
+    let has_log = class.has(ErrorFact::Shortened) || class.has(ErrorFact::IncludesLog);
+    !has_log && (class.has(ErrorFact::Exited) || class.has(ErrorFact::TimedOut))
 }
 
 /// Returns the code for the error of a configuration that failed on an agent.
@@ -219,6 +216,8 @@ fn condition_hint(
 
 #[cfg(test)]
 mod tests {
+    use ampora_text::CUT;
+
     use super::*;
 
     const UID: InstanceUid = InstanceUid::from_u128(7);
@@ -230,7 +229,7 @@ mod tests {
         assert!(hint.contains("agent.log") && !hint.contains("refused"), "{hint}");
         let timeout_hint = config_hint(UID, "Config apply timeout exceeded");
         assert!(timeout_hint.contains("config_apply_timeout") && !timeout_hint.contains("refused"), "{timeout_hint}");
-        let health = health_hint(UID, "Agent process PID=7 exited unexpectedly, exit code=1.");
+        let health = health_hint(UID, &Health::new(false, "", "Agent process PID=7 exited unexpectedly, exit code=1."));
         assert!(health.contains("agent.log"), "{health}");
     }
 
@@ -254,15 +253,18 @@ mod tests {
     #[test]
     fn error_with_a_log_excerpt_needs_no_log_hint() {
         let crashed = "Agent exited unexpectedly\nCollector log tail:\naddress already in use";
-        assert_eq!(health_hint(UID, crashed), "");
+        assert_eq!(health_hint(UID, &Health::new(false, "", crashed)), "");
         assert!(!config_hint(UID, crashed).contains("agent.log"));
-        assert_eq!(health_hint(UID, "exporter otlp: connection refused"), "");
+        assert_eq!(health_hint(UID, &Health::new(false, "", "exporter otlp: connection refused")), "");
     }
 
     #[test]
     fn truncated_error_hint_names_the_command_for_details() {
         let truncated_error = format!("Agent exited unexpectedly\n{CUT}\naddress already in use");
-        assert!(health_hint(UID, &truncated_error).contains(&format!("agents show {UID} --health")));
+        assert!(
+            health_hint(UID, &Health::new(false, "", truncated_error.as_str()))
+                .contains(&format!("agents show {UID} --health"))
+        );
         assert!(config_hint(UID, &truncated_error).contains(&format!("timeline --agent {UID}")));
     }
 }

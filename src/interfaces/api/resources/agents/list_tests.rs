@@ -184,7 +184,7 @@ async fn rows_have_the_requested_labels_and_the_failing_component() {
     let exporters = json!({"exporter:debug": {"healthy": true}, "exporter:otlp/tempo": {"healthy": false}});
     let tree = json!({"components": {"pipeline:traces": {"healthy": false, "components": exporters}}});
     let body = Some(app.store_json(tree));
-    let health = Health { healthy: false, status: "".into(), last_error: "".into(), body, ..Health::default() };
+    let health = Health { body, ..Health::new(false, "", "") };
     app.report(agent, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
     let page = app.get("/agents?fields=row&labels=env,region").await.ok(200);
     assert_eq!(page["items"][0]["labels"], json!({"env": "prod"}));

@@ -124,7 +124,7 @@ impl<'a> AgentPresenter<'a> {
                 status: ampora_redact::shared(&health.status),
                 last_error: ampora_redact::shared(&health.last_error),
                 component: self.api.state::<FaultCache>().get(record),
-                hint: failure::health_hint(record.uid, &health.last_error),
+                hint: failure::health_hint(record.uid, health),
                 since: rfc3339(health.since),
             }),
             config,

@@ -108,12 +108,7 @@ async fn drift_follows_the_latest_status_report() {
 /// Returns the report of an unhealthy agent.
 fn unhealthy_report(app: &TestApp) -> AgentUpdate {
     AgentUpdate {
-        health: Some(records::Health {
-            healthy: false,
-            status: Arc::from("StatusRecoverableError"),
-            last_error: Arc::from("GET http://u:hunter2@h failed"),
-            ..records::Health::default()
-        }),
+        health: Some(records::Health::new(false, "StatusRecoverableError", "GET http://u:hunter2@h failed")),
         packages: Some(PackageAggregate {
             offered_hash: vec![0xab],
             installed: 1,

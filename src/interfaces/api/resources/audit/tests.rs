@@ -193,13 +193,7 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
         "healthy": true, "status": "", "last_error": "", "start_time": null, "status_time": null,
         "components": {"p": child},
     });
-    let health = Health {
-        healthy: true,
-        status: "".into(),
-        last_error: "".into(),
-        body: Some(app.store_json(tree.clone())),
-        ..Health::default()
-    };
+    let health = Health { body: Some(app.store_json(tree.clone())), ..Health::new(true, "", "") };
     app.report(uid, AgentUpdate { effective: Some(effective), health: Some(health), ..AgentUpdate::default() });
     let path = format!("/agents/{uid}/effective-config");
     for role in ["viewer", "operator"] {

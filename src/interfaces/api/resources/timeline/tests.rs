@@ -24,7 +24,7 @@ async fn eventful() -> (Watched, String) {
     node.run(10);
     node.settle();
     node.run(10);
-    let mut health = ampora_fleet::records::Health { last_error: "broken".into(), ..Default::default() };
+    let mut health = ampora_fleet::records::Health::new(false, "", "broken");
     health.since = node.app.memory.now().wall_time;
     node.app.report(node.agents[0], ampora_fleet::records::AgentUpdate { health: Some(health), ..Default::default() });
     node.run(60);

@@ -188,14 +188,7 @@ fn report(app: &TestApp, uid: InstanceUid, text: &str) {
     });
     let body = Some(app.store_json(tree));
     let update = AgentUpdate {
-        health: Some(Health {
-            healthy: false,
-            status: text.into(),
-            last_error: text.into(),
-            since: WALL_TIME,
-            body,
-            ..Health::default()
-        }),
+        health: Some(Health { since: WALL_TIME, body, ..Health::new(false, text, text) }),
         effective: Some(app.store_files(&[("", &format!("site: {text}\n"))])),
         components_hash: Some(vec![1]),
         components: Some(app.store_json(json!({"receivers": {"note": text}}))),

@@ -96,7 +96,7 @@ fn reports_are_held_while_a_claim_is_pending() {
     let batcher = Batcher::new(Epoch(1));
     let (claimed, owned) = (InstanceUid::from_u128(1), InstanceUid::from_u128(2));
     let add_report = |uid, status: &str| {
-        let health = Health { healthy: true, status: status.into(), last_error: "".into(), ..Health::default() };
+        let health = Health::new(true, status, "");
         let update = AgentUpdate { health: Some(health), ..AgentUpdate::default() };
         let mut queue = batcher.queue.lock();
         queue.reports.add(uid, token("a"), update, None, BootTime::from_ms(1_000));

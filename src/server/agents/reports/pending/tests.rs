@@ -40,7 +40,7 @@ fn record() -> AgentRecord {
 }
 
 fn health(healthy: bool, error: &str) -> Health {
-    Health { healthy, status: Arc::from(""), last_error: Arc::from(error), ..Health::default() }
+    Health::new(healthy, "", error)
 }
 
 fn health_update(health: Health) -> AgentUpdate {
@@ -48,7 +48,7 @@ fn health_update(health: Health) -> AgentUpdate {
 }
 
 fn status_update(status: ConfigStatus) -> AgentUpdate {
-    AgentUpdate { config: Some(ConfigReport { hash: vec![1], status, error: Arc::from("") }), ..AgentUpdate::default() }
+    AgentUpdate { config: Some(ConfigReport::new(vec![1], status, "")), ..AgentUpdate::default() }
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn turning_unhealthy_is_immediate_and_recovery_is_throttled() {
 fn cleared_failure_is_proposed_again() {
     let (mut reports, mut record) = (PendingReports::default(), record());
     let failed = || AgentUpdate {
-        config: Some(ConfigReport { hash: vec![1; 32], status: ConfigStatus::Failed, error: Arc::from("") }),
+        config: Some(ConfigReport::new(vec![1; 32], ConfigStatus::Failed, "")),
         ..AgentUpdate::default()
     };
     Arc::make_mut(&mut record.config).status = ConfigStatus::Failed;

@@ -151,7 +151,7 @@ fn a_secret_does_not_make_a_stopping_agent_ill() {
         let mut message = wire::AgentToServer { health, ..Default::default() };
         clean(&nodes.node(1).sessions, InstanceUid::from_u128(1), None, &mut message);
         let wire::ComponentHealth { status, last_error, .. } = message.health.unwrap();
-        let health = Health { status: status.into(), last_error: last_error.into(), ..Health::default() };
+        let health = Health::new(false, status, last_error);
         assert_eq!(health.condition(), Condition::Starting);
     });
 }
@@ -200,7 +200,7 @@ fn after_a_restore_the_first_report_is_withheld_unless_the_backup_knows_its_file
         until(|| nodes.consensus.view().fleet.agent(agent.uid).is_some_and(|it| it.config.reported().is_some())).await;
 
         let mut fleet = nodes.consensus.view().fleet.clone();
-        let report = |hash| Some(ConfigReport { hash, status: ConfigStatus::Applied, error: "".into() });
+        let report = |hash| Some(ConfigReport::new(hash, ConfigStatus::Applied, ""));
         let reports = [report(vec![1; 32]), report(vec![2; 32]), report(Vec::new()), None];
         let withheld = |fleet: &Fleet, uid| {
             reports.each_ref().map(|it| must_withhold(&nodes.node(1).node, fleet, uid, it.as_ref(), Contact::default))

@@ -9,7 +9,7 @@ use ampora_time::{FleetTime, WallTime};
 
 use super::Owner;
 use crate::outcome::OpOutcome;
-use crate::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Health, Profile};
+use crate::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, ErrorClass, Health, Profile};
 use crate::state::Fleet;
 use crate::state::context::Context;
 use crate::state::limits::{DETAIL_BYTES_MAX, OPAQUE_HASH_BYTES_MAX, TELEMETRY_URL_BYTES_MAX};
@@ -153,6 +153,7 @@ fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhea
         {
             config.failed_hash = previous_hash;
             config.error = "the agent went back to another configuration".into();
+            config.error_class = ErrorClass::default();
             config.is_failure_retracted = false;
             return;
         }
@@ -160,6 +161,7 @@ fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhea
     };
     config.failed_hash = Some(hash);
     config.error = error;
+    config.error_class = if report.status == ConfigStatus::Failed { report.error_class } else { ErrorClass::default() };
     config.is_failure_retracted = report.status == ConfigStatus::Applied;
 }
 

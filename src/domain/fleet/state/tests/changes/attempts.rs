@@ -193,7 +193,7 @@ fn an_agent_that_takes_an_earlier_failure_back_has_time_to_become_healthy() {
         log.change(lift()).unwrap();
         log.step(OPEN);
         log.record_offer(1, 2);
-        let health = Health { healthy: false, last_error: error.into(), ..Health::default() };
+        let health = Health::new(false, "", error);
         log.update(1, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
         log.report_status(1, 2, ConfigStatus::Applied);
         assert_eq!(failure_after(&mut log, 29_999), None);

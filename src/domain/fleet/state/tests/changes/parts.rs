@@ -27,7 +27,7 @@ impl Log {
     /// Sends an agent its own files, which it applies. Returns its report.
     fn apply_own_files(&mut self, n: u64) -> ConfigReport {
         let hash = self.desired_hash(n).unwrap();
-        let report = ConfigReport { hash: hash.0.to_vec(), status: ConfigStatus::Applied, error: "".into() };
+        let report = ConfigReport::new(hash.0.to_vec(), ConfigStatus::Applied, "");
         self.update(n, AgentUpdate { sent_hash: Some(hash), ..AgentUpdate::default() });
         self.update(n, AgentUpdate { config: Some(report.clone()), ..AgentUpdate::default() });
         report

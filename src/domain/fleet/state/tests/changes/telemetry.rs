@@ -91,8 +91,7 @@ fn clean_restarts_are_not_flapping_unless_the_agent_names_an_error() {
     {
         let mut log = Log::switching();
         for _ in 0..4 {
-            let (status, last_error) = ("StatusStopping".into(), error.into());
-            let health = Health { healthy: false, status, last_error, ..Health::default() };
+            let health = Health::new(false, "StatusStopping", error);
             log.update(1, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
             let fence = log.agent(1).session.unwrap().fence;
             log.apply_batch(vec![SessionOp::Release { uid: uid(1), fence, reason, last_sequence: None }]);
@@ -113,7 +112,7 @@ fn the_third_start_without_a_goodbye_is_a_failure() {
             let fence = log.agent(1).session.unwrap().fence;
             log.apply_batch(vec![SessionOp::Release { uid: uid(1), fence, reason, last_sequence: None }]);
             log.claim(1);
-            let starting = Health { healthy: false, status: "StatusStarting".into(), ..Health::default() };
+            let starting = Health::new(false, "StatusStarting", "");
             log.update(1, AgentUpdate { health: Some(starting), ..env_update("canary") });
             log.report_health(1, true);
         }
