@@ -168,7 +168,10 @@ fn ops() -> Vec<SessionOp> {
             components_hash: Some(vec![3; 8]),
             components: Some(BodyHash([4; 32])),
             packages: Some(packages()),
-            custom_capabilities: Some(vec!["org.example.cap".into()]),
+            custom_capabilities: Some(CapabilityNames {
+                names: Box::new([Arc::from("org.example.cap")]),
+                has_more: true,
+            }),
             moves_body_node: true,
         };
         ops.push(SessionOp::Report { uid: uid(3), update: Box::new(update) });

@@ -63,15 +63,21 @@ pub struct Profile {
     /// A summary of the agent's package statuses.
     pub packages: Option<Box<PackageAggregate>>,
     /// Names of the custom capabilities that the agent announced.
-    pub custom_capabilities: Box<[Arc<str>]>,
+    pub custom_capabilities: CapabilityNames,
+}
+
+/// The custom capabilities of an agent, as far as they fit into its record.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CapabilityNames {
+    /// The names that fit.
+    pub names: Box<[Arc<str>]>,
+    /// Whether the agent announced further names.
+    pub has_more: bool,
 }
 
 impl AgentRecord {
     /// The maximum size of an encoded record.
     pub const BYTES_MAX: usize = 8192;
-
-    /// The last item of `custom_capabilities` if the agent announced more names than fit.
-    pub const MORE_CAPABILITIES: &str = "";
 
     /// Returns a copy with other server labels.
     #[must_use]
@@ -184,19 +190,17 @@ impl AgentRecord {
 
     /// The stored names of custom capabilities.
     pub fn custom_capability_names(&self) -> impl Iterator<Item = &Arc<str>> {
-        let names = self.profile.custom_capabilities.iter();
-        names.filter(|name| ***name != *Self::MORE_CAPABILITIES)
+        self.profile.custom_capabilities.names.iter()
     }
 
     /// Returns `true` if the agent announced more custom capabilities than are stored.
     pub fn has_more_custom_capabilities(&self) -> bool {
-        let last = self.profile.custom_capabilities.last();
-        last.is_some_and(|name| **name == *Self::MORE_CAPABILITIES)
+        self.profile.custom_capabilities.has_more
     }
 
     /// Returns `true` if the agent may support a custom capability. Only the agent's session has the complete list.
     pub fn may_support_custom_capability(&self, capability: &Arc<str>) -> bool {
-        self.profile.custom_capabilities.contains(capability) || self.has_more_custom_capabilities()
+        self.profile.custom_capabilities.names.contains(capability) || self.has_more_custom_capabilities()
     }
 
     /// Returns `true` if the agent has sent a description.
@@ -369,7 +373,7 @@ pub struct AgentUpdate {
     /// New package statuses.
     pub packages: Option<PackageAggregate>,
     /// A new list of custom capabilities.
-    pub custom_capabilities: Option<Vec<Arc<str>>>,
+    pub custom_capabilities: Option<CapabilityNames>,
     /// The reporting node stores every body to which the updated record refers, and so becomes the agent's body node.
     pub moves_body_node: bool,
 }

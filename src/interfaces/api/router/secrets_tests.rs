@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ampora_fleet::records::{AgentUpdate, ConfigStatus, Health, LabelFields};
+use ampora_fleet::records::{AgentUpdate, CapabilityNames, ConfigStatus, Health, LabelFields};
 use ampora_ids::{Fence, InstanceUid, NodeId};
 use ampora_storage_history::event::{EventKind, StreamId};
 use ampora_storage_history::query::{Item, Position};
@@ -101,7 +101,7 @@ fn report_secret(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
             effective: Some(app.store_files(&[(&format!("http://u:{SECRET}@h/c.yaml"), document)])),
             components_hash: Some(vec![1]),
             components: Some(app.store_json(json!({"receivers": {"note": error}}))),
-            custom_capabilities: Some(vec![Arc::from(error)]),
+            custom_capabilities: Some(CapabilityNames { names: Box::new([Arc::from(error)]), has_more: false }),
             ..AgentUpdate::default()
         },
     );

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ampora_base::net::limits::QuotaKey;
 use ampora_collector::synopsis;
 use ampora_fleet::records::{
-    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, DescriptionFields, Health, PackageAggregate,
+    AgentUpdate, CapabilityNames, ConfigReport, ConfigStatus, Description, DescriptionFields, Health, PackageAggregate,
     PackageState, PipelineSet,
 };
 use ampora_fleet::state::limits::{KEY_BYTES_MAX, REPORTED_ERROR_BYTES_MAX};
@@ -156,9 +156,9 @@ pub fn to_update(
     }
 }
 
-/// Returns the custom capability names that fit into a record, plus a marker if there are more. Skips names that are
-/// too long to be used in a custom message.
-fn custom_capabilities(reported: &wire::CustomCapabilities) -> Vec<Arc<str>> {
+/// Returns the custom capability names that fit into a record. Skips names that are too long to be used
+/// in a custom message.
+fn custom_capabilities(reported: &wire::CustomCapabilities) -> CapabilityNames {
     let names = reported.capabilities.iter();
     let names = names.filter(|name| (1..=KEY_BYTES_MAX).contains(&name.len()));
     let mut kept = Vec::new();
@@ -172,8 +172,7 @@ fn custom_capabilities(reported: &wire::CustomCapabilities) -> Vec<Arc<str>> {
             has_more = true;
         }
     }
-    kept.extend(has_more.then(|| Arc::from(AgentRecord::MORE_CAPABILITIES)));
-    kept
+    CapabilityNames { names: kept.into_boxed_slice(), has_more }
 }
 
 /// Converts a description, truncated to fit into a record.
@@ -268,7 +267,7 @@ fn clip_hash(hash: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use ampora_fleet::records::Profile;
+    use ampora_fleet::records::{AgentRecord, Profile};
 
     use ampora_time::BootTime;
 
@@ -361,7 +360,7 @@ mod tests {
                 components_hash: update.components_hash.map(Vec::into_boxed_slice),
                 components: update.effective,
                 packages: update.packages.map(Box::new),
-                custom_capabilities: update.custom_capabilities.unwrap().into(),
+                custom_capabilities: update.custom_capabilities.unwrap(),
             }),
             capabilities: u64::MAX,
             health: update.health,

@@ -321,7 +321,7 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
         || differs(update.components_hash.as_deref(), record.profile.components_hash.as_deref())
         || differs(update.components.as_ref(), record.profile.components.as_ref())
         || differs(update.packages.as_ref(), record.profile.packages.as_deref())
-        || differs(update.custom_capabilities.as_deref(), Some(&*record.profile.custom_capabilities));
+        || differs(update.custom_capabilities.as_ref(), Some(&record.profile.custom_capabilities));
     if state_differs {
         return Urgency::State;
     }

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use ampora_fleet::records::{AgentRecord, Description, DescriptionFields, LabelFields, Profile};
+use ampora_fleet::records::{AgentRecord, CapabilityNames, Description, DescriptionFields, LabelFields, Profile};
 use ampora_redact::{hides_part_of, labelled, shared, text};
 
 /// Returns a record as viewers see it, for a record that may not be in the index.
@@ -58,7 +58,10 @@ fn redact_profile(profile: &Profile) -> Profile {
     let Profile { server_labels, custom_capabilities, components_hash, components, packages } = profile;
     Profile {
         server_labels: server_labels.iter().map(|(key, value)| (shared(key), labelled(key, value).into())).collect(),
-        custom_capabilities: custom_capabilities.iter().map(shared).collect(),
+        custom_capabilities: CapabilityNames {
+            names: custom_capabilities.names.iter().map(shared).collect(),
+            has_more: custom_capabilities.has_more,
+        },
         components_hash: components_hash.clone(),
         components: *components,
         packages: packages.clone(),

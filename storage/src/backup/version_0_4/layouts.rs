@@ -7,9 +7,9 @@ use std::any::type_name;
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, AuditRecord, BadHealth, ChangeRequest, ConfigState, ErrorClass, FileRules, Gate, Group, Health,
-    Incident, LabelUse, NO_REASON, Overlay, PackageAggregate, Premises, Profile, Quarantined, Rollout, RolloutHistory,
-    Source, Unrenderable, UnrenderableCause,
+    AgentRecord, AuditRecord, BadHealth, CapabilityNames, ChangeRequest, ConfigState, ErrorClass, FileRules, Gate,
+    Group, Health, Incident, LabelUse, NO_REASON, Overlay, PackageAggregate, Premises, Profile, Quarantined, Rollout,
+    RolloutHistory, Source, Unrenderable, UnrenderableCause,
 };
 use ampora_time::{DeadlineTime, WallTime};
 use serde::Deserializer;
@@ -116,9 +116,16 @@ fn agent(input: &mut Input<'_>) -> Result<AgentRecord, CodecError> {
             components_hash,
             components,
             packages,
-            custom_capabilities: input.read()?,
+            custom_capabilities: capability_names(input)?,
         }),
     })
+}
+
+/// An empty last name meant that there were more.
+fn capability_names(input: &mut Input<'_>) -> Result<CapabilityNames, CodecError> {
+    let mut names: Vec<Arc<str>> = input.read()?;
+    let has_more = names.pop_if(|name| name.is_empty()).is_some();
+    Ok(CapabilityNames { names: names.into_boxed_slice(), has_more })
 }
 
 fn health(input: &mut Input<'_>) -> Result<Health, CodecError> {

@@ -112,7 +112,7 @@ fn apply_to_profile(profile: &mut Profile, update: &AgentUpdate) {
         profile.packages = Some(Box::new(packages.clone()));
     }
     if let Some(names) = &update.custom_capabilities {
-        profile.custom_capabilities = names.as_slice().into();
+        profile.custom_capabilities.clone_from(names);
     }
 }
 
