@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_fleet::outcome::{Outcome, Rejection};
-use ampora_fleet::proposal::{Assign, Edit, Initialize, Proposal, PutGroup, RegisterNode, StageBody};
+use ampora_fleet::proposal::{Assign, Edit, ExpectedRevision, Initialize, Proposal, PutGroup, RegisterNode, StageBody};
 use ampora_fleet::selector::Selector;
 use ampora_ids::{ConfigHash, Epoch, NodeId};
 use ampora_raft::{BootstrapMode, Consensus, MemberStep, MembershipBasis, ProposeError};
@@ -18,7 +18,7 @@ use network::{Cluster, DEADLINE, Member, eventually};
 fn create_group(name: &str) -> Proposal {
     Proposal::from(Edit::PutGroup(PutGroup {
         name: name.into(),
-        revision: Some(0),
+        revision: Some(ExpectedRevision::Absent),
         selector: Some(Selector::everyone()),
         assign: Assign::Nothing,
         ..PutGroup::default()

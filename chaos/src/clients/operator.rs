@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use ampora_fleet::outcome::{Outcome, Rejection};
 use ampora_fleet::proposal::{
-    Assign, Change, CreateDispatch, CreateVersion, Edit, Idempotency, Origin, Proposal, ProposerKind, PutGroup,
-    StageBody, StageEdits,
+    Assign, Change, CreateDispatch, CreateVersion, Edit, ExpectedRevision, Idempotency, Origin, Proposal, ProposerKind,
+    PutGroup, StageBody, StageEdits,
 };
 use ampora_fleet::records::{Action, FileMeta, Pace, Synopsis, Target};
 use ampora_fleet::selector::Selector;
@@ -316,6 +316,8 @@ fn assign(version: u32, pace: Pace) -> Proposal {
 /// Sets the priority of a group without members.
 fn put_priority(name: &str, priority: i32, revision: Option<u64>) -> Edit {
     let selector = Selector::parse("nobody=here").ok();
+    // A register that was never written is read as revision 0.
+    let revision = revision.map(|read| if read == 0 { ExpectedRevision::Absent } else { ExpectedRevision::At(read) });
     Edit::PutGroup(PutGroup { name: name.into(), revision, selector, priority: Some(priority), ..PutGroup::default() })
 }
 

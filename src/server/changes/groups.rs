@@ -9,7 +9,7 @@ use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::{self as rest, GroupVersion};
 use ampora_api_types::rollouts;
 use ampora_collector::variables;
-use ampora_fleet::proposal::{Assign, PutGroup};
+use ampora_fleet::proposal::{Assign, ExpectedRevision, PutGroup};
 use ampora_fleet::records::{Pace, ReleaseRef, RolloutPlan, Variables};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::SILENCE_SECONDS_MAX;
@@ -26,7 +26,11 @@ use crate::rollouts::plan::to_plan;
 ///
 /// # Errors
 /// Fails if the variables, the selector, the pace, the plan, the approval or the silence are not valid.
-pub fn to_edit(request: rest::PutGroup, name: Arc<str>, revision: Option<u64>) -> Result<PutGroup, ChangeError> {
+pub fn to_edit(
+    request: rest::PutGroup,
+    name: Arc<str>,
+    revision: Option<ExpectedRevision>,
+) -> Result<PutGroup, ChangeError> {
     request.variables.as_ref().map_or(Ok(()), validate_variables)?;
     let selector = request.selector.map(|text| parse_group_selector(&text, "/selector")).transpose()?;
     let pace = match request.pace {

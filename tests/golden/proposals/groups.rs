@@ -32,7 +32,7 @@ fn puts() -> [PutGroup; 6] {
             ..put(Assign::Revision(7))
         },
         PutGroup {
-            revision: Some(u64::MAX),
+            revision: Some(ExpectedRevision::At(u64::MAX)),
             selector: Some(selector()),
             priority: Some(-5),
             pace: Some(Pace::AllAtOnce),
@@ -54,12 +54,16 @@ fn edits() -> Vec<Edit> {
             files: Vec::new(),
             synopsis: synopsis(),
             comment: "why".into(),
-            after: Some(7),
+            after: Some(ExpectedRevision::Absent),
             team: None,
         }),
-        Edit::DeleteGroup { name: "edge".into(), revision: Some(9) },
-        Edit::Revert { name: "edge".into(), revision: Some(9), to: Some(Assign::version("conf", Some(1))) },
-        Edit::Lift { name: "edge".into(), revision: Some(9) },
+        Edit::DeleteGroup { name: "edge".into(), revision: Some(ExpectedRevision::At(9)) },
+        Edit::Revert {
+            name: "edge".into(),
+            revision: Some(ExpectedRevision::At(9)),
+            to: Some(Assign::version("conf", Some(1))),
+        },
+        Edit::Lift { name: "edge".into(), revision: Some(ExpectedRevision::At(9)) },
         Edit::SetLabels(SetLabels {
             agent: uid(1),
             labels: vec![("team".into(), "core".into()), ("zone".into(), "".into())],

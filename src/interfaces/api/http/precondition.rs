@@ -1,23 +1,27 @@
 //! Conditional requests: converts `If-Match` and `If-None-Match` to the revision that a resource must have for a change
 //! to apply.
 
+use ampora_fleet::proposal::ExpectedRevision;
 use http::{HeaderMap, HeaderValue, header};
 
 use crate::http::problem::{Code, Problem};
 
 /// Returns the revision that the resource must have, or `None` if the request has no precondition.
 ///
-/// `Some(0)` means that the resource must not exist. `current` is the revision of the resource, if it exists.
+/// `current` is the revision of the resource, if it exists.
 ///
 /// # Errors
 ///
 /// Returns 400 for an invalid entity tag, and 412 for `If-Match: *` on a missing resource.
-pub(crate) fn expected_revision(headers: &HeaderMap, current: Option<u64>) -> Result<Option<u64>, Problem> {
+pub(crate) fn expected_revision(
+    headers: &HeaderMap,
+    current: Option<u64>,
+) -> Result<Option<ExpectedRevision>, Problem> {
     let if_match = single_header(headers, &header::IF_MATCH)?;
     let if_none_match = single_header(headers, &header::IF_NONE_MATCH)?;
     match (if_match, if_none_match) {
         (None, None) => Ok(None),
-        (Some("*"), None) if current.is_some() => Ok(current),
+        (Some("*"), None) if current.is_some() => Ok(current.map(ExpectedRevision::At)),
         (Some("*"), None) => {
             Err(Problem::at(Code::PreconditionFailed, "/headers/if-match", "the resource does not exist"))
         }
@@ -26,14 +30,14 @@ pub(crate) fn expected_revision(headers: &HeaderMap, current: Option<u64>) -> Re
             .and_then(|tag| tag.strip_suffix('"'))
             .and_then(|tag| tag.parse::<u64>().ok())
             .filter(|revision| *revision != 0)
-            .map(Some)
+            .map(|revision| Some(ExpectedRevision::At(revision)))
             .ok_or_else(|| {
                 invalid_header(
                     "/headers/if-match",
                     "If-Match must be a single ETag of the resource, including its quotes",
                 )
             }),
-        (None, Some("*")) => Ok(Some(0)),
+        (None, Some("*")) => Ok(Some(ExpectedRevision::Absent)),
         (None, Some(_)) => Err(invalid_header(
             "/headers/if-none-match",
             "If-None-Match supports only *, which requires that the resource does not exist",

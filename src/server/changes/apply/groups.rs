@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ampora_api_types::apply::{PlannedKind, SkippedGroup};
 use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups as rest;
-use ampora_fleet::proposal::{Assign, Claim, Declaration, Edit, PutGroup};
+use ampora_fleet::proposal::{Assign, Claim, Declaration, Edit, ExpectedRevision, PutGroup};
 use ampora_fleet::records::{Group, ObjectKind, Pace, ReleaseRef, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_ids::RolloutId;
@@ -184,7 +184,7 @@ impl Planner<'_> {
         }
         for group in deleted {
             let name = Arc::clone(&group.name);
-            let revision = Some(group.revision);
+            let revision = Some(ExpectedRevision::At(group.revision));
             request.change.edits.push(Edit::DeleteGroup { name, revision });
         }
         request.change.edits.extend(self.declaration(groups, deleted, renames).map(Edit::Declare));
@@ -244,7 +244,7 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
             format!("`{field}` belongs to the request, not a group"),
         ));
     }
-    let revision = fleet.group(name).map_or(0, |group| group.revision);
+    let revision = ExpectedRevision::of(fleet.group(name).map(|group| group.revision));
     let mut put = to_edit(form, validate_name(name, "")?, Some(revision))?;
     if put.selector.is_none() {
         return Err(ChangeError::invalid("/selector", "a group needs a selector"));
@@ -313,7 +313,7 @@ fn has_withdrawn(group: &Group, release: &ReleaseRef) -> bool {
 
 /// Returns the name of a new group, and a deleted group from which its declared release was withdrawn.
 fn possible_rename(new: &DeclaredGroup, deleted: &[Arc<Group>]) -> Option<(Arc<str>, Arc<Group>)> {
-    if new.put.revision != Some(0) {
+    if new.put.revision != Some(ExpectedRevision::Absent) {
         return None;
     }
     let release = new.release.as_ref()?;

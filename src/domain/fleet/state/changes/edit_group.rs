@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::roll_out::Cause;
-use super::{Assign, Edit, PutGroup, Session};
+use super::{Assign, Edit, ExpectedRevision, PutGroup, Session};
 use crate::effect::Effect;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
@@ -165,7 +165,7 @@ impl Fleet {
         cx: &mut Context<'_>,
         session: &mut Session<'_>,
         name: &Arc<str>,
-        revision: Option<u64>,
+        revision: Option<ExpectedRevision>,
     ) -> Result<(), Rejection> {
         let group = self.group_at_revision(name, revision)?;
         cx.audit_in(group.team.as_ref(), AuditAction::GroupDelete, name, Json::from(&group), Json::Null);
@@ -181,7 +181,7 @@ impl Fleet {
         cx: &mut Context<'_>,
         session: &mut Session<'_>,
         name: &Arc<str>,
-        revision: Option<u64>,
+        revision: Option<ExpectedRevision>,
         to: Option<&Assign>,
     ) -> Result<(), Rejection> {
         let nothing_to_revert = || Rejection::NothingToRevert(Arc::clone(name));
@@ -259,7 +259,7 @@ impl Fleet {
         cx: &mut Context<'_>,
         session: &mut Session<'_>,
         name: &Arc<str>,
-        revision: Option<u64>,
+        revision: Option<ExpectedRevision>,
     ) -> Result<(), Rejection> {
         let mut group = self.group_at_revision(name, revision)?;
         let withdrawn = group.withdrawn.take();
@@ -305,7 +305,11 @@ impl Fleet {
     }
 
     /// Returns a copy of a group if it has the revision that the operator expects.
-    pub(super) fn group_at_revision(&self, name: &Arc<str>, expected: Option<u64>) -> Result<Group, Rejection> {
+    pub(super) fn group_at_revision(
+        &self,
+        name: &Arc<str>,
+        expected: Option<ExpectedRevision>,
+    ) -> Result<Group, Rejection> {
         let stored = self.groups.get(name).ok_or_else(|| Rejection::UnknownGroup(Arc::clone(name)))?;
         check_revision(Some(stored), expected)?;
         Ok((**stored).clone())
@@ -380,13 +384,11 @@ fn check_limits(put: &PutGroup) -> Result<(), Rejection> {
         .try_for_each(StagedPlan::check)
 }
 
-/// Rejects the change if the group's revision differs from the expected one. An expected revision of 0 means that the
-/// group must not exist.
-fn check_revision(stored: Option<&Group>, expected_revision: Option<u64>) -> Result<(), Rejection> {
-    let current = stored.map_or(0, |group| group.revision);
+/// Rejects the change if the group's revision differs from the expected one.
+fn check_revision(stored: Option<&Group>, expected_revision: Option<ExpectedRevision>) -> Result<(), Rejection> {
     match expected_revision {
-        Some(expected) if expected != current && !mutants::is_active(Mutant::RevisionIgnored) => {
-            Err(Rejection::RevisionMismatch { current, expected })
+        Some(expected) if !mutants::is_active(Mutant::RevisionIgnored) => {
+            expected.check(stored.map(|group| group.revision))
         }
         Some(_) | None => Ok(()),
     }

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use ampora_flow::Signal;
 pub use edit_secret::PutSecret;
-pub use request::{Arrival, Assign, Change, Edit, PutGroup, Rendered, Start};
+pub use request::{Arrival, Assign, Change, Edit, ExpectedRevision, PutGroup, Rendered, Start};
 pub use set_labels::SetLabels;
 pub use steer::RolloutCommand;
 

@@ -6,6 +6,7 @@ use ampora_ids::{ConfigHash, ReleaseId, RolloutId};
 use serde::{Deserialize, Serialize};
 
 use super::{PutSecret, RolloutCommand, SetLabels};
+use crate::outcome::Rejection;
 use crate::proposal::{CreateVersion, Declaration, Proposal};
 use crate::records::{
     Approval, Collector, ExpectedDrop, Explanation, Pace, Part, Source, StagedPlan, TemporaryPart, Variables,
@@ -50,14 +51,14 @@ pub enum Edit {
         /// The group.
         name: Arc<str>,
         /// The revision from `If-Match`.
-        revision: Option<u64>,
+        revision: Option<ExpectedRevision>,
     },
     /// Rolls the open rollout of a group back, or returns all members to an earlier release at once.
     Revert {
         /// The group.
         name: Arc<str>,
         /// The revision from `If-Match`.
-        revision: Option<u64>,
+        revision: Option<ExpectedRevision>,
         /// The version to return to; `None` for the release before the current one.
         to: Option<Assign>,
     },
@@ -66,7 +67,7 @@ pub enum Edit {
         /// The group.
         name: Arc<str>,
         /// The revision from `If-Match`.
-        revision: Option<u64>,
+        revision: Option<ExpectedRevision>,
     },
     /// Replaces the labels that operators gave an agent.
     SetLabels(SetLabels),
@@ -101,13 +102,41 @@ pub enum Edit {
     NoteViolations(Vec<(Arc<str>, Arc<str>)>),
 }
 
+/// The state in which a proposer expects to find a group or a configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ExpectedRevision {
+    /// It must not exist.
+    Absent,
+    /// It must exist, and have this revision. That of a configuration is the number of its newest version.
+    At(u64),
+}
+
+impl ExpectedRevision {
+    /// Returns the expectation that an object stays as it is. `current` is its revision, if it exists.
+    pub fn of(current: Option<u64>) -> Self {
+        current.map_or(Self::Absent, Self::At)
+    }
+
+    /// Rejects a change unless the object is as expected. The rejection calls the revision of a missing object 0.
+    pub(crate) fn check(self, current: Option<u64>) -> Result<(), Rejection> {
+        if self == Self::of(current) {
+            return Ok(());
+        }
+        let expected = match self {
+            Self::Absent => 0,
+            Self::At(revision) => revision,
+        };
+        Err(Rejection::RevisionMismatch { current: current.unwrap_or(0), expected })
+    }
+}
+
 /// Creates or changes a group. Omitted fields keep their values. If nothing changes, the revision stays the same.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutGroup {
     /// The group.
     pub name: Arc<str>,
-    /// The expected revision; `Some(0)` if the group must not exist.
-    pub revision: Option<u64>,
+    /// The revision that the group must have.
+    pub revision: Option<ExpectedRevision>,
     /// The team; `None` for that of the proposer. An existing group must have it, unless `start` is set.
     pub team: Option<Arc<str>>,
     /// All teams that a group without a team admits, sorted. At most [`crate::state::limits::GROUP_TEAMS_MAX`].

@@ -9,7 +9,7 @@ use ampora_ids::ConfigHash;
 use serde::{Deserialize, Serialize};
 
 use crate::outcome::{Rejection, StoredVersion};
-use crate::proposal::{Command, ProposerKind};
+use crate::proposal::{Command, ExpectedRevision, ProposerKind};
 use crate::records::{
     AuditAction, AuditSubject, BodyMeta, Configuration, DEBUG_PART, FileMeta, Synopsis, Version, debug_part,
 };
@@ -38,8 +38,8 @@ pub struct CreateVersion {
     pub synopsis: Synopsis,
     /// The operator's comment, at most 512 bytes.
     pub comment: Arc<str>,
-    /// The newest version that the proposer expects; `Some(0)` if the configuration must not exist.
-    pub after: Option<u32>,
+    /// The newest version that the proposer expects.
+    pub after: Option<ExpectedRevision>,
 }
 
 impl Command for CreateVersion {
@@ -54,9 +54,8 @@ impl Command for CreateVersion {
 impl CreateVersion {
     /// Creates the version, on its own or as an edit of a change.
     pub(in crate::state) fn create(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<StoredVersion, Rejection> {
-        let current = fleet.configurations.get(&self.configuration).map_or(0, |stored| stored.newest);
-        if let Some(expected) = self.after.filter(|expected| *expected != current) {
-            return Err(Rejection::RevisionMismatch { current: current.into(), expected: expected.into() });
+        if let Some(expected) = self.after {
+            expected.check(fleet.configurations.get(&self.configuration).map(|stored| u64::from(stored.newest)))?;
         }
         check_limits(self)?;
         let stored = fleet.configurations.get(&self.configuration).cloned();

@@ -19,8 +19,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::proposal::{
     CancelDispatch, ChangeBrowserSessions, CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken,
-    ExpandDispatch, ExpireDeliveries, ForgetAgent, Initialize, MoveDispatch, NoteRead, NoteSnapshot, NoteVersionRead,
-    ProposerKind, PutToken, RawBody, SnapshotStep, SweepTokens, TrimAudit,
+    ExpandDispatch, ExpectedRevision, ExpireDeliveries, ForgetAgent, Initialize, MoveDispatch, NoteRead, NoteSnapshot,
+    NoteVersionRead, ProposerKind, PutToken, RawBody, SnapshotStep, SweepTokens, TrimAudit,
 };
 use crate::records::{
     BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta, Health,
@@ -111,6 +111,11 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
         })
 }
 
+/// Turns a generated number into an expectation. No revision is 0.
+fn expected_revision(number: u64) -> ExpectedRevision {
+    if number == 0 { ExpectedRevision::Absent } else { ExpectedRevision::At(number) }
+}
+
 fn op() -> impl Strategy<Value = SessionOp> {
     let fence = || number().prop_map(Fence);
     prop_oneof![
@@ -149,7 +154,7 @@ fn configurations() -> impl Strategy<Value = Proposal> {
         (config_hash(), 0..3_u16, 0..3_u16, 0..300_usize).prop_map(|(hash, part, parts, bytes)| {
             Proposal::StageBody(StageBody { hash, part, parts, bytes: vec![1; bytes].into() })
         }),
-        (text(), config_hash(), text(), vec(text(), 0..3), option::of(0..4_u32)).prop_map(
+        (text(), config_hash(), text(), vec(text(), 0..3), option::of(0..4_u64)).prop_map(
             |(configuration, hash, comment, files, after)| {
                 let file = |name: Arc<str>| FileMeta { content_type: name.clone(), name, size: 3 };
                 Proposal::CreateVersion(CreateVersion {
@@ -158,7 +163,7 @@ fn configurations() -> impl Strategy<Value = Proposal> {
                     files: files.into_iter().map(file).collect(),
                     synopsis: Synopsis::default(),
                     comment,
-                    after,
+                    after: after.map(expected_revision),
                     team: None,
                 })
             }

@@ -15,8 +15,8 @@ use self::aims::{aim_at_changes, aim_batch, aim_expansion, aim_marks};
 use super::*;
 use crate::effect::Effect;
 use crate::proposal::{
-    ByOperator, EndedPart, ExpandDispatch, ForgetAgent, IncidentStep, MoveDispatch, ProposerKind, SetMemberRole,
-    TransferLeader, TrimAudit, UnderLease,
+    ByOperator, EndedPart, ExpandDispatch, ExpectedRevision, ForgetAgent, IncidentStep, MoveDispatch, ProposerKind,
+    SetMemberRole, TransferLeader, TrimAudit, UnderLease,
 };
 use crate::records::{AgentRecord, Delivery};
 use crate::rows::{Row, RowKey};
@@ -313,7 +313,8 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
             dispatches.extend(fleet.dispatches(None).map(|dispatch| dispatch.id).take(3));
         }
         Proposal::CreateVersion(CreateVersion { configuration, after: Some(newest), .. }) => {
-            *newest = fleet.configuration(configuration).map_or(0, |existing| existing.newest);
+            *newest =
+                ExpectedRevision::of(fleet.configuration(configuration).map(|existing| u64::from(existing.newest)));
         }
         _ => {}
     }

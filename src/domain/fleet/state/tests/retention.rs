@@ -5,7 +5,7 @@ use ampora_time::FleetTime;
 use super::labels::set_labels;
 use super::*;
 use crate::outcome::Rejection;
-use crate::proposal::{CancelDispatch, ExpandDispatch, ExpireDeliveries, ForgetAgent};
+use crate::proposal::{CancelDispatch, ExpandDispatch, ExpectedRevision, ExpireDeliveries, ForgetAgent};
 use crate::records::{DeliveryError, DispatchState, ReleaseReason, Synopsis};
 use crate::state::limits::{AGENTS_STEP, DISPATCH_KEPT_MS, KEY_KEPT_MS, ROWS_MAX, VERSIONS_KEPT};
 
@@ -296,7 +296,7 @@ fn unused_bodies_are_removed() {
 #[test]
 fn a_conditional_version_is_created_only_after_the_expected_predecessor() {
     let mut log = Log::with_node();
-    let create_after = |log: &mut Log, newest, n: u8| {
+    let create_after = |log: &mut Log, newest: Option<u64>, n: u8| {
         log.outcome(Proposal::StageBody(StageBody { hash: hash(n), part: 0, parts: 1, bytes: vec![n].into() }));
         log.outcome(Proposal::CreateVersion(CreateVersion {
             configuration: "edge".into(),
@@ -304,14 +304,14 @@ fn a_conditional_version_is_created_only_after_the_expected_predecessor() {
             files: Vec::new(),
             synopsis: Synopsis::default(),
             comment: "".into(),
-            after: Some(newest),
+            after: Some(ExpectedRevision::of(newest)),
             team: None,
         }))
     };
     let refused = |current, expected| Outcome::Rejected(Rejection::RevisionMismatch { current, expected });
-    assert_eq!(create_after(&mut log, 1, 1), refused(0, 1));
-    assert!(matches!(create_after(&mut log, 0, 1), Outcome::Version { created: true, .. }));
-    assert_eq!(create_after(&mut log, 0, 2), refused(1, 0));
-    assert!(matches!(create_after(&mut log, 1, 2), Outcome::Version { created: true, .. }));
-    assert_eq!(create_after(&mut log, 1, 2), refused(2, 1), "the check also applies if the content is unchanged");
+    assert_eq!(create_after(&mut log, Some(1), 1), refused(0, 1));
+    assert!(matches!(create_after(&mut log, None, 1), Outcome::Version { created: true, .. }));
+    assert_eq!(create_after(&mut log, None, 2), refused(1, 0));
+    assert!(matches!(create_after(&mut log, Some(1), 2), Outcome::Version { created: true, .. }));
+    assert_eq!(create_after(&mut log, Some(1), 2), refused(2, 1), "the check also applies if the content is unchanged");
 }

@@ -253,8 +253,7 @@ async fn create(
         files: file_metadata(&files),
         synopsis: synopsis(&files).await?,
         comment: Arc::from(comment),
-        // An out-of-range `If-Match` value never matches the newest version.
-        after: expected_newest.map(|newest| u32::try_from(newest).unwrap_or(u32::MAX)),
+        after: expected_newest,
     };
     let StoredVersion { version, created } = write.propose(&api, version).await?;
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };

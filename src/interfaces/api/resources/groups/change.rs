@@ -10,7 +10,7 @@ use ampora_changes::names::validate_name;
 use ampora_changes::parts::DeclaredParts;
 use ampora_changes::{OnMissing, RequestedChange};
 use ampora_fleet::outcome::Rejection;
-use ampora_fleet::proposal::{Assign, Edit};
+use ampora_fleet::proposal::{Assign, Edit, ExpectedRevision};
 use ampora_fleet::records::Group;
 use axum::Json;
 use axum::extract::State;
@@ -126,7 +126,7 @@ fn parse_target(api: &Api, name: &str, text: &str) -> Result<Assign, Problem> {
 }
 
 /// Returns the revision that the preconditions of a request demand of a group.
-fn expected_revision(api: &Api, write: &WriteRequest, name: &str) -> Result<Option<u64>, Problem> {
+fn expected_revision(api: &Api, write: &WriteRequest, name: &str) -> Result<Option<ExpectedRevision>, Problem> {
     let current = api.backend.view().fleet.group(name).map(|group| group.revision);
     precondition::expected_revision(&write.headers, current)
 }

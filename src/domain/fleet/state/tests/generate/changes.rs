@@ -73,8 +73,8 @@ fn plan() -> impl Strategy<Value = Option<Arc<StagedPlan>>> {
     option::of(prop::sample::select([&plans[..], &[scheduled, Arc::default()]].concat()))
 }
 
-fn revision() -> impl Strategy<Value = Option<u64>> {
-    option::weighted(0.1, number())
+fn revision() -> impl Strategy<Value = Option<ExpectedRevision>> {
+    option::weighted(0.1, number().prop_map(expected_revision))
 }
 
 fn put_group() -> impl Strategy<Value = PutGroup> {
