@@ -165,9 +165,9 @@ impl<R, Q, B> Call<R, Q, B> {
         self
     }
 
-    /// Makes the call fail unless the resource has this revision. Revision 0 requires that it does not exist.
+    /// Makes the call fail unless the resource meets a precondition.
     #[must_use]
-    pub fn at_revision(mut self, revision: Option<u64>) -> Self {
+    pub fn at_revision(mut self, revision: Option<Precondition>) -> Self {
         self.request.revision = revision;
         self
     }
@@ -218,7 +218,16 @@ pub struct Request {
     /// The media type and the content of the body.
     pub body: Option<(&'static str, Bytes)>,
     /// See [`Call::at_revision`].
-    pub revision: Option<u64>,
+    pub revision: Option<Precondition>,
+}
+
+/// The state that a resource must have for a request to succeed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Precondition {
+    /// It must not exist.
+    Absent,
+    /// It must have this revision.
+    At(u64),
 }
 
 impl Request {
@@ -265,9 +274,11 @@ impl Request {
     /// Returns the headers that describe the body and the expected revision.
     pub fn headers(&self) -> http::HeaderMap {
         let media_type = self.body.as_ref().map(|(media, _)| (header::CONTENT_TYPE, HeaderValue::from_static(media)));
-        let condition = self.revision.and_then(|revision| match revision {
-            0 => Some((header::IF_NONE_MATCH, HeaderValue::from_static("*"))),
-            _ => Some((header::IF_MATCH, HeaderValue::try_from(format!("\"{revision}\"")).ok()?)),
+        let condition = self.revision.and_then(|precondition| match precondition {
+            Precondition::Absent => Some((header::IF_NONE_MATCH, HeaderValue::from_static("*"))),
+            Precondition::At(revision) => {
+                Some((header::IF_MATCH, HeaderValue::try_from(format!("\"{revision}\"")).ok()?))
+            }
         });
         media_type.into_iter().chain(condition).collect()
     }
@@ -287,10 +298,10 @@ mod tests {
     }
 
     #[test]
-    fn revision_zero_requires_that_the_resource_does_not_exist() {
+    fn a_precondition_becomes_a_header() {
         let headers = |revision| DELETE_TOKEN.at(["a"]).at_revision(revision).request.headers();
-        assert_eq!(headers(Some(0))[header::IF_NONE_MATCH], "*");
-        assert_eq!(headers(Some(7))[header::IF_MATCH], "\"7\"");
+        assert_eq!(headers(Some(Precondition::Absent))[header::IF_NONE_MATCH], "*");
+        assert_eq!(headers(Some(Precondition::At(7)))[header::IF_MATCH], "\"7\"");
         assert!(headers(None).is_empty());
     }
 }

@@ -2,6 +2,7 @@
 
 use ampora_api_types::agents::{AdoptedFile, Adoption, SHOW_ADOPTION};
 use ampora_api_types::configurations::{CreatedVersion, NewFile, NewVersion, PUT_CONFIGURATION};
+use ampora_api_types::endpoint::Precondition;
 use ampora_api_types::problem::Code;
 
 use crate::CliError;
@@ -83,8 +84,8 @@ pub(super) async fn run(context: &CommandContext, args: AdoptArgs) -> Result<(),
         allow_empty: false,
         team: None,
     };
-    // Revision 0 requires that the configuration does not exist yet.
-    let call = PUT_CONFIGURATION.at([&args.name]).at_revision((!args.force).then_some(0)).body(&body);
+    let call =
+        PUT_CONFIGURATION.at([&args.name]).at_revision((!args.force).then_some(Precondition::Absent)).body(&body);
     match context.client.call(call).await {
         Err(ClientError::Refused(Refusal { problem, .. })) if problem.is(Code::PreconditionFailed) => {
             Err(CliError::Failed(format!("the configuration {} exists: --force adds a version", args.name)))

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ampora_api_types::agents::SHOW_AGENT;
 use ampora_api_types::configurations::{CREATE_VERSION, SHOW_CONFIGURATION, UploadQuery};
+use ampora_api_types::endpoint::Precondition;
 use ampora_api_types::groups::{PUT_GROUP, Part, PutGroup, SHOW_GROUP};
 use ampora_api_types::problem::Code;
 use ampora_fleet::records::{DEBUG_PART, debug_part};
@@ -68,7 +69,9 @@ pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(),
         text
     };
     let body = PutGroup { parts: Some(parts), team: group.team, ..PutGroup::default() };
-    let reply = client.call(PUT_GROUP.at([&*group.name]).at_revision(Some(group.revision)).body(&body)).await?;
+    let reply = client
+        .call(PUT_GROUP.at([&*group.name]).at_revision(Some(Precondition::At(group.revision))).body(&body))
+        .await?;
     if context.output.is_human_readable() {
         return crate::print(&format!("{text}\n{}", effect::optional_text(reply.body.effect.as_ref(), Run::Real)));
     }

@@ -9,7 +9,7 @@ use ampora_api_types::client::CallError;
 use ampora_api_types::configurations::{
     CREATE_VERSION, CreatedVersion, DELETE_CONFIGURATION, SHOW_CONFIGURATION, UploadQuery,
 };
-use ampora_api_types::endpoint::{Call, Request};
+use ampora_api_types::endpoint::{Call, Precondition, Request};
 use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::{PUT_GROUP, PutGroup, SHOW_GROUP};
 use ampora_api_types::problem::Code;
@@ -231,7 +231,11 @@ async fn create(
         say(format!("secret {secret} created"))?;
     }
     let query = UploadQuery { comment: Some("from starter parts".to_owned()), team: team.clone(), allow_empty: None };
-    let call = CREATE_VERSION.at([name]).query(&query).at_revision(Some(0)).raw_body("text/yaml", yaml.into());
+    let call = CREATE_VERSION
+        .at([name])
+        .query(&query)
+        .at_revision(Some(Precondition::Absent))
+        .raw_body("text/yaml", yaml.into());
     let created = context.client.call(call).await?;
     let Some(selector) = selector else {
         context.show(&created, UNASSIGNED)?;
@@ -245,7 +249,7 @@ async fn create(
         ..PutGroup::default()
     };
     say(created_text(&created.body))?;
-    let result = context.client.call(PUT_GROUP.at([name]).at_revision(Some(0)).body(&group)).await;
+    let result = context.client.call(PUT_GROUP.at([name]).at_revision(Some(Precondition::Absent)).body(&group)).await;
     // The approval of a change request creates the group.
     let is_requested = matches!(result, Err(ClientError::Call(CallError::NeedsApproval(_))));
     let finish = if is_requested {

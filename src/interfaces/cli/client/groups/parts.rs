@@ -1,5 +1,6 @@
 //! Changes and shows the parts of a group.
 
+use ampora_api_types::endpoint::Precondition;
 use ampora_api_types::groups::{Group, Part, PutGroup};
 use ampora_base::clock::SystemClock;
 use ampora_time::Clock;
@@ -68,7 +69,11 @@ impl PartArgs {
 
     /// Applies the options to the parts of `group`, and stores the resulting list in `body`. Returns the revision that
     /// the request must require, as [`VariableArgs::merge_into`](super::variables::VariableArgs::merge_into) does.
-    pub(super) fn merge_into(&self, body: &mut PutGroup, group: Option<&Group>) -> Result<Option<u64>, ClientError> {
+    pub(super) fn merge_into(
+        &self,
+        body: &mut PutGroup,
+        group: Option<&Group>,
+    ) -> Result<Option<Precondition>, ClientError> {
         if self.is_empty() {
             return Ok(None);
         }
@@ -80,7 +85,7 @@ impl PartArgs {
         let until = self.seconds.map(end_in);
         let added = self.part.iter().map(|part| Part { until: until.clone(), ..part.clone() });
         body.parts = Some(with_parts(parts, added.collect()));
-        Ok(Some(group.map_or(0, |group| group.revision)))
+        Ok(Some(group.map_or(Precondition::Absent, |group| Precondition::At(group.revision))))
     }
 }
 

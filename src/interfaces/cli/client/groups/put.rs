@@ -226,10 +226,11 @@ pub(super) async fn run(context: &CommandContext, mut args: PutArgs) -> Result<(
     let mut body = args.request_body()?;
     // Ignore errors: this request fails if the group does not exist yet.
     let before = context.client.call(SHOW_GROUP.at([&args.name])).await.ok().map(|reply| reply.body);
-    let etag = args.variables.merge_into(&mut body, before.as_ref());
-    let etag = args.parts.merge_into(&mut body, before.as_ref())?.or(etag);
+    let precondition = args.variables.merge_into(&mut body, before.as_ref());
+    let precondition = args.parts.merge_into(&mut body, before.as_ref())?.or(precondition);
     let query = args.overrides.query(&args.effect);
-    let reply = context.client.call(PUT_GROUP.at([&args.name]).query(&query).at_revision(etag).body(&body)).await?;
+    let reply =
+        context.client.call(PUT_GROUP.at([&args.name]).query(&query).at_revision(precondition).body(&body)).await?;
     let renderers = match reply.status {
         _ if args.effect.dry_run => DRY_RUN,
         StatusCode::CREATED => CREATED,

@@ -1,5 +1,6 @@
 //! Changes and shows the variables of a group.
 
+use ampora_api_types::endpoint::Precondition;
 use ampora_api_types::groups::{Group, PutGroup};
 
 use crate::client::output::warn_of_no_effect;
@@ -29,9 +30,9 @@ impl VariableArgs {
 
     /// Applies `--var` and `--unset` to the variables of `group`, and stores the resulting set in `body`.
     ///
-    /// Returns the revision of `group`, which is 0 for a new group, or `None` if neither option was given. The request
-    /// replaces all variables, so it must require this revision to avoid overwriting a concurrent change.
-    pub(super) fn merge_into(&self, body: &mut PutGroup, group: Option<&Group>) -> Option<u64> {
+    /// Returns the precondition that `group` stays as it is, or `None` if neither option was given. The request
+    /// replaces all variables, so it must have this precondition to avoid overwriting a concurrent change.
+    pub(super) fn merge_into(&self, body: &mut PutGroup, group: Option<&Group>) -> Option<Precondition> {
         if self.is_empty() {
             return None;
         }
@@ -46,7 +47,7 @@ impl VariableArgs {
         values.retain(|name, _| !self.unset.iter().any(|unset| **unset == **name));
         values.extend(self.var.iter().map(|(name, value)| (name.as_str().into(), value.as_str().into())));
         body.variables = Some(values);
-        Some(group.map_or(0, |group| group.revision))
+        Some(group.map_or(Precondition::Absent, |group| Precondition::At(group.revision)))
     }
 }
 

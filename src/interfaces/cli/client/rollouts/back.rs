@@ -1,6 +1,7 @@
 //! `ampora rollouts rollback`: returns a group to an earlier revision.
 
 use ampora_api_types::changes::ChangeQuery;
+use ampora_api_types::endpoint::Precondition;
 use ampora_api_types::groups::{Group, GroupVersion, REVERT_GROUP, RevertQuery, SHOW_GROUP};
 use ampora_api_types::rollouts::{ROLL_BACK_ROLLOUT, RollbackQuery, RolloutState, SHOW_ROLLOUT};
 
@@ -98,7 +99,10 @@ async fn revert(
             bulk::ask(context, question, "--to-revision N, --to VERSION or --yes")?;
         }
     }
-    let reply = context.client.call(REVERT_GROUP.at([name]).query(&args.query()).at_revision(etag)).await?;
+    let reply = context
+        .client
+        .call(REVERT_GROUP.at([name]).query(&args.query()).at_revision(etag.map(Precondition::At)))
+        .await?;
     if args.effect.dry_run {
         context.show(&reply, WOULD_RETURN)
     } else {
