@@ -68,7 +68,7 @@ pub(crate) fn health() -> Health {
         last_error: "none".into(),
         since: WallTime::from_ms(1_700_000_000_000),
         body: Some(BodyHash([9; 32])),
-        components: Illness::default().with_component("exporter:kafka"),
+        components: ErrorFingerprint::default().with_component("exporter:kafka"),
     }
 }
 

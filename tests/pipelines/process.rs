@@ -137,9 +137,9 @@ impl Process {
     }
 
     /// Returns the component that makes the collector unhealthy, if one does.
-    pub fn ill_component(&self) -> Option<&str> {
-        let is_ill = self.config.pipeline == Pipeline::Kafka && self.unreachable_seconds > 0;
-        self.routes[0].exporter.filter(|_| is_ill).map(|index| &*self.readings[index].id)
+    pub fn failing_component(&self) -> Option<&str> {
+        let is_failing = self.config.pipeline == Pipeline::Kafka && self.unreachable_seconds > 0;
+        self.routes[0].exporter.filter(|_| is_failing).map(|index| &*self.readings[index].id)
     }
 }
 

@@ -18,7 +18,7 @@ pub const OUTVOTING_AGENTS: u32 = 3;
 /// The kind of a sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sign {
-    /// A working fleet does not show it, such as a failure, ill health or lost data. Its exposure is in agents.
+    /// A working fleet does not show it, such as a failure, a reported error or lost data. Its exposure is in agents.
     Fault,
     /// A working fleet shows it all the time, such as the departure of a pod.
     Ordinary,

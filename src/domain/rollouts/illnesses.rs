@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_comparison::{Answer, OUTVOTING_AGENTS, Rate, Sign, compare};
-use ampora_fleet::records::{AgentRecord, Attempt, Health, Illness};
+use ampora_fleet::records::{AgentRecord, Attempt, ErrorFingerprint, Health};
 use ampora_fleet::state::limits::FAILED_STEP;
 use ampora_ids::InstanceUid;
 use ampora_time::FleetTime;
@@ -18,8 +18,8 @@ const ILLNESSES_MAX: usize = 64;
 /// The unhealthy agents of one rollout.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Illnesses {
-    new: BTreeMap<Illness, Patients>,
-    control: BTreeMap<Illness, u32>,
+    new: BTreeMap<ErrorFingerprint, Patients>,
+    control: BTreeMap<ErrorFingerprint, u32>,
     /// The longest outage among the agents that were ill in the same way before the offer.
     as_before: Option<Outage>,
     /// The number of those with ill components. Their past is part of the control.
@@ -61,7 +61,7 @@ impl Outage {
 impl Illnesses {
     /// Counts a connected member that is still on the old release.
     pub(crate) fn add_control(&mut self, agent: &AgentRecord) {
-        if let Some(illness) = agent.health.as_ref().and_then(Health::illness)
+        if let Some(illness) = agent.health.as_ref().and_then(Health::error_fingerprint)
             && (self.control.len() < ILLNESSES_MAX || self.control.contains_key(&illness))
         {
             *self.control.entry(illness).or_default() += 1;
@@ -80,8 +80,8 @@ impl Illnesses {
 
     /// Counts an agent whose bad health is being timed.
     pub(crate) fn add_new(&mut self, agent: &AgentRecord, attempt: &Attempt, is_due: bool) {
-        let has_room = |illness: &Illness| self.new.len() < ILLNESSES_MAX || self.new.contains_key(illness);
-        let ill = agent.health.as_ref().and_then(|health| Some((health, health.illness().filter(has_room)?)));
+        let has_room = |illness: &ErrorFingerprint| self.new.len() < ILLNESSES_MAX || self.new.contains_key(illness);
+        let ill = agent.health.as_ref().and_then(|health| Some((health, health.error_fingerprint().filter(has_room)?)));
         let due = match ill {
             None => {
                 self.starting += 1;

@@ -124,7 +124,7 @@ impl Standing {
             None if agent.runs(&rollout.to) || attempt.timed_out_at.is_some() => (Excused, None),
             None => until(answer_by, Pending, Excused),
             Some(Condition::Healthy | Condition::Starting) if fleet.silence(agent).is_some() => (Stale, None),
-            Some(Condition::Ill | Condition::Starting) => (Suspect, fails_at()),
+            Some(Condition::Failing | Condition::Starting) => (Suspect, fails_at()),
             Some(Condition::Updating) => (Updating, fails_at()),
             Some(Condition::Healthy) if !agent.runs(&rollout.to) => until(answer_by, Pending, Silent),
             Some(Condition::Healthy) if switches_only_telemetry(fleet, rollout, agent, attempt) => {

@@ -178,7 +178,7 @@ pub(super) fn rollout_history() -> Arc<RolloutHistory> {
             episodes: 5,
             past_ms: 6,
             since: Some(FleetTime::from_ms(7)),
-            illness_before: Some(Illness::default().with_component("exporter:kafka")),
+            error_before: Some(ErrorFingerprint::default().with_component("exporter:kafka")),
             was_lost: true,
         },
         timed_out_at: Some(FleetTime::from_ms(8)),

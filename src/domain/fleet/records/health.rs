@@ -29,8 +29,8 @@ pub struct Health {
     pub since: WallTime,
     /// The hash of the complete health tree.
     pub body: Option<BodyHash>,
-    /// The components that are ill.
-    pub components: Illness,
+    /// The components that report an error.
+    pub components: ErrorFingerprint,
 }
 
 /// The meaning of a health report.
@@ -43,7 +43,7 @@ pub enum Condition {
     /// The agent is a bridge, and some pods of its collectors are not ready.
     Updating,
     /// The agent reports an error.
-    Ill,
+    Failing,
 }
 
 impl Health {
@@ -64,18 +64,20 @@ impl Health {
         } else if TRANSIENT_STATUSES.contains(&&*self.status) && ["", SHUTDOWN_ERROR].contains(&&*self.last_error) {
             Condition::Starting
         } else {
-            Condition::Ill
+            Condition::Failing
         }
     }
 
-    /// Returns the ill components, or else the kind of the error; `None` if the agent is healthy or starting.
-    pub fn illness(&self) -> Option<Illness> {
+    /// Returns the failing components, or else the kind of the error; `None` if the agent is healthy or starting.
+    pub fn fingerprint(&self) -> Option<ErrorFingerprint> {
         match self.condition() {
             Condition::Healthy | Condition::Starting => None,
-            Condition::Updating if self.status.starts_with("0/") => Some(Illness::of_text("no pod")),
-            Condition::Updating => Some(Illness::of_text("some pods")),
-            Condition::Ill if self.components.names_components() => Some(self.components),
-            Condition::Ill => Some(Illness::of_text(self.last_error.lines().next().unwrap_or(&self.status))),
+            Condition::Updating if self.status.starts_with("0/") => Some(ErrorFingerprint::of_text("no pod")),
+            Condition::Updating => Some(ErrorFingerprint::of_text("some pods")),
+            Condition::Failing if self.components.names_components() => Some(self.components),
+            Condition::Failing => {
+                Some(ErrorFingerprint::of_text(self.last_error.lines().next().unwrap_or(&self.status)))
+            }
         }
     }
 }
@@ -86,13 +88,13 @@ pub fn pods(status: &str) -> Option<(u32, u32)> {
     ready.parse().ok().zip(desired.parse().ok())
 }
 
-/// A set of ill components, or one kind of error, as a Bloom filter that fits into an agent's record.
+/// A set of failing components, or one kind of error, as a Bloom filter that fits into an agent's record.
 ///
-/// About one different illness in a thousand is taken for the same. Sets are stored, so the bits must never change.
+/// About one different error in a thousand is taken for the same. Sets are stored, so the bits must never change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Illness(u32);
+pub struct ErrorFingerprint(u32);
 
-impl Illness {
+impl ErrorFingerprint {
     /// The bit that all sets of components have.
     const OF_COMPONENTS: u32 = 1 << 31;
 
@@ -107,12 +109,12 @@ impl Illness {
         Self(bits(normalized_words(text)))
     }
 
-    /// Returns `true` if the agent has named the ill components.
+    /// Returns `true` if the agent has named the failing components.
     pub fn names_components(self) -> bool {
         self.0 & Self::OF_COMPONENTS != 0
     }
 
-    /// Returns `true` if `other` is this illness, or a part of it.
+    /// Returns `true` if `other` is this error, or a part of it.
     pub fn includes(self, other: Self) -> bool {
         self == other || other.names_components() && self.0 & other.0 == other.0
     }
@@ -139,26 +141,26 @@ mod tests {
     }
 
     #[test]
-    fn only_an_error_is_ill_health() {
+    fn only_an_error_counts_as_failing() {
         for (status, error, expected) in [
             ("", "", Condition::Starting),
             ("StatusStopping", "", Condition::Starting),
             ("", SHUTDOWN_ERROR, Condition::Starting),
             ("11/12", "", Condition::Updating),
-            ("StatusRecoverableError", "", Condition::Ill),
-            ("StatusStarting", "the port is in use", Condition::Ill),
+            ("StatusRecoverableError", "", Condition::Failing),
+            ("StatusStarting", "the port is in use", Condition::Failing),
         ] {
             assert_eq!(unhealthy(status, error).condition(), expected, "{status} {error}");
         }
     }
 
     #[test]
-    fn an_illness_is_known_by_its_components_or_else_by_its_words() {
-        let kafka = Illness::default().with_component("exporter:kafka");
+    fn an_error_is_known_by_its_components_or_else_by_its_words() {
+        let kafka = ErrorFingerprint::default().with_component("exporter:kafka");
         let both = kafka.with_component("receiver:otlp/renamed");
-        assert_eq!(both, Illness(2_215_117_840), "stored sets depend on these bits");
+        assert_eq!(both, ErrorFingerprint(2_215_117_840), "stored sets depend on these bits");
         assert!(both.includes(kafka) && !kafka.includes(both));
-        let of = |error| unhealthy("", error).illness().unwrap();
+        let of = |error| unhealthy("", error).error_fingerprint().unwrap();
         assert!(of("process 7 exited\nlog").includes(of("process 12 exited\nanother log")));
         assert!(!of("process 7 exited").includes(of("no broker")) && !both.includes(of("no broker")));
     }

@@ -86,7 +86,7 @@ pub use file_rules::FileRules;
 pub use forgotten::ForgottenAgent;
 pub use group::{Admission, Group, Pace};
 pub use hash_key::HashKey;
-pub use health::{Condition, Health, Illness, SHUTDOWN_ERROR, normalized_words, pods};
+pub use health::{Condition, ErrorFingerprint, Health, SHUTDOWN_ERROR, normalized_words, pods};
 pub use idempotency::IdempotencyRow;
 pub use incident::{Incident, IncidentEvent, Transition};
 pub use join_token::JoinToken;

@@ -6,7 +6,7 @@ use ampora_ids::{ConfigHash, ReleaseId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{Gate, Illness, Overlay, TelemetryOffer, Unrenderable};
+use super::{ErrorFingerprint, Gate, Overlay, TelemetryOffer, Unrenderable};
 
 /// What the fleet has given an agent. It belongs to the agent, and so stays true when the agent changes groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,9 +89,9 @@ pub struct BadHealth {
     /// Fleet time since which the agent has been in its present condition, in its current session. A healthy agent has
     /// it only if it is a bridge.
     pub since: Option<FleetTime>,
-    /// The illness at the time of the offer, which does not count. It is forgotten with the agent's recovery, unless it
+    /// The error at the time of the offer, which does not count. It is forgotten with the agent's recovery, unless it
     /// names components: a restarted exporter is healthy until it first misses its backend.
-    pub illness_before: Option<Illness>,
+    pub error_before: Option<ErrorFingerprint>,
     /// Whether the previous session ended without a goodbye, and the agent has reported no health since.
     pub was_lost: bool,
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, DescriptionFields, Health, Illness, LabelFields,
-    SHUTDOWN_ERROR, TelemetryOffer,
+    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, DescriptionFields, ErrorFingerprint, Health,
+    LabelFields, SHUTDOWN_ERROR, TelemetryOffer,
 };
 use ampora_fleet::state::{Basis, Desired, Fleet, Reason};
 use ampora_ids::{BodyHash, ConfigHash, Fence, InstanceUid};
@@ -72,7 +72,7 @@ pub(super) enum Wellness {
     /// The collector has exited.
     Down,
     /// These components report an error.
-    Ill(Illness),
+    Ill(ErrorFingerprint),
     /// This many pods of a bridge are ready, which is not all.
     Pods(u32),
 }
@@ -254,8 +254,8 @@ impl Agent {
     fn condition(&self, now: u64) -> Condition {
         use Wellness::*;
         let age = self.offers.last().map(|(at, _)| now - at);
-        let ill = self.collector.as_ref().and_then(Collector::ill_component);
-        let running = ill.map_or(Healthy, |component| Ill(Illness::default().with_component(component)));
+        let ill = self.collector.as_ref().and_then(Collector::failing_component);
+        let running = ill.map_or(Healthy, |component| Ill(ErrorFingerprint::default().with_component(component)));
         let down_if = |is_down| if is_down { Down } else { running };
         let (status, health) = match (age, self.flaw()) {
             (None, _) => (ConfigStatus::Unset, Healthy),
@@ -321,7 +321,8 @@ impl Agent {
             Wellness::Ill(_) => ("StatusRecoverableError".to_owned(), "no broker answers"),
             Wellness::Pods(ready) => (format!("{ready}/{BRIDGE_PODS}"), ""),
         };
-        let components = if let Wellness::Ill(components) = wellness { components } else { Illness::default() };
+        let components =
+            if let Wellness::Ill(components) = wellness { components } else { ErrorFingerprint::default() };
         let (healthy, status, last_error) = (wellness == Wellness::Healthy, status.into(), last_error.into());
         Health { healthy, status, last_error, components, ..Health::default() }
     }

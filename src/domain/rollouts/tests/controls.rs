@@ -1,6 +1,6 @@
 //! What a control explains and what it does not: liars, chronic illness and the past.
 
-use ampora_fleet::records::Illness;
+use ampora_fleet::records::ErrorFingerprint;
 
 use super::agent::Wellness;
 use super::fleets::Platform;
@@ -31,7 +31,7 @@ fn one_agent_that_claims_many_pods_blocks_no_stage_for_long() {
 
 #[test]
 fn one_agent_that_was_ill_before_excuses_no_others() {
-    let ill = Some(Wellness::Ill(Illness::default().with_component("exporter:kafka")));
+    let ill = Some(Wellness::Ill(ErrorFingerprint::default().with_component("exporter:kafka")));
     let mut world = fleet(Platform::Hosts, 20);
     world.agents[0].claim = ill;
     world.run(5);

@@ -79,8 +79,8 @@ impl Collector {
     }
 
     /// Returns the component that makes the collector unhealthy.
-    pub(super) fn ill_component(&self) -> Option<&str> {
-        self.running.as_ref()?.0.ill_component()
+    pub(super) fn failing_component(&self) -> Option<&str> {
+        self.running.as_ref()?.0.failing_component()
     }
 
     fn follow(&mut self, fleet: &Fleet, record: &AgentRecord) {

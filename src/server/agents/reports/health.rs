@@ -1,6 +1,6 @@
-//! Reads from a health tree what its top does not say: the ill components, and the pods of a bridge's collectors.
+//! Reads from a health tree what its top does not say: the failing components, and the pods of a bridge's collectors.
 
-use ampora_fleet::records::{Condition, Health, Illness, pods};
+use ampora_fleet::records::{Condition, ErrorFingerprint, Health, pods};
 use ampora_proto::wire::ComponentHealth;
 
 /// Completes the summary of a tree's top with what only its components say.
@@ -10,8 +10,8 @@ pub(super) fn with_components(top: Health, tree: &ComponentHealth) -> Health {
     {
         return Health { healthy: ready >= desired, status: format!("{ready}/{desired}").into(), ..top };
     }
-    if top.condition() == Condition::Ill {
-        return Health { components: ill_components(tree, Illness::default()), ..top };
+    if top.condition() == Condition::Failing {
+        return Health { components: failing_components(tree, ErrorFingerprint::default()), ..top };
     }
     top
 }
@@ -28,18 +28,18 @@ fn collector_pods(tree: &ComponentHealth) -> Option<(u32, u32)> {
 }
 
 /// Adds the innermost components that report an error. The decoder limits the depth of the recursion.
-fn ill_components(tree: &ComponentHealth, known: Illness) -> Illness {
-    let is_ill = |component: &ComponentHealth| {
+fn failing_components(tree: &ComponentHealth, known: ErrorFingerprint) -> ErrorFingerprint {
+    let is_failing = |component: &ComponentHealth| {
         !component.healthy && (!component.last_error.is_empty() || component.status.contains("Error"))
     };
     tree.component_health_map.iter().filter(|(_, component)| !component.healthy).fold(
         known,
         |known, (name, component)| {
             let is_innermost = component.component_health_map.values().all(|inner| inner.healthy);
-            if is_innermost && is_ill(component) {
+            if is_innermost && is_failing(component) {
                 known.with_component(name)
             } else {
-                ill_components(component, known)
+                failing_components(component, known)
             }
         },
     )
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn an_illness_names_its_components_whatever_their_pipelines() {
+    fn a_fingerprint_names_its_components_whatever_their_pipelines() {
         let (error, fine) = ("StatusRecoverableError", node(true, "StatusOK", []));
         let inner = [
             ("exporter:kafka", node(false, error, [])),
@@ -78,6 +78,9 @@ mod tests {
             ("x", node(false, "StatusStarting", [])),
         ];
         let tree = node(false, error, [("pipeline:logs/renamed", node(false, error, inner))]);
-        assert_eq!(summary(&tree).illness(), Some(Illness::default().with_component("exporter:kafka")));
+        assert_eq!(
+            summary(&tree).error_fingerprint(),
+            Some(ErrorFingerprint::default().with_component("exporter:kafka"))
+        );
     }
 }

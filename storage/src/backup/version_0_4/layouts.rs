@@ -177,7 +177,7 @@ fn bad_health(input: &mut Input<'_>) -> Result<BadHealth, CodecError> {
         episodes: input.read()?,
         past_ms: input.read()?,
         since: input.read()?,
-        illness_before: flag.added(input)?,
+        error_before: flag.added(input)?,
         was_lost: flag.added(input)?,
     })
 }

@@ -1,7 +1,7 @@
 //! Times the bad health of an agent since an offer, and notes its departures.
 //!
-//! Each condition has its own limit. Ill health adds up to 30 s. Starting may take the confirmation timeout each time. A
-//! bridge may take that timeout twice, and once more for each pod that is ready.
+//! Each condition has its own limit. Reported errors add up to 30 s. Starting may take the confirmation timeout each
+//! time. A bridge may take that timeout twice, and once more for each pod that is ready.
 
 use std::sync::Arc;
 
@@ -32,15 +32,20 @@ const KILLED_TEXT: &str =
     "the agent vanished without a goodbye and started again, as a container does when it exceeds its memory limit";
 
 impl Fleet {
-    /// Returns the condition that counts against an attempt; `None` if the agent is as ill as it was before the offer.
+    /// Returns the condition that counts against an attempt; `None` if the agent has the same error as before the
+    /// offer.
     pub fn counted_condition(&self, agent: &AgentRecord, bad_health: &BadHealth) -> Option<Condition> {
-        let is_as_before = bad_health.illness_before.is_some_and(|before| {
-            agent.health.as_ref().and_then(Health::illness).is_some_and(|illness| before.includes(illness))
+        let is_as_before = bad_health.error_before.is_some_and(|before| {
+            agent
+                .health
+                .as_ref()
+                .and_then(Health::error_fingerprint)
+                .is_some_and(|fingerprint| before.includes(fingerprint))
         });
         match agent.condition() {
             _ if is_as_before => None,
-            Condition::Updating if !agent.description.is_bridge() => Some(Condition::Ill),
-            condition @ (Condition::Healthy | Condition::Starting | Condition::Updating | Condition::Ill) => {
+            Condition::Updating if !agent.description.is_bridge() => Some(Condition::Failing),
+            condition @ (Condition::Healthy | Condition::Starting | Condition::Updating | Condition::Failing) => {
                 Some(condition)
             }
         }
@@ -50,7 +55,7 @@ impl Fleet {
     pub fn fails_at(&self, agent: &AgentRecord, attempt: &Attempt) -> Option<(FleetTime, Gate)> {
         let rules = self.rollout_rules();
         let BadHealth { past_ms, since, episodes, .. } = attempt.bad_health;
-        let ill_ms = rules.unhealthy_limit_ms();
+        let failing_ms = rules.unhealthy_limit_ms();
         let start_ms = rules.confirm_timeout_ms;
         let left_ms = match self.counted_condition(agent, &attempt.bad_health) {
             _ if attempt.failure.is_some() => return None,
@@ -67,26 +72,26 @@ impl Fleet {
                 let ready = agent.health.as_ref().and_then(|health| pods(&health.status)).map_or(0, |(ready, _)| ready);
                 start_ms.saturating_mul(UPDATE_TIMEOUTS_MAX.min(2 + u64::from(ready))).saturating_sub(past_ms)
             }
-            Some(Condition::Ill) if episodes >= EPISODES_MAX => 0,
-            Some(Condition::Ill) => ill_ms.saturating_sub(past_ms),
+            Some(Condition::Failing) if episodes >= EPISODES_MAX => 0,
+            Some(Condition::Failing) => failing_ms.saturating_sub(past_ms),
         };
-        let timeout = attempt.timed_out_at.map(|at| (at + ill_ms, Gate::Failed));
+        let timeout = attempt.timed_out_at.map(|at| (at + failing_ms, Gate::Failed));
         timeout.or(since.map(|since| (since + left_ms, Gate::Unhealthy)))
     }
 
-    /// Returns `true` if bad health has begun too often. The planner decides that for ill components, because the
+    /// Returns `true` if bad health has begun too often. The planner decides that for failing components, because the
     /// control may have them too.
     pub(super) fn keeps_exiting(attempt: &Attempt, agent: &AgentRecord) -> bool {
-        let has_ill_components = agent.health.as_ref().is_some_and(|health| health.components.names_components());
-        attempt.bad_health.episodes >= EPISODES_MAX && agent.is_unhealthy() && !has_ill_components
+        let has_failing_components = agent.health.as_ref().is_some_and(|health| health.components.names_components());
+        attempt.bad_health.episodes >= EPISODES_MAX && agent.is_unhealthy() && !has_failing_components
     }
 
     /// Returns the bad health with which an attempt begins.
     pub(super) fn health_at_offer(now: FleetTime, agent: &AgentRecord) -> BadHealth {
         let initial = BadHealth { precedes_offer: agent.is_unhealthy(), ..BadHealth::default() };
-        let illness_before = agent.health.as_ref().and_then(Health::illness);
-        let is_timed = illness_before.is_none() && (agent.is_unhealthy() || agent.description.is_bridge());
-        BadHealth { illness_before, since: is_timed.then_some(now), ..initial }
+        let error_before = agent.health.as_ref().and_then(Health::error_fingerprint);
+        let is_timed = error_before.is_none() && (agent.is_unhealthy() || agent.description.is_bridge());
+        BadHealth { error_before, since: is_timed.then_some(now), ..initial }
     }
 
     /// Updates the bad health of an attempt with a report.
@@ -98,27 +103,27 @@ impl Fleet {
         [before, agent]: [&AgentRecord; 2],
         is_confirmed: bool,
     ) {
-        let was = self.counted_condition(before, bad_health);
-        let is = self.counted_condition(agent, bad_health);
+        let previous = self.counted_condition(before, bad_health);
+        let current = self.counted_condition(agent, bad_health);
         // The first message of a process has its description.
         let is_first_health = update.health.is_some() && std::mem::take(&mut bad_health.was_lost);
-        let was_killed = is_first_health && update.description.is_some() && is == Some(Condition::Starting);
-        let begins_episode = match (was, is) {
-            _ if was == is || bad_health.expects_restart => false,
+        let was_killed = is_first_health && update.description.is_some() && current == Some(Condition::Starting);
+        let begins_episode = match (previous, current) {
+            _ if previous == current || bad_health.expects_restart => false,
             (_, Some(Condition::Starting)) => bad_health.episodes == 0 && !bad_health.has_worked,
-            (Some(Condition::Starting), Some(Condition::Ill)) => bad_health.has_worked,
-            (_, is) => is == Some(Condition::Ill),
+            (Some(Condition::Starting), Some(Condition::Failing)) => bad_health.has_worked,
+            (_, current) => current == Some(Condition::Failing),
         };
         bad_health.episodes = bad_health.episodes.saturating_add((begins_episode || was_killed).into());
         let is_bridge = agent.description.is_bridge();
-        if was != is {
-            self.stop_clock(bad_health, now, was);
-            bad_health.since = is.filter(|is| *is != Condition::Healthy || is_bridge).map(|_| now);
+        if previous != current {
+            self.stop_clock(bad_health, now, previous);
+            bad_health.since = current.filter(|current| *current != Condition::Healthy || is_bridge).map(|_| now);
         }
-        if is == HEALTHY {
-            bad_health.expects_restart &= was == HEALTHY;
+        if current == HEALTHY {
+            bad_health.expects_restart &= previous == HEALTHY;
             bad_health.past_ms = if bad_health.has_worked || is_bridge { bad_health.past_ms } else { 0 };
-            bad_health.illness_before.take_if(|illness| !illness.names_components());
+            bad_health.error_before.take_if(|fingerprint| !fingerprint.names_components());
             bad_health.precedes_offer = false;
             bad_health.has_worked |= is_confirmed;
         }
@@ -128,7 +133,7 @@ impl Fleet {
     fn stop_clock(&self, bad_health: &mut BadHealth, now: FleetTime, condition: Option<Condition>) {
         let passed_ms = bad_health.since.take().map_or(0, |since| now.ms_since(since));
         match condition {
-            Some(Condition::Ill | Condition::Updating) if !bad_health.expects_restart => {
+            Some(Condition::Failing | Condition::Updating) if !bad_health.expects_restart => {
                 bad_health.past_ms = bad_health.past_ms.saturating_add(passed_ms);
             }
             // The update of a bridge was complete, so the next one has its own time.
@@ -217,7 +222,7 @@ fn explain(health: &Health, bad_health: BadHealth) -> Option<Arc<str>> {
         Condition::Starting if bad_health.episodes >= EPISODES_MAX => Some(KILLED_TEXT.into()),
         Condition::Starting => Some("the agent did not finish starting in time".into()),
         Condition::Updating => Some(format!("only {} pods of the bridge's collectors are ready", health.status).into()),
-        Condition::Ill if health.last_error.contains(SIGNAL_MARKER) => Some(SIGNAL_TEXT.into()),
-        Condition::Ill | Condition::Healthy => None,
+        Condition::Failing if health.last_error.contains(SIGNAL_MARKER) => Some(SIGNAL_TEXT.into()),
+        Condition::Failing | Condition::Healthy => None,
     }
 }

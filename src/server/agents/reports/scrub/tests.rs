@@ -141,7 +141,7 @@ fn a_secret_alters_no_label_that_a_group_reads_now_or_later() {
 }
 
 #[test]
-fn a_secret_does_not_make_a_stopping_agent_ill() {
+fn a_secret_does_not_make_a_stopping_agent_count_as_failing() {
     run(async {
         let nodes = TestNodes::start(1).await;
         put_secret(&nodes, "status", "Stopping").await;

@@ -180,7 +180,7 @@ fn a_timeout_of_the_supervisor_counts_only_if_the_agent_stays_unhealthy() {
 }
 
 /// An offer of telemetry repairs a collector whose files had failed. Its supervisor confirms them before it is healthy.
-/// An agent that stays as ill as it was before the offer is no evidence against the release.
+/// An agent that keeps the error that it had before the offer is no evidence against the release.
 #[test]
 fn an_agent_that_takes_an_earlier_failure_back_has_time_to_become_healthy() {
     for (error, recovers, expected) in
