@@ -22,9 +22,9 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::server::{ErrorResponse, Request};
 use tokio_tungstenite::tungstenite::http::StatusCode;
 
-use crate::composition::{Composition, Surroundings};
+use crate::composition::{Composition, RuntimeParameters};
 use crate::link::{frame, receive, socket_limits};
-use crate::machine::{Failure, Pair};
+use crate::machine::{Failure, RemoteConfig};
 use crate::process::{Exit, NOT_EXECUTABLE, Process};
 use crate::settings::Settings;
 
@@ -40,7 +40,7 @@ pub(crate) struct Program {
     pub(crate) content: Option<Content>,
 }
 
-/// A pair that is ready to start.
+/// A verified collector binary and its configuration.
 pub(crate) struct Launch {
     program: PathBuf,
     pub(crate) composition: Composition,
@@ -51,8 +51,8 @@ impl Launch {
     pub(crate) async fn check(
         settings: Arc<Settings>,
         program: Program,
-        pair: Pair,
-        validation: Option<Surroundings>,
+        remote_config: RemoteConfig,
+        validation: Option<RuntimeParameters>,
     ) -> Result<Self, Failure> {
         let shared = Arc::clone(&settings);
         let read = heavy(move || {
@@ -60,13 +60,13 @@ impl Launch {
             if content.is_some() && File::open(&path).and_then(archive::measure).ok() != content {
                 return Err(Failure(Fault::Checksum, "the stored program is not the one that was signed".to_owned()));
             }
-            let composition =
-                Composition::read(&shared, &pair).map_err(|error| Failure(Fault::Refused, format!("{error:#}")))?;
+            let composition = Composition::read(&shared, &remote_config)
+                .map_err(|error| Failure(Fault::Refused, format!("{error:#}")))?;
             Ok(Self { program: path, composition })
         });
         let launch = read.await.map_err(|error| Failure(Fault::Refused, error.to_string()))??;
-        let Some(surroundings) = validation else { return Ok(launch) };
-        let files = launch.composition.files(&settings, &surroundings);
+        let Some(parameters) = validation else { return Ok(launch) };
+        let files = launch.composition.files(&settings, &parameters);
         let exit = Process::run(&settings, &launch.program, &[&["validate"], launch.gates()].concat(), &files).await;
         match exit.code {
             0 => Ok(launch),

@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
 use crate::description::{self, INSTANCE_ID};
-use crate::machine::Pair;
+use crate::machine::RemoteConfig;
 use crate::settings::{Settings, read_text};
 
 const OWN_TELEMETRY: &str = "$OWN_TELEMETRY_CONFIG";
@@ -24,7 +24,7 @@ const REMOTE: &str = "$REMOTE_CONFIG";
 
 /// The inputs of the supervisor's own files, besides the settings.
 #[derive(Clone)]
-pub(crate) struct Surroundings {
+pub(crate) struct RuntimeParameters {
     pub(crate) uid: Uuid,
     pub(crate) telemetry: ConnectionSettingsOffers,
     /// The port and the secret of the endpoint for the collector's extension.
@@ -38,7 +38,7 @@ enum Layer {
     File(Bytes),
 }
 
-/// The files of a pair and of the host, in the order in which they are merged.
+/// The files of a configuration and of the host, in the order in which they are merged.
 #[derive(Default)]
 pub(crate) struct Composition {
     layers: Vec<Layer>,
@@ -50,10 +50,10 @@ pub(crate) struct Composition {
 
 impl Composition {
     /// Reads the host's files. This blocks.
-    pub(crate) fn read(settings: &Settings, pair: &Pair) -> Result<Self> {
+    pub(crate) fn read(settings: &Settings, remote_config: &RemoteConfig) -> Result<Self> {
         let mut entries: Vec<_> = settings.config_files.iter().map(String::as_str).collect();
         // An offer without any file ends all pipelines.
-        if pair.config.as_ref().is_some_and(|files| files.config_map.is_empty()) {
+        if remote_config.config.as_ref().is_some_and(|files| files.config_map.is_empty()) {
             entries.clear();
         }
         for special in [OWN_TELEMETRY, EXTENSION, REMOTE] {
@@ -70,7 +70,7 @@ impl Composition {
                     composition.enable(&"opamp".into());
                 }
                 REMOTE => {
-                    let mut files: Vec<_> = pair.config.iter().flat_map(|files| &files.config_map).collect();
+                    let mut files: Vec<_> = remote_config.config.iter().flat_map(|files| &files.config_map).collect();
                     files.sort_by_key(|(name, _)| name.is_empty());
                     for (name, file) in files.into_iter().filter(|(name, _)| *name != Choice::FILE_NAME) {
                         composition.add(file.body.clone()).with_context(|| format!("invalid yaml in `{name}`"))?;
@@ -115,19 +115,19 @@ impl Composition {
     }
 
     /// Returns the text of each file.
-    pub(crate) fn files(&self, settings: &Settings, surroundings: &Surroundings) -> Vec<Bytes> {
+    pub(crate) fn files(&self, settings: &Settings, parameters: &RuntimeParameters) -> Vec<Bytes> {
         let resource = match self.attributes.clone() {
             Some(mut attributes) => {
                 attributes.retain(|attribute| attribute["name"] != INSTANCE_ID);
-                attributes.push(json!({"name": INSTANCE_ID, "value": surroundings.uid.to_string()}));
+                attributes.push(json!({"name": INSTANCE_ID, "value": parameters.uid.to_string()}));
                 json!({"attributes": attributes})
             }
-            None => json!({INSTANCE_ID: surroundings.uid.to_string()}),
+            None => json!({INSTANCE_ID: parameters.uid.to_string()}),
         };
         let last = json!({"service": {"extensions": self.extensions, "telemetry": {"resource": resource}}});
         let files = self.layers.iter().map(|layer| match layer {
-            Layer::OwnTelemetry => self.own_telemetry(settings, &surroundings.telemetry).to_string().into(),
-            Layer::Extension => extension(settings, surroundings).to_string().into(),
+            Layer::OwnTelemetry => self.own_telemetry(settings, &parameters.telemetry).to_string().into(),
+            Layer::Extension => extension(settings, parameters).to_string().into(),
             Layer::File(text) => text.clone(),
         });
         files.chain([last.to_string().into()]).collect()
@@ -177,7 +177,7 @@ fn exporter(offer: &TelemetryConnectionSettings) -> Value {
     json!({"protocol": "http/protobuf", "endpoint": literal(&offer.destination_endpoint), "headers": headers})
 }
 
-fn extension(settings: &Settings, Surroundings { uid, port, token, .. }: &Surroundings) -> Value {
+fn extension(settings: &Settings, RuntimeParameters { uid, port, token, .. }: &RuntimeParameters) -> Value {
     let endpoint = format!("ws://127.0.0.1:{port}/v1/opamp");
     json!({"extensions": {"opamp": {
         "instance_uid": uid.to_string(),
@@ -206,9 +206,10 @@ mod tests {
         let settings = Settings::parse(&text, [("LOCAL".to_owned(), "service: {extensions: [a]}".to_owned())].into())?;
         let file = |body: &'static str| AgentConfigFile { body: body.into(), ..Default::default() };
         let config_map = remote.iter().map(|(name, body)| ((*name).to_owned(), file(body))).collect();
-        let pair = Pair { config: Some(AgentConfigMap { config_map }), ..Pair::default() };
-        let around = Surroundings { uid: Uuid::nil(), telemetry: Default::default(), port: 1, token: String::new() };
-        let files = Composition::read(&settings, &pair)?.files(&settings, &around);
+        let remote_config = RemoteConfig { config: Some(AgentConfigMap { config_map }), ..RemoteConfig::default() };
+        let parameters =
+            RuntimeParameters { uid: Uuid::nil(), telemetry: Default::default(), port: 1, token: String::new() };
+        let files = Composition::read(&settings, &remote_config)?.files(&settings, &parameters);
         Ok(files.iter().map(|file| String::from_utf8_lossy(file).into_owned()).collect())
     }
 

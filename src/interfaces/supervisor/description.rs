@@ -47,12 +47,12 @@ fn replace(reported: Vec<KeyValue>, own: Texts) -> Vec<KeyValue> {
 
 /// Returns what a health report means for a trial. An exporter does not count, because its backend may be at fault.
 pub(crate) fn read_health(health: &ComponentHealth) -> Input {
-    let is_ill = |health: &ComponentHealth| !health.healthy && health.status.ends_with("Error");
+    let is_failing = |health: &ComponentHealth| !health.healthy && health.status.ends_with("Error");
     let components = health.component_health_map.values().flat_map(|pipeline| &pipeline.component_health_map);
-    let counted = components.filter(|(name, health)| is_ill(health) && !name.starts_with("exporter:"));
+    let counted = components.filter(|(name, health)| is_failing(health) && !name.starts_with("exporter:"));
     // A change may rename a component, so only its type counts.
-    let ill = counted.filter_map(|(name, _)| name.split('/').next()).map(str::to_owned).collect();
-    Input::Health { has_started: health.healthy || is_ill(health), ill }
+    let failing = counted.filter_map(|(name, _)| name.split('/').next()).map(str::to_owned).collect();
+    Input::Health { has_started: health.healthy || is_failing(health), failing }
 }
 
 #[cfg(test)]
@@ -65,9 +65,9 @@ mod tests {
     }
 
     #[test]
-    fn an_ill_exporter_does_not_count_against_a_trial() {
+    fn a_failing_exporter_does_not_count_against_a_trial() {
         let pipeline = failing([("exporter:otlp/a", failing([])), ("receiver:kafka/b", failing([]))]);
         let input = read_health(&failing([("pipeline:traces", pipeline)]));
-        assert!(matches!(input, Input::Health { has_started: true, ill } if ill == ["receiver:kafka"]));
+        assert!(matches!(input, Input::Health { has_started: true, failing } if failing == ["receiver:kafka"]));
     }
 }

@@ -17,7 +17,7 @@ use serde_json::json;
 use uuid::Uuid;
 use yaml_serde::Value;
 
-use crate::machine::{Failure, Pair, Record, has_package};
+use crate::machine::{Failure, Record, RemoteConfig, has_package};
 
 pub(crate) const RECORD: &str = "ampora_state.dat";
 /// The description and the components that a collector has reported last.
@@ -55,7 +55,7 @@ impl Storage {
             _lock: lock,
         };
         let record = match storage.read(RECORD) {
-            Some(own) if text.starts_with(MARK.as_bytes()) => own,
+            Some(last_without_package) if text.starts_with(MARK.as_bytes()) => last_without_package,
             _ => storage.import(&state["last_remote_config_status"]),
         };
         match storage.save(record) {
@@ -101,15 +101,17 @@ impl Storage {
         self.export()
     }
 
-    /// Writes the uid, and a pair that the stock supervisor can run. The host's own collector may refuse the files of a
-    /// package.
+    /// Writes the uid, and a configuration that the stock supervisor can run. The host's own collector may refuse the
+    /// files of a package.
     pub(crate) fn export(&self) -> io::Result<()> {
-        let Record { working, trial, status, own, .. } = &self.record;
-        let working = working.as_ref().filter(|pair| !has_package(pair)).or(own.as_ref());
-        let pair = working.or(trial.as_ref().filter(|pair| !has_package(pair))).cloned().unwrap_or_default();
+        let Record { working, trial, status, last_without_package, .. } = &self.record;
+        let working =
+            working.as_ref().filter(|remote_config| !has_package(remote_config)).or(last_without_package.as_ref());
+        let remote_config =
+            working.or(trial.as_ref().filter(|remote_config| !has_package(remote_config))).cloned().unwrap_or_default();
         for name in [LAST_RECEIVED, LAST_WORKING] {
-            if pair.config.is_some() && (name == LAST_RECEIVED || working.is_some()) {
-                self.write(name, &pair.encode_to_vec())?;
+            if remote_config.config.is_some() && (name == LAST_RECEIVED || working.is_some()) {
+                self.write(name, &remote_config.encode_to_vec())?;
             } else if self.directory.join(name).try_exists()? {
                 fs::remove_file(self.directory.join(name))?;
             }
@@ -117,8 +119,8 @@ impl Storage {
         let applied = RemoteConfigStatus { status: RemoteConfigStatuses::Applied.into(), ..Default::default() };
         let status = if working.is_some() { Some(&applied) } else { status.as_ref() };
         let status = match status {
-            Some(status) if !pair.config_hash.is_empty() => {
-                let hash = hex::encode(&pair.config_hash);
+            Some(status) if !remote_config.config_hash.is_empty() => {
+                let hash = hex::encode(&remote_config.config_hash);
                 json!({"status": status.status, "last_remote_config_hash": hash, "error_message": status.error_message})
             }
             _ => serde_json::Value::Null,
@@ -128,13 +130,15 @@ impl Storage {
 
     /// Makes a record from the stock supervisor's files. A configuration that it has not confirmed becomes a trial.
     fn import(&self, status: &Value) -> Record {
-        let Some(mut pair) = self.read::<Pair>(LAST_RECEIVED) else { return Record::default() };
-        pair.config.get_or_insert_default();
+        let Some(mut remote_config) = self.read::<RemoteConfig>(LAST_RECEIVED) else { return Record::default() };
+        remote_config.config.get_or_insert_default();
         let is_applied = status["status"] == RemoteConfigStatuses::Applied as i32
-            && status["last_remote_config_hash"] == hex::encode(&pair.config_hash);
-        let mut status = RemoteConfigStatus { last_remote_config_hash: pair.config_hash.clone(), ..Default::default() };
+            && status["last_remote_config_hash"] == hex::encode(&remote_config.config_hash);
+        let mut status =
+            RemoteConfigStatus { last_remote_config_hash: remote_config.config_hash.clone(), ..Default::default() };
         status.set_status(if is_applied { RemoteConfigStatuses::Applied } else { RemoteConfigStatuses::Applying });
-        let (working, trial) = if is_applied { (Some(pair), None) } else { (self.read(LAST_WORKING), Some(pair)) };
+        let (working, trial) =
+            if is_applied { (Some(remote_config), None) } else { (self.read(LAST_WORKING), Some(remote_config)) };
         Record { working, trial, status: Some(status), ..Record::default() }
     }
 

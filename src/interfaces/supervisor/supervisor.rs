@@ -27,16 +27,16 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::collector::{self, Endpoint, Event, Launch};
-use crate::composition::Surroundings;
+use crate::composition::RuntimeParameters;
 use crate::description;
 use crate::link::{Link, new_uid};
-use crate::machine::{Effect, Failure, Input, Machine, Pair, Record, Rules, choice_of};
+use crate::machine::{Effect, Failure, Input, Machine, Record, RemoteConfig, Rules, choice_of};
 use crate::packages::{Packages, Trust};
 use crate::settings::Settings;
 use crate::storage::{DESCRIPTION, OWN_TELEMETRY, Storage, disk_failure};
 
 const QUEUE_LENGTH: usize = 16;
-/// The least time that a collector gets to become well.
+/// The least time that a collector gets to become healthy.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long the very first connection waits for the collector to describe itself. Groups select by that description.
 const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,7 +60,7 @@ struct Supervisor {
     machine: Machine,
     storage: Storage,
     packages: Packages,
-    surroundings: Surroundings,
+    parameters: RuntimeParameters,
     /// Everything that the server should know.
     state: watch::Sender<AgentToServer>,
     /// The description and the components of the last collector.
@@ -151,7 +151,7 @@ impl Supervisor {
         Ok(Self {
             machine: Machine::new(rules, record),
             packages: Packages::open(Arc::clone(&settings), trust),
-            surroundings: Surroundings {
+            parameters: RuntimeParameters {
                 uid,
                 telemetry: own_telemetry(&settings, storage.read(OWN_TELEMETRY).unwrap_or_default()),
                 port: listener.local_addr()?.port(),
@@ -190,7 +190,7 @@ impl Supervisor {
                 let saved = self.storage.save(*record).map_err(|error| disk_failure(Fault::Refused, &error));
                 return Some(Input::Saved(saved.inspect_err(|failure| tracing::error!("{}", failure.1))));
             }
-            Effect::Check { pair, validates } => self.check = Some(self.begin_check(pair, validates)),
+            Effect::Check { remote_config, validates } => self.check = Some(self.begin_check(remote_config, validates)),
             Effect::Stop => {
                 tracing::info!("stopping the collector");
                 self.running.iter_mut().for_each(|running| running.stop = None);
@@ -207,13 +207,13 @@ impl Supervisor {
         None
     }
 
-    fn begin_check(&self, pair: Pair, validates: bool) -> Check {
-        let choice =
-            choice_of(&pair).map_err(|error| Failure(Fault::Refused, format!("{}: {error}", Choice::FILE_NAME)));
+    fn begin_check(&self, remote_config: RemoteConfig, validates: bool) -> Check {
+        let choice = choice_of(&remote_config)
+            .map_err(|error| Failure(Fault::Refused, format!("{}: {error}", Choice::FILE_NAME)));
         let program = choice.clone().and_then(|choice| self.packages.program(choice.as_ref()));
         let settings = Arc::clone(&self.settings);
-        let validation = validates.then(|| self.surroundings.clone());
-        let result = async move { Launch::check(settings, program?, pair, validation).await };
+        let validation = validates.then(|| self.parameters.clone());
+        let result = async move { Launch::check(settings, program?, remote_config, validation).await };
         Check { choice: choice.ok().flatten(), result: result.boxed_local() }
     }
 
@@ -238,14 +238,14 @@ impl Supervisor {
     }
 
     fn start(&mut self) {
-        let launch = self.checked.take().expect("the machine checks a pair before it starts it");
-        let files = launch.composition.files(&self.settings, &self.surroundings);
+        let launch = self.checked.take().expect("the machine checks a configuration before it starts it");
+        let files = launch.composition.files(&self.settings, &self.parameters);
         self.storage.show_effective(&files);
         let process = launch.start(&self.settings, &files);
         let (stop, stopped) = oneshot::channel();
         let (messages, to_collector) = mpsc::channel(QUEUE_LENGTH);
         let listener = Arc::clone(&self.listener);
-        let token = self.surroundings.token.clone();
+        let token = self.parameters.token.clone();
         let endpoint = Endpoint { listener, token, events: self.events.clone(), to_collector };
         Tasks::new().spawn(collector::attend(Arc::clone(&self.settings), process, endpoint, stopped));
         self.running = Some(Running { stop: Some(stop), messages });
@@ -306,7 +306,7 @@ impl Supervisor {
         if let Some(uid) = new_uid(&message).filter(|uid| *uid != self.storage.uid) {
             tracing::info!(%uid, "received a new uid");
             self.storage.uid = uid;
-            self.surroundings.uid = uid;
+            self.parameters.uid = uid;
             restarts = true;
             if let Err(error) = self.storage.export() {
                 tracing::error!("cannot store the new uid: {error}");
@@ -317,9 +317,9 @@ impl Supervisor {
         let offers = *message.connection_settings.unwrap_or_default();
         let has_signal = offers.own_metrics.is_some() || offers.own_logs.is_some() || offers.own_traces.is_some();
         let telemetry = own_telemetry(&self.settings, offers);
-        if has_signal && telemetry != self.surroundings.telemetry {
+        if has_signal && telemetry != self.parameters.telemetry {
             self.storage.keep(OWN_TELEMETRY, &telemetry.encode_to_vec());
-            self.surroundings.telemetry = telemetry;
+            self.parameters.telemetry = telemetry;
             restarts = true;
         }
         if self.settings.has(agent::ACCEPTS_PACKAGES)
@@ -329,11 +329,11 @@ impl Supervisor {
             self.packages_changed();
         }
         if self.settings.has(agent::ACCEPTS_REMOTE_CONFIG)
-            && let Some(mut pair) = message.remote_config
+            && let Some(mut remote_config) = message.remote_config
         {
-            tracing::info!(hash = hex::encode(&pair.config_hash), "received a configuration");
-            pair.config.get_or_insert_default();
-            self.handle(Input::Offer(pair));
+            tracing::info!(hash = hex::encode(&remote_config.config_hash), "received a configuration");
+            remote_config.config.get_or_insert_default();
+            self.handle(Input::Offer(remote_config));
         }
         // After the offer, so that both cause only one restart.
         if restarts {

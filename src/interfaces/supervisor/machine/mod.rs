@@ -1,8 +1,9 @@
 //! Decides which collector runs with which configuration. It has no clock and performs no I/O.
 //!
-//! An offered [`Pair`] is checked while the old collector runs, recorded as the *trial*, and only then started. It
-//! becomes the working pair once it has been well for the apply timeout. If it exits or does not become well, the
-//! working pair runs again. No input tells how the server is doing, so only the collector is judged.
+//! An offered [`RemoteConfig`] is checked while the old collector runs, recorded as the *trial*, and only then started.
+//! It becomes the working configuration once it has been healthy for the apply timeout. If it exits or does not become
+//! healthy, the working configuration runs again. No input tells how the server is doing, so only the collector is
+//! judged.
 
 mod record;
 #[cfg(test)]
@@ -15,7 +16,7 @@ use ampora_proto::wire::RemoteConfigStatus;
 use ampora_proto::wire::RemoteConfigStatuses::{self, Applied, Applying, Failed};
 use ampora_time::BootTime;
 
-pub(crate) use self::record::{Pair, Record, choice_of, has_package};
+pub(crate) use self::record::{Record, RemoteConfig, choice_of, has_package};
 
 /// The pause before a collector that has failed is started again.
 const RETRY_MS: u64 = 5_000;
@@ -25,9 +26,9 @@ const INTERRUPTIONS_MAX: u32 = 3;
 /// The settings that decisions depend on.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
-    /// How long a collector must be well to pass its trial.
+    /// How long a collector must be healthy to pass its trial.
     pub(crate) apply_ms: u64,
-    /// How long it may take to become well.
+    /// How long it may take to become healthy.
     pub(crate) patience_ms: u64,
     pub(crate) takes_packages: bool,
 }
@@ -47,19 +48,19 @@ impl Failure {
 pub(crate) enum Input {
     /// Time has passed.
     Tick,
-    Offer(Pair),
+    Offer(RemoteConfig),
     /// The server asks for a restart, or has changed something that a collector reads only when it starts.
     Restart,
     /// These packages are stored now.
     Stored(Vec<Choice>),
-    /// The answer to [`Effect::Check`]: whether the pair has a pipeline.
+    /// The answer to [`Effect::Check`]: whether the configuration has a pipeline.
     Checked(Result<bool, Failure>),
     /// The answer to [`Effect::Save`], which must come before any other input.
     Saved(Result<(), Failure>),
-    /// The collector has reported its health, with those ill components that can count against it.
+    /// The collector has reported its health, with those failing components that can count against it.
     Health {
         has_started: bool,
-        ill: Vec<String>,
+        failing: Vec<String>,
     },
     /// The collector has ended, for whatever reason.
     Exited(String),
@@ -69,34 +70,35 @@ pub(crate) enum Input {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Effect {
     Save(Box<Record>),
-    /// Read the pair's files and verify its program. If `validates`, also ask that program whether it takes them.
+    /// Read the configuration's files and verify its program. If `validates`, also ask that program whether it takes
+    /// them.
     Check {
-        pair: Pair,
+        remote_config: RemoteConfig,
         validates: bool,
     },
     Stop,
-    /// Start the pair that was checked last.
+    /// Start the configuration that was checked last.
     Start,
     Report(RemoteConfigStatus),
 }
 
 /// The answer that the machine waits for.
 #[derive(Debug)]
-enum Step {
+enum Phase {
     Idle,
-    CheckingOffer(Pair),
+    CheckingOffer(RemoteConfig),
     /// Holds the record to return to if the trial cannot be saved.
     SavingTrial(Box<Record>),
-    CheckingCurrent(Pair),
+    CheckingCurrent(RemoteConfig),
     Stopping,
 }
 
-/// A collector that runs the current pair.
+/// A collector that runs the current configuration.
 #[derive(Debug)]
 struct Run {
     has_started: bool,
-    well_since: Option<BootTime>,
-    /// The time by which it must be well; `None` once it has missed that.
+    healthy_since: Option<BootTime>,
+    /// The time by which it must be healthy; `None` once it has missed that.
     due_at: Option<BootTime>,
 }
 
@@ -107,14 +109,14 @@ pub(crate) struct Machine {
     saved: Record,
     reported: Option<RemoteConfigStatus>,
     /// The newest offer, while it waits for its package or for the end of a step.
-    offer: Option<Pair>,
+    offer: Option<RemoteConfig>,
     stored: Vec<Choice>,
-    step: Step,
-    /// Whether a collector exists, even one whose pair has been given up.
+    phase: Phase,
+    /// Whether a collector exists, even one whose configuration has been given up.
     is_alive: bool,
     run: Option<Run>,
-    ill: Vec<String>,
-    /// The time at which the current pair is to be started.
+    failing: Vec<String>,
+    /// The time at which the current configuration is to be started.
     start_at: Option<BootTime>,
     effects: Vec<Effect>,
 }
@@ -129,10 +131,10 @@ impl Machine {
             reported: None,
             offer: None,
             stored: Vec::new(),
-            step: Step::Idle,
+            phase: Phase::Idle,
             is_alive: false,
             run: None,
-            ill: Vec::new(),
+            failing: Vec::new(),
             start_at: Some(BootTime::ZERO),
             effects: Vec::new(),
         };
@@ -149,31 +151,31 @@ impl Machine {
     pub(crate) fn handle(&mut self, now: BootTime, input: Input) -> Vec<Effect> {
         match input {
             Input::Tick => {}
-            Input::Offer(pair) => self.offer = Some(pair),
+            Input::Offer(remote_config) => self.offer = Some(remote_config),
             Input::Restart => self.start_at = Some(now),
             Input::Stored(stored) => self.stored = stored,
             Input::Checked(result) => self.checked(now, result),
             Input::Saved(result) => self.saved(now, result),
-            Input::Health { has_started, ill } => {
+            Input::Health { has_started, failing } => {
                 if let Some(run) = &mut self.run {
                     run.has_started = has_started;
-                    self.ill = ill;
+                    self.failing = failing;
                 }
             }
             Input::Exited(detail) => self.exited(now, detail),
         }
-        if matches!(self.step, Step::Idle) {
+        if matches!(self.phase, Phase::Idle) {
             self.take_offer();
         }
-        if !matches!(self.step, Step::SavingTrial(_)) {
+        if !matches!(self.phase, Phase::SavingTrial(_)) {
             self.judge(now);
         }
-        if matches!(self.step, Step::Idle) && self.start_at.is_some_and(|at| at <= now) {
-            self.effects.push(Effect::Check { pair: self.record.current(), validates: false });
-            self.step = Step::CheckingCurrent(self.record.current());
+        if matches!(self.phase, Phase::Idle) && self.start_at.is_some_and(|at| at <= now) {
+            self.effects.push(Effect::Check { remote_config: self.record.current(), validates: false });
+            self.phase = Phase::CheckingCurrent(self.record.current());
         }
         // Nothing is done or said before the disk knows it.
-        if self.saved != self.record || matches!(self.step, Step::SavingTrial(_)) {
+        if self.saved != self.record || matches!(self.phase, Phase::SavingTrial(_)) {
             self.saved = self.record.clone();
             self.effects.insert(0, Effect::Save(Box::new(self.record.clone())));
         }
@@ -188,103 +190,112 @@ impl Machine {
     pub(crate) fn deadline(&self) -> Option<BootTime> {
         let awaits_verdict = self.record.trial.is_some() || self.record.failure.is_some();
         let judged = if awaits_verdict { self.run.as_ref() } else { None };
-        let verdict = judged.and_then(|run| run.well_since.map(|since| since + self.rules.apply_ms).or(run.due_at));
-        let start_at = if matches!(self.step, Step::Idle) { self.start_at } else { None };
+        let verdict = judged.and_then(|run| run.healthy_since.map(|since| since + self.rules.apply_ms).or(run.due_at));
+        let start_at = if matches!(self.phase, Phase::Idle) { self.start_at } else { None };
         verdict.into_iter().chain(start_at).min()
     }
 
     /// Returns the packages that must not be deleted.
     pub(crate) fn needed(&self) -> Vec<Choice> {
-        let checked = if let Step::CheckingOffer(pair) = &self.step { Some(pair) } else { None };
+        let checked = if let Phase::CheckingOffer(remote_config) = &self.phase { Some(remote_config) } else { None };
         let Record { working, previous, trial, .. } = &self.record;
-        let pairs = [working, previous, trial].into_iter().flatten().chain(checked);
-        pairs.filter_map(|pair| choice_of(pair).ok()?).collect()
+        let remote_configs = [working, previous, trial].into_iter().flatten().chain(checked);
+        remote_configs.filter_map(|remote_config| choice_of(remote_config).ok()?).collect()
     }
 
     fn take_offer(&mut self) {
         let is_missing = |choice| self.rules.takes_packages && !self.stored.contains(&choice);
-        let Some(pair) = self.offer.take_if(|pair| !choice_of(pair).ok().flatten().is_some_and(is_missing)) else {
+        let Some(remote_config) =
+            self.offer.take_if(|remote_config| !choice_of(remote_config).ok().flatten().is_some_and(is_missing))
+        else {
             return;
         };
-        let is_answered = self.status_of(&pair).is_some_and(|status| status != Failed);
-        if pair.config != self.record.current().config {
+        let is_answered = self.status_of(&remote_config).is_some_and(|status| status != Failed);
+        if remote_config.config != self.record.current().config {
             if !is_answered {
-                // Validating protects a working pair. Without one, the new pair is tried until it works.
-                self.effects.push(Effect::Check { pair: pair.clone(), validates: self.record.working.is_some() });
-                self.step = Step::CheckingOffer(pair);
+                // Validating protects a working configuration. Without one, the new configuration is tried until it
+                // works.
+                self.effects.push(Effect::Check {
+                    remote_config: remote_config.clone(),
+                    validates: self.record.working.is_some(),
+                });
+                self.phase = Phase::CheckingOffer(remote_config);
             }
-        } else if !is_answered || self.record.current() != pair {
+        } else if !is_answered || self.record.current() != remote_config {
             // The collector that has these files already is judged without a restart.
-            self.begin_trial(pair);
+            self.begin_trial(remote_config);
         }
     }
 
-    fn begin_trial(&mut self, pair: Pair) {
+    fn begin_trial(&mut self, remote_config: RemoteConfig) {
         if self.record.trial.is_none() {
-            self.record.ill_before.clone_from(&self.ill);
+            self.record.failing_before.clone_from(&self.failing);
         }
         if let Some(run) = &mut self.run {
             run.due_at = run.due_at.or(Some(BootTime::ZERO));
         }
-        self.answer(&pair, Applying, String::new());
-        self.record.trial = Some(pair);
+        self.answer(&remote_config, Applying, String::new());
+        self.record.trial = Some(remote_config);
         self.record.interruptions = 0;
     }
 
     fn checked(&mut self, now: BootTime, result: Result<bool, Failure>) {
-        match (mem::replace(&mut self.step, Step::Idle), result) {
-            (Step::CheckingOffer(_), _) if self.offer.is_some() => {}
-            (Step::CheckingOffer(pair), Ok(_)) => {
-                self.step = Step::SavingTrial(Box::new(self.record.clone()));
-                self.begin_trial(pair);
+        match (mem::replace(&mut self.phase, Phase::Idle), result) {
+            (Phase::CheckingOffer(_), _) if self.offer.is_some() => {}
+            (Phase::CheckingOffer(remote_config), Ok(_)) => {
+                self.phase = Phase::SavingTrial(Box::new(self.record.clone()));
+                self.begin_trial(remote_config);
             }
-            (Step::CheckingOffer(pair), Err(failure)) => self.answer(&pair, Failed, failure.message()),
-            (Step::CheckingCurrent(pair), _) if pair != self.record.current() => {}
-            (Step::CheckingCurrent(pair), Ok(has_pipelines)) => {
-                if has_pipelines && pair == Pair::default() {
-                    self.record.working = Some(pair);
+            (Phase::CheckingOffer(remote_config), Err(failure)) => {
+                self.answer(&remote_config, Failed, failure.message())
+            }
+            (Phase::CheckingCurrent(remote_config), _) if remote_config != self.record.current() => {}
+            (Phase::CheckingCurrent(remote_config), Ok(has_pipelines)) => {
+                if has_pipelines && remote_config == RemoteConfig::default() {
+                    self.record.working = Some(remote_config);
                 }
                 self.replace_collector(now);
             }
-            (Step::CheckingCurrent(_), Err(failure)) => {
+            (Phase::CheckingCurrent(_), Err(failure)) => {
                 self.start_at = Some(now + RETRY_MS);
                 self.fail(now, &failure);
             }
-            (step @ (Step::Idle | Step::SavingTrial(_) | Step::Stopping), _) => self.step = step,
+            (phase @ (Phase::Idle | Phase::SavingTrial(_) | Phase::Stopping), _) => self.phase = phase,
         }
     }
 
     /// Any other record than that of a new trial may be lost, because the next start then repeats the trial.
     fn saved(&mut self, now: BootTime, result: Result<(), Failure>) {
-        let Step::SavingTrial(before) = &mut self.step else { return };
+        let Phase::SavingTrial(before) = &mut self.phase else { return };
         let before = mem::take(&mut **before);
-        self.step = Step::Idle;
+        self.phase = Phase::Idle;
         match result {
             Ok(()) => self.replace_collector(now),
             Err(failure) => {
-                let pair = mem::replace(&mut self.record, before).current();
-                self.answer(&pair, Failed, failure.message());
+                let remote_config = mem::replace(&mut self.record, before).current();
+                self.answer(&remote_config, Failed, failure.message());
             }
         }
     }
 
     fn replace_collector(&mut self, now: BootTime) {
         if self.is_alive {
-            self.step = Step::Stopping;
+            self.phase = Phase::Stopping;
             self.run = None;
             self.effects.push(Effect::Stop);
         } else {
-            self.step = Step::Idle;
+            self.phase = Phase::Idle;
             self.is_alive = true;
             self.start_at = None;
-            self.run = Some(Run { has_started: false, well_since: None, due_at: Some(now + self.rules.patience_ms) });
+            self.run =
+                Some(Run { has_started: false, healthy_since: None, due_at: Some(now + self.rules.patience_ms) });
             self.effects.push(Effect::Start);
         }
     }
 
     fn exited(&mut self, now: BootTime, detail: String) {
         self.is_alive = false;
-        if matches!(self.step, Step::Stopping) {
+        if matches!(self.phase, Phase::Stopping) {
             self.replace_collector(now);
         } else if self.run.take().is_some() {
             self.start_at = Some(now + RETRY_MS);
@@ -295,9 +306,9 @@ impl Machine {
     fn judge(&mut self, now: BootTime) {
         let Some(run) = &mut self.run else { return };
         let is_trial = self.record.trial.is_some();
-        let newly_ill = self.ill.iter().find(|name| is_trial && !self.record.ill_before.contains(name));
-        run.well_since = (run.has_started && newly_ill.is_none()).then(|| run.well_since.unwrap_or(now));
-        match run.well_since {
+        let newly_failing = self.failing.iter().find(|name| is_trial && !self.record.failing_before.contains(name));
+        run.healthy_since = (run.has_started && newly_failing.is_none()).then(|| run.healthy_since.unwrap_or(now));
+        match run.healthy_since {
             Some(since) if is_trial && since + self.rules.apply_ms <= now => self.pass(),
             Some(_) => {
                 if let Some(message) = self.record.failure.take() {
@@ -305,7 +316,7 @@ impl Machine {
                 }
             }
             None if run.due_at.take_if(|at| *at <= now).is_some() => {
-                let detail = match newly_ill {
+                let detail = match newly_failing {
                     Some(name) if run.has_started => format!("the collector's {name} has stayed unhealthy"),
                     _ => format!("the collector has not started within {} s", self.rules.patience_ms / 1000),
                 };
@@ -316,23 +327,28 @@ impl Machine {
     }
 
     fn pass(&mut self) {
-        let Some(pair) = self.record.trial.take() else { return };
-        if self.status_of(&pair).is_some() {
-            self.answer(&pair, Applied, String::new());
+        let Some(remote_config) = self.record.trial.take() else { return };
+        if self.status_of(&remote_config).is_some() {
+            self.answer(&remote_config, Applied, String::new());
         }
-        let own = self.record.working.clone().filter(|working| !has_package(working)).or(self.record.own.take());
-        self.record.own = if has_package(&pair) { own } else { None };
-        if self.record.has_way_back_from(&pair) {
+        let last_without_package = self
+            .record
+            .working
+            .clone()
+            .filter(|working| !has_package(working))
+            .or(self.record.last_without_package.take());
+        self.record.last_without_package = if has_package(&remote_config) { last_without_package } else { None };
+        if self.record.has_way_back_from(&remote_config) {
             self.record.previous = self.record.working.take();
         }
-        self.record.working = Some(pair);
+        self.record.working = Some(remote_config);
     }
 
-    /// Acts on a failure of the current pair.
+    /// Acts on a failure of the current configuration.
     fn fail(&mut self, now: BootTime, failure: &Failure) {
-        let pair = self.record.current();
-        let is_awaited = self.status_of(&pair) == Some(Applying);
-        if self.record.trial.is_some() && self.record.has_way_back_from(&pair) {
+        let remote_config = self.record.current();
+        let is_awaited = self.status_of(&remote_config) == Some(Applying);
+        if self.record.trial.is_some() && self.record.has_way_back_from(&remote_config) {
             // The answer waits until it is known whether the way back works.
             self.record.failure = is_awaited.then(|| failure.message());
             self.record.trial = None;
@@ -346,11 +362,12 @@ impl Machine {
                 self.conclude(Fault::WayBackFailed.message(format!("{}\nThe trial before it: {first}", failure.1)));
             }
         } else if failure.0 == Fault::Checksum
-            && let Some(previous) = self.record.previous.take_if(|previous| choice_of(previous) != choice_of(&pair))
+            && let Some(previous) =
+                self.record.previous.take_if(|previous| choice_of(previous) != choice_of(&remote_config))
         {
-            // The pair is tried again as soon as its package is back.
-            self.answer(&pair, Failed, failure.message());
-            self.offer.get_or_insert(pair);
+            // The configuration is tried again as soon as its package is back.
+            self.answer(&remote_config, Failed, failure.message());
+            self.offer.get_or_insert(remote_config);
             self.record.working = Some(previous);
             self.record.trial = None;
             self.run = None;
@@ -358,13 +375,14 @@ impl Machine {
         }
     }
 
-    fn status_of(&self, pair: &Pair) -> Option<RemoteConfigStatuses> {
-        let status = self.record.status.as_ref().filter(|status| status.last_remote_config_hash == pair.config_hash);
+    fn status_of(&self, remote_config: &RemoteConfig) -> Option<RemoteConfigStatuses> {
+        let status =
+            self.record.status.as_ref().filter(|status| status.last_remote_config_hash == remote_config.config_hash);
         status.map(RemoteConfigStatus::status)
     }
 
-    fn answer(&mut self, pair: &Pair, status: RemoteConfigStatuses, error_message: String) {
-        let last_remote_config_hash = pair.config_hash.clone();
+    fn answer(&mut self, remote_config: &RemoteConfig, status: RemoteConfigStatuses, error_message: String) {
+        let last_remote_config_hash = remote_config.config_hash.clone();
         self.record.status = Some(RemoteConfigStatus { last_remote_config_hash, status: status.into(), error_message });
         self.record.failure = None;
     }

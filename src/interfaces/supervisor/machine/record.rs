@@ -5,56 +5,56 @@ use ampora_proto::wire::{AgentRemoteConfig, RemoteConfigStatus};
 
 /// A configuration and its collector, which the file [`Choice::FILE_NAME`] names. The default has the host's own files
 /// and collector.
-pub(crate) type Pair = AgentRemoteConfig;
+pub(crate) type RemoteConfig = AgentRemoteConfig;
 
-/// Returns the package of a pair, or `None` for the host's own collector.
-pub(crate) fn choice_of(pair: &Pair) -> Result<Option<Choice>, SyntaxError> {
-    let file = pair.config.as_ref().and_then(|files| files.config_map.get(Choice::FILE_NAME));
+/// Returns the package of a configuration, or `None` for the host's own collector.
+pub(crate) fn choice_of(remote_config: &RemoteConfig) -> Result<Option<Choice>, SyntaxError> {
+    let file = remote_config.config.as_ref().and_then(|files| files.config_map.get(Choice::FILE_NAME));
     file.map(|file| String::from_utf8_lossy(&file.body).parse()).transpose()
 }
 
-/// Returns `true` unless a pair runs on the host's own collector.
-pub(crate) fn has_package(pair: &Pair) -> bool {
-    choice_of(pair) != Ok(None)
+/// Returns `true` unless a configuration runs on the host's own collector.
+pub(crate) fn has_package(remote_config: &RemoteConfig) -> bool {
+    choice_of(remote_config) != Ok(None)
 }
 
 /// The state on disk. It is replaced as a whole.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Record {
-    /// The last pair that has passed its trial.
+    /// The last configuration that has passed its trial.
     #[prost(message, optional, tag = 1)]
-    pub(crate) working: Option<Pair>,
+    pub(crate) working: Option<RemoteConfig>,
     /// The one before it, which runs if the program of `working` is damaged.
     #[prost(message, optional, tag = 2)]
-    pub(crate) previous: Option<Pair>,
-    /// The pair that runs in the place of `working`, and has yet to prove itself.
+    pub(crate) previous: Option<RemoteConfig>,
+    /// The configuration that runs in the place of `working`, and has yet to prove itself.
     #[prost(message, optional, tag = 3)]
-    pub(crate) trial: Option<Pair>,
+    pub(crate) trial: Option<RemoteConfig>,
     /// How often the supervisor has ended during the trial.
     #[prost(uint32, tag = 4)]
     pub(crate) interruptions: u32,
-    /// The components that were ill before the trial.
+    /// The components that were failing before the trial.
     #[prost(string, repeated, tag = 5)]
-    pub(crate) ill_before: Vec<String>,
+    pub(crate) failing_before: Vec<String>,
     /// The error of a failed trial, until `working` runs again.
     #[prost(string, optional, tag = 6)]
     pub(crate) failure: Option<String>,
     /// The answer to the last offer.
     #[prost(message, optional, tag = 7)]
     pub(crate) status: Option<RemoteConfigStatus>,
-    /// The last pair that has worked with the host's own collector, while `working` has a package.
+    /// The last configuration that has worked with the host's own collector, while `working` has a package.
     #[prost(message, optional, tag = 8)]
-    pub(crate) own: Option<Pair>,
+    pub(crate) last_without_package: Option<RemoteConfig>,
 }
 
 impl Record {
-    /// Returns the pair that should run.
-    pub(crate) fn current(&self) -> Pair {
+    /// Returns the configuration that should run.
+    pub(crate) fn current(&self) -> RemoteConfig {
         self.trial.as_ref().or(self.working.as_ref()).cloned().unwrap_or_default()
     }
 
-    /// Returns `true` if there is a working pair that differs from this one.
-    pub(super) fn has_way_back_from(&self, pair: &Pair) -> bool {
-        self.working.as_ref().is_some_and(|working| working.config != pair.config)
+    /// Returns `true` if there is a working configuration that differs from this one.
+    pub(super) fn has_way_back_from(&self, remote_config: &RemoteConfig) -> bool {
+        self.working.as_ref().is_some_and(|working| working.config != remote_config.config)
     }
 }

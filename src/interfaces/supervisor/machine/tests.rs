@@ -9,15 +9,15 @@ use super::*;
 const RULES: Rules = Rules { apply_ms: 5_000, patience_ms: 30_000, takes_packages: true };
 const END: BootTime = BootTime::from_ms(200_000);
 
-/// Returns a pair with a package of its own. The name is its hash, and says how its collector behaves.
-fn pair(name: &'static str) -> Pair {
+/// Returns a configuration with a package of its own. The name is its hash, and says how its collector behaves.
+fn remote_config(name: &'static str) -> RemoteConfig {
     let body = format!("# {name}@1.0.0 {}", "0".repeat(64)).into();
     let config_map = [(Choice::FILE_NAME.to_owned(), AgentConfigFile { body, ..Default::default() })].into();
-    Pair { config: Some(AgentConfigMap { config_map }), config_hash: name.into() }
+    RemoteConfig { config: Some(AgentConfigMap { config_map }), config_hash: name.into() }
 }
 
-fn name(pair: &Pair) -> &str {
-    std::str::from_utf8(&pair.config_hash).unwrap()
+fn name(remote_config: &RemoteConfig) -> &str {
+    std::str::from_utf8(&remote_config.config_hash).unwrap()
 }
 
 fn works(name: &str) -> bool {
@@ -32,7 +32,7 @@ struct Host {
     offers: VecDeque<&'static str>,
     /// Whether the server is out of reach after a power cut.
     loses_server: bool,
-    collector: Option<Pair>,
+    collector: Option<RemoteConfig>,
     status: Option<RemoteConfigStatus>,
     stops: usize,
 }
@@ -41,7 +41,7 @@ impl Host {
     fn running(working: &'static str, offers: &[&'static str]) -> Self {
         let (last_remote_config_hash, status) = (working.into(), Applied.into());
         let status = Some(RemoteConfigStatus { last_remote_config_hash, status, error_message: String::new() });
-        let disk = Record { working: Some(pair(working)), status, ..Record::default() };
+        let disk = Record { working: Some(remote_config(working)), status, ..Record::default() };
         Self { disk, offers: offers.iter().copied().collect(), ..Self::default() }
     }
 
@@ -51,7 +51,7 @@ impl Host {
         let (mut machine, mut now, mut checked) = (Machine::new(RULES, self.disk.clone()), BootTime::ZERO, None);
         let names = self.offers.iter().copied().chain(["old", "older", "new"]);
         let mut inputs =
-            VecDeque::from([Input::Stored(names.map(|it| choice_of(&pair(it)).unwrap().unwrap()).collect())]);
+            VecDeque::from([Input::Stored(names.map(|it| choice_of(&remote_config(it)).unwrap().unwrap()).collect())]);
         let mut is_offered = false;
         for _ in 0..1_000 {
             let answer = self.status.as_ref().filter(|status| status.status() != Applying);
@@ -63,7 +63,7 @@ impl Host {
                 self.offers
                     .front()
                     .filter(|_| !std::mem::replace(&mut is_offered, true))
-                    .map(|it| Input::Offer(pair(it)))
+                    .map(|it| Input::Offer(remote_config(it)))
             };
             let input = match (inputs.pop_front().or_else(offer), machine.deadline()) {
                 (Some(input), _) => input,
@@ -85,7 +85,7 @@ impl Host {
         panic!("the machine does not come to rest: {machine:?}");
     }
 
-    fn carry_out(&mut self, effect: Effect, checked: &mut Option<Pair>, inputs: &mut VecDeque<Input>) {
+    fn carry_out(&mut self, effect: Effect, checked: &mut Option<RemoteConfig>, inputs: &mut VecDeque<Input>) {
         let failure = |fault| Failure(fault, "as expected".to_owned());
         match effect {
             Effect::Save(_) if self.is_disk_full => inputs.push_front(Input::Saved(Err(failure(Fault::NoSpace)))),
@@ -93,33 +93,37 @@ impl Host {
                 self.disk = *record;
                 inputs.push_front(Input::Saved(Ok(())));
             }
-            Effect::Check { pair, validates } => {
-                inputs.push_back(Input::Checked(match name(&pair) {
+            Effect::Check { remote_config, validates } => {
+                inputs.push_back(Input::Checked(match name(&remote_config) {
                     "refused" if validates => Err(failure(Fault::Refused)),
                     "damaged" => Err(failure(Fault::Checksum)),
                     name => Ok(!name.is_empty()),
                 }));
-                *checked = Some(pair);
+                *checked = Some(remote_config);
             }
             Effect::Stop => {
                 (self.collector, self.stops) = (None, self.stops + 1);
                 inputs.push_back(Input::Exited("stopped".to_owned()));
             }
             Effect::Start => {
-                let pair = checked.take().unwrap();
+                let remote_config = checked.take().unwrap();
                 assert_eq!(
-                    (&self.collector, &pair),
+                    (&self.collector, &remote_config),
                     (&None, &self.disk.current()),
                     "an unrecorded or second collector"
                 );
-                let ill = if name(&pair).starts_with("ill") { vec!["receiver:kafka".to_owned()] } else { Vec::new() };
-                if !["hangs", "exits", "refused", "spoilt"].contains(&name(&pair)) {
-                    inputs.push_back(Input::Health { has_started: true, ill });
+                let failing = if name(&remote_config).starts_with("ill") {
+                    vec!["receiver:kafka".to_owned()]
+                } else {
+                    Vec::new()
+                };
+                if !["hangs", "exits", "refused", "spoilt"].contains(&name(&remote_config)) {
+                    inputs.push_back(Input::Health { has_started: true, failing });
                 }
-                if ["exits", "exits-later", "refused", "spoilt"].contains(&name(&pair)) {
+                if ["exits", "exits-later", "refused", "spoilt"].contains(&name(&remote_config)) {
                     inputs.push_back(Input::Exited("exited unexpectedly".to_owned()));
                 } else {
-                    self.collector = Some(pair);
+                    self.collector = Some(remote_config);
                 }
             }
             Effect::Report(status) => {
@@ -129,7 +133,7 @@ impl Host {
         }
     }
 
-    /// Returns the pair that runs, and the last status.
+    /// Returns the configuration that runs, and the last status.
     fn outcome(&self) -> String {
         let status = self.status.clone().unwrap_or_default();
         let (hash, fault) =
@@ -146,7 +150,7 @@ impl Host {
     /// Cuts the power at every step, and then at every step of the next `cuts - 1` starts. Returns all outcomes.
     fn outcomes(&self, cuts: usize) -> std::collections::BTreeSet<String> {
         let end = self.clone().settled();
-        assert!(end.collector.as_ref().is_some_and(|pair| works(name(pair))), "{}", end.outcome());
+        assert!(end.collector.as_ref().is_some_and(|remote_config| works(name(remote_config))), "{}", end.outcome());
         assert_eq!((&end.collector, &end.disk.trial), (&end.disk.working, &None));
         let after_cut = |steps| Some(self.clone()).filter(|_| cuts > 0).and_then(|mut it| it.boot(steps).then_some(it));
         (0..).map_while(after_cut).flat_map(|host| host.outcomes(cuts - 1)).chain([end.outcome()]).collect()
@@ -154,7 +158,7 @@ impl Host {
 }
 
 #[test]
-fn power_cuts_at_any_steps_end_in_a_working_pair_and_a_true_status() {
+fn power_cuts_at_any_steps_end_in_a_working_configuration_and_a_true_status() {
     for (offers, expected) in [
         (&["new"][..], "new runs, new Applied"),
         (&["refused"], "old runs, refused Failed refused"),
@@ -183,7 +187,8 @@ fn a_trial_that_takes_the_host_down_is_given_up() {
     let mut host = Host { loses_server: true, ..Host::running("old", &["new"]) };
     for _ in 0..=INTERRUPTIONS_MAX {
         let is_tried = |steps| {
-            Some(host.clone()).and_then(|mut it| (it.boot(steps) && it.collector == Some(pair("new"))).then_some(it))
+            Some(host.clone())
+                .and_then(|mut it| (it.boot(steps) && it.collector == Some(remote_config("new"))).then_some(it))
         };
         host = (0..20).find_map(is_tried).unwrap();
     }
@@ -199,14 +204,17 @@ fn a_refusal_or_a_full_disk_never_stops_the_collector() {
 }
 
 #[test]
-fn a_component_that_was_ill_before_does_not_count() {
+fn a_component_that_was_failing_before_does_not_count() {
     assert_eq!(Host::running("ill", &["ill-too"]).settled().outcome(), "ill-too runs, ill-too Applied");
 }
 
 #[test]
-fn without_a_working_pair_the_new_one_is_tried_for_ever() {
+fn without_a_working_configuration_the_new_one_is_tried_for_ever() {
     let host = Host { offers: ["exits"].into(), ..Host::default() }.settled();
-    assert_eq!((&*host.outcome(), &host.disk.trial), ("nothing runs, exits Failed exited", &Some(pair("exits"))));
+    assert_eq!(
+        (&*host.outcome(), &host.disk.trial),
+        ("nothing runs, exits Failed exited", &Some(remote_config("exits")))
+    );
     assert_eq!(Host { offers: ["new"].into(), ..host }.settled().outcome(), "new runs, new Applied");
 }
 
@@ -216,8 +224,8 @@ fn a_way_back_that_fails_is_reported() {
 }
 
 #[test]
-fn a_damaged_program_gives_way_to_the_previous_pair() {
+fn a_damaged_program_gives_way_to_the_previous_configuration() {
     let mut host = Host::running("damaged", &[]);
-    host.disk.previous = Some(pair("older"));
+    host.disk.previous = Some(remote_config("older"));
     assert_eq!(Vec::from_iter(host.outcomes(2)), ["older runs, damaged Failed checksum"]);
 }

@@ -48,21 +48,21 @@ pub(super) struct Download {
 }
 
 /// The end of a request that has not completed the file.
-enum Setback {
-    Passing(String),
+enum DownloadError {
+    Transient(String),
     Busy(Duration),
-    Final(Failure),
+    Permanent(Failure),
 }
 
-impl From<io::Error> for Setback {
+impl From<io::Error> for DownloadError {
     fn from(error: io::Error) -> Self {
-        Self::Final(unwritable(error))
+        Self::Permanent(unwritable(error))
     }
 }
 
-impl From<reqwest::Error> for Setback {
+impl From<reqwest::Error> for DownloadError {
     fn from(error: reqwest::Error) -> Self {
-        Self::Passing(format!("{:#}", anyhow::Error::new(error.without_url())))
+        Self::Transient(format!("{:#}", anyhow::Error::new(error.without_url())))
     }
 }
 
@@ -105,17 +105,17 @@ impl Download {
         let mut progress = Progress { bytes, at: SystemClock.boot_time(), reported_at: SystemClock.boot_time() };
         let mut busy_until = BootTime::ZERO;
         loop {
-            let Err(setback) = self.continue_file(&request, path, &mut progress).await else { return Ok(()) };
+            let Err(error) = self.continue_file(&request, path, &mut progress).await else { return Ok(()) };
             let since = |time| SystemClock.boot_time().ms_since(time);
-            let reason = match setback {
-                Setback::Final(failure) => return Err(failure),
-                Setback::Busy(pause) if since(progress.at) < BUSY_MS_MAX => {
+            let reason = match error {
+                DownloadError::Permanent(failure) => return Err(failure),
+                DownloadError::Busy(pause) if since(progress.at) < BUSY_MS_MAX => {
                     sleep(pause).await;
                     busy_until = SystemClock.boot_time();
                     continue;
                 }
-                Setback::Busy(_) => "the server has been busy for too long".to_owned(),
-                Setback::Passing(reason) => reason,
+                DownloadError::Busy(_) => "the server has been busy for too long".to_owned(),
+                DownloadError::Transient(reason) => reason,
             };
             let stalled = Duration::from_millis(since(progress.at.max(busy_until)));
             if stalled >= self.stall {
@@ -138,17 +138,17 @@ impl Download {
         request: &RequestBuilder,
         path: &Path,
         progress: &mut Progress,
-    ) -> Result<(), Setback> {
+    ) -> Result<(), DownloadError> {
         let size = self.signature.manifest.file.size;
         let mut file = tokio::fs::File::options().write(true).create(true).truncate(false).open(path).await?;
         let mut bytes = file.seek(SeekFrom::End(0)).await?;
         if bytes >= size {
             return Ok(());
         }
-        let refusal = |detail| Setback::Final(Failure(Fault::Download, detail));
+        let refusal = |detail| DownloadError::Permanent(Failure(Fault::Download, detail));
         let request = request.try_clone().ok_or_else(|| refusal("the URL or a header is invalid".to_owned()))?;
         let request = if bytes == 0 { request } else { request.header(RANGE, format!("bytes={bytes}-")) };
-        let silence = |_| Setback::Passing(format!("no data has arrived for {:?}", self.stall));
+        let silence = |_| DownloadError::Transient(format!("no data has arrived for {:?}", self.stall));
         // A connection that has died silently is replaced before the stall counts.
         let mut response = timeout(self.stall / 2, request.send()).await.map_err(silence)??;
         match response.status() {
@@ -157,15 +157,15 @@ impl Download {
             // The server's file is shorter than the signed one.
             StatusCode::RANGE_NOT_SATISFIABLE => return Ok(()),
             status if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
-                let passing = || Setback::Passing(format!("the server answers {status}"));
-                return Err(retry_after(&response).map_or_else(passing, Setback::Busy));
+                let transient = || DownloadError::Transient(format!("the server answers {status}"));
+                return Err(retry_after(&response).map_or_else(transient, DownloadError::Busy));
             }
             status => return Err(refusal(format!("the server answers {status}"))),
         }
         while let Some(chunk) = timeout(self.stall / 2, response.chunk()).await.map_err(silence)?? {
             bytes += chunk.len() as u64;
             if bytes > size {
-                return Err(Setback::Final(Failure(
+                return Err(DownloadError::Permanent(Failure(
                     Fault::Checksum,
                     "the file is longer than the signed one".to_owned(),
                 )));
@@ -176,7 +176,7 @@ impl Download {
         }
         // Without a length, the end of the body may be that of the connection.
         let is_cut = bytes < size && !response.headers().contains_key(reqwest::header::CONTENT_LENGTH);
-        if is_cut { Err(Setback::Passing("the file has ended early".to_owned())) } else { Ok(()) }
+        if is_cut { Err(DownloadError::Transient("the file has ended early".to_owned())) } else { Ok(()) }
     }
 
     fn note(&self, progress: &mut Progress, bytes: u64) {

@@ -209,7 +209,7 @@ storage: {{directory: store}}"
     }
 
     pub(crate) fn offer(&self, line: &str, package: Option<&Package>) {
-        self.server.say(ServerToAgent { remote_config: Some(pair(line, package)), ..Default::default() });
+        self.server.say(ServerToAgent { remote_config: Some(remote_config(line, package)), ..Default::default() });
     }
 
     /// Waits for a status of the configuration with this line, and returns its error.
@@ -234,7 +234,7 @@ impl Drop for Host {
 }
 
 /// Returns a configuration that has this line as a comment and as its hash.
-pub(crate) fn pair(line: &str, package: Option<&Package>) -> AgentRemoteConfig {
+pub(crate) fn remote_config(line: &str, package: Option<&Package>) -> AgentRemoteConfig {
     let choice = package.map(|it| Choice { package: it.manifest.package.clone(), file: it.manifest.file.sha256 });
     let files =
         choice.map(|choice| (Choice::FILE_NAME, choice.to_string())).into_iter().chain([("", format!("# {line}"))]);

@@ -11,7 +11,7 @@ use prost::Message as _;
 use rustix::process::Signal;
 use tokio_tungstenite::tungstenite;
 
-use crate::host::{Host, pair};
+use crate::host::{Host, remote_config};
 
 const UID: &str = "01234567-89ab-7def-8123-456789abcdef";
 
@@ -33,7 +33,7 @@ fn a_host_without_a_collector_connects_and_can_be_repaired() {
 }
 
 #[test]
-fn an_exit_is_reported_with_the_log_once_the_previous_pair_runs() {
+fn an_exit_is_reported_with_the_log_once_the_previous_configuration_runs() {
     let host = Host::working();
     host.offer("exit: own", None);
     let expected = "exited: the collector exited unexpectedly, exit code=3\nCollector log tail:\ncannot read the state";
@@ -96,7 +96,7 @@ fn the_requests_of_the_server_are_followed_over_both_transports() {
 fn apply_as_stock(host: &Host, line: &str) {
     let status = format!("{{status: 1, last_remote_config_hash: '{}'}}", hex::encode(line));
     host.write("store/persistent_state.yaml", format!("instance_id: {UID}\nlast_remote_config_status: {status}"));
-    host.write("store/last_recv_remote_config.dat", pair(line, None).encode_to_vec());
+    host.write("store/last_recv_remote_config.dat", remote_config(line, None).encode_to_vec());
 }
 
 #[test]

@@ -69,7 +69,7 @@ fn root_needs_a_flag() {
 }
 
 #[test]
-fn a_damaged_program_is_replaced_while_the_previous_pair_runs() {
+fn a_damaged_program_is_replaced_while_the_previous_configuration_runs() {
     let mut host = Host::working();
     let package = host.store("new");
     host.apply("second", Some(&package));
