@@ -28,7 +28,7 @@ use ampora_history::reader::HistoryReader;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_history::reported;
 use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
-use ampora_index::flow::{Answer, Board, Question};
+use ampora_index::flow::{Answer, ClusterFlow, Question};
 use ampora_index::incidents::Alerts;
 use ampora_proto::wire;
 use ampora_raft::{Consensus, RowStore};
@@ -279,8 +279,8 @@ impl Backend for NodeBackend {
         .boxed()
     }
 
-    fn flow(&self) -> Arc<Board> {
-        self.server.get().map(|server| server.flow.board()).unwrap_or_default()
+    fn flow(&self) -> Arc<ClusterFlow> {
+        self.server.get().map(|server| server.flow.cluster_flow()).unwrap_or_default()
     }
 
     fn alerts(&self) -> Arc<Alerts> {

@@ -5,7 +5,7 @@
 use ampora_agents::flow::{Message, Reply};
 use ampora_flow::{Delivery, Signal, State};
 use ampora_ids::InstanceUid;
-use ampora_index::flow::{Digest, FlowKey, SharedLoss, Standing};
+use ampora_index::flow::{Digest, FlowKey, FlowStatus, SharedLoss};
 use ampora_storage::codec::{EnvelopeKind, encode_message};
 use ampora_time::WallTime;
 use serde_json::{Value, json};
@@ -39,14 +39,14 @@ fn figures() -> Value {
     json!({"sums": sums, "teams": {"g": "t"}, "at": 5, "losses": {}, "queues": {}})
 }
 
-/// Returns a digest with every standing. JSON cannot express the maps that have a place as their key.
+/// Returns a digest with every status. JSON cannot express the maps that have a place as their key.
 fn digest() -> Message {
     let causes = ["offline", "no_capability", "starting", "own_readers", "metrics_off", "unreachable", "stopped"];
-    let mut standings = Vec::from(["Losing", "Flowing", "Idle", "Off"].map(|standing| json!([UID, standing])));
-    standings.extend(causes.map(|cause| json!([UID, {"Silent": cause}])));
-    standings
-        .extend([Standing::CannotBeJudged, Standing::Stuck, Standing::Held].map(|standing| json!([UID, standing])));
-    let mut digest: Digest = serde_json::from_value(json!({"figures": figures(), "standings": standings})).unwrap();
+    let mut statuses = Vec::from(["Losing", "Flowing", "Idle", "Off"].map(|status| json!([UID, status])));
+    statuses.extend(causes.map(|cause| json!([UID, {"Silent": cause}])));
+    statuses
+        .extend([FlowStatus::CannotBeJudged, FlowStatus::Stuck, FlowStatus::Held].map(|status| json!([UID, status])));
+    let mut digest: Digest = serde_json::from_value(json!({"figures": figures(), "statuses": statuses})).unwrap();
     let place = FlowKey { destination: Some("d".into()), signal: Signal::Logs, group: "g".into() };
     digest.figures.losses.insert(place.clone(), SharedLoss { agents: 2, since: WallTime::from_ms(3) });
     digest.figures.queues.insert(place, (0.5, UID));

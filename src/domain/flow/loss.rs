@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     export::Kind,
-    process::{Component, Process, Step},
+    process::{Component, IntervalCounts, Process},
     signal::Signal,
 };
 
@@ -106,7 +106,7 @@ impl Process {
 impl Component {
     /// Returns how this component loses items in an interval. Up to `percent` of its items may be refused or fail.
     pub(crate) fn cause(&self, interval: usize, percent: u64) -> Option<Cause> {
-        let Step { passed, dropped, queue } = self.steps[interval];
+        let IntervalCounts { passed, dropped, queue } = self.steps[interval];
         let drops = u64::from(dropped) * 100 > (u64::from(passed) + u64::from(dropped)) * percent;
         let queue_before = self.steps.get(interval + 1).map_or(0, |earlier| earlier.queue);
         match self.kind {

@@ -34,14 +34,14 @@ pub(crate) struct Component {
     pub(crate) passed: u64,
     pub(crate) dropped: u64,
     pub(crate) queue_capacity: u32,
-    pub(crate) steps: [Step; INTERVALS],
+    pub(crate) steps: [IntervalCounts; INTERVALS],
     /// Bit `n` is set if the component counted an item in interval `n`.
     pub(crate) activity: u32,
 }
 
 /// The items of one component in one interval, and its queue at the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Step {
+pub(crate) struct IntervalCounts {
     pub(crate) passed: u32,
     pub(crate) dropped: u32,
     pub(crate) queue: u32,
@@ -107,7 +107,7 @@ impl Process {
         let mut plausible = elapsed_ms.is_some();
         for component in &mut self.components {
             component.steps.rotate_right(1);
-            component.steps[0] = Step::default();
+            component.steps[0] = IntervalCounts::default();
             component.activity <<= 1;
         }
         for reading in readings {
@@ -157,7 +157,9 @@ impl Process {
 impl Component {
     /// Returns the passed and the dropped items of some intervals.
     pub(crate) fn items(&self, intervals: std::ops::Range<usize>) -> (u64, u64) {
-        let add = |(passed, dropped), step: &Step| (passed + u64::from(step.passed), dropped + u64::from(step.dropped));
+        let add = |(passed, dropped), step: &IntervalCounts| {
+            (passed + u64::from(step.passed), dropped + u64::from(step.dropped))
+        };
         self.steps[intervals].iter().fold((0, 0), add)
     }
 
@@ -177,7 +179,7 @@ impl Component {
         self.passed = passed;
         self.dropped = dropped;
         let (passed, dropped) = items.unwrap_or_default();
-        self.steps[0] = Step { passed, dropped, queue: reading.queue_size };
+        self.steps[0] = IntervalCounts { passed, dropped, queue: reading.queue_size };
         self.activity |= u32::from(passed > 0 || dropped > 0);
         if reading.queue_capacity > 0 {
             self.queue_capacity = reading.queue_capacity;

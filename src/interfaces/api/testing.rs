@@ -28,7 +28,7 @@ use ampora_fleet::rows::{Row, RowKey};
 use ampora_fleet::state::Fleet;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::{BodyHash, ConfigHash, Epoch, InstanceUid, NodeId};
-use ampora_index::flow::Board;
+use ampora_index::flow::ClusterFlow;
 use ampora_index::incidents::Alerts;
 use ampora_index::index::AgentIndex;
 use ampora_index::state::StateContext;
@@ -67,7 +67,7 @@ struct MemoryState {
     presence: BTreeMap<InstanceUid, Presence>,
     last_batch: u64,
     random_calls: u16,
-    board: Arc<Board>,
+    cluster_flow: Arc<ClusterFlow>,
     journals: Vec<Arc<ampora_index::Journal>>,
     injected_error: Option<ProposeError>,
     health: Option<NodeHealth>,
@@ -204,17 +204,17 @@ impl Backend for MemoryBackend {
         self.state.lock().presence.get(&uid).copied()
     }
 
-    fn flow(&self) -> Arc<Board> {
-        Arc::clone(&self.state.lock().board)
+    fn flow(&self) -> Arc<ClusterFlow> {
+        Arc::clone(&self.state.lock().cluster_flow)
     }
 
     /// Finds the alerts anew at each call, and so no silence.
     fn alerts(&self) -> Arc<Alerts> {
-        let (View { fleet, applied_index }, board, Now { fleet_time, wall_time, .. }) =
+        let (View { fleet, applied_index }, cluster_flow, Now { fleet_time, wall_time, .. }) =
             (self.view(), self.flow(), self.now());
         let context = StateContext { fleet_time, wall_time, ..StateContext::default() };
-        let index = AgentIndex::default().advance(&fleet, applied_index, context, &board.standings);
-        Arc::new(Alerts::find(&index, &board, &mut Default::default(), context))
+        let index = AgentIndex::default().advance(&fleet, applied_index, context, &cluster_flow.statuses);
+        Arc::new(Alerts::find(&index, &cluster_flow, &mut Default::default(), context))
     }
 
     fn now(&self) -> Now {
@@ -442,8 +442,8 @@ impl TestApp {
         self.memory.state.lock().injected_error = error;
     }
 
-    pub(crate) fn set_flow(&self, board: Board) {
-        self.memory.state.lock().board = Arc::new(board);
+    pub(crate) fn set_flow(&self, cluster_flow: ClusterFlow) {
+        self.memory.state.lock().cluster_flow = Arc::new(cluster_flow);
     }
 
     pub(crate) fn set_health(&self, health: NodeHealth) {

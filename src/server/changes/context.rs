@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_fleet::outcome::Outcome;
 use ampora_fleet::proposal::{Entry, Origin, Proposal};
 use ampora_ids::{BodyHash, ConfigHash, NodeId};
-use ampora_index::flow::Board;
+use ampora_index::flow::ClusterFlow;
 use ampora_proto::config::{File, Files};
 use ampora_raft::View;
 use ampora_secrets::Contents;
@@ -62,7 +62,7 @@ pub struct ChangeContext<'a> {
     /// The values and keys of a committed state of the fleet.
     pub secrets: Arc<Contents>,
     /// The present flow of data.
-    pub flow: Arc<Board>,
+    pub flow: Arc<ClusterFlow>,
 }
 
 impl ChangeContext<'_> {

@@ -44,8 +44,9 @@ pub async fn watch(flow: Arc<Flow>, index: IndexSource, data_dir: PathBuf, stop:
         let pause = tokio::time::sleep(PERIOD_PER_AGENT.saturating_mul(agents).clamp(PERIOD_MIN, PERIOD_MAX));
         let current = stop.run_until_cancelled(async { (pause.await, index().await).1 }).await;
         if let Some(Some((index, context))) = current.clone() {
-            let board = flow.board();
-            let Ok(found) = heavy(move || (Alerts::find(&index, &board, &mut watches, context), watches)).await else {
+            let cluster_flow = flow.cluster_flow();
+            let Ok(found) = heavy(move || (Alerts::find(&index, &cluster_flow, &mut watches, context), watches)).await
+            else {
                 return;
             };
             *flow.alerts.write() = Arc::new(found.0);

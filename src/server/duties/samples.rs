@@ -82,7 +82,7 @@ async fn due_steps(
     mut arrivals: Option<&mut Arrivals>,
 ) -> Vec<SampleStep> {
     let now = flow.node.consensus.fleet_time();
-    let stuck = Arc::clone(&flow.board().standings.stuck);
+    let stuck = Arc::clone(&flow.cluster_flow().statuses.stuck);
     let mut steps = Vec::new();
     for sample in fleet.samples() {
         if now >= sample.opened_at + SAMPLE_LIFETIME_MS {

@@ -14,7 +14,7 @@ use ampora_fleet::records::{AuditRecord, MemberRole, Transport};
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
-use ampora_index::flow::{Answer, Archive, Board, Question};
+use ampora_index::flow::{Answer, Archive, ClusterFlow, Question};
 use ampora_index::incidents::Alerts;
 pub use ampora_raft::{Committed, MemberStep, Progress, ProposeError, RaftStatus, View};
 use ampora_secrets::Vault;
@@ -54,7 +54,7 @@ pub trait Backend: Send + Sync + 'static {
     }
 
     /// Returns the flow of data through the whole cluster, in constant time.
-    fn flow(&self) -> Arc<Board> {
+    fn flow(&self) -> Arc<ClusterFlow> {
         Arc::default()
     }
 

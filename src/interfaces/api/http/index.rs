@@ -148,14 +148,14 @@ impl Api {
         let guard = Arc::clone(&shared.update_lock).lock_owned().await;
         let index = shared.latest.lock().clone().unwrap_or_default();
         let context = self.state_context();
-        let standings = self.backend.flow().standings.clone();
-        if index.is_current(min_applied_index, context, &standings) {
+        let statuses = self.backend.flow().statuses.clone();
+        if index.is_current(min_applied_index, context, &statuses) {
             return Ok(index);
         }
         let view = self.backend.view();
         // The blocking thread owns the lock guard, so the updated index is stored even if the request is cancelled.
         blocking(move || {
-            let updated = Arc::new(index.advance(&view.fleet, view.applied_index, context, &standings));
+            let updated = Arc::new(index.advance(&view.fleet, view.applied_index, context, &statuses));
             *shared.latest.lock() = Some(Arc::clone(&updated));
             drop(guard);
             updated

@@ -13,7 +13,7 @@ use ampora_fleet::records::{AuditRecord, MemberRole};
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
-use ampora_index::flow::{Answer, Archive, Board, Question};
+use ampora_index::flow::{Answer, Archive, ClusterFlow, Question};
 use ampora_index::incidents::Alerts;
 use ampora_secrets::Vault;
 use ampora_storage_history::query::Query;
@@ -51,11 +51,11 @@ impl Backend for TeamBackend {
     }
 
     /// Has the figures of the team's groups. Those of a group without a team include the agents of others.
-    fn flow(&self) -> Arc<Board> {
-        let board = self.whole.flow();
+    fn flow(&self) -> Arc<ClusterFlow> {
+        let cluster_flow = self.whole.flow();
         let fleet = self.view().fleet;
-        let figures = board.figures.within(&fleet);
-        Arc::new(Board { figures, missing: board.missing.clone(), ..Board::default() })
+        let figures = cluster_flow.figures.within(&fleet);
+        Arc::new(ClusterFlow { figures, missing: cluster_flow.missing.clone(), ..ClusterFlow::default() })
     }
 
     fn alerts(&self) -> Arc<Alerts> {

@@ -44,13 +44,13 @@ impl TestApp {
     /// Looks for alerts as if the clocks were `ahead_ms` further, and records the steps. Returns their number.
     fn record_once(&self, watches: &mut Watches, recorder: &mut Recorder, ahead_ms: u64) -> usize {
         let view = self.memory.view();
-        let board = self.memory.flow();
+        let cluster_flow = self.memory.flow();
         let now = self.memory.now();
         let fleet_time = now.fleet_time + ahead_ms;
         let wall_time = now.wall_time + ahead_ms;
         let context = StateContext { fleet_time, wall_time, ..StateContext::default() };
-        let index = AgentIndex::default().advance(&view.fleet, view.applied_index, context, &board.standings);
-        let alerts = Alerts::find(&index, &board, watches, context);
+        let index = AgentIndex::default().advance(&view.fleet, view.applied_index, context, &cluster_flow.statuses);
+        let alerts = Alerts::find(&index, &cluster_flow, watches, context);
         let steps = recorder.plan(&view.fleet, &alerts, fleet_time, wall_time);
         let count = steps.len();
         for batch in NoteIncidents::batches(steps) {

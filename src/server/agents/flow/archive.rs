@@ -38,12 +38,12 @@ const FILL_RETRY_MS: u64 = 10_000;
 
 /// Returns the page of series after `after`.
 pub(super) fn page(flow: &Flow, after: Option<&Subject>) -> Vec<(Subject, Series)> {
-    flow.board().archive.read().page(after, PAGE_SERIES)
+    flow.cluster_flow().archive.read().page(after, PAGE_SERIES)
 }
 
 fn fill(flow: &Flow, page: Vec<(Subject, Series)>) {
-    let board = flow.board();
-    let mut archive = board.archive.write();
+    let cluster_flow = flow.cluster_flow();
+    let mut archive = cluster_flow.archive.write();
     page.into_iter().for_each(|(subject, series)| archive.fill_from(subject, &series));
 }
 

@@ -1,4 +1,5 @@
-//! Sends the digest of this node's agents to all other nodes, and merges the digests of all nodes into the board.
+//! Sends the digest of this node's agents to all other nodes, and merges the digests of all nodes into the cluster
+//! flow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use ampora_base::tasks::heavy;
 use ampora_fleet::state::Fleet;
 use ampora_ids::NodeId;
-use ampora_index::flow::{Board, Figures, Sightings, Tiers};
+use ampora_index::flow::{ClusterFlow, Figures, Observations, Tiers};
 use ampora_time::BootTime;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -26,7 +27,7 @@ const PERIOD_MAX: Duration = Duration::from_secs(10);
 /// The age at which a digest no longer counts.
 const DIGEST_AGE_MAX_MS: u64 = 35_000;
 
-/// The latest digest, or the latest sightings, of each node, with the time of the arrival.
+/// The latest digest, or the latest observations, of each node, with the time of the arrival.
 #[derive(Debug, Default)]
 pub(super) struct Latest<T>(Mutex<BTreeMap<NodeId, (BootTime, Arc<T>)>>);
 
@@ -63,14 +64,14 @@ pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
     }
 }
 
-/// Makes one digest and one board. Returns whether there is anything to exchange.
+/// Makes one digest and one cluster flow. Returns whether there is anything to exchange.
 async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
     let fleet_time = flow.node.consensus.fleet_time();
     let own = Some(flow.node.id);
     flow.logs.retain(|uid| fleet.log_stream(uid, fleet_time).is_some() && intake::owner(&fleet, uid) == own);
     flow.samples.sweep(&flow.node, &fleet);
     // Agents go on reporting while a rollout switches telemetry off, and some report without being asked.
-    let has_telemetry = !flow.board().standings.is_empty()
+    let has_telemetry = !flow.cluster_flow().statuses.is_empty()
         || fleet
             .groups(None)
             .any(|group| group.telemetry || group.settled.as_ref().is_some_and(|settled| settled.telemetry));
@@ -79,20 +80,20 @@ async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
         let fleet = fleet.clone();
         heavy(move || {
             flow.volume.sweep(&fleet, flow.node.clock.wall_time());
-            let (digest, mut sightings) = tracks::sweep(&flow, &fleet, has_telemetry);
-            sightings.refusals = flow.node.refusals.current(flow.node.clock.wall_time());
+            let (digest, mut observations) = tracks::sweep(&flow, &fleet, has_telemetry);
+            observations.refusals = flow.node.refusals.current(flow.node.clock.wall_time());
             let digest = Arc::new(digest);
-            let sightings = Arc::new(sightings);
-            flow.sightings.insert(flow.node.id, Arc::clone(&sightings), flow.node.clock.boot_time());
+            let observations = Arc::new(observations);
+            flow.observations.insert(flow.node.id, Arc::clone(&observations), flow.node.clock.boot_time());
             flow.digests.insert(flow.node.id, Arc::clone(&digest), flow.node.clock.boot_time());
             publish(&flow, &fleet, has_telemetry);
-            (digest, sightings)
+            (digest, observations)
         })
     };
-    let Ok((digest, sightings)) = summing.await else { return was_in_use };
-    let is_in_use = has_telemetry || !digest.standings.is_empty() || !sightings.refusals.is_empty();
+    let Ok((digest, observations)) = summing.await else { return was_in_use };
+    let is_in_use = has_telemetry || !digest.statuses.is_empty() || !observations.refusals.is_empty();
     if is_in_use || was_in_use {
-        let all = [Message::Sightings(sightings), Message::Digest(digest)];
+        let all = [Message::Observations(observations), Message::Digest(digest)];
         let nodes = other_nodes(&flow.node, &fleet);
         join_all(nodes.iter().flat_map(|node| all.iter().map(|message| messages::send(flow, *node, message)))).await;
     }
@@ -100,21 +101,21 @@ async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
     is_in_use
 }
 
-/// Merges the digests into a new board, and records its rates in the archive.
+/// Merges the digests into a new cluster flow, and records its rates in the archive.
 fn publish(flow: &Flow, fleet: &Fleet, has_telemetry: bool) {
-    let old = flow.board();
+    let old = flow.cluster_flow();
     let digests = flow.digests.current(fleet, flow.node.clock.boot_time());
     let mut figures = Figures::default();
     figures.at = old.figures.at;
     digests.values().for_each(|digest| figures.merge(&digest.figures.within(fleet)));
-    let standings = digests.values().flat_map(|digest| digest.standings.iter().copied()).collect();
+    let statuses = digests.values().flat_map(|digest| digest.statuses.iter().copied()).collect();
     let mut missing = other_nodes(&flow.node, fleet);
     missing.retain(|node| has_telemetry && !digests.contains_key(node));
-    let seen = flow.sightings.current(fleet, flow.node.clock.boot_time());
-    let mut sightings = Sightings::default();
-    seen.values().for_each(|part| sightings.merge(part));
+    let seen = flow.observations.current(fleet, flow.node.clock.boot_time());
+    let mut observations = Observations::default();
+    seen.values().for_each(|part| observations.merge(part));
     let is_complete = !has_telemetry || other_nodes(&flow.node, fleet).iter().all(|node| seen.contains_key(node));
-    let sightings = is_complete.then_some(sightings);
+    let observations = is_complete.then_some(observations);
     let tiers = Tiers::of(fleet);
     let traffic = figures.traffic(&tiers, None);
     if !missing.is_empty() {
@@ -124,7 +125,7 @@ fn publish(flow: &Flow, fleet: &Fleet, has_telemetry: bool) {
         old.archive.write().record(flow.node.clock.wall_time(), &traffic, &tiers);
         flow.is_unsaved.store(true, Ordering::Relaxed);
     }
-    let standings = old.standings.replaced_by(standings);
+    let statuses = old.statuses.replaced_by(statuses);
     let archive = Arc::clone(&old.archive);
-    *flow.board.write() = Arc::new(Board { figures, standings, missing, sightings, archive });
+    *flow.cluster_flow.write() = Arc::new(ClusterFlow { figures, statuses, missing, observations, archive });
 }

@@ -10,7 +10,7 @@ use ampora_base::tasks::heavy;
 use ampora_cluster::peer::{PeerAnswer, PeerCall};
 use ampora_flow::{Evidence, Export, LogLine, Series, TapPoint};
 use ampora_ids::{InstanceUid, NodeId};
-use ampora_index::flow::{Answer, Digest, Question, Sightings, Subject};
+use ampora_index::flow::{Answer, Digest, Observations, Question, Subject};
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use ampora_time::FleetTime;
 use bytes::Bytes;
@@ -37,8 +37,8 @@ pub enum Message {
     Evidence(Vec<(InstanceUid, FleetTime)>),
     /// Asks for the [`Reply::Series`] after this one.
     Series(Option<Subject>),
-    /// The sightings of the sender.
-    Sightings(Arc<Sightings>),
+    /// The observations of the sender.
+    Observations(Arc<Observations>),
     /// An encoded request for the sample with this id, which the receiver keeps.
     Tapped(Arc<str>, TapPoint, Bytes),
 }
@@ -81,7 +81,9 @@ async fn handle(flow: &Arc<Flow>, from: NodeId, message: Message) -> Option<Repl
         Message::Exports(samples) => tracks::record(flow, samples).await,
         Message::Lines(uid, lines) => flow.logs.append(uid, lines, flow.node.clock.wall_time()),
         Message::Digest(digest) => flow.digests.insert(from, digest, flow.node.clock.boot_time()),
-        Message::Sightings(sightings) => flow.sightings.insert(from, sightings, flow.node.clock.boot_time()),
+        Message::Observations(observations) => {
+            flow.observations.insert(from, observations, flow.node.clock.boot_time())
+        }
         Message::Tapped(id, point, request) => samples::add(flow, id, point, request).await,
         Message::Question(question) => return answer(flow, question).await.map(Reply::Answer),
         Message::Evidence(agents) => {

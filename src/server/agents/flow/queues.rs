@@ -7,13 +7,13 @@ use ampora_collector::topology::Topology;
 use ampora_fleet::records::AgentRecord;
 use ampora_fleet::state::Fleet;
 use ampora_ids::InstanceUid;
-use ampora_index::flow::Standing;
+use ampora_index::flow::FlowStatus;
 
 use super::Flow;
 use crate::offers::desired;
 use crate::sessions::StuckQueue;
 
-/// Returns the standing and the queue of an agent whose `stuck` exporters hold queues in memory.
+/// Returns the status and the queue of an agent whose `stuck` exporters hold queues in memory.
 ///
 /// Until the files of the open rollout have been read, the offer is withheld, but the planner is not told so.
 pub(super) fn judge(
@@ -22,14 +22,14 @@ pub(super) fn judge(
     agent: &AgentRecord,
     topology: &Topology,
     stuck: &[&Arc<str>],
-) -> (Standing, StuckQueue) {
+) -> (FlowStatus, StuckQueue) {
     let compared = fleet.rollout_sparing_queues(agent).and_then(|open| {
         let new = flow.outlets.get_or_request(&open.to, agent)?;
         let secrets = open.renewed_secrets();
         Some((open.id, stuck.iter().any(|exporter| topology.alters_exporter(&new.topology, &secrets, exporter))))
     });
-    let standing = if compared.is_some_and(|(_, is_altered)| !is_altered) { Standing::Held } else { Standing::Stuck };
-    (standing, StuckQueue { altered_by: compared.and_then(|(id, is_altered)| is_altered.then_some(id)) })
+    let status = if compared.is_some_and(|(_, is_altered)| !is_altered) { FlowStatus::Held } else { FlowStatus::Stuck };
+    (status, StuckQueue { altered_by: compared.and_then(|(id, is_altered)| is_altered.then_some(id)) })
 }
 
 /// Replaces the stuck queues of this node's agents. Wherever that changes one, an offer may be due or no longer be.

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use ampora_cluster::peer::Peers;
-use ampora_index::flow::{Board, Digest, Sightings};
+use ampora_index::flow::{ClusterFlow, Digest, Observations};
 use ampora_index::incidents::Alerts;
 use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
@@ -38,10 +38,10 @@ pub struct Flow {
     pub(super) samples: Samples,
     pub(super) volume: Volume,
     pub(super) digests: Latest<Digest>,
-    pub(super) sightings: Latest<Sightings>,
+    pub(super) observations: Latest<Observations>,
     /// What this node last found to be wrong. The task that finds it needs the index, and so runs elsewhere.
     pub alerts: RwLock<Arc<Alerts>>,
-    pub(super) board: RwLock<Arc<Board>>,
+    pub(super) cluster_flow: RwLock<Arc<ClusterFlow>>,
     /// Whether other nodes may have recorded minutes that the archive lacks.
     pub(super) has_gap: AtomicBool,
     /// Whether the archive has changed since it was saved.
@@ -62,17 +62,17 @@ impl Flow {
             samples: Samples::default(),
             volume: Volume::new(sessions.node.clock.wall_time()),
             digests: Latest::default(),
-            sightings: Latest::default(),
+            observations: Latest::default(),
             alerts: RwLock::default(),
-            board: RwLock::default(),
+            cluster_flow: RwLock::default(),
             has_gap: AtomicBool::default(),
             is_unsaved: AtomicBool::default(),
         }
     }
 
     /// Returns the current figures of the whole cluster, in constant time.
-    pub fn board(&self) -> Arc<Board> {
-        Arc::clone(&self.board.read())
+    pub fn cluster_flow(&self) -> Arc<ClusterFlow> {
+        Arc::clone(&self.cluster_flow.read())
     }
 }
 

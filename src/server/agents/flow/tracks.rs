@@ -12,7 +12,7 @@ use ampora_fleet::records::{AgentRecord, Offer, SessionRecord};
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Counts, Evidence, Export, Kind, PerSignal, Signal, State, TAIL_SAMPLER, Track};
 use ampora_ids::{BodyHash, InstanceUid};
-use ampora_index::flow::{AgentFigures, Digest, Figures, HourSums, NO_GROUP, Sightings, SourceRate, Standing};
+use ampora_index::flow::{AgentFigures, Digest, Figures, FlowStatus, HourSums, NO_GROUP, Observations, SourceRate};
 use ampora_time::{FleetTime, WallTime};
 use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
@@ -151,14 +151,14 @@ impl Watched {
         delta.map(|delta| delta.signals)
     }
 
-    /// Returns the standing. `outlets` returns those of the agent's configuration, if they are known.
-    fn standing(&self, now: WallTime, outlets: impl FnOnce() -> Option<Arc<Outlets>>) -> Standing {
+    /// Returns the status. `outlets` returns those of the agent's configuration, if they are known.
+    fn status(&self, now: WallTime, outlets: impl FnOnce() -> Option<Arc<Outlets>>) -> FlowStatus {
         if let Some(state) = self.track.state(now) {
             return state.into();
         }
         let is_heard = self.track.stale_at().is_some_and(|stale_at| now < stale_at);
         let was_heard = self.heard_at.is_some_and(|heard_at| heard_at > self.asked_at() + SHUTDOWN_MS);
-        Standing::Silent(match outlets().and_then(|outlets| outlets.obstacle) {
+        FlowStatus::Silent(match outlets().and_then(|outlets| outlets.obstacle) {
             _ if is_heard => SilenceCause::Starting,
             Some(Obstacle::LevelNone | Obstacle::EmptyKey) => SilenceCause::MetricsOff,
             Some(Obstacle::OwnReaders) => SilenceCause::OwnReaders,
@@ -169,14 +169,14 @@ impl Watched {
         })
     }
 
-    /// Returns the standing and the queue, if a restart would discard a stuck one.
+    /// Returns the status and the queue, if a restart would discard a stuck one.
     fn stuck_queue(
         &self,
         flow: &Flow,
         fleet: &Fleet,
         agent: &AgentRecord,
         now: WallTime,
-    ) -> Option<(Standing, StuckQueue)> {
+    ) -> Option<(FlowStatus, StuckQueue)> {
         if !agent.sent_telemetry() {
             return None;
         }
@@ -186,7 +186,7 @@ impl Watched {
     }
 
     /// Adds the rates of the configured receivers. Those that a receiver creates come and go, and count only for their signal.
-    fn add_sources(&self, sightings: &mut Sightings, now: WallTime) {
+    fn add_sources(&self, observations: &mut Observations, now: WallTime) {
         let Some(counted) = self.track.receivers(now) else { return };
         let Some(group) = &self.group else { return };
         let Some(process) = &self.process else { return };
@@ -208,7 +208,7 @@ impl Watched {
             rates.extend(configured.into_iter().flatten().map(|id| rate(Some(id))));
             rates.extend((is_unknown || rates.len() > before).then(|| rate(None)));
         }
-        sightings.add_sources(group, rates);
+        observations.add_sources(group, rates);
     }
 
     fn add_to(&self, figures: &mut Figures, uid: InstanceUid, now: WallTime, names: Option<&ChosenNames>) {
@@ -304,7 +304,7 @@ fn count_items(group: &Arc<str>, counts: &PerSignal<Counts>) {
 
 /// Begins the tracks of new agents, drops those of agents that have gone, and sums up the rest. Takes some microseconds
 /// for each agent.
-pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest, Sightings) {
+pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest, Observations) {
     let tracks = &flow.tracks;
     let now = flow.node.clock.wall_time();
     let is_due = |uid: &InstanceUid| {
@@ -315,7 +315,7 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest,
         flow.sessions.registry.uids().into_iter().filter(is_due).for_each(|uid| tracks.update(uid, now, |_| ()));
     }
     let mut digest = Digest::default();
-    let mut sightings = Sightings::default();
+    let mut observations = Observations::default();
     let mut queues = BTreeMap::new();
     for shard in &tracks.0 {
         shard.lock().retain(|uid, watched| {
@@ -329,11 +329,11 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest,
             };
             let release = || if record.reports_own_metrics() { outlets::release_of(fleet, record) } else { None };
             let outlets = || flow.outlets.get_or_request(&release()?.reference, record);
-            let standing = watched.standing(now, outlets);
+            let status = watched.status(now, outlets);
             let (stuck, queue) =
-                (standing == Standing::Losing).then(|| watched.stuck_queue(flow, fleet, record, now)).flatten().unzip();
-            let standing = stuck.unwrap_or(standing);
-            digest.standings.push((*uid, standing));
+                (status == FlowStatus::Losing).then(|| watched.stuck_queue(flow, fleet, record, now)).flatten().unzip();
+            let status = stuck.unwrap_or(status);
+            digest.statuses.push((*uid, status));
             queues.extend(queue.map(|queue| (*uid, queue)));
             // Another team may take the name of a deleted group, and must not see these figures under it.
             let is_foreign =
@@ -342,16 +342,16 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest,
                 watched.group = Some(NO_GROUP.into());
             }
             watched.add_to(&mut digest.figures, *uid, now, None);
-            watched.add_sources(&mut sightings, now);
+            watched.add_sources(&mut observations, now);
             true
         });
     }
     queues::tell_sessions(flow, &queues);
     if digest.figures.is_out_of_names() {
-        digest.figures = sum_with_shared_names(tracks, fleet, digest.standings.iter().map(|(uid, _)| *uid), now);
+        digest.figures = sum_with_shared_names(tracks, fleet, digest.statuses.iter().map(|(uid, _)| *uid), now);
     }
     digest.figures.note_teams(fleet);
-    (digest, sightings)
+    (digest, observations)
 }
 
 /// Sums the current rates of some agents, and their complete minutes of the last hour if `with_hour` is set.
@@ -402,7 +402,7 @@ pub(super) async fn agent_figures(flow: &Flow, uid: InstanceUid) -> Option<Agent
     let asked = Some(fleet.agent_record(uid)?).filter(|agent| agent.reports_own_metrics());
     let outlets = OptionFuture::from(asked.map(|agent| outlets::load(flow, &fleet, agent))).await;
     flow.tracks.read(uid, |watched| AgentFigures {
-        standing: watched.standing(now, || outlets),
+        status: watched.status(now, || outlets),
         report: watched.track.report(now),
         losing_since: watched.losing_since,
         hour: watched.track.series(now),

@@ -78,7 +78,7 @@ async fn run_rounds(
         quarantine_log.log_new(&view.fleet, node.clock.wall_time());
         let now = node.consensus.fleet_time();
         let began_at = node.clock.boot_time();
-        let mut censuses = take_census(&view.fleet, now, flow.board().standings.held()).await;
+        let mut censuses = take_census(&view.fleet, now, flow.cluster_flow().statuses.held()).await;
         readings.mark_unchanged();
         samples.send_replace(
             censuses.iter_mut().flat_map(|census| census.exchange_readings(&readings.borrow())).collect(),
@@ -89,7 +89,7 @@ async fn run_rounds(
         let census_time = Duration::from_millis(node.clock.boot_time().ms_since(began_at));
         let mut check_at = duty.move_rollouts(&view.fleet, censuses, now).await;
         // No change of the fleet tells that an owner has begun or ceased to withhold an offer.
-        if view.fleet.open_rollouts().next().is_some() && !flow.board().standings.stuck.is_empty() {
+        if view.fleet.open_rollouts().next().is_some() && !flow.cluster_flow().statuses.stuck.is_empty() {
             check_at = check_at.into_iter().chain([now + INTERVAL_MS]).min();
         }
         if has_overlays {

@@ -1,13 +1,13 @@
 //! The flow of data through the whole cluster, as each node knows it.
 //!
 //! The owner of an agent keeps its exports. Every node sends a [`Digest`] of its agents to all others, and each node
-//! merges the digests into its [`Board`]. See `docs/adr/2026-12-26-flow-outside-the-log.md`.
+//! merges the digests into its [`ClusterFlow`]. See `docs/adr/2026-12-26-flow-outside-the-log.md`.
 
 mod archive;
 mod figures;
+mod observations;
 mod questions;
-mod sightings;
-mod standing;
+mod status;
 mod tiers;
 pub mod volume;
 
@@ -19,9 +19,9 @@ use serde::{Deserialize, Serialize};
 
 pub use self::archive::{Archive, Subject};
 pub use self::figures::{Figures, FlowKey, NO_GROUP, SharedLoss, Traffic};
+pub use self::observations::{Observations, Refusal, SourceKey, SourceRate};
 pub use self::questions::{AgentFigures, Answer, HourSums, LogPage, PointFigures, Question};
-pub use self::sightings::{Refusal, Sightings, Source, SourceRate};
-pub use self::standing::{Standing, Standings};
+pub use self::status::{FlowStatus, FlowStatuses};
 pub use self::tiers::Tiers;
 
 /// The summary of the agents that one node owns and has asked for their metrics.
@@ -29,21 +29,21 @@ pub use self::tiers::Tiers;
 pub struct Digest {
     /// The sums of their rates.
     pub figures: Figures,
-    /// The standing of each of them.
-    pub standings: Vec<(InstanceUid, Standing)>,
+    /// The status of each of them.
+    pub statuses: Vec<(InstanceUid, FlowStatus)>,
 }
 
 /// The digests of all nodes, merged.
 #[derive(Debug, Default)]
-pub struct Board {
+pub struct ClusterFlow {
     /// The current rates.
     pub figures: Figures,
-    /// The standings that owners have reported.
-    pub standings: Standings,
+    /// The statuses that owners have reported.
+    pub statuses: FlowStatuses,
     /// The live nodes from which no recent digest has arrived.
     pub missing: Vec<NodeId>,
     /// The sources and refusals that the nodes have seen; `None` while those of a live node are missing.
-    pub sightings: Option<Sightings>,
-    /// The rates of the last week. All boards of a node share it.
+    pub observations: Option<Observations>,
+    /// The rates of the last week. All cluster flows of a node share it.
     pub archive: Arc<RwLock<Archive>>,
 }

@@ -11,7 +11,7 @@ use ampora_time::WallTime;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Figures, Standing};
+use super::{Figures, FlowStatus};
 
 /// A question to the owner of agents. Nodes exchange it, so new variants belong at the end.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -76,7 +76,7 @@ pub struct PointFigures {
 /// The figures of one agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AgentFigures {
-    pub standing: Standing,
+    pub status: FlowStatus,
     /// Its last known rates.
     pub report: Option<Report>,
     /// The time since which it has been losing data.

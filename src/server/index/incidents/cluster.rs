@@ -32,7 +32,9 @@ pub(super) fn nodes_down(context: &AlertContext<'_>, now: FleetTime) -> Vec<Acti
 
 pub(super) fn refusals(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
     let mut alerts = Vec::new();
-    for ((team, reason), refusal) in context.board.sightings.iter().flat_map(|sightings| &sightings.refusals) {
+    for ((team, reason), refusal) in
+        context.cluster_flow.observations.iter().flat_map(|observations| &observations.refusals)
+    {
         if refusal.count < REFUSALS_MIN {
             continue;
         }

@@ -24,7 +24,7 @@ use ampora_time::WallTime;
 pub use self::recorder::Recorder;
 use self::survey::AgentSurvey;
 pub use self::watches::Watches;
-use crate::flow::{Board, Figures, NO_GROUP};
+use crate::flow::{ClusterFlow, Figures, NO_GROUP};
 use crate::index::AgentIndex;
 use crate::state::StateContext;
 
@@ -55,8 +55,8 @@ impl ActiveAlert {
 /// The inputs of the alert rules.
 struct AlertContext<'a> {
     index: &'a AgentIndex,
-    board: &'a Board,
-    /// The figures of `board`, without those of a group whose name another team has taken since.
+    cluster_flow: &'a ClusterFlow,
+    /// The figures of `cluster_flow`, without those of a group whose name another team has taken since.
     figures: Figures,
     survey: &'a AgentSurvey<'a>,
     watches: &'a Watches,
@@ -75,13 +75,13 @@ impl AlertContext<'_> {
 impl Alerts {
     /// Evaluates all rules, and lets `watches` observe the sources. Visits every agent of the index, which must have the
     /// agents of all teams.
-    pub fn find(index: &AgentIndex, board: &Board, watches: &mut Watches, state: StateContext) -> Self {
+    pub fn find(index: &AgentIndex, cluster_flow: &ClusterFlow, watches: &mut Watches, state: StateContext) -> Self {
         let survey = AgentSurvey::of(index, state);
-        watches.observe(&index.fleet, board, &survey, state.wall_time);
+        watches.observe(&index.fleet, cluster_flow, &survey, state.wall_time);
         let context = AlertContext {
             index,
-            board,
-            figures: board.figures.within(&index.fleet),
+            cluster_flow,
+            figures: cluster_flow.figures.within(&index.fleet),
             survey: &survey,
             watches,
             now: state.wall_time,
@@ -95,7 +95,7 @@ impl Alerts {
         all.extend(agent_rules::alerts(&context));
         all.extend(cluster::refusals(&context));
         all.extend(drift::alerts(&context));
-        Self { all, is_partial: !board.missing.is_empty() }
+        Self { all, is_partial: !cluster_flow.missing.is_empty() }
     }
 
     /// Returns the present alert of an open incident.

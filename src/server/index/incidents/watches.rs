@@ -10,7 +10,7 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::survey::{AgentCounts, AgentSurvey, UnrequestedMetrics};
-use crate::flow::{Board, Source, SourceRate};
+use crate::flow::{ClusterFlow, SourceKey, SourceRate};
 
 /// The longest time between two observations. After a longer one, the node was not listening.
 const GAP_MS: u64 = 90_000;
@@ -97,7 +97,13 @@ impl Watches {
         })
     }
 
-    pub(super) fn observe(&mut self, fleet: &Fleet, board: &Board, survey: &AgentSurvey<'_>, now: WallTime) {
+    pub(super) fn observe(
+        &mut self,
+        fleet: &Fleet,
+        cluster_flow: &ClusterFlow,
+        survey: &AgentSurvey<'_>,
+        now: WallTime,
+    ) {
         let was_listening = now.abs_diff(self.observed_at) <= GAP_MS;
         self.observed_at = now;
         if self.listening_since.is_none() || !was_listening {
@@ -108,7 +114,7 @@ impl Watches {
         self.groups.retain(|name, watch| {
             fleet.group(name).is_some_and(|group| group.created_at == watch.created_at && group.silence_seconds() > 0)
         });
-        let sightings = if was_listening { board.sightings.as_ref() } else { None };
+        let observations = if was_listening { cluster_flow.observations.as_ref() } else { None };
         for group in fleet.groups(None).filter(|group| group.silence_seconds() > 0) {
             let AgentCounts { members, connected } = survey.of_group(&group.name);
             let has_agents = connected > 0;
@@ -135,9 +141,9 @@ impl Watches {
                 watch.observe_data(None, now, allowed_ms);
                 continue;
             }
-            let rates = sightings.and_then(|sightings| sightings.sources.get(&group.name));
+            let rates = observations.and_then(|observations| observations.sources.get(&group.name));
             let own_metrics =
-                if has_agents && sightings.is_some() { presence(rates.is_some()) } else { Activity::Unknown };
+                if has_agents && observations.is_some() { presence(rates.is_some()) } else { Activity::Unknown };
             watch.observe(WatchedSource::OwnMetrics, own_metrics, now, allowed_ms);
             watch.observe_data(rates, now, allowed_ms);
             watch.forget_sources_dropped_on_purpose(fleet, group, now);
@@ -201,7 +207,7 @@ impl GroupWatch {
     }
 
     /// Observes the signals and receivers. One that no reporting agent has any more has been removed, and is forgotten.
-    fn observe_data(&mut self, rates: Option<&BTreeMap<Source, SourceRate>>, now: WallTime, allowed_ms: u64) {
+    fn observe_data(&mut self, rates: Option<&BTreeMap<SourceKey, SourceRate>>, now: WallTime, allowed_ms: u64) {
         let Some(rates) = rates else {
             for (_, watch) in self.sources.iter_mut().filter(|(source, _)| source.signal().is_some()) {
                 watch.observe(Activity::Unknown, now, allowed_ms);

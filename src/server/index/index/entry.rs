@@ -12,7 +12,7 @@ use ampora_ids::{InstanceUid, NodeId, RolloutId};
 use super::Trigrams;
 use super::redaction::redact_record;
 use crate::collector::agent_collector;
-use crate::flow::{Standing, Standings};
+use crate::flow::{FlowStatus, FlowStatuses};
 use crate::state::{StateContext, condition, config_condition, config_error, is_stranded, keeps_ended_part, withheld};
 
 /// An agent's record, together with the values that depend on the rest of the fleet, such as its group and state.
@@ -35,7 +35,7 @@ pub struct IndexedAgent {
     /// Whether the agent runs its desired version, or why it does not.
     pub config: ConfigCondition,
     /// Whether the agent's data arrives.
-    pub flow: Standing,
+    pub flow: FlowStatus,
 }
 
 // Sixteen entries share an allocation of 1536 bytes. The allocator's next size is 1792.
@@ -123,7 +123,7 @@ impl IndexedAgent {
         previous: Option<&Self>,
         group: Option<&Arc<Group>>,
         context: StateContext,
-        standings: &Standings,
+        flow_statuses: &FlowStatuses,
         assignments: &mut Assignments,
     ) -> Self {
         let state = context.state(fleet, record);
@@ -149,7 +149,7 @@ impl IndexedAgent {
             state,
             condition: condition(record, state),
             config: config_condition(record, &desired, state),
-            flow: standings.of(record, desired.version.as_ref(), state),
+            flow: flow_statuses.of(record, desired.version.as_ref(), state),
             assignment: assignments.intern(Assignment {
                 owner: context.session(fleet, record).map(|session| session.node),
                 team: record.team().cloned(),

@@ -30,7 +30,7 @@ pub(crate) use self::prefetch::prefetched;
 pub use self::redaction::redacted;
 use self::tally::Tally;
 pub use self::trigrams::Trigrams;
-use crate::flow::{Standing, Standings};
+use crate::flow::{FlowStatus, FlowStatuses};
 use crate::state::StateContext;
 
 /// Elements per leaf of the persistent maps of counts. The first change to a shared leaf copies it.
@@ -54,8 +54,8 @@ pub struct AgentIndex {
     pub(crate) checked_at: FleetTime,
     /// This node's ID while it is starting; see [`StateContext::starting_node`].
     starting_node: Option<NodeId>,
-    /// The standings that owners had reported.
-    standings: Standings,
+    /// The flow statuses that owners had reported.
+    flow_statuses: FlowStatuses,
     /// The entries of the agents of all teams, by their slots in `fleet`.
     entries: Slots<IndexedAgent>,
     /// The counts of the agents that `fleet` shows.
@@ -114,10 +114,11 @@ impl GroupChanges {
 }
 
 impl AgentIndex {
-    /// Returns `true` if the index includes the entry `applied_index` and `standings`, and no deadline check is due.
-    pub fn is_current(&self, applied_index: u64, context: StateContext, standings: &Standings) -> bool {
+    /// Returns `true` if the index includes the entry `applied_index` and `flow_statuses`, and no deadline check is
+    /// due.
+    pub fn is_current(&self, applied_index: u64, context: StateContext, flow_statuses: &FlowStatuses) -> bool {
         self.applied_index >= applied_index
-            && self.standings.is_same(standings)
+            && self.flow_statuses.is_same(flow_statuses)
             && self.starting_node == context.starting_node
             && !self.is_check_due(context)
     }
@@ -136,10 +137,16 @@ impl AgentIndex {
     ///
     /// The cost is proportional to the number of changed agents. If a group, a rollout or a node has changed, the update also
     /// takes one pass over all agents.
-    pub fn advance(&self, fleet: &Fleet, applied_index: u64, context: StateContext, standings: &Standings) -> Self {
+    pub fn advance(
+        &self,
+        fleet: &Fleet,
+        applied_index: u64,
+        context: StateContext,
+        flow_statuses: &FlowStatuses,
+    ) -> Self {
         let mut next =
             Self { fleet: fleet.clone(), applied_index, starting_node: context.starting_node, ..self.clone() };
-        next.standings = standings.clone();
+        next.flow_statuses = flow_statuses.clone();
         let group_changes = GroupChanges::between(&self.fleet, fleet);
         let is_check_due = self.is_check_due(context);
         if is_check_due || self.shown.awaiting_reconnect == 0 {
@@ -147,7 +154,7 @@ impl AgentIndex {
         }
         let nodes_changed = self.starting_node != context.starting_node || !have_same_nodes(&self.fleet, fleet);
         let mut slots = fleet.changed_slots(&self.fleet);
-        slots.extend(standings.changed_since(&self.standings).into_iter().filter_map(|uid| fleet.slot_of(uid)));
+        slots.extend(flow_statuses.changed_since(&self.flow_statuses).into_iter().filter_map(|uid| fleet.slot_of(uid)));
         if is_check_due || nodes_changed || !group_changes.is_empty() {
             let affected = self.entries.iter().filter(|(_, agent)| {
                 group_changes.may_affect(agent)
@@ -166,7 +173,7 @@ impl AgentIndex {
                     Some(old) => old.assignment.group.as_ref().and_then(|name| fleet.group(name)),
                     None => fleet.group_of(record),
                 };
-                IndexedAgent::new(fleet, record, previous, group, context, standings, &mut assignments)
+                IndexedAgent::new(fleet, record, previous, group, context, flow_statuses, &mut assignments)
             });
             if !are_same(old, new.as_ref()) {
                 new.iter().for_each(|new| next.tally(new, 1));
@@ -186,7 +193,7 @@ impl AgentIndex {
         }
         Self {
             fleet: self.fleet.narrowed(team),
-            standings: Standings::default(),
+            flow_statuses: FlowStatuses::default(),
             shown: self.teams.get(team).cloned().unwrap_or_default(),
             teams: Map::default(),
             entries: self.entries.clone(),
@@ -302,9 +309,9 @@ impl AgentIndex {
         self.shown.by_group.get(group).copied().unwrap_or(0)
     }
 
-    /// Returns the numbers of agents by group and standing.
-    pub fn count_standings(&self) -> impl Iterator<Item = (Option<&Arc<str>>, Standing, usize)> {
-        self.shown.by_standing.into_iter().map(|((group, standing), count)| (group.as_ref(), *standing, *count))
+    /// Returns the numbers of agents by group and flow status.
+    pub fn count_flow_statuses(&self) -> impl Iterator<Item = (Option<&Arc<str>>, FlowStatus, usize)> {
+        self.shown.by_flow_status.into_iter().map(|((group, status), count)| (group.as_ref(), *status, *count))
     }
 
     /// Returns the number of agents that a node owns.

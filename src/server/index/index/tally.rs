@@ -8,7 +8,7 @@ use ampora_ids::NodeId;
 use immutable_chunkmap::map::Map;
 
 use super::{IndexedAgent, LEAF_SIZE};
-use crate::flow::Standing;
+use crate::flow::FlowStatus;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
@@ -18,7 +18,7 @@ pub(super) struct Tally {
     pub(super) by_config_state: [usize; ConfigState::ALL.len()],
     pub(super) by_owner: BTreeMap<NodeId, usize>,
     pub(super) by_group: Map<Arc<str>, usize, LEAF_SIZE>,
-    pub(super) by_standing: Map<(Option<Arc<str>>, Standing), usize, LEAF_SIZE>,
+    pub(super) by_flow_status: Map<(Option<Arc<str>>, FlowStatus), usize, LEAF_SIZE>,
     /// The number of agents that lost their node and are expected to reconnect.
     pub(super) awaiting_reconnect: usize,
 }
@@ -38,7 +38,7 @@ impl Tally {
             adjust_count(&mut self.by_group, group, delta);
         }
         if agent.condition != Condition::Left {
-            adjust_count(&mut self.by_standing, &(agent.assignment.group.clone(), agent.flow), delta);
+            adjust_count(&mut self.by_flow_status, &(agent.assignment.group.clone(), agent.flow), delta);
         }
         if agent.is_awaiting_reconnect() {
             adjust(&mut self.awaiting_reconnect);

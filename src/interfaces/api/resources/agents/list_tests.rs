@@ -361,12 +361,8 @@ async fn an_updated_index_equals_a_rebuilt_one() {
             make_random_change(&app, &mut rng).await;
         }
         let updated = app.api.index().await.unwrap();
-        let rebuilt = AgentIndex::default().advance(
-            &updated.fleet,
-            0,
-            app.api.state_context(),
-            &app.api.backend.flow().standings,
-        );
+        let rebuilt =
+            AgentIndex::default().advance(&updated.fleet, 0, app.api.state_context(), &app.api.backend.flow().statuses);
         let [a, b] = [&*updated, &rebuilt].map(|index| {
             let counts = (index.count_members("g1"), index.count_owned(NodeId(1)));
             (
@@ -381,7 +377,7 @@ async fn an_updated_index_equals_a_rebuilt_one() {
         assert_eq!(a, b, "step {step}");
         // A snapshot puts the same agents into other slots.
         let installed = ampora_fleet::state::Fleet::load(updated.fleet.rows()).unwrap();
-        let moved = updated.advance(&installed, 0, app.api.state_context(), &app.api.backend.flow().standings);
+        let moved = updated.advance(&installed, 0, app.api.state_context(), &app.api.backend.flow().statuses);
         assert_eq!(
             (moved.first(None, None, usize::MAX, |_| true), moved.total()),
             (a.0, updated.total()),

@@ -6,7 +6,7 @@ use ampora_api_types::flow::{
 };
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Delivery, ExporterRates, ProcessorRates, ReceiverRates, Report};
-use ampora_index::flow::{AgentFigures, Answer, LogPage, Question, Standing};
+use ampora_index::flow::{AgentFigures, Answer, FlowStatus, LogPage, Question};
 use ampora_index::index::IndexedAgent;
 use ampora_time::timestamp::rfc3339;
 use axum::Json;
@@ -35,7 +35,7 @@ pub(super) async fn flow(
 ) -> Result<Json<AgentFlow>, Problem> {
     let (fleet, agent) = find(&api, &uid).await?;
     let is_asked =
-        !matches!(agent.flow, Standing::Off | Standing::Silent(SilenceCause::Offline | SilenceCause::NoCapability));
+        !matches!(agent.flow, FlowStatus::Off | FlowStatus::Silent(SilenceCause::Offline | SilenceCause::NoCapability));
     let figures = match agent.owner() {
         Some(owner) if is_asked => {
             let Answer::Agent(figures) = ask(&api, owner, Question::Agent(agent.uid())).await? else {
@@ -45,9 +45,9 @@ pub(super) async fn flow(
         }
         _ => None,
     };
-    let standing = if is_asked { Standing::Silent(SilenceCause::Starting) } else { agent.flow };
+    let status = if is_asked { FlowStatus::Silent(SilenceCause::Starting) } else { agent.flow };
     let figures =
-        figures.map_or(AgentFigures { standing, report: None, losing_since: None, hour: Vec::new() }, |boxed| *boxed);
+        figures.map_or(AgentFigures { status, report: None, losing_since: None, hour: Vec::new() }, |boxed| *boxed);
     Ok(Json(body(&figures, markers(&fleet, &agent, api.backend.now()))))
 }
 
@@ -61,10 +61,7 @@ fn markers(fleet: &Fleet, agent: &IndexedAgent, now: Now) -> Vec<VersionMarker> 
     values::markers(fleet, rollout, offered_at, now.wall_time - HOUR_MS).collect()
 }
 
-fn body(
-    AgentFigures { standing, report, losing_since, hour }: &AgentFigures,
-    markers: Vec<VersionMarker>,
-) -> AgentFlow {
+fn body(AgentFigures { status, report, losing_since, hour }: &AgentFigures, markers: Vec<VersionMarker>) -> AgentFlow {
     let report = report.as_ref();
     let signals = |report: &Report| {
         let rates = values::signal_rates(&report.signals, |signal| {
@@ -75,10 +72,10 @@ fn body(
         values::with_unconfirmed(rates, unconfirmed.map(|exporter| (exporter.signal, exporter.sent)))
     };
     AgentFlow {
-        state: standing.state().into(),
-        reason: reason(*standing, report),
-        cause: if let Standing::Silent(cause) = standing { Some((*cause).into()) } else { None },
-        losing_since: if standing.state() == FlowState::Losing { losing_since.map(rfc3339) } else { None },
+        state: status.state().into(),
+        reason: reason(*status, report),
+        cause: if let FlowStatus::Silent(cause) = status { Some((*cause).into()) } else { None },
+        losing_since: if status.state() == FlowState::Losing { losing_since.map(rfc3339) } else { None },
         at: report.map(|report| rfc3339(report.at)),
         interval_seconds: report.map(|report| report.interval_ms as f64 / 1000.0),
         signals: report.map(signals),
@@ -96,10 +93,10 @@ fn body(
     }
 }
 
-fn reason(standing: Standing, report: Option<&Report>) -> Option<String> {
-    Some(match standing {
-        Standing::Flowing => return None,
-        Standing::CannotBeJudged => {
+fn reason(status: FlowStatus, report: Option<&Report>) -> Option<String> {
+    Some(match status {
+        FlowStatus::Flowing => return None,
+        FlowStatus::CannotBeJudged => {
             let exporter = report?
                 .exporters
                 .iter()
@@ -110,12 +107,12 @@ fn reason(standing: Standing, report: Option<&Report>) -> Option<String> {
                 ampora_redact::text(&exporter.id)
             )
         }
-        Standing::Losing | Standing::Stuck | Standing::Held => {
+        FlowStatus::Losing | FlowStatus::Stuck | FlowStatus::Held => {
             ampora_redact::text(&format!("The agent loses data: {}.", report?.loss.as_ref()?)).into_owned()
         }
-        Standing::Idle => "No item arrived between the last two reports.".to_owned(),
-        Standing::Silent(cause) => values::silence_text(cause).to_owned(),
-        Standing::Off => "The agent is not asked for its metrics. Switch flow on for its group.".to_owned(),
+        FlowStatus::Idle => "No item arrived between the last two reports.".to_owned(),
+        FlowStatus::Silent(cause) => values::silence_text(cause).to_owned(),
+        FlowStatus::Off => "The agent is not asked for its metrics. Switch flow on for its group.".to_owned(),
     })
 }
 

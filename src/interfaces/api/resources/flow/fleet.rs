@@ -1,5 +1,5 @@
-//! `GET /flow`: gathers the figures of the fleet or of one group from this node's board, and those of any other filter
-//! from the owners of its agents.
+//! `GET /flow`: gathers the figures of the fleet or of one group from this node's cluster flow, and those of any other
+//! filter from the owners of its agents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ampora_api_types::flow::{FleetFlow, FlowQuery, FlowState};
 use ampora_flow::Series;
 use ampora_ids::NodeId;
-use ampora_index::flow::{Answer, Archive, Board, Figures, HourSums, Question, Subject, Tiers};
+use ampora_index::flow::{Answer, Archive, ClusterFlow, Figures, HourSums, Question, Subject, Tiers};
 use ampora_index::index::AgentIndex;
 use ampora_index::query::AgentFilter;
 use ampora_time::WallTime;
@@ -16,7 +16,7 @@ use axum::extract::State;
 use futures_util::future::join_all;
 use parking_lot::RwLock;
 
-use super::overview::{Census, Overview};
+use super::overview::{FlowAgentCounts, Overview};
 use super::values::{self, HOUR_MS, MINUTE_SECONDS};
 use crate::Api;
 use crate::http::blocking::blocking;
@@ -43,18 +43,20 @@ pub(super) async fn show(
     let overview = Overview { signal: query.signal, since: since.unwrap_or(now - HOUR_MS), ..Overview::default() };
     let index = api.index().await?;
     let group = filter.only_group().cloned();
-    // The board has sums by group, so it cannot tell a team's agents from the others in a group without a team.
-    let is_on_board = match api.team() {
+    // The cluster flow has sums by group, so it cannot tell a team's agents from the others in a group without a team.
+    let is_in_cluster_flow = match api.team() {
         None => filter.is_all() || group.is_some(),
         Some(_) => group.as_ref().is_some_and(|name| index.fleet.group(name).is_some()),
     };
-    if is_on_board {
-        let board = api.backend.flow();
+    if is_in_cluster_flow {
+        let cluster_flow = api.backend.flow();
         let archive = api.backend.flow_archive(group.as_deref());
         let overview = Overview { group, ..overview };
-        blocking(move || of_board(overview, &index, &board, &archive, since.is_some(), until.unwrap_or(now)))
-            .await
-            .map(Json)
+        blocking(move || {
+            of_cluster_flow(overview, &index, &cluster_flow, &archive, since.is_some(), until.unwrap_or(now))
+        })
+        .await
+        .map(Json)
     } else if until.is_some() {
         Err(invalid_parameter("until", "needs the whole fleet or the filter group=NAME"))
     } else {
@@ -77,20 +79,20 @@ fn parse_time(name: &str, text: &str, now: WallTime) -> Result<WallTime, Problem
     Ok(since.clamp(now - Series::SPAN_MS, now))
 }
 
-fn of_board(
+fn of_cluster_flow(
     mut overview: Overview,
     index: &AgentIndex,
-    board: &Board,
+    cluster_flow: &ClusterFlow,
     archive: &RwLock<Archive>,
     wants_means: bool,
     now: WallTime,
 ) -> FleetFlow {
     let group = overview.group.clone();
     let since = overview.since;
-    let counts = index.count_standings().filter(|(name, ..)| group.is_none() || *name == group.as_ref());
-    counts.for_each(|(name, standing, agents)| overview.census.add(name, standing, agents));
-    overview.traffic = board.figures.traffic(&Tiers::of(&index.fleet), group.as_deref());
-    overview.missing.clone_from(&board.missing);
+    let counts = index.count_flow_statuses().filter(|(name, ..)| group.is_none() || *name == group.as_ref());
+    counts.for_each(|(name, status, agents)| overview.agent_counts.add(name, status, agents));
+    overview.traffic = cluster_flow.figures.traffic(&Tiers::of(&index.fleet), group.as_deref());
+    overview.missing.clone_from(&cluster_flow.missing);
     let archive = archive.read();
     if wants_means {
         archive.average(&mut overview.traffic, group.as_ref(), since, now);
@@ -108,24 +110,24 @@ fn of_board(
     drop(archive);
     overview.step_seconds = u32::try_from(Series::step_ms(since, now) / 1000).unwrap_or(u32::MAX);
     overview.points = points.iter().map(values::stored_point).collect();
-    overview.render(index, &board.figures)
+    overview.render(index, &cluster_flow.figures)
 }
 
 async fn of_owners(mut overview: Overview, api: &Api, filter: AgentFilter) -> Result<FleetFlow, Problem> {
     let scan = api.scan(move |index| {
-        let mut census = Census::default();
+        let mut agent_counts = FlowAgentCounts::default();
         let mut owners = BTreeMap::<NodeId, Vec<_>>::new();
         for agent in index.unordered().filter(|agent| filter.matches(agent) && !agent.record.has_left()) {
-            census.add(agent.assignment.group.as_ref(), agent.flow, 1);
+            agent_counts.add(agent.assignment.group.as_ref(), agent.flow, 1);
             if agent.flow.state() != FlowState::Off
                 && let Some(owner) = agent.owner()
             {
                 owners.entry(owner).or_default().push(agent.uid());
             }
         }
-        (index, census, owners)
+        (index, agent_counts, owners)
     });
-    let (index, census, owners) = scan.await?;
+    let (index, agent_counts, owners) = scan.await?;
     let with_hour = owners.values().map(Vec::len).sum::<usize>() <= HOUR_AGENTS_MAX;
     let calls = owners.into_iter().map(|(owner, uids)| async move {
         (owner, api.backend.ask_owner(owner, Question::Selection { uids, with_hour }).await)
@@ -143,7 +145,7 @@ async fn of_owners(mut overview: Overview, api: &Api, filter: AgentFilter) -> Re
     let points = hour.into_points().filter(|point| point.at >= overview.since);
     overview.points = points.map(|point| values::agent_point(&point)).collect();
     let traffic = figures.traffic(&Tiers::of(&index.fleet), None);
-    let overview = Overview { census, traffic, step_seconds: MINUTE_SECONDS, ..overview };
+    let overview = Overview { agent_counts, traffic, step_seconds: MINUTE_SECONDS, ..overview };
     blocking(move || overview.render(&index, &figures)).await
 }
 

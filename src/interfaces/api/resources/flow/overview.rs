@@ -13,7 +13,7 @@ use ampora_fleet::records::Role;
 use ampora_fleet::state::Fleet;
 use ampora_flow::{PerSignal, Rates, Signal, Sum};
 use ampora_ids::NodeId;
-use ampora_index::flow::{Figures, FlowKey, NO_GROUP, SharedLoss, Standing, Tiers, Traffic};
+use ampora_index::flow::{Figures, FlowKey, FlowStatus, NO_GROUP, SharedLoss, Tiers, Traffic};
 use ampora_index::index::AgentIndex;
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
@@ -26,25 +26,25 @@ pub(super) const NAMED_GROUPS_MAX: usize = 10;
 /// The maximum number of rollouts that are marked in a series.
 const MARKED_ROLLOUTS_MAX: usize = 50;
 
-/// Numbers of agents by their standing.
+/// Numbers of agents by their status.
 #[derive(Debug, Default)]
-pub(super) struct Census {
+pub(super) struct FlowAgentCounts {
     all: FlowAgents,
     groups: BTreeMap<Arc<str>, FlowAgents>,
     silent: BTreeMap<SilenceCause, (usize, BTreeSet<Arc<str>>)>,
 }
 
-impl Census {
-    pub(super) fn add(&mut self, group: Option<&Arc<str>>, standing: Standing, agents: usize) {
+impl FlowAgentCounts {
+    pub(super) fn add(&mut self, group: Option<&Arc<str>>, status: FlowStatus, agents: usize) {
         let of_group = group.map(|name| self.groups.entry(Arc::clone(name)).or_default());
         for counts in of_group.into_iter().chain([&mut self.all]) {
             counts.total += agents;
-            counts.reporting += agents * usize::from(standing.is_reporting());
-            counts.losing += agents * usize::from(standing.state() == FlowState::Losing);
-            counts.cannot_be_judged += agents * usize::from(standing == Standing::CannotBeJudged);
-            counts.off += agents * usize::from(standing == Standing::Off);
+            counts.reporting += agents * usize::from(status.is_reporting());
+            counts.losing += agents * usize::from(status.state() == FlowState::Losing);
+            counts.cannot_be_judged += agents * usize::from(status == FlowStatus::CannotBeJudged);
+            counts.off += agents * usize::from(status == FlowStatus::Off);
         }
-        if let Standing::Silent(cause) = standing {
+        if let FlowStatus::Silent(cause) = status {
             let (count, groups) = self.silent.entry(cause).or_default();
             *count += agents;
             groups.extend(group.cloned());
@@ -72,7 +72,7 @@ pub(super) struct Overview {
     /// The only group whose figures count.
     pub(super) group: Option<Arc<str>>,
     pub(super) since: WallTime,
-    pub(super) census: Census,
+    pub(super) agent_counts: FlowAgentCounts,
     pub(super) traffic: Traffic,
     pub(super) step_seconds: u32,
     pub(super) points: Vec<FlowPoint>,
@@ -95,8 +95,8 @@ impl Overview {
         let signals = values::signal_rates(&tiers.end_to_end(&self.traffic), |signal| queue_share(&all[signal]));
         FleetFlow {
             at: figures.at.map(rfc3339),
-            agents: self.census.all,
-            silent: self.census.silent(),
+            agents: self.agent_counts.all,
+            silent: self.agent_counts.silent(),
             signals: values::with_unconfirmed(signals, self.traffic.edges.values().flat_map(unconfirmed)),
             groups: self.groups(fleet, &tiers),
             destinations: self.destinations(index, figures, &tiers),
@@ -117,10 +117,10 @@ impl Overview {
     fn groups(&self, fleet: &Fleet, tiers: &Tiers) -> Vec<GroupFlow> {
         let depths = tiers.depths(&self.traffic);
         // Means also include groups that have lost their members since.
-        let names: BTreeSet<_> = self.census.groups.keys().chain(self.traffic.groups.keys()).collect();
+        let names: BTreeSet<_> = self.agent_counts.groups.keys().chain(self.traffic.groups.keys()).collect();
         let groups = names.into_iter().filter(|name| &***name != NO_GROUP).map(|name| {
             let sums = self.traffic.groups.get(name).copied().unwrap_or_default();
-            let agents = self.census.groups.get(name).copied().unwrap_or_default();
+            let agents = self.agent_counts.groups.get(name).copied().unwrap_or_default();
             // A team does not see the group without a team that its agents are in.
             let has_telemetry = fleet.group(name).map_or(agents.off < agents.total, |group| group.telemetry);
             let signals = values::signal_rates(&sums.rates(), |signal| queue_share(&sums[signal]));
@@ -237,8 +237,8 @@ mod tests {
     #[test]
     fn the_agents_of_a_hidden_group_tell_whether_it_has_telemetry() {
         let mut overview = Overview::default();
-        overview.census.add(Some(&"a".into()), Standing::Losing, 1);
-        overview.census.add(Some(&"b".into()), Standing::Off, 1);
+        overview.agent_counts.add(Some(&"a".into()), FlowStatus::Losing, 1);
+        overview.agent_counts.add(Some(&"b".into()), FlowStatus::Off, 1);
         let groups = overview.groups(&Fleet::default(), &Tiers::default());
         let shown: Vec<_> = groups.into_iter().map(|group| group.telemetry).collect();
         assert_eq!(shown, [true, false].map(telemetry_name));

@@ -3,7 +3,7 @@
 use ampora_fleet::proposal::{PutTeam, PutToken};
 use ampora_fleet::records::{ConfigStatus, ReleaseReason, Role, TEAM_LABEL, Token};
 use ampora_flow::Signal;
-use ampora_index::flow::{Board, FlowKey, SharedLoss, Sightings, SourceRate};
+use ampora_index::flow::{ClusterFlow, FlowKey, Observations, SharedLoss, SourceRate};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -26,12 +26,12 @@ impl Watched {
     fn receive(&self, rates: &[(&str, f64)]) {
         let receivers = rates.iter().map(|(id, rate)| (Some((*id).into()), *rate));
         let all = receivers.chain([(None, rates.iter().map(|(_, rate)| rate).sum())]);
-        let mut sightings = Sightings::default();
+        let mut observations = Observations::default();
         if !rates.is_empty() {
             let sources = all.map(|(id, rate)| ((Signal::Logs, id), SourceRate { rate, age_ms: 0 }));
-            sightings.add_sources(&"prod".into(), sources);
+            observations.add_sources(&"prod".into(), sources);
         }
-        self.app.set_flow(Board { sightings: Some(sightings), ..Board::default() });
+        self.app.set_flow(ClusterFlow { observations: Some(observations), ..ClusterFlow::default() });
     }
 
     /// Returns a node whose two sources have been steady for long enough.
@@ -151,20 +151,20 @@ async fn a_revision_that_fails_is_one_incident_from_its_first_failure_to_its_end
 async fn groups_that_lose_data_to_one_destination_are_one_incident() {
     let mut node = Watched::new().await;
     node.app.set_group("lab", json!({"selector": "env=lab"})).await;
-    let mut board = Board::default();
+    let mut cluster_flow = ClusterFlow::default();
     for (group, signal) in [("prod", Signal::Logs), ("prod", Signal::Traces), ("lab", Signal::Logs)] {
         let place = FlowKey { destination: Some("gw.example:443".into()), signal, group: group.into() };
-        board.figures.losses.insert(place, SharedLoss { agents: 2, since: node.app.memory.now().wall_time });
+        cluster_flow.figures.losses.insert(place, SharedLoss { agents: 2, since: node.app.memory.now().wall_time });
     }
-    node.app.set_flow(board);
+    node.app.set_flow(cluster_flow);
     node.run(60);
     assert_eq!(node.column("/incidents", "groups").await, [json!(["lab", "prod"])]);
 
     // The figures of a node are missing, so their absence proves nothing.
-    node.app.set_flow(Board { missing: vec![ampora_ids::NodeId(2)], ..Board::default() });
+    node.app.set_flow(ClusterFlow { missing: vec![ampora_ids::NodeId(2)], ..ClusterFlow::default() });
     node.run(600);
     assert_eq!(node.column("/incidents?group=lab", "kind").await, ["data_loss"]);
-    node.app.set_flow(Board::default());
+    node.app.set_flow(ClusterFlow::default());
     node.run(130);
     assert_eq!((node.texts().await.len(), node.steps), (0, 2));
 }
@@ -172,18 +172,18 @@ async fn groups_that_lose_data_to_one_destination_are_one_incident() {
 #[tokio::test]
 async fn the_destinations_that_fail_during_a_rollout_are_one_incident() {
     let mut node = Watched::new().await;
-    let lose = |node: &Watched, board: &mut Board, destination: &str, signal| {
+    let lose = |node: &Watched, cluster_flow: &mut ClusterFlow, destination: &str, signal| {
         let place = FlowKey { destination: Some(destination.into()), signal, group: "prod".into() };
-        board.figures.losses.insert(place, SharedLoss { agents: 2, since: node.app.memory.now().wall_time });
+        cluster_flow.figures.losses.insert(place, SharedLoss { agents: 2, since: node.app.memory.now().wall_time });
     };
-    let mut board = Board::default();
-    lose(&node, &mut board, "earlier:443", Signal::Logs);
+    let mut cluster_flow = ClusterFlow::default();
+    lose(&node, &mut cluster_flow, "earlier:443", Signal::Logs);
     node.run(10);
     node.app.upload_version("edge", "a: 2\n").await;
     node.app.set_group("prod", json!({"configuration": {"name": "edge"}})).await;
-    lose(&node, &mut board, "a:443", Signal::Logs);
-    lose(&node, &mut board, "b:443", Signal::Traces);
-    node.app.set_flow(board);
+    lose(&node, &mut cluster_flow, "a:443", Signal::Logs);
+    lose(&node, &mut cluster_flow, "b:443", Signal::Traces);
+    node.app.set_flow(cluster_flow);
     node.run(60);
     let texts = [
         "prod loses traces and logs. 2 agents lose traces and logs on the way to a:443 and b:443.",

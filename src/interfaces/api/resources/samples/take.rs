@@ -123,7 +123,7 @@ async fn choose_taps(
     signal: Signal,
     named: &[InstanceUid],
 ) -> Result<Vec<Tap>, Problem> {
-    let stuck = Arc::clone(&api.backend.flow().standings.stuck);
+    let stuck = Arc::clone(&api.backend.flow().statuses.stuck);
     let search = TapSearch { bodies: api, fleet, group, stuck: &stuck };
     let is_wanted = |uid| named.is_empty() || named.contains(&uid);
     let mut taps = search.standing(api.backend.now().fleet_time).await.taps;

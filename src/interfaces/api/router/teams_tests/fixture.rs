@@ -7,7 +7,7 @@ use ampora_fleet::records::{AgentUpdate, Health, Role, Token};
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_flow::{PerSignal, Rates, Signal, Sum};
 use ampora_ids::{Fence, InstanceUid, NodeId};
-use ampora_index::flow::{Board, FlowKey, SharedLoss, Tiers, Traffic};
+use ampora_index::flow::{ClusterFlow, FlowKey, SharedLoss, Tiers, Traffic};
 use ampora_storage_history::event::{EventKind, StreamId};
 use ampora_storage_history::query::{Item, Position};
 use http::Method;
@@ -113,9 +113,9 @@ impl TwoTeams {
         send(&app, "admin", Method::PUT, &format!("/notifications/{MARK}-of-no-team"), url).await;
         let theirs = plant(&app, THEIRS, 0xbad0).await;
         let ours = plant(&app, OURS, 1).await;
-        let mut board = board();
-        board.figures.note_teams(&app.memory.view().fleet);
-        app.set_flow(board);
+        let mut cluster_flow = cluster_flow();
+        cluster_flow.figures.note_teams(&app.memory.view().fleet);
+        app.set_flow(cluster_flow);
         Self { app, ours, theirs }
     }
 
@@ -212,9 +212,9 @@ fn report(app: &TestApp, uid: InstanceUid, text: &str) {
     app.set_history(uid, events.into());
 }
 
-/// Returns a board on which the groups of both teams have sent data, and lose some now.
-fn board() -> Board {
-    let (mut board, mut traffic) = (Board::default(), Traffic::default());
+/// Returns a cluster flow in which the groups of both teams have sent data, and lose some now.
+fn cluster_flow() -> ClusterFlow {
+    let (mut cluster_flow, mut traffic) = (ClusterFlow::default(), Traffic::default());
     let sums =
         PerSignal::from_fn(|_| Sum { rates: Rates { sent: 1.0, ..Rates::default() }, agents: 1, ..Sum::default() });
     for team in [OURS, THEIRS] {
@@ -222,8 +222,8 @@ fn board() -> Board {
         traffic.groups.insert(Arc::clone(&group), sums);
         traffic.edges.insert((Arc::clone(&group), Arc::clone(&destination)), sums);
         let place = FlowKey { destination: Some(destination), signal: Signal::Logs, group };
-        board.figures.losses.insert(place, SharedLoss { agents: 1, since: WALL_TIME });
+        cluster_flow.figures.losses.insert(place, SharedLoss { agents: 1, since: WALL_TIME });
     }
-    board.archive.write().record(WALL_TIME - 3_600_000, &traffic, &Tiers::default());
-    board
+    cluster_flow.archive.write().record(WALL_TIME - 3_600_000, &traffic, &Tiers::default());
+    cluster_flow
 }

@@ -4,7 +4,7 @@ use ampora_fleet::proposal::PutKeyring;
 use ampora_fleet::records::Role;
 use ampora_flow::Signal;
 use ampora_ids::KeyId;
-use ampora_index::flow::{Board, FlowKey, SharedLoss};
+use ampora_index::flow::{ClusterFlow, FlowKey, SharedLoss};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -232,11 +232,11 @@ async fn a_team_sees_the_flow_of_a_group_only_since_its_creation() {
 async fn a_team_that_takes_the_name_of_a_group_does_not_see_its_last_figures() {
     let app = TwoTeams::without_objects().await;
     send(&app, THEIRS, Method::PUT, "/groups/web", json!({"selector": "a=b"})).await;
-    let mut board = Board::default();
+    let mut cluster_flow = ClusterFlow::default();
     let place = FlowKey { destination: Some("logs.example:443".into()), signal: Signal::Logs, group: "web".into() };
-    board.figures.losses.insert(place, SharedLoss { agents: 1, since: WALL_TIME });
-    board.figures.note_teams(&app.memory.view().fleet);
-    app.set_flow(board);
+    cluster_flow.figures.losses.insert(place, SharedLoss { agents: 1, since: WALL_TIME });
+    cluster_flow.figures.note_teams(&app.memory.view().fleet);
+    app.set_flow(cluster_flow);
     let views_of_loss = async |team: &str| {
         app.record_incidents();
         let mut count = 0;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 /// A [`FlowState`] with the likely cause of silence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Standing {
+pub enum FlowStatus {
     /// See [`FlowState::Losing`].
     Losing,
     /// See [`FlowState::Flowing`].
@@ -31,7 +31,7 @@ pub enum Standing {
     Held,
 }
 
-impl Standing {
+impl FlowStatus {
     /// Returns the state in the API.
     pub fn state(self) -> FlowState {
         match self {
@@ -50,7 +50,7 @@ impl Standing {
     }
 }
 
-impl From<State> for Standing {
+impl From<State> for FlowStatus {
     fn from(state: State) -> Self {
         match state {
             State::Flowing => Self::Flowing,
@@ -61,31 +61,31 @@ impl From<State> for Standing {
     }
 }
 
-/// The standings that owners have reported, sorted by uid. Clones share them.
+/// The statuses that owners have reported, sorted by uid. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Standings {
-    all: Arc<[(InstanceUid, Standing)]>,
-    /// The agents that are [`Standing::Stuck`] or [`Standing::Held`].
+pub struct FlowStatuses {
+    all: Arc<[(InstanceUid, FlowStatus)]>,
+    /// The agents that are [`FlowStatus::Stuck`] or [`FlowStatus::Held`].
     pub stuck: Arc<BTreeSet<InstanceUid>>,
 }
 
-impl Standings {
-    /// Returns the standings in `reported`, which are the same as these if none has changed.
+impl FlowStatuses {
+    /// Returns the statuses in `reported`, which are the same as these if none has changed.
     #[must_use]
-    pub fn replaced_by(&self, mut reported: Vec<(InstanceUid, Standing)>) -> Self {
+    pub fn replaced_by(&self, mut reported: Vec<(InstanceUid, FlowStatus)>) -> Self {
         // Two nodes report an agent that has just moved.
         reported.sort();
         reported.dedup_by_key(|(uid, _)| *uid);
         if *self.all == *reported {
             return self.clone();
         }
-        let stuck = reported.iter().filter(|(_, standing)| matches!(standing, Standing::Stuck | Standing::Held));
+        let stuck = reported.iter().filter(|(_, status)| matches!(status, FlowStatus::Stuck | FlowStatus::Held));
         Self { stuck: Arc::new(stuck.map(|(uid, _)| *uid).collect()), all: reported.into() }
     }
 
-    /// Returns the agents that are [`Standing::Held`].
+    /// Returns the agents that are [`FlowStatus::Held`].
     pub fn held(&self) -> BTreeSet<InstanceUid> {
-        self.stuck.iter().copied().filter(|uid| self.get(*uid) == Some(Standing::Held)).collect()
+        self.stuck.iter().copied().filter(|uid| self.get(*uid) == Some(FlowStatus::Held)).collect()
     }
 
     /// Returns `true` if no owner watches any agent.
@@ -98,35 +98,35 @@ impl Standings {
         Arc::ptr_eq(&self.all, &other.all) || self.all.is_empty() && other.all.is_empty()
     }
 
-    fn get(&self, uid: InstanceUid) -> Option<Standing> {
+    fn get(&self, uid: InstanceUid) -> Option<FlowStatus> {
         self.all.binary_search_by_key(&uid, |(uid, _)| *uid).ok().map(|index| self.all[index].1)
     }
 
-    /// Returns the agents whose standing differs from that in `old`, some of them twice.
+    /// Returns the agents whose status differs from that in `old`, some of them twice.
     pub(crate) fn changed_since(&self, old: &Self) -> Vec<InstanceUid> {
         if self.is_same(old) {
             return Vec::new();
         }
         let differences = [(self, old), (old, self)].into_iter().flat_map(|(one, other)| {
-            one.all.iter().filter(|(uid, standing)| other.get(*uid) != Some(*standing)).map(|(uid, _)| *uid)
+            one.all.iter().filter(|(uid, status)| other.get(*uid) != Some(*status)).map(|(uid, _)| *uid)
         });
         differences.collect()
     }
 
-    /// Returns the standing of an agent that should run the release `desired`.
-    pub(crate) fn of(&self, record: &AgentRecord, desired: Option<&ReleaseRef>, state: AgentState) -> Standing {
+    /// Returns the status of an agent that should run the release `desired`.
+    pub(crate) fn of(&self, record: &AgentRecord, desired: Option<&ReleaseRef>, state: AgentState) -> FlowStatus {
         if let Some(unasked) = self.get(record.uid)
             && !record.reports_own_metrics()
         {
             unasked
         } else if !record.sent_telemetry() && !desired.is_some_and(|release| release.telemetry) {
-            Standing::Off
+            FlowStatus::Off
         } else if !record.reports_own_metrics() {
-            Standing::Silent(SilenceCause::NoCapability)
+            FlowStatus::Silent(SilenceCause::NoCapability)
         } else if state == AgentState::Disconnected {
-            Standing::Silent(SilenceCause::Offline)
+            FlowStatus::Silent(SilenceCause::Offline)
         } else {
-            self.get(record.uid).unwrap_or(Standing::Silent(SilenceCause::Starting))
+            self.get(record.uid).unwrap_or(FlowStatus::Silent(SilenceCause::Starting))
         }
     }
 }
@@ -138,10 +138,10 @@ mod tests {
     #[test]
     fn only_agents_that_came_went_or_changed_count_as_changed() {
         let [a, b, c, d] = [1, 2, 3, 4].map(InstanceUid::from_u128);
-        let first = vec![(c, Standing::Idle), (b, Standing::Flowing), (a, Standing::Flowing)];
-        let old = Standings::default().replaced_by(first.clone());
+        let first = vec![(c, FlowStatus::Idle), (b, FlowStatus::Flowing), (a, FlowStatus::Flowing)];
+        let old = FlowStatuses::default().replaced_by(first.clone());
         assert!(old.replaced_by(first).is_same(&old));
-        let new = old.replaced_by(vec![(a, Standing::Flowing), (b, Standing::Losing), (d, Standing::Idle)]);
+        let new = old.replaced_by(vec![(a, FlowStatus::Flowing), (b, FlowStatus::Losing), (d, FlowStatus::Idle)]);
         assert_eq!(new.changed_since(&old), [b, d, b, c]);
     }
 }

@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 const RECEIVERS_MAX: usize = 32;
 
 /// A signal, and one of its receivers. Without a receiver, it stands for all of them.
-pub type Source = (Signal, Option<Arc<str>>);
+pub type SourceKey = (Signal, Option<Arc<str>>);
 
-/// The sightings of one node, or of several. Nodes exchange them.
+/// The observations of one node, or of several. Nodes exchange them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Sightings {
+pub struct Observations {
     /// The sources of each group that has a reporting agent. A source that is configured has a rate, which may be 0.
-    pub sources: BTreeMap<Arc<str>, BTreeMap<Source, SourceRate>>,
+    pub sources: BTreeMap<Arc<str>, BTreeMap<SourceKey, SourceRate>>,
     /// The recent refusals, by team and reason.
     pub refusals: BTreeMap<(Option<Arc<str>>, Arc<str>), Refusal>,
 }
@@ -45,9 +45,9 @@ pub struct Refusal {
     pub agent: Option<InstanceUid>,
 }
 
-impl Sightings {
+impl Observations {
     /// Adds the rates of some sources of a group.
-    pub fn add_sources(&mut self, group: &Arc<str>, rates: impl IntoIterator<Item = (Source, SourceRate)>) {
+    pub fn add_sources(&mut self, group: &Arc<str>, rates: impl IntoIterator<Item = (SourceKey, SourceRate)>) {
         let known = self.sources.entry(Arc::clone(group)).or_default();
         for (source, new) in rates {
             if source.1.is_none() || known.len() < RECEIVERS_MAX || known.contains_key(&source) {
@@ -60,7 +60,7 @@ impl Sightings {
         }
     }
 
-    /// Adds the sightings of another node.
+    /// Adds the observations of another node.
     pub fn merge(&mut self, other: &Self) {
         other.sources.iter().for_each(|(group, rates)| self.add_sources(group, rates.clone()));
         for (key, new) in &other.refusals {
