@@ -48,7 +48,7 @@ enum Depth {
 
 /// What is known about a combination.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum CombinationStatus {
     /// No member has it, and other parts may be needed to complete it.
     Incomplete,
     /// Members get it for the first time.
@@ -160,20 +160,25 @@ impl Check<'_, '_> {
         let with =
             |extra| parts.iter().enumerate().map(|(at, part)| part.selector.is_none() || Some(at) == extra).collect();
         let familiar = familiar_combinations(comparison.before, old, &release.reference).await;
-        let standing = |combination| if familiar.contains(&combination) { Standing::Familiar } else { Standing::New };
+        let status = |combination| {
+            if familiar.contains(&combination) { CombinationStatus::Familiar } else { CombinationStatus::New }
+        };
         if members.combinations.is_empty() {
             let common = (with(None), PartSet::default());
             let is_complete = parts.iter().all(|part| part.selector.is_none());
-            let standing = if is_complete { standing(common) } else { Standing::Incomplete };
-            notes.extend(self.combination(name, layers(common), standing).await?);
+            let status = if is_complete { status(common) } else { CombinationStatus::Incomplete };
+            notes.extend(self.combination(name, layers(common), status).await?);
         }
         for combination in &members.combinations {
-            notes.extend(self.combination(name, layers(*combination), standing(*combination)).await?);
+            notes.extend(self.combination(name, layers(*combination), status(*combination)).await?);
         }
         // Parse unused parts, but ignore their conflicts: those only block a later offer.
         let is_unused = |index: &usize| members.combinations.iter().all(|(own, _)| !own.contains(*index));
         for index in (0..parts.len()).filter(is_unused) {
-            match self.combination(name, layers((with(Some(index)), PartSet::default())), Standing::Incomplete).await {
+            match self
+                .combination(name, layers((with(Some(index)), PartSet::default())), CombinationStatus::Incomplete)
+                .await
+            {
                 Err(ChangeError::PartsConflict { conflict, .. }) => {
                     notes.push(format!(
                         "no member of {name} gets {} yet, and none can: {conflict}",
@@ -255,12 +260,12 @@ impl Check<'_, '_> {
         &mut self,
         group: &Arc<str>,
         layers: Vec<Layer>,
-        standing: Standing,
+        status: CombinationStatus,
     ) -> Result<Option<String>, ChangeError> {
         let key = self.key(&layers);
-        let is_complete = standing != Standing::Incomplete;
+        let is_complete = status != CombinationStatus::Incomplete;
         let is_done =
-            if standing == Standing::New { self.judged.contains(&key) } else { self.passed.contains_key(&key) };
+            if status == CombinationStatus::New { self.judged.contains(&key) } else { self.passed.contains_key(&key) };
         // A viewer's dry run lacks the variables, which may form endpoints and other settings.
         let has_values = !layers.iter().any(|layer| self.renderer.disguises(layer));
         let checks_secrets = has_values && layers.iter().any(|layer| !layer.source.secrets.is_empty());
@@ -269,12 +274,12 @@ impl Check<'_, '_> {
         }
         let names = layers.iter().map(|layer| &*layer.name).collect::<Vec<_>>().join("+");
         let refuses_errors = self.refuses_errors && layers.len() > 1;
-        let depth = match standing {
-            Standing::Familiar => None,
-            Standing::Incomplete => Some(Depth::Merge),
-            Standing::New if !has_values => Some(Depth::Structure),
-            Standing::New if self.is_described => Some(Depth::Settings),
-            Standing::New => Some(Depth::Files),
+        let depth = match status {
+            CombinationStatus::Familiar => None,
+            CombinationStatus::Incomplete => Some(Depth::Merge),
+            CombinationStatus::New if !has_values => Some(Depth::Structure),
+            CombinationStatus::New if self.is_described => Some(Depth::Settings),
+            CombinationStatus::New => Some(Depth::Files),
         };
         let layers = self.renderer.read_layers(layers).await?;
         let secrets = checks_secrets.then(|| self.secrets.clone());
@@ -301,7 +306,7 @@ impl Check<'_, '_> {
                 self.warnings.push(warning);
             }
         }
-        self.judged.extend((standing == Standing::New).then(|| key.clone()));
+        self.judged.extend((status == CombinationStatus::New).then(|| key.clone()));
         self.passed.extend(is_complete.then_some((key, labels)));
         match first_error {
             Some(error) if refuses_errors => {

@@ -52,12 +52,12 @@ pub struct HostError {
 pub struct Untraceable {
     /// The line at which the search ended.
     pub place: Place,
-    cause: Obscurity,
+    cause: UntraceableReason,
 }
 
 /// The reason why secrets cannot be followed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-enum Obscurity {
+enum UntraceableReason {
     #[error("the file cannot be read as YAML")]
     NotYaml,
     #[error("this setting is also written in another way, and either may win")]
@@ -104,9 +104,9 @@ pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
     let read = |(index, file)| files::written_tree(file, index).map_err(|line| SourceRange::point(index, line, 1));
     let roots: Result<Vec<_>, _> = files.iter().enumerate().map(read).collect();
     let untraceable = |at, cause| Untraceable { place: place(at), cause };
-    let roots = roots.map_err(|at| untraceable(at, Obscurity::NotYaml))?;
+    let roots = roots.map_err(|at| untraceable(at, UntraceableReason::NotYaml))?;
     if let Some(at) = second_spelling(&roots) {
-        return Err(untraceable(at, Obscurity::SecondSpelling));
+        return Err(untraceable(at, UntraceableReason::SecondSpelling));
     }
     let mut collectors = Vec::new();
     let mut trees = Vec::new();
@@ -124,7 +124,7 @@ pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
             components.iter_mut().for_each(|component| component.section = "resource");
             components.extend(root.at(&["spec", "config"]).into_iter().flat_map(self::components));
         }
-        follow(&components, &place, &mut uses).map_err(|at| untraceable(at, Obscurity::TooManyUses))?;
+        follow(&components, &place, &mut uses).map_err(|at| untraceable(at, UntraceableReason::TooManyUses))?;
     }
     Ok(uses)
 }

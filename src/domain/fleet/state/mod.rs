@@ -27,11 +27,11 @@ pub(crate) mod credentials;
 mod diff;
 mod digest;
 pub(crate) mod dispatches;
+mod eviction;
 pub(crate) mod groups;
 pub(crate) mod incidents;
 mod interner;
 pub(crate) mod leases;
-mod leftovers;
 mod levels;
 pub mod limits;
 mod load;
@@ -141,9 +141,9 @@ struct Derived {
     /// Revoked enrollment tokens that still have enrollments.
     orphans: Index<Arc<str>>,
     /// The credentials without a record that may be dropped to make room, by account and age.
-    absent_credentials: leftovers::Leftovers,
+    absent_credentials: eviction::EvictionIndex,
     /// The forgotten agents, by account, worth and age.
-    forgotten: leftovers::Leftovers,
+    forgotten: eviction::EvictionIndex,
     /// See `Fleet::credentialed_count`. Tokens without such agents are omitted.
     credentialed_count: Lookup<Arc<str>, u32>,
     /// The open rollout of each group. Groups without one are omitted.

@@ -458,7 +458,7 @@ impl AgentConnection for AgentSocket {
             self.agents.remove(uid);
         }
         // The agents behind a gateway may still have valid tokens of their own.
-        let has_ended = |principal| self.server.node.consensus.view().fleet.check_standing(principal).is_err();
+        let has_ended = |principal| self.server.node.consensus.view().fleet.check_still_valid(principal).is_err();
         let reason = match close_reason {
             _ if self.source.principal.as_ref().is_some_and(has_ended) => ReleaseReason::Revoked,
             CloseReason::Draining => ReleaseReason::Drained,

@@ -73,7 +73,7 @@ pub(super) fn principal_of(
         (Some(principal), None) => principal?,
         (None, None) => return Err(AuthFailure::Unknown),
     };
-    fleet.check_standing(&principal).map_err(refused)?;
+    fleet.check_still_valid(&principal).map_err(refused)?;
     Ok(principal)
 }
 

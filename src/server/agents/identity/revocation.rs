@@ -28,7 +28,7 @@ pub fn watch_socket(identities: &Identities, source: &MessageSource, principal: 
     };
     identities.sockets.add(source.connection().0, wake, principal.clone());
     // The revocation may have come since the request was authenticated.
-    if identities.node.consensus.view().fleet.check_standing(principal).is_err() {
+    if identities.node.consensus.view().fleet.check_still_valid(principal).is_err() {
         wake.revoke();
     }
 }

@@ -52,7 +52,7 @@ impl OpenSockets {
                 let mut last = None;
                 let fleet = fleet();
                 for (connection, socket) in sockets.range((from, Unbounded)).take(SOCKETS_PER_LOCK) {
-                    if socket.principals.iter().any(|principal| fleet.check_standing(principal).is_err()) {
+                    if socket.principals.iter().any(|principal| fleet.check_still_valid(principal).is_err()) {
                         socket.wake.revoke();
                     }
                     last = Some(*connection);

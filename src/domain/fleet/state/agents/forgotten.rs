@@ -9,7 +9,7 @@ use super::node_batch::enroll::replace_token_labels;
 use crate::records::{AgentRecord, ForgottenAgent, Labels, RolloutHistory, team_in};
 use crate::state::Fleet;
 use crate::state::context::Context;
-use crate::state::leftovers::Leftover;
+use crate::state::eviction::EvictionKey;
 use crate::state::limits::VACANT_ENROLLMENTS_MAX;
 
 /// The number of rows that [`Fleet::remember_agent`] may change: the agent's, and one that makes room.
@@ -46,7 +46,7 @@ impl Fleet {
         {
             self.drop_forgotten(cx, displaced);
         }
-        self.derived.forgotten.insert(leftover_of(&row));
+        self.derived.forgotten.insert(eviction_key_of(&row));
         self.forgotten.put(cx, uid, row);
     }
 
@@ -97,18 +97,18 @@ impl Fleet {
 
     /// Builds the index of forgotten agents after the rows were loaded.
     pub(in crate::state) fn index_forgotten(&mut self) {
-        self.forgotten.values().for_each(|row| self.derived.forgotten.insert(leftover_of(row)));
+        self.forgotten.values().for_each(|row| self.derived.forgotten.insert(eviction_key_of(row)));
     }
 
     fn drop_forgotten(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
         if let Some(row) = self.forgotten.remove(cx, &uid) {
-            self.derived.forgotten.remove(&leftover_of(&row));
+            self.derived.forgotten.remove(&eviction_key_of(&row));
         }
     }
 }
 
 /// Ranks a row by age, and those with labels from people after all others.
-fn leftover_of(row: &ForgottenAgent) -> Leftover {
+fn eviction_key_of(row: &ForgottenAgent) -> EvictionKey {
     let worth = u64::from(row.labels_of_people().next().is_some()) << 63;
     (Arc::clone(&row.account), worth | row.removed, row.agent)
 }

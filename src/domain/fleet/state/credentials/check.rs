@@ -28,15 +28,15 @@ impl Fleet {
         let is_token_full = |token| limits.per_token.is_some_and(|max| self.present_agent_count(token) >= max);
         match checked {
             Err(refusal) => EnrollmentCheck::Refused(refusal),
-            Ok(Standing::Recorded) => EnrollmentCheck::Enrolled,
-            Ok(Standing::Unrecorded) if self.agent_record(agent).is_some() => EnrollmentCheck::Eligible,
-            Ok(Standing::Unrecorded) if self.agent_records_len() >= limits.agents as usize => {
+            Ok(CredentialStatus::Recorded) => EnrollmentCheck::Enrolled,
+            Ok(CredentialStatus::Unrecorded) if self.agent_record(agent).is_some() => EnrollmentCheck::Eligible,
+            Ok(CredentialStatus::Unrecorded) if self.agent_records_len() >= limits.agents as usize => {
                 EnrollmentCheck::Refused(EnrollmentRefusal::AgentLimit)
             }
-            Ok(Standing::Unrecorded) if principal.token().is_some_and(|token| is_token_full(token)) => {
+            Ok(CredentialStatus::Unrecorded) if principal.token().is_some_and(|token| is_token_full(token)) => {
                 EnrollmentCheck::Refused(EnrollmentRefusal::TokenLimit)
             }
-            Ok(Standing::Unrecorded) => EnrollmentCheck::Eligible,
+            Ok(CredentialStatus::Unrecorded) => EnrollmentCheck::Eligible,
         }
     }
 
@@ -44,7 +44,7 @@ impl Fleet {
     ///
     /// # Errors
     /// Fails if the token or credential was revoked or replaced, or its rule has changed.
-    pub fn check_standing(&self, principal: &Principal) -> Result<(), EnrollmentRefusal> {
+    pub fn check_still_valid(&self, principal: &Principal) -> Result<(), EnrollmentRefusal> {
         match principal {
             Principal::Token(id) => self.enrollment_token(id).map(drop).ok_or(EnrollmentRefusal::Revoked),
             Principal::Agent(identity) => self.check_identity(identity).map(drop),
@@ -77,7 +77,7 @@ impl Fleet {
         has_source && team_in(&credential.labels).is_none_or(has_team)
     }
 
-    fn check_identity(&self, identity: &AgentIdentity) -> Result<Standing, EnrollmentRefusal> {
+    fn check_identity(&self, identity: &AgentIdentity) -> Result<CredentialStatus, EnrollmentRefusal> {
         let stored = self.credentials.get(&identity.agent);
         let Some(grant) = &identity.grant else {
             return self.check_proof(stored.ok_or(EnrollmentRefusal::Ended)?, &identity.proof);
@@ -89,7 +89,7 @@ impl Fleet {
             {
                 self.check_proof(stored, &identity.proof)
             }
-            Some(_) | None => Ok(Standing::Unrecorded),
+            Some(_) | None => Ok(CredentialStatus::Unrecorded),
         }
     }
 
@@ -125,7 +125,7 @@ impl Fleet {
         }
     }
 
-    fn check_proof(&self, credential: &Credential, proof: &Proof) -> Result<Standing, EnrollmentRefusal> {
+    fn check_proof(&self, credential: &Credential, proof: &Proof) -> Result<CredentialStatus, EnrollmentRefusal> {
         if credential.revoked_at.is_some() {
             return Err(EnrollmentRefusal::AgentRevoked);
         }
@@ -143,12 +143,12 @@ impl Fleet {
         let record = self.agent_record(credential.agent);
         let has_labels = record
             .is_some_and(|record| credential.labels.iter().all(|label| record.profile.server_labels.contains(label)));
-        Ok(if has_labels && !is_first_use { Standing::Recorded } else { Standing::Unrecorded })
+        Ok(if has_labels && !is_first_use { CredentialStatus::Recorded } else { CredentialStatus::Unrecorded })
     }
 }
 
 /// The state of an agent whose proof is valid.
-enum Standing {
+enum CredentialStatus {
     /// The fleet has everything that follows from the proof.
     Recorded,
     /// The agent must enroll, because its record, its labels or the use of its newest proof has to be stored.

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use ampora_ids::InstanceUid;
 
 use super::context::Context;
-use super::leftovers::{Leftover, add_to};
+use super::eviction::{EvictionKey, add_to};
 use super::limits::VACANT_ENROLLMENTS_MAX;
 use super::{Derived, Fleet};
 use crate::effect::Effect;
@@ -152,7 +152,7 @@ impl Derived {
     }
 }
 
-fn absence_of(credential: &Credential) -> Leftover {
+fn absence_of(credential: &Credential) -> EvictionKey {
     (Arc::clone(credential.source.account()), credential.granted, credential.agent)
 }
 

@@ -7,7 +7,7 @@ use ampora_ids::InstanceUid;
 use ampora_ids::quota::{QuotaKey, Shares};
 
 use crate::records::{AgentRecord, Principal, team_in};
-use crate::state::leftovers::add_to;
+use crate::state::eviction::add_to;
 use crate::state::{Derived, Fleet};
 
 /// A team's share of `agents.max`.

@@ -211,7 +211,7 @@ fn a_rule_that_changes_makes_its_agents_authenticate_again() {
     log.accept(put_rule("old"));
     assert_eq!(log.fleet.check_principal(uid(1), &before, DeadlineTime::from_ms(0), LIMITS), EnrollmentCheck::Enrolled);
     log.accept(put_rule("new"));
-    assert_eq!(log.fleet.check_standing(&before), Err(Ended));
+    assert_eq!(log.fleet.check_still_valid(&before), Err(Ended));
     assert_eq!(log.connect_as(1, certified(&log.fleet, 1)), OpOutcome::Done);
     assert_eq!(log.server_labels(1), labels(&[("env", "new")]));
 }

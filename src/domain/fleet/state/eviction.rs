@@ -8,27 +8,27 @@ use ampora_ids::quota::{QuotaKey, largest_holder};
 use super::{Index, Lookup, keys_in};
 
 /// The account of an agent, the rank of its row, and its uid. The row with the lowest rank goes first.
-pub(super) type Leftover = (Arc<str>, u64, InstanceUid);
+pub(super) type EvictionKey = (Arc<str>, u64, InstanceUid);
 
 /// An index of such rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Leftovers {
-    order: Index<Leftover>,
+pub(super) struct EvictionIndex {
+    order: Index<EvictionKey>,
     /// The number of rows of each account. Accounts without any are omitted.
     counts: Lookup<Arc<str>, u32>,
 }
 
-impl Leftovers {
+impl EvictionIndex {
     pub(super) fn len(&self) -> usize {
         self.order.len()
     }
 
-    pub(super) fn insert(&mut self, row: Leftover) {
+    pub(super) fn insert(&mut self, row: EvictionKey) {
         add_to(&mut self.counts, &row.0, 1);
         self.order.insert_cow(row);
     }
 
-    pub(super) fn remove(&mut self, row: &Leftover) {
+    pub(super) fn remove(&mut self, row: &EvictionKey) {
         if self.order.remove_cow(row) {
             add_to(&mut self.counts, &row.0, -1);
         }
