@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_fleet::outcome::{ApprovalRejection, EnrollmentRefusal, OpOutcome, Outcome};
 use ampora_fleet::proposal::{Answer, DecideRequest, Edit, Proposal, RequestChange, Retention, SetLabels};
 use ampora_fleet::records::{
-    Account, ChangeRequest, Decision, Ending, IdempotencyRow, Membership, PersonName, Premises, Requester, Subject,
+    Account, ChangeRequest, Decision, Ending, IdempotencyRow, Membership, PersonName, Preconditions, Requester, Subject,
 };
 use ampora_fleet::rows::Row;
 use ampora_ids::{ChangeRequestId, InstanceUid, RolloutId};
@@ -51,10 +51,10 @@ pub(crate) fn rows() -> Vec<Row> {
         },
         account: account(),
         groups: vec!["edge".into()],
-        bystanders: [("web".into(), vec!["edge".into()])].into(),
+        other_teams: [("web".into(), vec!["edge".into()])].into(),
         needs_admin: true,
         change: Some(Edit::PauseAll.into()),
-        premises: Premises {
+        preconditions: Preconditions {
             groups: vec!["edge".into()],
             configurations: vec!["conf".into()],
             secrets: vec![(team, "key".into())],

@@ -95,8 +95,8 @@ impl ChangeContext<'_> {
         let keeps_destinations =
             routes.iter().filter(|(_, new)| new.is_empty()).map(|(group, _)| Arc::clone(group)).collect();
         let mut change = Change { keeps_destinations, ..request.change.clone() };
-        let objections = after.fleet.objections(&view.fleet, &change);
-        let is_reviewed = !objections.is_empty() || after.fleet.policies(None).next().is_some();
+        let reasons = after.fleet.approval_reasons(&view.fleet, &change);
+        let is_reviewed = !reasons.is_empty() || after.fleet.policies(None).next().is_some();
         let switches = approval::switches(&comparison, &impact, is_reviewed);
         let additions =
             content::describe(self.bodies, &comparison, &switches, &request.new_files, values, &mut effect).await;
@@ -108,9 +108,9 @@ impl ChangeContext<'_> {
         }
         change.edits.extend(policies::audit_edits(&effect.policies));
         sources::note_hand_edits(&comparison, &request, &mut effect);
-        effect.approval = objections.iter().map(approval::objection_body).collect();
+        effect.approval = reasons.iter().map(approval::reason_body).collect();
         let comment = Arc::clone(&request.explanation.comment);
-        let draft = if objections.is_empty() {
+        let draft = if reasons.is_empty() {
             None
         } else {
             Some(Draft::new(&comparison, &impact, &effect, &additions, &routes, comment).await)

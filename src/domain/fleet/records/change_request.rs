@@ -24,16 +24,16 @@ pub enum Approval {
 
 /// The reason why a change needs approval.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Objection {
+pub struct ApprovalReason {
     /// The group that demands approval.
     pub group: Arc<str>,
     /// The effect of the change on that group.
-    pub cause: ObjectionCause,
+    pub cause: ApprovalCause,
 }
 
 /// An effect on a group that needs approval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum ObjectionCause {
+pub enum ApprovalCause {
     /// The group is deleted, or demands less approval afterwards.
     Weakening,
     /// Agents enter or leave the group, or future agents could be kept from it.
@@ -66,13 +66,13 @@ pub struct ChangeRequest {
     /// The groups that demand approval, sorted.
     pub groups: Vec<Arc<str>>,
     /// The teams that own some of these groups but do not see the request. They are told of each step.
-    pub bystanders: GroupsByTeam,
+    pub other_teams: GroupsByTeam,
     /// Whether only an administrator may make the change, and so approve it.
     pub needs_admin: bool,
     /// The change, without a basis and with all its edits. It is dropped with the decision, because it may hold secrets.
     pub change: Option<Change>,
     /// The state from which the change was planned.
-    pub premises: Premises,
+    pub preconditions: Preconditions,
     /// Wall time of the request, for display.
     pub requested_at: WallTime,
     /// Deadline time at which the request expires.
@@ -109,7 +109,7 @@ pub struct Account {
 
 /// The objects on which the effect of a change depends. The request is outdated as soon as one of them changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Premises {
+pub struct Preconditions {
     /// The groups that the change edits or that demand approval, and those between which it moves agents.
     pub groups: Vec<Arc<str>>,
     /// The configurations that get a version.
@@ -152,7 +152,7 @@ pub enum Ending {
     Rejected,
     /// Its author or an administrator has withdrawn it.
     Withdrawn,
-    /// Its premises have changed.
+    /// Its preconditions have changed.
     Outdated,
     /// The request expired without a decision.
     Expired,

@@ -25,7 +25,7 @@ pub struct DataCheck {
 
 impl DataCheck {
     /// Returns `true` if the release loses data, or may do so.
-    pub fn is_objection(&self) -> bool {
+    pub fn indicates_loss(&self) -> bool {
         matches!(self.judgment.verdict, Verdict::Suspect | Verdict::Backend | Verdict::Losing)
     }
 }

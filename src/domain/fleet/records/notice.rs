@@ -120,7 +120,7 @@ kinds! {
     RequestRejected = "change_request.rejected",
     /// A change request was withdrawn.
     RequestWithdrawn = "change_request.withdrawn",
-    /// The premises of a change request have changed.
+    /// The preconditions of a change request have changed.
     RequestOutdated = "change_request.outdated",
     /// A change request has expired without a decision.
     RequestExpired = "change_request.expired",

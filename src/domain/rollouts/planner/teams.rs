@@ -143,7 +143,7 @@ impl<'a> Teams<'a> {
     pub(super) fn gravest(&self) -> &Planner<'a> {
         let gravity = |team: &&Team<'a>| {
             let check = team.planner.data_gate.check().filter(|_| team.planner.census.stop().is_none());
-            check.map(|check| (check.is_objection(), check.judgment.verdict != Verdict::Ok))
+            check.map(|check| (check.indicates_loss(), check.judgment.verdict != Verdict::Ok))
         };
         let judged = self.teams.iter().filter(|team| gravity(team).is_some());
         self.objector().or_else(|| judged.max_by_key(gravity)).map_or(self.whole, |team| &team.planner)

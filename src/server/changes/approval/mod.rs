@@ -1,5 +1,5 @@
 //! Prepares the request for a change that needs approval. The fleet decides which changes do; see
-//! [`Fleet::objections`](ampora_fleet::state::Fleet::objections).
+//! [`Fleet::approval_reasons`](ampora_fleet::state::Fleet::approval_reasons).
 
 mod consequences;
 mod edits;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use ampora_api_types::change_requests::{self as rest, Description};
 use ampora_api_types::changes::{Effect, GroupDiff};
 use ampora_fleet::proposal::Change;
-use ampora_fleet::records::{Account, Approval, Objection, ObjectionCause, ReleaseRef};
+use ampora_fleet::records::{Account, Approval, ApprovalCause, ApprovalReason, ReleaseRef};
 use ampora_fleet::state::limits::{DESCRIPTION_BYTES_MAX, DETAIL_BYTES_MAX};
 use ampora_raft::View;
 use ampora_rollouts::impact::{Impact, PartSet, Switch};
@@ -113,24 +113,23 @@ impl Planned {
     }
 }
 
-/// Returns a description as JSON. If it is too large, the rollouts of groups without an objection are left out, and then
-/// the diffs that tell an approver least. The edits always stay.
+/// Returns a description as JSON. If it is too large, the rollouts of groups without an approval reason are left out,
+/// and then the diffs that tell an approver least. The edits always stay.
 fn encode(mut description: Description) -> String {
     // The sentences are made again when the request is read.
     description.effect.sentences.clear();
     if json!(description).to_string().len() > DESCRIPTION_BYTES_MAX {
         let Description { groups, effect: Effect { starts, approval, notes, .. }, .. } = &mut description;
         let count = groups.len();
-        let objects = |name: &Arc<str>| approval.iter().any(|objection| objection.group == *name);
-        groups.retain(|group| objects(&group.name));
-        starts.retain(|started| objects(&started.group));
+        let demands_approval = |name: &Arc<str>| approval.iter().any(|reason| reason.group == *name);
+        groups.retain(|group| demands_approval(&group.name));
+        starts.retain(|started| demands_approval(&started.group));
         notes.extend((groups.len() < count).then(|| format!("only {} of {count} rollouts are listed", groups.len())));
     }
     let Effect { diffs, approval, .. } = &description.effect;
     let mut seen = BTreeSet::new();
     let importance = |(index, diff): (usize, &GroupDiff)| {
-        let is_needed =
-            approval.iter().any(|objection| objection.group == diff.group) && seen.insert(diff.text.clone());
+        let is_needed = approval.iter().any(|reason| reason.group == diff.group) && seen.insert(diff.text.clone());
         (is_needed, Reverse(diff.text.len()), index)
     };
     let mut candidates: Vec<_> = diffs.iter().enumerate().map(importance).collect();
@@ -173,19 +172,19 @@ pub(crate) fn switches(comparison: &Comparison<'_>, impact: &Impact, is_reviewed
     switches
 }
 
-/// Puts an objection into words.
-pub(crate) fn objection_body(Objection { group, cause }: &Objection) -> rest::Objection {
+/// Puts an approval reason into words.
+pub(crate) fn reason_body(ApprovalReason { group, cause }: &ApprovalReason) -> rest::Objection {
     use rest::ObjectionCause as Name;
     let (cause, text) = match cause {
-        ObjectionCause::Weakening => (Name::Weakening, format!("{group} is deleted, or demands less approval")),
-        ObjectionCause::Members => (Name::Members, format!("agents may enter or leave {group}, now or later")),
-        ObjectionCause::Labels => (Name::Labels, format!("the labels may alter the files of an agent of {group}")),
-        ObjectionCause::Secret => {
+        ApprovalCause::Weakening => (Name::Weakening, format!("{group} is deleted, or demands less approval")),
+        ApprovalCause::Members => (Name::Members, format!("agents may enter or leave {group}, now or later")),
+        ApprovalCause::Labels => (Name::Labels, format!("the labels may alter the files of an agent of {group}")),
+        ApprovalCause::Secret => {
             (Name::Secret, format!("{group} gets another secret, or another value or host of one"))
         }
-        ObjectionCause::Destination => (Name::Destination, format!("{group} may send data to a new place")),
-        ObjectionCause::Collector => (Name::Collector, format!("{group} gets another collector")),
-        ObjectionCause::Edit => (Name::Edit, format!("this change of {group} needs approval")),
+        ApprovalCause::Destination => (Name::Destination, format!("{group} may send data to a new place")),
+        ApprovalCause::Collector => (Name::Collector, format!("{group} gets another collector")),
+        ApprovalCause::Edit => (Name::Edit, format!("this change of {group} needs approval")),
     };
     rest::Objection { group: Arc::clone(group), cause, text }
 }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use ampora_fleet::records::{
     AgentRecord, AuditRecord, BadHealth, ChangeRequest, ConfigState, FileRules, Gate, Group, Health, Incident,
-    LabelUse, NO_REASON, Overlay, PackageAggregate, Premises, Profile, Quarantined, Rollout, RolloutHistory, Source,
-    Unrenderable, UnrenderableCause,
+    LabelUse, NO_REASON, Overlay, PackageAggregate, Preconditions, Profile, Quarantined, Rollout, RolloutHistory,
+    Source, Unrenderable, UnrenderableCause,
 };
 use ampora_time::{DeadlineTime, WallTime};
 use serde::Deserializer;
@@ -56,7 +56,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         Incident => incidents::incident,
         Overlay => overlay,
         PackageAggregate => package_aggregate,
-        Premises => premises,
+        Preconditions => preconditions,
         Quarantined => quarantined,
         Rollout => rollout,
         RolloutHistory => rollout_history,
@@ -300,13 +300,13 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
     })
 }
 
-fn premises(input: &mut Input<'_>) -> Result<Premises, CodecError> {
+fn preconditions(input: &mut Input<'_>) -> Result<Preconditions, CodecError> {
     let groups = input.read()?;
     let configurations = input.read()?;
     let secrets = input.read()?;
     let agents = input.read()?;
     let flag = GrowthFlag::read(input)?;
-    Ok(Premises {
+    Ok(Preconditions {
         groups,
         configurations,
         secrets,
@@ -363,10 +363,10 @@ fn change_request(input: &mut Input<'_>) -> Result<ChangeRequest, CodecError> {
         requester: input.read()?,
         account: input.read()?,
         groups: input.read()?,
-        bystanders: input.read()?,
+        other_teams: input.read()?,
         needs_admin: input.read()?,
         change: None,
-        premises: Premises::default(),
+        preconditions: Preconditions::default(),
         requested_at: WallTime::ZERO,
         expires_at: DeadlineTime::ZERO,
         decision: None,
@@ -376,7 +376,7 @@ fn change_request(input: &mut Input<'_>) -> Result<ChangeRequest, CodecError> {
         input.skip_rest();
         return Ok(request);
     }
-    request.premises = input.read()?;
+    request.preconditions = input.read()?;
     request.requested_at = input.read()?;
     request.expires_at = input.read()?;
     request.decision = input.read()?;

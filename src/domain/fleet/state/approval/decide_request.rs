@@ -115,7 +115,7 @@ impl Fleet {
         let (after, _) = self.try_change(&mut acting, change)?;
         // A group that demands approval since, or that an agent has entered since, was not shown to the approver.
         if let Some(unseen) =
-            after.objections(self, change).into_iter().find(|objection| !request.groups.contains(&objection.group))
+            after.approval_reasons(self, change).into_iter().find(|reason| !request.groups.contains(&reason.group))
         {
             return Err(ApprovalRejection::Needed(unseen.group).into());
         }

@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::objections::objection;
+use super::reasons::approval_reason;
 use crate::proposal::{Assign, Edit, PutGroup};
 use crate::records::{
-    AgentRecord, Approval, ChangeRequest, Group, Labels, Membership, Objection, ObjectionCause, Part, ReleaseRef,
+    AgentRecord, Approval, ApprovalCause, ApprovalReason, ChangeRequest, Group, Labels, Membership, Part, ReleaseRef,
     Source, TemporaryPart, team_in, value_in,
 };
 use crate::state::Fleet;
@@ -72,39 +72,44 @@ impl Fleet {
     }
 
     /// Returns the reasons why an agent needs approval to have the server labels of `new`.
-    pub(in crate::state) fn objections_to_labels(&self, old: &AgentRecord, new: &AgentRecord) -> Vec<Objection> {
-        let mut found = self.objections_as_described(old, new);
+    pub(in crate::state) fn approval_reasons_for_labels(
+        &self,
+        old: &AgentRecord,
+        new: &AgentRecord,
+    ) -> Vec<ApprovalReason> {
+        let mut found = self.reasons_as_described(old, new);
         if self.is_protected(old) {
-            found.extend(self.objections_whatever_described(old, &new.profile.server_labels));
+            found.extend(self.reasons_whatever_described(old, &new.profile.server_labels));
         }
         // The approver of an open request is shown what it does with the present labels.
         for request in self.change_requests.values() {
             if let Some(cause) = self.effect_on_request(request, old, new) {
-                found.extend(request.groups.iter().filter_map(|name| objection(self.group(name)?, cause)));
+                found.extend(request.groups.iter().filter_map(|name| approval_reason(self.group(name)?, cause)));
             }
         }
         // Each group names one cause. The loss of a member weighs most, because it ends all protection.
-        found.sort_by_key(|objection| objection.cause != ObjectionCause::Members);
+        found.sort_by_key(|reason| reason.cause != ApprovalCause::Members);
         let mut groups = BTreeSet::new();
-        found.retain(|objection| groups.insert(Arc::clone(&objection.group)));
+        found.retain(|reason| groups.insert(Arc::clone(&reason.group)));
         found
     }
 
-    /// Returns the objection to any other label of an agent, if new selectors wait for the approval of its group.
-    pub(super) fn objection_to_any_label(&self, old: &AgentRecord, new: &AgentRecord) -> Option<Objection> {
+    /// Returns the approval reason for any other label of an agent, if new selectors wait for the approval of its
+    /// group.
+    pub(super) fn approval_reason_for_any_label(&self, old: &AgentRecord, new: &AgentRecord) -> Option<ApprovalReason> {
         let group = self.group_of(old)?;
         if old.profile.server_labels == new.profile.server_labels {
             return None;
         }
         let mut undecided = self.change_requests.values().filter(|request| request.decision.is_none());
         let is_awaited =
-            undecided.any(|request| request.premises.alters_membership && request.groups.contains(&group.name));
-        if is_awaited { objection(group, ObjectionCause::Members) } else { None }
+            undecided.any(|request| request.preconditions.alters_membership && request.groups.contains(&group.name));
+        if is_awaited { approval_reason(group, ApprovalCause::Members) } else { None }
     }
 
-    /// Returns the objections of the groups from which the labels could take an agent, or in which they could alter its
-    /// files, whatever the agent reports.
-    fn objections_whatever_described(&self, agent: &AgentRecord, new: &Labels) -> Vec<Objection> {
+    /// Returns the approval reasons of the groups from which the labels could take an agent, or in which they could
+    /// alter its files, whatever the agent reports.
+    fn reasons_whatever_described(&self, agent: &AgentRecord, new: &Labels) -> Vec<ApprovalReason> {
         let old = &agent.profile.server_labels;
         let labels = Relabeling([old, new]);
         let team = team_in(old);
@@ -119,13 +124,13 @@ impl Fleet {
                 || attracting.iter().any(|rival| rival.may_take_from(group));
             let alters_files = self.releases_open_to(group, agent).any(|release| labels.alters_release(release))
                 || group.temporary.iter().any(|temporary| labels.alters_part(&temporary.part));
-            may_leave.then_some(ObjectionCause::Members).or(alters_files.then_some(ObjectionCause::Labels))
+            may_leave.then_some(ApprovalCause::Members).or(alters_files.then_some(ApprovalCause::Labels))
         };
         let protected = admitting
             .iter()
             .filter(|candidate| candidate.approval != Approval::None && candidate.selector.may_match(old));
         let possible = protected.filter(|group| certain.iter().all(|other| !other.precedes(group)));
-        possible.filter_map(|group| objection(group, cause(group)?)).collect()
+        possible.filter_map(|group| approval_reason(group, cause(group)?)).collect()
     }
 
     /// Iterates over the releases that an agent can get in a group without approval: by a rollout, by going back, or by
@@ -146,16 +151,16 @@ impl Fleet {
         request: &ChangeRequest,
         old: &AgentRecord,
         new: &AgentRecord,
-    ) -> Option<ObjectionCause> {
+    ) -> Option<ApprovalCause> {
         let change = request.change.as_ref()?;
-        let premises = &request.premises;
+        let preconditions = &request.preconditions;
         let labels = Relabeling([&old.profile.server_labels, &new.profile.server_labels]);
         let selects = |membership: &Membership, agent: &AgentRecord| {
             let may_match =
                 agent.rollout_history.was_protected && membership.selector.may_match(&agent.profile.server_labels);
             membership.admits(agent.team()) && (may_match || membership.selector.matches(agent))
         };
-        let mut selecting = premises
+        let mut selecting = preconditions
             .memberships
             .iter()
             .filter(|membership| selects(membership, old) || selects(membership, new))
@@ -164,9 +169,9 @@ impl Fleet {
         if selecting.any(|membership| {
             membership.selector.may_become(true, labels.0) || membership.selector.may_become(false, labels.0)
         }) {
-            return Some(ObjectionCause::Members);
+            return Some(ApprovalCause::Members);
         }
-        let groups = || premises.groups.iter().filter_map(|name| self.group(name));
+        let groups = || preconditions.groups.iter().filter_map(|name| self.group(name));
         let may_get = |group: &Arc<Group>| {
             let is_own = |agent| self.group_of(agent).is_some_and(|own| own.name == group.name);
             is_own(old) || is_own(new) || old.may_return_to(group)
@@ -174,11 +179,11 @@ impl Fleet {
         // An agent that the request moves may get the present files of another group.
         let alters_files = change.edits.iter().any(|edit| labels.alters_edit(self, edit))
             || is_selected && groups().flat_map(|group| group.releases()).any(|release| labels.alters_release(release));
-        (alters_files && (is_selected || groups().any(may_get))).then_some(ObjectionCause::Labels)
+        (alters_files && (is_selected || groups().any(may_get))).then_some(ApprovalCause::Labels)
     }
 
-    /// Returns the objections to other labels of an agent, given its present description.
-    fn objections_as_described(&self, old: &AgentRecord, new: &AgentRecord) -> Vec<Objection> {
+    /// Returns the approval reasons for other labels of an agent, given its present description.
+    fn reasons_as_described(&self, old: &AgentRecord, new: &AgentRecord) -> Vec<ApprovalReason> {
         let groups = [old, new].map(|agent| self.group_of(agent));
         match groups {
             [Some(group), Some(same)] if group.name == same.name => {
@@ -189,9 +194,13 @@ impl Fleet {
                 let mut releases = self.releases_open_to(group, old);
                 let alters_files = releases.any(|release| old.hash_of(release) != new.hash_of(release))
                     || group.temporary.iter().any(alters_part);
-                if alters_files { Vec::from_iter(objection(group, ObjectionCause::Labels)) } else { Vec::new() }
+                if alters_files { Vec::from_iter(approval_reason(group, ApprovalCause::Labels)) } else { Vec::new() }
             }
-            _ => groups.into_iter().flatten().filter_map(|group| objection(group, ObjectionCause::Members)).collect(),
+            _ => groups
+                .into_iter()
+                .flatten()
+                .filter_map(|group| approval_reason(group, ApprovalCause::Members))
+                .collect(),
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Approval: decides which changes need a second person, and keeps those that wait for one. See
 //! `docs/adr/2026-12-27-approval.md`.
 
+mod audit;
 pub(crate) mod decide_request;
 mod labels;
-mod objections;
-mod premises;
-mod publicity;
+mod preconditions;
+mod reasons;
 pub(crate) mod request_change;
 
 use std::collections::BTreeSet;
@@ -20,9 +20,9 @@ use super::context::{Context, check_length};
 use super::limits::{DETAIL_BYTES_MAX, NOTICE_ROWS, REQUEST_KEPT_MS, ROWS_MAX};
 use crate::outcome::{Rejection, Removal};
 use crate::proposal::{Change, Edit};
-use crate::records::{ChangeRequest, Decision, Ending, NoticeKind, Objection};
+use crate::records::{ApprovalReason, ChangeRequest, Decision, Ending, NoticeKind};
 
-/// The reason of a request whose premises have changed.
+/// The reason of a request whose preconditions have changed.
 const OUTDATED: &str = "a group, a configuration, a secret or an agent on which it depends has changed";
 
 /// The rule of approval that a proposal breaks. New variants must be added at the end.
@@ -105,7 +105,7 @@ impl Fleet {
         change: &Change,
         before: &Self,
     ) -> Result<(), Rejection> {
-        let groups = groups_of(self.objections(before, change));
+        let groups = groups_of(self.approval_reasons(before, change));
         let Some(first) = groups.first() else {
             return Ok(());
         };
@@ -118,7 +118,7 @@ impl Fleet {
             return Err(Rejection::OutsideTeam);
         }
         let team = cx.team.cloned().or_else(|| self.sole_owner(before, &groups));
-        self.publish_emergency(cx, reason, team.as_ref(), &groups, &before.bystanders(team.as_ref(), &groups));
+        self.publish_emergency(cx, reason, team.as_ref(), &groups, &before.other_teams(team.as_ref(), &groups));
         Ok(())
     }
 
@@ -133,7 +133,7 @@ impl Fleet {
         let mut room = cx.rows_left();
         let fits = |(request, _): &(Arc<ChangeRequest>, Ending)| {
             // A request of very many teams must fit into an entry of its own.
-            let rows = (1 + NOTICE_ROWS * (1 + request.bystanders.len())).min(ROWS_MAX / 2);
+            let rows = (1 + NOTICE_ROWS * (1 + request.other_teams.len())).min(ROWS_MAX / 2);
             room.checked_sub(rows).inspect(|rest| room = *rest).is_some()
         };
         let lapsed: Vec<_> = self.lapsed_requests(cx.deadline_time).take_while(fits).collect();
@@ -174,8 +174,8 @@ impl Fleet {
         if request.expires_at <= now {
             return Some(Ending::Expired);
         }
-        let digest = self.whole().digest_of(&request.premises, request.team.as_ref());
-        (digest != request.premises.digest).then_some(Ending::Outdated)
+        let digest = self.whole().digest_of(&request.preconditions, request.team.as_ref());
+        (digest != request.preconditions.digest).then_some(Ending::Outdated)
     }
 
     /// Ends a request that nobody has decided. `reason` is recorded if it is outdated.
@@ -204,9 +204,9 @@ impl Fleet {
     }
 }
 
-/// Returns the groups of sorted objections, each once.
-fn groups_of(objections: Vec<Objection>) -> Vec<Arc<str>> {
-    let mut groups: Vec<_> = objections.into_iter().map(|objection| objection.group).collect();
+/// Returns the groups of sorted approval reasons, each once.
+fn groups_of(reasons: Vec<ApprovalReason>) -> Vec<Arc<str>> {
+    let mut groups: Vec<_> = reasons.into_iter().map(|reason| reason.group).collect();
     groups.dedup();
     groups
 }

@@ -89,21 +89,21 @@ impl RequestChange {
             return Err(limit_reached("open change requests of one team", TEAM_REQUESTS_MAX));
         }
         let (after, _) = fleet.try_change(&mut cx.clone(), &self.change)?;
-        let groups = groups_of(after.objections(fleet, &change));
+        let groups = groups_of(after.approval_reasons(fleet, &change));
         let first = groups.first().ok_or(Rejection::ChangeOutdated)?;
         // Nothing tells whether the operator of another cluster is also a person of this one.
         if change.cluster.is_some() {
             return Err(ApprovalRejection::Needed(Arc::clone(first)).into());
         }
         let team = cx.team.cloned().or_else(|| after.sole_owner(fleet, &groups));
-        let mut premises = after.premises(fleet, &change, &groups);
-        premises.digest = fleet.digest_of(&premises, team.as_ref());
+        let mut preconditions = after.preconditions(fleet, &change, &groups);
+        preconditions.digest = fleet.digest_of(&preconditions, team.as_ref());
         let changes_team =
             |uid| fleet.agent(uid).map(|agent| agent.team()) != after.agent(uid).map(|agent| agent.team());
         let newest = fleet.change_requests(None).next().map_or(0, |newest| newest.id.0);
         Ok(ChangeRequest {
             id: ChangeRequestId(cx.index.max(newest.saturating_add(1))),
-            bystanders: fleet.bystanders(team.as_ref(), &groups),
+            other_teams: fleet.other_teams(team.as_ref(), &groups),
             team,
             requester: Requester {
                 actor: Arc::clone(cx.actor),
@@ -113,10 +113,10 @@ impl RequestChange {
             },
             account: self.account.clone(),
             groups,
-            needs_admin: premises.agents.iter().any(|labels| changes_team(labels.agent))
+            needs_admin: preconditions.agents.iter().any(|labels| changes_team(labels.agent))
                 || !after.starts_samples(fleet).is_empty(),
             change: Some(change),
-            premises,
+            preconditions,
             requested_at: cx.wall_time,
             expires_at: cx.deadline_time + REQUEST_OPEN_MS,
             decision: None,

@@ -346,7 +346,7 @@ fn standing_plan(group: &Group) -> RolloutPlan {
 fn is_confirmed_by_all(open: &Rollout) -> bool {
     let counts = open.progress.counts;
     let is_unopposed =
-        open.state == RolloutState::Running && open.progress.data.as_ref().is_none_or(|data| !data.is_objection());
+        open.state == RolloutState::Running && open.progress.data.as_ref().is_none_or(|data| !data.indicates_loss());
     is_unopposed && open.settled_at.is_some() && counts.confirmed >= counts.agents.max(1)
 }
 

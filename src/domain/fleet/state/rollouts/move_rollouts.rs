@@ -274,7 +274,7 @@ impl Fleet {
 
 /// Returns `true` if a gate may stop the rollout. A pause for weak evidence can still turn into a rollback.
 fn may_stop(rollout: &Rollout, gate: Gate) -> bool {
-    let has_evidence = gate != Gate::Data || rollout.progress.data.as_ref().is_some_and(|check| check.is_objection());
+    let has_evidence = gate != Gate::Data || rollout.progress.data.as_ref().is_some_and(|check| check.indicates_loss());
     has_evidence && (rollout.gate.is_none() || rolls_back(rollout, gate))
 }
 

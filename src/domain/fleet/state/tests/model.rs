@@ -177,7 +177,7 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     // An approval leaves its own record before those of its change.
     let is_approval = matches!(applied.outcome, Outcome::Decided(crate::records::Ending::Applied));
     // The teams that do not see a request get records of their own.
-    let has_excerpts = after.change_requests(None).any(|request| !request.bystanders.is_empty());
+    let has_excerpts = after.change_requests(None).any(|request| !request.other_teams.is_empty());
     let count = if may_leave_more || is_approval || has_excerpts { records.len().min(expected) } else { records.len() };
     assert_eq!(count, expected, "{:?}", entry.proposal);
     let (old, new) = (before.audit(), after.audit());

@@ -135,7 +135,7 @@ impl Fleet {
             }
             let mut enrolled = agent.clone();
             replace_token_labels(&mut Arc::make_mut(&mut enrolled.profile).server_labels, granted, labels);
-            !self.objections_to_labels(agent, &enrolled).is_empty()
+            !self.approval_reasons_for_labels(agent, &enrolled).is_empty()
         };
         self.agent(uid).is_some_and(|agent| would_object(agent, self.granted_labels(uid)))
             || self.recall(uid).is_some_and(|(agent, granted)| would_object(&agent, granted))

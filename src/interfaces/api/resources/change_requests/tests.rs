@@ -134,7 +134,7 @@ fn id(request: &Value) -> &str {
     request["id"].as_str().unwrap()
 }
 
-/// Returns the causes of the objections in a request, or in the answer to a dry run.
+/// Returns the causes of the approval reasons in a request, or in the answer to a dry run.
 fn causes(answer: &Value) -> Vec<&str> {
     answer["effect"]["approval"].as_array().into_iter().flatten().map(|it| it["cause"].as_str().unwrap()).collect()
 }

@@ -155,8 +155,8 @@ impl Plannable for Import {
         request.change.edits.push(Edit::PutGroup(PutGroup { assign, ..self.start.clone() }));
         let planned = context.plan(view, request).await?;
         // Nothing tells whether the operator of another cluster is also a person of this one, who could then approve.
-        if let Some(objection) = planned.effect.approval.first() {
-            let detail = format!("{}, and only a local operator can request approval", objection.text);
+        if let Some(reason) = planned.effect.approval.first() {
+            let detail = format!("{}, and only a local operator can request approval", reason.text);
             return Err(Problem::at(Code::RegionForbidden, "/group", detail));
         }
         Ok((planned, ()))

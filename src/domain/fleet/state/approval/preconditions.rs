@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::proposal::{Change, CreateVersion, Edit, PutGroup, PutSecret, SetLabels};
-use crate::records::{Group, Membership, Premises, ReleaseRef};
+use crate::records::{Group, Membership, Preconditions, ReleaseRef};
 use crate::state::Fleet;
 use crate::state::limits::DESCRIPTION_BYTES_MAX;
 use crate::state::serializer::Digester;
@@ -39,9 +39,9 @@ impl Change {
 }
 
 impl Fleet {
-    /// Returns the premises of the change that has made this fleet from `before`, without their digest. `protected` are
-    /// the groups that demand approval.
-    pub(super) fn premises(&self, before: &Self, change: &Change, protected: &[Arc<str>]) -> Premises {
+    /// Returns the preconditions of the change that has made this fleet from `before`, without their digest.
+    /// `protected` are the groups that demand approval.
+    pub(super) fn preconditions(&self, before: &Self, change: &Change, protected: &[Arc<str>]) -> Preconditions {
         let mut groups: BTreeSet<_> = self.changed_groups(before).into_iter().chain(protected.to_vec()).collect();
         let mut agents = Vec::new();
         for uid in self.changed_agents(before) {
@@ -73,7 +73,7 @@ impl Fleet {
             }
         }
         memberships.dedup();
-        Premises {
+        Preconditions {
             memberships: if encoded_bytes(&memberships) <= DESCRIPTION_BYTES_MAX { memberships } else { Vec::new() },
             alters_membership: self.has_other_membership_than(before),
             groups: groups.into_iter().collect(),
@@ -113,33 +113,34 @@ impl Fleet {
         if owners.len() == 1 { owners.pop_first().flatten().cloned() } else { None }
     }
 
-    /// Returns the digest of the objects that `premises` name, for a request of `team`. The fleet must not be narrowed.
-    pub(super) fn digest_of(&self, premises: &Premises, team: Option<&Arc<str>>) -> [u8; 32] {
+    /// Returns the digest of the objects that `preconditions` name, for a request of `team`. The fleet must not be
+    /// narrowed.
+    pub(super) fn digest_of(&self, preconditions: &Preconditions, team: Option<&Arc<str>>) -> [u8; 32] {
         let mut digest = Digester::default();
         digest.add(&self.meta.lineage);
-        for name in &premises.groups {
+        for name in &preconditions.groups {
             // A new rollout takes over the plan of one that is under way.
             let planned = self.open_rollout(name).filter(|open| open.is_under_way() && open.staged_plan().is_some());
             let quarantined: Vec<_> = self.quarantines(name).iter().map(|quarantine| quarantine.release.id).collect();
             digest.add(&(self.group(name).map(|group| group.revision), planned.map(|rollout| rollout.id), quarantined));
         }
-        for name in &premises.configurations {
+        for name in &preconditions.configurations {
             digest.add(&self.configuration(name).map(|configuration| {
                 (&configuration.team, configuration.newest, configuration.versions.last().map(|version| version.hash))
             }));
         }
-        for (team, name) in &premises.secrets {
+        for (team, name) in &preconditions.secrets {
             let value = self.secret(team.as_ref(), name).and_then(|secret| self.secret_value(secret.value));
             digest.add(&(value.map(|value| (value.id, &value.hosts)), self.keyring.newest_data_key()));
         }
-        for SetLabels { agent, labels } in &premises.agents {
+        for SetLabels { agent, labels } in &preconditions.agents {
             digest.add(&self.agent(*agent).map(|old| {
                 let new = old.with_server_labels(labels.clone());
                 (&old.profile.server_labels, [&**old, &new].map(|agent| self.group_of(agent).map(|group| &group.name)))
             }));
         }
-        if premises.alters_membership {
-            let is_rival = |group: &&Arc<Group>| match &premises.memberships[..] {
+        if preconditions.alters_membership {
+            let is_rival = |group: &&Arc<Group>| match &preconditions.memberships[..] {
                 [] => team.is_none() || group.admits(team),
                 memberships => memberships.iter().any(|membership| group.may_overlap(membership)),
             };

@@ -8,12 +8,14 @@ use std::sync::Arc;
 use ampora_ids::ValueId;
 
 use crate::proposal::{Change, Edit, PutGroup};
-use crate::records::{Approval, Collector, Group, Objection, ObjectionCause, ReleaseRef, SecretValue, TemporaryPart};
+use crate::records::{
+    Approval, ApprovalCause, ApprovalReason, Collector, Group, ReleaseRef, SecretValue, TemporaryPart,
+};
 use crate::state::Fleet;
 
 impl Fleet {
     /// Returns the reasons why the change that has made this fleet from `before` needs approval, sorted.
-    pub fn objections(&self, before: &Self, change: &Change) -> Vec<Objection> {
+    pub fn approval_reasons(&self, before: &Self, change: &Change) -> Vec<ApprovalReason> {
         let before = before.whole();
         let after = self.whole();
         let protected: Vec<_> = before.groups.values().filter(|group| group.approval != Approval::None).collect();
@@ -32,19 +34,19 @@ impl Fleet {
                 | Edit::RenewSecret { group: name, .. } => drop(edited.insert(name)),
                 Edit::Arrive(arrival) => {
                     found.extend(
-                        before.group(&arrival.group).and_then(|group| objection(group, ObjectionCause::Members)),
+                        before.group(&arrival.group).and_then(|group| approval_reason(group, ApprovalCause::Members)),
                     );
                 }
                 Edit::SetLabels(labels) => {
                     if let Some((old, new)) = before.agent(labels.agent).zip(after.agent(labels.agent)) {
-                        found.extend(before.objections_to_labels(old, new));
-                        found.extend(before.objection_to_any_label(old, new));
+                        found.extend(before.approval_reasons_for_labels(old, new));
+                        found.extend(before.approval_reason_for_any_label(old, new));
                     }
                 }
                 Edit::PutSecret(put) => {
                     let widened = after.widened_value(&before, &put.name).map(|value| value.id);
                     let users = protected.iter().filter(|group| widened.is_some_and(|id| group.may_give_value(id)));
-                    found.extend(users.filter_map(|group| objection(group, ObjectionCause::Secret)));
+                    found.extend(users.filter_map(|group| approval_reason(group, ApprovalCause::Secret)));
                 }
                 // A version reaches a group only by an edit of that group. Steering adds no release.
                 Edit::CreateVersion(_) | Edit::DeleteSecret { .. } | Edit::Steer { .. } | Edit::PauseAll => {}
@@ -57,22 +59,22 @@ impl Fleet {
             if let Some(old) = old.filter(|old| old.approval != Approval::None) {
                 let is_lifted = before.quarantines(name) != after.quarantines(name);
                 let causes =
-                    new.map_or(vec![ObjectionCause::Weakening], |new| after.causes(old, new, change, is_lifted));
-                found.extend(causes.into_iter().filter_map(|cause| objection(old, cause)));
+                    new.map_or(vec![ApprovalCause::Weakening], |new| after.causes(old, new, change, is_lifted));
+                found.extend(causes.into_iter().filter_map(|cause| approval_reason(old, cause)));
             }
             if let Some(new) = new.filter(|new| old.is_none_or(|old| old.membership() != new.membership())) {
                 let same = old.filter(|old| (&old.selector, &old.teams) == (&new.selector, &new.teams));
-                let is_robbed =
+                let may_lose_members =
                     |group: &Group| new.may_take_from(group) && same.is_none_or(|old| !old.may_take_from(group));
-                let robbed = protected.iter().filter(|group| group.name != *name && is_robbed(group));
-                found.extend(robbed.filter_map(|group| objection(group, ObjectionCause::Members)));
+                let losing = protected.iter().filter(|group| group.name != *name && may_lose_members(group));
+                found.extend(losing.filter_map(|group| approval_reason(group, ApprovalCause::Members)));
             }
         }
         found.into_iter().collect()
     }
 
     /// Returns the reasons why the edit of a protected group needs approval.
-    fn causes(&self, old: &Group, new: &Group, change: &Change, is_lifted: bool) -> Vec<ObjectionCause> {
+    fn causes(&self, old: &Group, new: &Group, change: &Change, is_lifted: bool) -> Vec<ApprovalCause> {
         let may_lose_members =
             (&old.selector, &old.teams) != (&new.selector, &new.teams) || new.priority < old.priority;
         let had = |secret: (&Arc<str>, _)| old.assigned.iter().flat_map(ReleaseRef::secrets).any(|used| used == secret);
@@ -80,18 +82,18 @@ impl Fleet {
         let may_reroute = self.has_other_files(old, new) && !change.keeps_destinations.contains(&new.name);
         let gets_taps = new.samples && !old.samples;
         let all = [
-            (ObjectionCause::Weakening, new.approval < old.approval),
-            (ObjectionCause::Members, may_lose_members),
-            (ObjectionCause::Secret, has_new_secret),
-            (ObjectionCause::Destination, old.approval == Approval::Destinations && may_reroute || gets_taps),
-            (ObjectionCause::Collector, new.assigned.is_some() && new.collector() != old.collector()),
+            (ApprovalCause::Weakening, new.approval < old.approval),
+            (ApprovalCause::Members, may_lose_members),
+            (ApprovalCause::Secret, has_new_secret),
+            (ApprovalCause::Destination, old.approval == Approval::Destinations && may_reroute || gets_taps),
+            (ApprovalCause::Collector, new.assigned.is_some() && new.collector() != old.collector()),
         ];
         let mut causes: Vec<_> = all.into_iter().filter(|(_, applies)| *applies).map(|(cause, _)| cause).collect();
         // Without a release, nothing could take an ended part from a host that was forgotten meanwhile.
         let abandons = old.assigned.is_some() && new.assigned.is_none();
         let is_edited = old.approval == Approval::Always && (is_lifted || !at_most_ends_parts(old, new));
         if causes.is_empty() && (abandons || is_edited) {
-            causes.push(ObjectionCause::Edit);
+            causes.push(ApprovalCause::Edit);
         }
         causes
     }
@@ -110,9 +112,9 @@ impl Fleet {
     }
 }
 
-/// Returns the objection of a group, unless the group demands no approval.
-pub(super) fn objection(group: &Group, cause: ObjectionCause) -> Option<Objection> {
-    (group.approval != Approval::None).then(|| Objection { group: Arc::clone(&group.name), cause })
+/// Returns the approval reason of a group, unless the group demands no approval.
+pub(super) fn approval_reason(group: &Group, cause: ApprovalCause) -> Option<ApprovalReason> {
+    (group.approval != Approval::None).then(|| ApprovalReason { group: Arc::clone(&group.name), cause })
 }
 
 /// Returns `true` if a group is assigned the release that it had before its latest one.

@@ -1,7 +1,8 @@
 //! Audits and announces emergencies and the steps of change requests.
 //!
-//! A change that concerns several owners belongs to no team. Each team whose groups object to it then gets an *excerpt*,
-//! which names only those groups. It has neither the title nor the comments of a request, which may describe the others.
+//! A change that concerns several owners belongs to no team. Each team whose groups demand its approval then gets an
+//! *excerpt*, which names only those groups. It has neither the title nor the comments of a request, which may describe
+//! the others.
 
 use std::sync::Arc;
 
@@ -23,14 +24,14 @@ impl<'a> Share<'a> {
     fn all(
         team: Option<&'a Arc<str>>,
         groups: &'a [Arc<str>],
-        bystanders: &'a GroupsByTeam,
+        other_teams: &'a GroupsByTeam,
     ) -> impl Iterator<Item = Self> {
-        let excerpts = bystanders.iter().map(|(team, groups)| Self { team: Some(team), groups, is_excerpt: true });
+        let excerpts = other_teams.iter().map(|(team, groups)| Self { team: Some(team), groups, is_excerpt: true });
         [Self { team, groups, is_excerpt: false }].into_iter().chain(excerpts)
     }
 
     fn of_request(request: &'a ChangeRequest) -> impl Iterator<Item = Self> {
-        Self::all(request.team.as_ref(), &request.groups, &request.bystanders)
+        Self::all(request.team.as_ref(), &request.groups, &request.other_teams)
     }
 
     /// Returns a text of a request, or an empty one in an excerpt.
@@ -41,7 +42,7 @@ impl<'a> Share<'a> {
 
 impl Fleet {
     /// Returns those of `groups` that have another team than the change.
-    pub(super) fn bystanders(&self, team: Option<&Arc<str>>, groups: &[Arc<str>]) -> GroupsByTeam {
+    pub(super) fn other_teams(&self, team: Option<&Arc<str>>, groups: &[Arc<str>]) -> GroupsByTeam {
         let mut found = GroupsByTeam::new();
         for group in groups.iter().filter_map(|name| self.group(name)) {
             if let Some(owner) = group.team.as_ref().filter(|owner| Some(*owner) != team) {
@@ -51,16 +52,16 @@ impl Fleet {
         found
     }
 
-    /// Audits and announces that a change of `team` has passed the objections of `groups`.
+    /// Audits and announces that a change of `team` has bypassed the approval of `groups`.
     pub(super) fn publish_emergency(
         &mut self,
         cx: &mut Context<'_>,
         reason: &Arc<str>,
         team: Option<&Arc<str>>,
         groups: &[Arc<str>],
-        bystanders: &GroupsByTeam,
+        other_teams: &GroupsByTeam,
     ) {
-        for share in Share::all(team, groups, bystanders) {
+        for share in Share::all(team, groups, other_teams) {
             let after = Json::object([("reason", Json::from(reason))]);
             self.audit_groups(cx, share.team, AuditAction::ChangeEmergency, share.groups, &after);
             let actor = Some(Arc::clone(cx.actor));
