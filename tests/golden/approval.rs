@@ -5,7 +5,8 @@ use std::sync::Arc;
 use ampora_fleet::outcome::{ApprovalRejection, EnrollmentRefusal, OpOutcome, Outcome};
 use ampora_fleet::proposal::{Answer, DecideRequest, Edit, Proposal, RequestChange, Retention, SetLabels};
 use ampora_fleet::records::{
-    Account, ChangeRequest, Decision, Ending, IdempotencyRow, Membership, PersonName, Preconditions, Requester, Subject,
+    ChangeRequest, ChangeSummary, Decision, Ending, IdempotencyRow, Membership, PersonName, Preconditions, Requester,
+    Subject,
 };
 use ampora_fleet::rows::Row;
 use ampora_ids::{ChangeRequestId, InstanceUid, RolloutId};
@@ -13,8 +14,8 @@ use ampora_time::{DeadlineTime, FleetTime, WallTime};
 
 const ID: ChangeRequestId = ChangeRequestId(300);
 
-fn account() -> Account {
-    Account { fingerprint: [1; 32], title: "title".into(), comment: "why".into(), description: "{}".into() }
+fn summary() -> ChangeSummary {
+    ChangeSummary { fingerprint: [1; 32], title: "title".into(), comment: "why".into(), description: "{}".into() }
 }
 
 pub(crate) fn subject() -> Subject {
@@ -31,7 +32,7 @@ pub(crate) fn subject() -> Subject {
 
 pub(crate) fn proposals() -> Vec<Proposal> {
     let (change, person) = (Edit::PauseAll.into(), PersonName::parse("mara"));
-    let request = RequestChange { change, account: account(), person, token: "5eb1".into() };
+    let request = RequestChange { change, summary: summary(), person, token: "5eb1".into() };
     let answers = [Answer::Approve(PersonName::parse("jonas").unwrap()), Answer::Reject, Answer::Withdraw];
     let decisions = answers.map(|answer| DecideRequest { id: ID, answer, comment: "why".into() }.into());
     [request.into(), Retention::ChangeRequests.into()].into_iter().chain(decisions).collect()
@@ -49,7 +50,7 @@ pub(crate) fn rows() -> Vec<Row> {
             person: PersonName::parse("mara"),
             token: "5eb1".into(),
         },
-        account: account(),
+        summary: summary(),
         groups: vec!["edge".into()],
         other_teams: [("web".into(), vec!["edge".into()])].into(),
         needs_admin: true,

@@ -62,7 +62,7 @@ pub struct ChangeRequest {
     /// The author.
     pub requester: Requester,
     /// The change as the requester saw it.
-    pub account: Account,
+    pub summary: ChangeSummary,
     /// The groups that demand approval, sorted.
     pub groups: Vec<Arc<str>>,
     /// The teams that own some of these groups but do not see the request. They are told of each step.
@@ -93,9 +93,9 @@ pub struct Requester {
     pub token: Arc<str>,
 }
 
-/// The proposer's account of a change. `apply` cannot read files, so it only stores this.
+/// The proposer's summary of a change. `apply` cannot read files, so it only stores this.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Account {
+pub struct ChangeSummary {
     /// The [fingerprint](Change::fingerprint) of the change.
     pub fingerprint: [u8; 32],
     /// The effect in one sentence, at most [`crate::state::limits::DETAIL_BYTES_MAX`] bytes.

@@ -71,8 +71,8 @@ pub use authority::Authority;
 pub use browser_session::{BrowserChange, BrowserSession, BrowserSessions, LoginLink};
 pub use bulk::{Bulk, BulkProgress, Selection, StopReason};
 pub use change_request::{
-    Account, Approval, ApprovalCause, ApprovalReason, ChangeRequest, Decision, Ending, GroupsByTeam, Preconditions,
-    Requester,
+    Approval, ApprovalCause, ApprovalReason, ChangeRequest, ChangeSummary, Decision, Ending, GroupsByTeam,
+    Preconditions, Requester,
 };
 pub use cluster_head::ClusterHead;
 pub use configuration::{BodyMeta, Configuration, FileMeta, Version};

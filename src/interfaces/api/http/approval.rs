@@ -62,7 +62,7 @@ fn is_named(request: &ChangeRequest, caller: &Caller) -> Result<bool, Problem> {
 }
 
 fn description(request: &ChangeRequest) -> Result<Description, Problem> {
-    serde_json::from_str(&request.account.description)
+    serde_json::from_str(&request.summary.description)
         .map_err(|_| Problem::new(Code::Internal, "the description of a change request cannot be read"))
 }
 
@@ -102,8 +102,8 @@ pub(crate) fn request_body(
     Ok(rest::ChangeRequest {
         id: request.id.to_string(),
         state: state_name(ending),
-        title: Arc::clone(&request.account.title),
-        comment: Arc::clone(&request.account.comment),
+        title: Arc::clone(&request.summary.title),
+        comment: Arc::clone(&request.summary.comment),
         requested_by: Arc::clone(&request.requester.actor),
         requested_at: rfc3339(request.requested_at),
         expires_at,

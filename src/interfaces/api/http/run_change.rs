@@ -224,18 +224,18 @@ async fn propose(api: &Api, write: &WriteRequest, view: &View, mut planned: Plan
         planned.effect.replays = replay_change(api, write, &view.fleet, &planned).await;
     }
     let named: Vec<_> = write.caller.named.iter().map(|name| name.text().clone()).collect();
-    let account = planned.account(named);
+    let summary = planned.summary(named);
     for (hash, files) in &planned.new_files {
         stage_files(api, write, *hash, files).await?;
     }
     let id = u128::from_be_bytes(api.backend.random());
-    let (parts, proposal) = match account {
+    let (parts, proposal) = match summary {
         None => planned.change.split(id).map(|(parts, change)| (parts, Proposal::from(change)))?,
-        Some(account) => {
+        Some(summary) => {
             let change = Change { basis: Some(view.applied_index), ..planned.change };
             let person = write.caller.responsible.clone();
             let token = write.caller.token.clone();
-            RequestChange { change, account, person, token }
+            RequestChange { change, summary, person, token }
                 .split(id)
                 .map(|(parts, request)| (parts, request.into()))?
         }

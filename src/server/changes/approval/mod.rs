@@ -13,7 +13,7 @@ use std::sync::Arc;
 use ampora_api_types::change_requests::{self as rest, Description};
 use ampora_api_types::changes::{Effect, GroupDiff};
 use ampora_fleet::proposal::Change;
-use ampora_fleet::records::{Account, Approval, ApprovalCause, ApprovalReason, ReleaseRef};
+use ampora_fleet::records::{Approval, ApprovalCause, ApprovalReason, ChangeSummary, ReleaseRef};
 use ampora_fleet::state::limits::{DESCRIPTION_BYTES_MAX, DETAIL_BYTES_MAX};
 use ampora_raft::View;
 use ampora_rollouts::impact::{Impact, PartSet, Switch};
@@ -94,17 +94,17 @@ impl ChangeContext<'_> {
 }
 
 impl Planned {
-    /// Returns the fingerprint of [`Self::account`], without the cost of encoding the description.
+    /// Returns the fingerprint of [`Self::summary`], without the cost of encoding the description.
     pub fn request_fingerprint(&self) -> Option<[u8; 32]> {
         let draft = self.draft.as_ref()?;
         self.change.emergency.is_none().then(|| self.change.fingerprint(draft.secret))
     }
 
-    /// Returns the account with which the change has to be requested; `None` if it may be made at once. `named` are
+    /// Returns the summary with which the change has to be requested; `None` if it may be made at once. `named` are
     /// the people whom the requester's JWT names.
-    pub fn account(&self, named: Vec<Arc<str>>) -> Option<Account> {
+    pub fn summary(&self, named: Vec<Arc<str>>) -> Option<ChangeSummary> {
         let Draft { title, comment, description, .. } = self.draft.as_ref()?;
-        Some(Account {
+        Some(ChangeSummary {
             fingerprint: self.request_fingerprint()?,
             title: truncate_bytes(title, DETAIL_BYTES_MAX).into(),
             comment: Arc::clone(comment),

@@ -361,7 +361,7 @@ fn change_request(input: &mut Input<'_>) -> Result<ChangeRequest, CodecError> {
         id: input.read()?,
         team: input.read()?,
         requester: input.read()?,
-        account: input.read()?,
+        summary: input.read()?,
         groups: input.read()?,
         other_teams: input.read()?,
         needs_admin: input.read()?,

@@ -84,7 +84,7 @@ impl Fleet {
         for share in Share::of_request(request) {
             let (groups, omitted) = self.groups_to_name(share.groups);
             let subject = Subject::Approval {
-                request: Some((request.id, share.text(&request.account.title))),
+                request: Some((request.id, share.text(&request.summary.title))),
                 groups,
                 omitted,
                 actor: actor.cloned(),
@@ -109,7 +109,7 @@ impl Fleet {
                     ("comment", Json::from(&share.text(comment))),
                     ("groups", Json::text(run.join(", "))),
                     ("requested_by", Json::from(&request.requester.actor)),
-                    ("title", Json::from(&share.text(&request.account.title))),
+                    ("title", Json::from(&share.text(&request.summary.title))),
                 ]);
                 cx.audit_in(share.team, action, &request.id, Json::Null, after);
                 cx.audit_subject(AuditSubject {

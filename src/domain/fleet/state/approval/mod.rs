@@ -74,7 +74,7 @@ impl Fleet {
         now: DeadlineTime,
     ) -> Option<&Arc<ChangeRequest>> {
         self.change_requests(None).find(|request| {
-            (request.account.fingerprint, request.requester.team.as_ref()) == (fingerprint, team)
+            (request.summary.fingerprint, request.requester.team.as_ref()) == (fingerprint, team)
                 && matches!(request.ending(now), None | Some(Ending::Rejected))
                 && self.lapse_of(request, now).is_none()
         })

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::groups_of;
 use crate::outcome::{ApprovalRejection, Rejection};
 use crate::proposal::{Change, Command, ProposerKind, StageEdits};
-use crate::records::{Account, AuditAction, ChangeRequest, NoticeKind, PersonName, Requester};
+use crate::records::{AuditAction, ChangeRequest, ChangeSummary, NoticeKind, PersonName, Requester};
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{
     DESCRIPTION_BYTES_MAX, DETAIL_BYTES_MAX, OPEN_REQUESTS_MAX, REQUEST_EDITS_BYTES_MAX, REQUEST_OPEN_MS, REQUESTS_MAX,
@@ -22,8 +22,8 @@ use crate::state::{Fleet, limit_reached};
 pub struct RequestChange {
     /// The change. It is rejected as outdated if it needs no approval.
     pub change: Change,
-    /// The proposer's account of it.
-    pub account: Account,
+    /// The proposer's summary of it.
+    pub summary: ChangeSummary,
     /// See [`Requester::person`].
     pub person: Option<PersonName>,
     /// See [`Requester::token`].
@@ -35,7 +35,7 @@ impl Command for RequestChange {
     type Output = ChangeRequestId;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangeRequestId, Rejection> {
-        if let Some(existing) = fleet.repeated_request(self.account.fingerprint, cx.team, cx.deadline_time) {
+        if let Some(existing) = fleet.repeated_request(self.summary.fingerprint, cx.team, cx.deadline_time) {
             return Ok(existing.id);
         }
         let request = self.to_record(fleet, cx)?;
@@ -51,7 +51,7 @@ impl Command for RequestChange {
             fleet.staged_edits.remove(cx, &(staged_id, part));
         }
         let actor = Some(cx.actor);
-        let comment = &self.account.comment;
+        let comment = &self.summary.comment;
         fleet.audit_request(cx, AuditAction::ChangeRequestOpen, &request, comment);
         fleet.announce_request(cx, NoticeKind::RequestOpened, &request, actor, comment);
         fleet.change_requests.put(cx, id, request);
@@ -65,14 +65,14 @@ impl RequestChange {
     /// # Errors
     /// If the change is too large.
     pub fn split(self, id: u128) -> Result<(Vec<StageEdits>, Self), Rejection> {
-        let other_bytes = encoded_bytes(&(&self.account, &self.person, &self.token));
+        let other_bytes = encoded_bytes(&(&self.summary, &self.person, &self.token));
         let (parts, change) = self.change.split_beside(other_bytes, id)?;
         Ok((parts, Self { change, ..self }))
     }
 
     /// Checks the limits, tries the change, and returns the new request.
     fn to_record(&self, fleet: &Fleet, cx: &Context<'_>) -> Result<ChangeRequest, Rejection> {
-        let Account { title, comment, description, .. } = &self.account;
+        let ChangeSummary { title, comment, description, .. } = &self.summary;
         check_length(title, DETAIL_BYTES_MAX, "title")?;
         check_length(comment, DETAIL_BYTES_MAX, "comment")?;
         check_length(description, DESCRIPTION_BYTES_MAX, "description of a change request")?;
@@ -111,7 +111,7 @@ impl RequestChange {
                 person: self.person.clone(),
                 token: Arc::clone(&self.token),
             },
-            account: self.account.clone(),
+            summary: self.summary.clone(),
             groups,
             needs_admin: preconditions.agents.iter().any(|labels| changes_team(labels.agent))
                 || !after.starts_samples(fleet).is_empty(),

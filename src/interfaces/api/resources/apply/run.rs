@@ -84,7 +84,7 @@ impl Run<'_> {
                     .changes
                     .push(PlannedChange { details, ..planned_put(PlannedKind::Source, &source.name, exists.into()) });
             }
-            self.note_requests(&start.fleet, |request| wanted.contains(&request.account.fingerprint), &mut result);
+            self.note_requests(&start.fleet, |request| wanted.contains(&request.summary.fingerprint), &mut result);
         }
         self.note_groups(&view.fleet, &mut result);
         if !result.changes.is_empty() {

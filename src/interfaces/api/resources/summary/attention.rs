@@ -128,7 +128,7 @@ fn of_pause(fleet: &Fleet, rollout: &Rollout) -> Concern {
 fn of_request(request: &ChangeRequest) -> Concern {
     let text = format!("Change request {} waits for approval", request.id);
     Concern {
-        message: Some(Arc::clone(&request.account.title)),
+        message: Some(Arc::clone(&request.summary.title)),
         groups: request.groups.iter().take(LISTED_MAX).cloned().collect(),
         change_request: Some(request.id.to_string()),
         ..warning(ConcernCode::ChangeRequest, text, request.requested_at)

@@ -6,7 +6,7 @@ use super::invited::scheduled_by_us;
 use super::*;
 use crate::outcome::ApprovalRejection;
 use crate::proposal::{Answer, DecideRequest, RequestChange};
-use crate::records::{Account, Approval, Ending, PersonName};
+use crate::records::{Approval, ChangeSummary, Ending, PersonName};
 use crate::state::limits::{OPEN_REQUESTS_MAX, REQUEST_OPEN_MS};
 use crate::state::tests::notifications::first_keyring;
 use crate::state::tests::restore::restored;
@@ -19,8 +19,8 @@ impl Log {
 
     fn request(&mut self, change: impl Into<Change>) -> Result<ChangeRequestId, Rejection> {
         let change = change.into();
-        let account = Account { fingerprint: change.fingerprint(None), ..Account::default() };
-        let request = RequestChange { change, account, person: PersonName::parse("mara"), token: "mara".into() };
+        let summary = ChangeSummary { fingerprint: change.fingerprint(None), ..ChangeSummary::default() };
+        let request = RequestChange { change, summary, person: PersonName::parse("mara"), token: "mara".into() };
         self.outcome(Proposal::from(request).by_operator("".into())).into_result()
     }
 

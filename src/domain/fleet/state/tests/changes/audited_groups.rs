@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::proposal::{Answer, DecideRequest, RequestChange};
-use crate::records::{Account, Approval, ExpectedDrop, Explanation, PersonName};
+use crate::records::{Approval, ChangeSummary, ExpectedDrop, Explanation, PersonName};
 use crate::state::limits::AUDITED_VIOLATIONS_MAX;
 
 const GROUP_COUNT: usize = 40;
@@ -76,8 +76,8 @@ fn violations_name_every_group_with_its_policy() {
 fn the_steps_of_a_change_request_name_every_group() {
     let mut log = many_groups(Approval::Always);
     let change = wide_change();
-    let account = Account { fingerprint: change.fingerprint(None), ..Account::default() };
-    let request = RequestChange { change, account, person: PersonName::parse("mara"), token: "mara".into() };
+    let summary = ChangeSummary { fingerprint: change.fingerprint(None), ..ChangeSummary::default() };
+    let request = RequestChange { change, summary, person: PersonName::parse("mara"), token: "mara".into() };
     let opened = log.apply(Proposal::from(request).by_operator("".into()));
     let id = log.fleet.change_requests(None).next().unwrap().id;
     let answer = Answer::Approve(PersonName::parse("jonas").unwrap());

@@ -10,8 +10,8 @@ use crate::proposal::{
     PutRolloutRules, Rendered, RequestChange, RolloutCommand, RolloutMove, StageEdits, Start, Step,
 };
 use crate::records::{
-    Account, Approval, ExpectedDrop, Gate, GateAction, LabelUse, Part, PersonName, Progress, RolloutRules, Source,
-    StagedPlan, StoppedTeam, TemporaryPart, Variables,
+    Approval, ChangeSummary, ExpectedDrop, Gate, GateAction, LabelUse, Part, PersonName, Progress, RolloutRules,
+    Source, StagedPlan, StoppedTeam, TemporaryPart, Variables,
 };
 use crate::state::tests::changes::canary_plan;
 
@@ -177,8 +177,8 @@ pub(in crate::state::tests) fn approvals() -> impl Strategy<Value = Proposal> {
             .prop_map(|(edit, emergency)| Change { emergency, ..edit.into() }.into()),
         4 => (edits, option::of(person()), text()).prop_map(|(edits, person, comment)| {
             let change = Change { edits, ..Change::default() };
-            let account = Account { fingerprint: change.fingerprint(None), comment, ..Account::default() };
-            RequestChange { change, account, person, token: "a".into() }.into()
+            let summary = ChangeSummary { fingerprint: change.fingerprint(None), comment, ..ChangeSummary::default() };
+            RequestChange { change, summary, person, token: "a".into() }.into()
         }),
         3 => (number().prop_map(ChangeRequestId), answer, text())
             .prop_map(|(id, answer, comment)| DecideRequest { id, answer, comment }.into()),

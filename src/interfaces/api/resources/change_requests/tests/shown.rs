@@ -27,7 +27,7 @@ async fn an_approver_sees_the_values_of_variables_and_a_viewer_does_not() {
     let seen = site.read_as("jonas", &request).await["effect"]["diffs"][0]["text"].to_string();
     assert!(seen.contains("/var/log/app") && seen.contains("/home/keys") && !seen.contains("hunter2"), "{seen}");
     let fleet = site.app.memory.view().fleet;
-    let stored = &fleet.change_requests(None).next().unwrap().account;
+    let stored = &fleet.change_requests(None).next().unwrap().summary;
     let others = format!("{} {stored:?} {}", site.read_as("viewer", &request).await, site.audit(2).await.concat());
     assert!(others.contains("variable files changed") && !others.contains("/home/keys"), "{others}");
 }
