@@ -1,4 +1,4 @@
-//! The inputs of a change apart from the fleet, and the trial of a proposal on a copy of the fleet.
+//! The inputs of a change apart from the fleet, and the dry run of a proposal on a copy of the fleet.
 
 use std::io;
 use std::sync::Arc;
@@ -78,7 +78,7 @@ impl ChangeContext<'_> {
             origin: self.origin.clone(),
             proposal: proposal.clone(),
         };
-        let (fleet, outcome) = view.fleet.rehearse(view.applied_index.saturating_add(1), &entry);
+        let (fleet, outcome) = view.fleet.dry_run(view.applied_index.saturating_add(1), &entry);
         outcome.check()?;
         Ok((View { fleet, applied_index: view.applied_index }, outcome))
     }

@@ -167,7 +167,7 @@ impl ChangeContext<'_> {
     }
 }
 
-/// Attributes a rejection that only the trial can find to its group.
+/// Attributes a rejection that only the dry run can find to its group.
 fn name_group(fleet: &Fleet, error: ChangeError) -> ChangeError {
     if let ChangeError::Rejected(Rejection::VersionQuarantined(group)) = &error {
         let group = Arc::clone(group);

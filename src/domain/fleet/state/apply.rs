@@ -21,31 +21,31 @@ impl Fleet {
 
     /// Returns a copy of the fleet with an entry applied, and the outcome. A change takes effect even if it needs
     /// approval, so that its effect can be shown.
-    pub fn rehearse(&self, index: u64, entry: &Entry) -> (Self, Outcome) {
+    pub fn dry_run(&self, index: u64, entry: &Entry) -> (Self, Outcome) {
         let mut copy = self.clone();
         let outcome = copy.apply_in_scope(index, entry, true).outcome;
         (copy, outcome)
     }
 
-    fn apply_in_scope(&mut self, index: u64, entry: &Entry, is_rehearsal: bool) -> Applied {
+    fn apply_in_scope(&mut self, index: u64, entry: &Entry, is_dry_run: bool) -> Applied {
         let Some(team) = self.scope().cloned() else {
-            return self.apply_to_whole(index, entry, entry.origin.team.as_ref(), is_rehearsal);
+            return self.apply_to_whole(index, entry, entry.origin.team.as_ref(), is_dry_run);
         };
         // This is a team's dry run. Its outcome must be the one that the log would have.
         self.set_scope(None);
-        let applied = self.apply_to_whole(index, entry, Some(&team), is_rehearsal);
+        let applied = self.apply_to_whole(index, entry, Some(&team), is_dry_run);
         self.set_scope(Some(team));
         applied
     }
 
-    fn apply_to_whole(&mut self, index: u64, entry: &Entry, team: Option<&Arc<str>>, is_rehearsal: bool) -> Applied {
+    fn apply_to_whole(&mut self, index: u64, entry: &Entry, team: Option<&Arc<str>>, is_dry_run: bool) -> Applied {
         let meta_before = self.meta.clone();
         if entry.fleet_time > self.meta.fleet_time {
             self.meta_mut().fleet_time = entry.fleet_time;
         }
         let mut cx = Context::new(index, self.meta.fleet_time, self.deadline_time(self.meta.fleet_time), entry);
         cx.team = team;
-        cx.is_rehearsal = is_rehearsal;
+        cx.is_dry_run = is_dry_run;
         let outcome = match self.perform_once(&mut cx, entry) {
             Ok(outcome) => outcome,
             Err(rejection) => Outcome::Rejected(rejection),

@@ -38,8 +38,8 @@ pub struct Context<'a> {
     pub(super) request_id: &'a Arc<str>,
     /// The span that made the proposal.
     pub(super) trace: Option<&'a TraceContext>,
-    /// Whether the entry is only [rehearsed](super::Fleet::rehearse).
-    pub(super) is_rehearsal: bool,
+    /// Whether the entry is only a [dry run](super::Fleet::dry_run).
+    pub(super) is_dry_run: bool,
     /// The comment that the audit records of this entry carry.
     pub(super) comment: Option<ChangeComment>,
     /// The client's address, if an operator made the proposal.
@@ -68,7 +68,7 @@ impl<'a> Context<'a> {
             team: None,
             request_id: &entry.origin.request_id,
             trace: entry.origin.trace.as_ref(),
-            is_rehearsal: false,
+            is_dry_run: false,
             comment: None,
             client_address: None,
             audit_actor: None,

@@ -73,15 +73,15 @@ fn refusal(view: &View, error: ChangeError) -> Problem {
 }
 
 /// The result of [`run_change`].
-pub(crate) enum Ran<R> {
+pub(crate) enum ChangeOutcome<R> {
     /// The change was only tried on a copy of the fleet.
-    Tried(Box<Planned>, R),
+    DryRun(Box<Planned>, R),
     /// The change has taken effect.
-    Made(Box<Made<R>>),
+    Applied(Box<AppliedChange<R>>),
 }
 
 /// A change that has taken effect.
-pub(crate) struct Made<R> {
+pub(crate) struct AppliedChange<R> {
     pub(crate) outcome: Changed,
     pub(crate) effect: Effect,
     /// See [`Planned::counts`].
@@ -91,20 +91,20 @@ pub(crate) struct Made<R> {
 }
 
 /// The reason why a change has not been made. As the error of a handler, it becomes the response.
-pub(crate) enum NotMade {
+pub(crate) enum NotApplied {
     /// The change was refused, or has failed.
     Failed(Problem),
     /// The change needs approval, and is stored in this request.
     Requested(Box<ChangeRequest>),
 }
 
-impl<E: Into<Problem>> From<E> for NotMade {
+impl<E: Into<Problem>> From<E> for NotApplied {
     fn from(error: E) -> Self {
         Self::Failed(error.into())
     }
 }
 
-impl IntoResponse for NotMade {
+impl IntoResponse for NotApplied {
     fn into_response(self) -> Response {
         match self {
             Self::Failed(problem) => problem.into_response(),
@@ -130,7 +130,7 @@ pub(crate) async fn run_change<P: Plannable>(
     write: &WriteRequest,
     request: &P,
     is_dry_run: bool,
-) -> Result<Ran<P::Report>, NotMade> {
+) -> Result<ChangeOutcome<P::Report>, NotApplied> {
     let context = || api.change_context_for(write.step_origin(), write.caller.role);
     if is_dry_run {
         // A dry run leaves no audit record, so another cluster must not be able to confirm guesses with it.
@@ -141,7 +141,7 @@ pub(crate) async fn run_change<P: Plannable>(
         let view = api.backend.view();
         let (mut planned, report) = request.plan(&context, &view).await?;
         planned.effect.replays = replay_change(api, write, &view.fleet, &planned).await;
-        return Ok(Ran::Tried(Box::new(planned), report));
+        return Ok(ChangeOutcome::DryRun(Box::new(planned), report));
     }
     if let Some(earlier) = earlier_result(api, write, &api.backend.view())? {
         return Ok(earlier);
@@ -169,7 +169,12 @@ pub(crate) async fn run_change<P: Plannable>(
         let effect = planned.effect.clone();
         let counts = planned.counts.take();
         if planned.change.edits.is_empty() {
-            return Ok(Ran::Made(Box::new(Made { outcome: planned.outcome, effect, counts, report: Some(report) })));
+            return Ok(ChangeOutcome::Applied(Box::new(AppliedChange {
+                outcome: planned.outcome,
+                effect,
+                counts,
+                report: Some(report),
+            })));
         }
         let outcome = propose(api, write, &view, planned).await?;
         // A change without a basis may have been planned before a group demanded approval.
@@ -184,7 +189,7 @@ pub(crate) async fn run_change<P: Plannable>(
 }
 
 /// Returns the result of an earlier request with the same idempotency key. Planning could now refuse the request.
-fn earlier_result<R>(api: &Api, write: &WriteRequest, view: &View) -> Result<Option<Ran<R>>, NotMade> {
+fn earlier_result<R>(api: &Api, write: &WriteRequest, view: &View) -> Result<Option<ChangeOutcome<R>>, NotApplied> {
     let effect = || Effect { notes: vec![REPEATED_NOTE.to_owned()], ..Effect::default() }.with_sentences();
     write.earlier_outcome(&view.fleet)?.map(|outcome| answer(api, write, outcome, effect(), None, None)).transpose()
 }
@@ -196,12 +201,12 @@ fn answer<R>(
     effect: Effect,
     counts: Option<GroupCounts>,
     report: Option<R>,
-) -> Result<Ran<R>, NotMade> {
+) -> Result<ChangeOutcome<R>, NotApplied> {
     if let Outcome::Requested(id) = outcome {
         let body = request_body(api, &*api.change_request(id)?, &write.caller)?;
-        return Err(NotMade::Requested(Box::new(body)));
+        return Err(NotApplied::Requested(Box::new(body)));
     }
-    Ok(Ran::Made(Box::new(Made { outcome: outcome.into_result()?, effect, counts, report })))
+    Ok(ChangeOutcome::Applied(Box::new(AppliedChange { outcome: outcome.into_result()?, effect, counts, report })))
 }
 
 /// Stages the files and edits of a change, and then proposes the change or the request for its approval.

@@ -51,7 +51,7 @@ impl Planner<'_> {
         let mut change = planned_put(PlannedKind::Configuration, &name, newest.into());
         if let Some(version) = existing.as_ref().and_then(|existing| existing.versions.last()) {
             change.details = file_differences(&self.visible_version(version.hash).await?, &files);
-            // The trial below refuses the configuration of another team, even if it has the same files.
+            // The dry run below refuses the configuration of another team, even if it has the same files.
             let is_usable = existing
                 .as_ref()
                 .is_some_and(|configuration| configuration.team.is_none() || configuration.team == team);

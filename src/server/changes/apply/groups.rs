@@ -135,7 +135,7 @@ impl Planner<'_> {
         deleted: &[Arc<Group>],
     ) -> Result<Planned, ChangeError> {
         // A new group may be a renamed one, which must not undo the withdrawal of a release under its old name. Only
-        // the trial shows whether it is.
+        // the dry run shows whether it is.
         let mut renames: BTreeMap<_, _> = groups.iter().filter_map(|group| possible_rename(group, deleted)).collect();
         let mut planned = self.try_groups(&groups, deleted, &renames).await?;
         let supposed = renames.len();

@@ -84,7 +84,7 @@ impl Command for Change {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Changed, Rejection> {
         let mut copy_cx = cx.clone();
         let (mut copy, changed) = fleet.try_change(&mut copy_cx, self)?;
-        if !cx.is_rehearsal {
+        if !cx.is_dry_run {
             copy.enforce_approval(&mut copy_cx, self, fleet)?;
             copy.close_lapsed_requests(&mut copy_cx);
         }

@@ -22,7 +22,7 @@ use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem, ProblemDetail};
-use crate::http::run_change::{NotMade, Ran, run_change};
+use crate::http::run_change::{ChangeOutcome, NotApplied, run_change};
 
 /// `PUT /agents/{uid}/labels`: replaces the server labels.
 pub(super) async fn put_labels(
@@ -30,7 +30,7 @@ pub(super) async fn put_labels(
     PathParams(uid): PathParams<String>,
     QueryParams(query): QueryParams<LabelsQuery>,
     write: WriteRequest,
-) -> Result<Json<Agent>, NotMade> {
+) -> Result<Json<Agent>, NotApplied> {
     let labels = validate(write.json()?)?;
     set_labels(&api, &uid, query, &write, labels).await
 }
@@ -41,7 +41,7 @@ pub(super) async fn delete_labels(
     PathParams(uid): PathParams<String>,
     QueryParams(query): QueryParams<LabelsQuery>,
     write: WriteRequest,
-) -> Result<Json<Agent>, NotMade> {
+) -> Result<Json<Agent>, NotApplied> {
     set_labels(&api, &uid, query, &write, BTreeMap::new()).await
 }
 
@@ -52,7 +52,7 @@ async fn set_labels(
     query: LabelsQuery,
     write: &WriteRequest,
     mut labels: BTreeMap<Arc<str>, Arc<str>>,
-) -> Result<Json<Agent>, NotMade> {
+) -> Result<Json<Agent>, NotApplied> {
     let uid = parse_uid(uid)?;
     if write.caller.role == Role::Viewer {
         refuse_guesses(&labels)?;
@@ -67,13 +67,13 @@ async fn set_labels(
     let query = ChangeQuery { dry_run, max_affected, comment, emergency, ..ChangeQuery::default() };
     let request = RequestedChange::new(vec![edit], &query)?;
     Ok(Json(match run_change(api, write, &request, query.is_dry_run()).await? {
-        Ran::Tried(planned, ()) => Agent {
+        ChangeOutcome::DryRun(planned, ()) => Agent {
             dry_run: Some(true),
             effect: Some(planned.effect),
             ..agent_response(api, &planned.after, uid, write.caller.role)?
         },
-        Ran::Made(made) => {
-            Agent { effect: Some(made.effect), ..agent_response(api, &api.backend.view(), uid, write.caller.role)? }
+        ChangeOutcome::Applied(applied) => {
+            Agent { effect: Some(applied.effect), ..agent_response(api, &api.backend.view(), uid, write.caller.role)? }
         }
     }))
 }

@@ -2,7 +2,8 @@
 //!
 //! All new versions and all edits of groups are one change, and all new values of secrets another before it. A group
 //! that gets both has one new revision, so that its old files never hold the new values. The objects of
-//! administrators and pruned configurations take entries of their own. The whole request is rehearsed before the first.
+//! administrators and pruned configurations take entries of their own. The whole request gets a dry run before the
+//! first.
 
 mod objects;
 mod run;
@@ -32,7 +33,7 @@ use crate::http::backend::View;
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::route::Route;
-use crate::http::run_change::{NotMade, Plannable};
+use crate::http::run_change::{NotApplied, Plannable};
 use crate::resources::secret_guessing::{authorize_change, group_selectors};
 use crate::resources::secrets::key::prepare_to_encrypt;
 
@@ -89,7 +90,7 @@ async fn apply(
     State(api): State<Api>,
     QueryParams(query): QueryParams<ChangeQuery>,
     request: Request,
-) -> Result<Json<ApplyResult>, NotMade> {
+) -> Result<Json<ApplyResult>, NotApplied> {
     let bytes_max = BODY_LIMIT_FACTOR * api.settings.limits.body_bytes;
     let mut write = WriteRequest::receive(request, &api, bytes_max).await?;
     let state: ApplyRequest = write.json()?;
@@ -103,7 +104,7 @@ async fn apply(
     let mut declared = Declared::new(&api.backend.view().fleet, state, query, write.caller.role)?;
     if declared.query.is_dry_run() {
         declared.leave_out_groups(&api, &write).await?;
-        let result = Run { api: &api, write: &write, declared: &declared }.rehearse(true).await?;
+        let result = Run { api: &api, write: &write, declared: &declared }.dry_run(true).await?;
         declared.check_planned(&result)?;
         return Ok(Json(ApplyResult { dry_run: true, ..result }));
     }

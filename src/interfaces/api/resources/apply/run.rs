@@ -1,4 +1,4 @@
-//! Rehearses a declared state on a copy of the fleet, and then reaches it step by step.
+//! Makes a dry run of a declared state on a copy of the fleet, and then reaches it step by step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::http::extract::WriteRequest;
 use crate::http::idempotency;
 use crate::http::problem::{Code, Problem};
 use crate::http::replay::replay_change;
-use crate::http::run_change::{NotMade, Ran, run_change};
+use crate::http::run_change::{ChangeOutcome, NotApplied, run_change};
 use crate::resources::configurations::delete_configuration;
 
 /// The comment on a request that is withdrawn.
@@ -36,7 +36,7 @@ pub(super) struct Run<'a> {
 
 impl Run<'_> {
     /// Returns what the request would do, with the replays of its groups if `with_replays` is set.
-    pub(super) async fn rehearse(&self, with_replays: bool) -> Result<ApplyResult, Problem> {
+    pub(super) async fn dry_run(&self, with_replays: bool) -> Result<ApplyResult, Problem> {
         let context = self.api.change_context_for(self.write.step_origin(), self.write.caller.role);
         let start = self.api.backend.view();
         let mut others = ApplyResult::default();
@@ -106,32 +106,32 @@ impl Run<'_> {
     }
 
     /// Makes the changes. If some need approval, the others are still made, and the error has the first request.
-    pub(super) async fn perform(&self) -> Result<ApplyResult, NotMade> {
+    pub(super) async fn perform(&self) -> Result<ApplyResult, NotApplied> {
         let mut others = ApplyResult::default();
         let mut requests = Vec::new();
         if self.declared.has_several_steps(&self.api.backend.view().fleet) {
             self.api.backend.read_barrier().await?;
-            let rehearsed = self.rehearse(false).await?;
-            self.declared.check_planned(&rehearsed)?;
+            let dry_run = self.dry_run(false).await?;
+            self.declared.check_planned(&dry_run)?;
             if let Some(change) =
-                rehearsed.changes.iter().find(|change| objects::needs_admin(change) && self.declared.role < Role::Admin)
+                dry_run.changes.iter().find(|change| objects::needs_admin(change) && self.declared.role < Role::Admin)
             {
                 let detail = format!("only an administrator can {} the {} {}", change.action, change.kind, change.name);
                 return Err(Problem::new(Code::Forbidden, detail).into());
             }
             self.write_objects(Phase::Before, &mut others).await?;
-            if rehearsed.secrets_effect.is_some()
+            if dry_run.secrets_effect.is_some()
                 && let Some(secrets) = &self.declared.secrets
             {
                 match run_change(self.api, &self.step("secrets"), secrets, false).await {
-                    Ok(Ran::Made(made)) => others.secrets_effect = Some(made.effect),
-                    Ok(Ran::Tried(..)) => {}
+                    Ok(ChangeOutcome::Applied(applied)) => others.secrets_effect = Some(applied.effect),
+                    Ok(ChangeOutcome::DryRun(..)) => {}
                     // Without the values, new files would hold those of the old ones.
-                    Err(NotMade::Requested(request)) if secrets.left_out.is_empty() => requests.push(request),
+                    Err(NotApplied::Requested(request)) if secrets.left_out.is_empty() => requests.push(request),
                     Err(failed) => return Err(failed),
                 }
             }
-            let secrets = rehearsed.changes.into_iter().filter(|change| change.kind == PlannedKind::Secret);
+            let secrets = dry_run.changes.into_iter().filter(|change| change.kind == PlannedKind::Secret);
             let listed = self.declared.state.secrets.len();
             let count = others.changes.len();
             others.changes.extend(secrets);
@@ -139,13 +139,13 @@ impl Run<'_> {
         }
         let mut result = ApplyResult::default();
         match run_change(self.api, self.write, self.declared, false).await {
-            Ok(Ran::Made(made)) => {
-                let report = made.report.unwrap_or_else(|| self.declared.left_to_prune(self.api));
-                result = self.delete_pruned(ApplyResult { effect: made.effect, ..report }).await?;
+            Ok(ChangeOutcome::Applied(applied)) => {
+                let report = applied.report.unwrap_or_else(|| self.declared.left_to_prune(self.api));
+                result = self.delete_pruned(ApplyResult { effect: applied.effect, ..report }).await?;
                 self.write_objects(Phase::After, &mut others).await?;
             }
-            Ok(Ran::Tried(..)) => {}
-            Err(NotMade::Requested(request)) => requests.push(request),
+            Ok(ChangeOutcome::DryRun(..)) => {}
+            Err(NotApplied::Requested(request)) => requests.push(request),
             Err(failed) => return Err(failed),
         }
         let mut result = join(others, result);
@@ -163,7 +163,7 @@ impl Run<'_> {
             }
         }
         self.note_groups(&fleet, &mut result);
-        requests.into_iter().next().map_or(Ok(result), |first| Err(NotMade::Requested(first)))
+        requests.into_iter().next().map_or(Ok(result), |first| Err(NotApplied::Requested(first)))
     }
 
     async fn plan_objects(
@@ -181,7 +181,7 @@ impl Run<'_> {
     async fn write_objects(&self, phase: Phase, result: &mut ApplyResult) -> Result<(), Problem> {
         let context = self.api.change_context(self.write.step_origin());
         let (_, proposals) = self.plan_objects(&context, self.api.backend.view(), phase, result).await?;
-        // Someone may have changed an object since the rehearsal found it as declared.
+        // Someone may have changed an object since the dry run found it as declared.
         if self.declared.role < Role::Admin && result.changes.iter().any(objects::needs_admin) {
             return Err(Problem::new(Code::Forbidden, "only an administrator can change these objects"));
         }

@@ -16,7 +16,7 @@ use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::route::Route;
-use crate::http::run_change::{NotMade, Plannable, Ran, run_change};
+use crate::http::run_change::{ChangeOutcome, NotApplied, Plannable, run_change};
 
 /// The maximum number of teams that are skipped. The change is planned again for each.
 const SKIPPED_TEAMS_MAX: usize = 16;
@@ -80,15 +80,15 @@ async fn roll_out(
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
-) -> Result<Json<MovedGroups>, NotMade> {
+) -> Result<Json<MovedGroups>, NotApplied> {
     let NewestRollout { allow_missing, expected_drop } = write.json()?;
     let mut request = RequestedChange::new(Vec::new(), &query)?.expecting(expected_drop)?;
     request.safeguards.on_missing = OnMissing::of(allow_missing);
     let change = ToNewest { name, request };
     let dry_run = query.is_dry_run();
     let (effect, report) = match run_change(&api, &write, &change, dry_run).await? {
-        Ran::Tried(planned, report) => (planned.effect, Some(report)),
-        Ran::Made(made) => (made.effect, made.report),
+        ChangeOutcome::DryRun(planned, report) => (planned.effect, Some(report)),
+        ChangeOutcome::Applied(applied) => (applied.effect, applied.report),
     };
     let (version, groups) = match report {
         Some(report) => report,

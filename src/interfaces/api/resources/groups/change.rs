@@ -23,7 +23,7 @@ use crate::http::extract::{PathParams, QueryParams, WriteRequest, invalid_parame
 use crate::http::precondition;
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::find_group;
-use crate::http::run_change::{NotMade, Ran, run_change};
+use crate::http::run_change::{ChangeOutcome, NotApplied, run_change};
 use crate::resources::secret_guessing::{authorize_change, group_selectors};
 
 /// `PUT /groups/{name}`.
@@ -32,7 +32,7 @@ pub(super) async fn put(
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
-) -> Result<Response, NotMade> {
+) -> Result<Response, NotApplied> {
     let name = validate_name(&name, "/path/name")?;
     let mut body: PutGroup = write.json()?;
     authorize_change(&api, group_selectors(&body, ""), write.caller.role).await?;
@@ -64,13 +64,15 @@ pub(super) async fn delete(
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
-) -> Result<Response, NotMade> {
+) -> Result<Response, NotApplied> {
     let name: Arc<str> = name.into();
     let edit = Edit::DeleteGroup { name: Arc::clone(&name), revision: expected_revision(&api, &write, &name)? };
     let request = RequestedChange::new(vec![edit], &query)?;
     Ok(match run_change(&api, &write, &request, query.is_dry_run()).await? {
-        Ran::Tried(planned, ()) => Json(DeleteDryRun { dry_run: true, effect: planned.effect, name }).into_response(),
-        Ran::Made(_) => StatusCode::NO_CONTENT.into_response(),
+        ChangeOutcome::DryRun(planned, ()) => {
+            Json(DeleteDryRun { dry_run: true, effect: planned.effect, name }).into_response()
+        }
+        ChangeOutcome::Applied(_) => StatusCode::NO_CONTENT.into_response(),
     })
 }
 
@@ -80,7 +82,7 @@ pub(super) async fn lift(
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
-) -> Result<Response, NotMade> {
+) -> Result<Response, NotApplied> {
     let Lift { expected_drop } = if write.body.is_empty() { Lift::default() } else { write.json()? };
     let edit = Edit::Lift { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)? };
     let request = RequestedChange::new(vec![edit], &query)?.expecting(expected_drop)?;
@@ -93,7 +95,7 @@ pub(super) async fn revert(
     PathParams(name): PathParams<String>,
     QueryParams(RevertQuery { dry_run, max_affected, to, to_revision, comment, emergency }): QueryParams<RevertQuery>,
     write: WriteRequest,
-) -> Result<Response, NotMade> {
+) -> Result<Response, NotApplied> {
     let to = match (to, to_revision) {
         (Some(_), Some(_)) => return Err(invalid_parameter("to_revision", "cannot be combined with to").into()),
         (None, Some(number)) => {
@@ -132,25 +134,31 @@ fn expected_revision(api: &Api, write: &WriteRequest, name: &str) -> Result<Opti
 }
 
 /// Responds with the changed group and the effect of the change.
-async fn group_response(api: &Api, write: &WriteRequest, name: &str, ran: Ran<()>) -> Result<Response, Problem> {
+async fn group_response(
+    api: &Api,
+    write: &WriteRequest,
+    name: &str,
+    outcome: ChangeOutcome<()>,
+) -> Result<Response, Problem> {
     let role = write.caller.role;
     let unknown = || Rejection::UnknownGroup(name.into());
-    match ran {
-        Ran::Tried(mut planned, ()) => {
+    match outcome {
+        ChangeOutcome::DryRun(mut planned, ()) => {
             let group = planned.after.fleet.group(name).ok_or_else(unknown)?;
             let body = detailed_body(api, &planned.after, group, planned.counts.take(), role).await;
             let body = rest::Group { applied_index: None, dry_run: Some(true), effect: Some(planned.effect), ..body };
             Ok(Json(body).into_response())
         }
-        Ran::Made(made) => {
+        ChangeOutcome::Applied(applied) => {
             let view = api.backend.view();
             // An outcome has no variables and no temporary parts, because it is stored.
             let variables = view.fleet.variables(name).clone();
             let temporary = view.fleet.group(name).map(|group| group.temporary.clone()).unwrap_or_default();
-            let group = Group { variables, temporary, ..Arc::unwrap_or_clone(made.outcome.group.ok_or_else(unknown)?) };
-            let body = detailed_body(api, &view, &group, made.counts, role).await;
-            let status = if made.outcome.created { StatusCode::CREATED } else { StatusCode::OK };
-            Ok(with_etag(status, rest::Group { effect: Some(made.effect), ..body }))
+            let group =
+                Group { variables, temporary, ..Arc::unwrap_or_clone(applied.outcome.group.ok_or_else(unknown)?) };
+            let body = detailed_body(api, &view, &group, applied.counts, role).await;
+            let status = if applied.outcome.created { StatusCode::CREATED } else { StatusCode::OK };
+            Ok(with_etag(status, rest::Group { effect: Some(applied.effect), ..body }))
         }
     }
 }

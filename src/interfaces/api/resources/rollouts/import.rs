@@ -31,7 +31,7 @@ use crate::http::auth::grant::InvitedCluster;
 use crate::http::backend::View;
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
-use crate::http::run_change::{NotMade, Plannable, run_change, stage_files};
+use crate::http::run_change::{NotApplied, Plannable, run_change, stage_files};
 
 /// The maximum number of configurations that one invited cluster may store.
 const CONFIGURATIONS_MAX: usize = 100;
@@ -44,7 +44,7 @@ pub(crate) async fn import(
     invited: InvitedCluster,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
-) -> Result<Response, NotMade> {
+) -> Result<Response, NotApplied> {
     let ExportedRollout { rollout, team, hash, files } = write.json()?;
     let query = query.with_max_affected(rollout.max_affected);
     let query = query.with_plan_overrides(rollout.now.clone(), rollout.replaces.clone());

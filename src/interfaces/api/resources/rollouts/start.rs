@@ -16,7 +16,7 @@ use super::current_body;
 use crate::Api;
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::Problem;
-use crate::http::run_change::{NotMade, Ran, run_change};
+use crate::http::run_change::{ChangeOutcome, NotApplied, run_change};
 use crate::resources::regions;
 use crate::resources::secret_guessing::{authorize_change, stage_selectors};
 
@@ -25,7 +25,7 @@ pub(super) async fn start(
     State(api): State<Api>,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
-) -> Result<Response, NotMade> {
+) -> Result<Response, NotApplied> {
     let form: NewRollout = write.json()?;
     let query = query.with_max_affected(form.max_affected).with_plan_overrides(form.now.clone(), form.replaces.clone());
     let query = query.with_emergency(form.emergency.clone());
@@ -40,12 +40,12 @@ pub(super) async fn start(
 }
 
 /// Responds with the rollout that has started, or with its preview.
-pub(super) async fn start_response(api: &Api, ran: Ran<()>) -> Result<Response, Problem> {
-    match ran {
-        Ran::Tried(planned, ()) => Ok(Json(preview::of(*planned).await?).into_response()),
-        Ran::Made(made) => {
-            let id = made.outcome.rollout.ok_or(Rejection::KeyReused)?;
-            let body = Rollout { effect: Some(made.effect), ..current_body(api, id)? };
+pub(super) async fn start_response(api: &Api, outcome: ChangeOutcome<()>) -> Result<Response, Problem> {
+    match outcome {
+        ChangeOutcome::DryRun(planned, ()) => Ok(Json(preview::of(*planned).await?).into_response()),
+        ChangeOutcome::Applied(applied) => {
+            let id = applied.outcome.rollout.ok_or(Rejection::KeyReused)?;
+            let body = Rollout { effect: Some(applied.effect), ..current_body(api, id)? };
             let location = [(header::LOCATION, SHOW_ROLLOUT.at([&body.id]).request.path)];
             Ok((StatusCode::CREATED, location, Json(body)).into_response())
         }

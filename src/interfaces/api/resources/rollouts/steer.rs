@@ -11,7 +11,7 @@ use super::{body_in, current_body, parse_id, rollout_body};
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::Problem;
-use crate::http::run_change::{NotMade, Ran, run_change};
+use crate::http::run_change::{ChangeOutcome, NotApplied, run_change};
 
 /// `POST /rollouts/{id}/pause`: stops offering the version to more agents.
 pub(super) async fn pause(
@@ -48,13 +48,13 @@ pub(super) async fn rollback(
     PathParams(id): PathParams<String>,
     QueryParams(query): QueryParams<RollbackQuery>,
     write: WriteRequest,
-) -> Result<Json<Rollout>, NotMade> {
+) -> Result<Json<Rollout>, NotApplied> {
     let id = parse_id(&id)?;
     let request =
         RequestedChange { change: change(&write, id, RolloutCommand::RollBack), ..RequestedChange::default() };
     let (body, effect) = match run_change(&api, &write, &request, query.dry_run == Some(true)).await? {
-        Ran::Tried(planned, ()) => (body_in(&api, &planned.after, id)?, planned.effect),
-        Ran::Made(made) => (current_body(&api, id)?, made.effect),
+        ChangeOutcome::DryRun(planned, ()) => (body_in(&api, &planned.after, id)?, planned.effect),
+        ChangeOutcome::Applied(applied) => (current_body(&api, id)?, applied.effect),
     };
     Ok(Json(Rollout { effect: Some(effect), ..body }))
 }

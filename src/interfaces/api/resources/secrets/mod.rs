@@ -33,7 +33,7 @@ use crate::http::paging::Paged;
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{OPERATOR, Route, VIEWER};
-use crate::http::run_change::{NotMade, Plannable, Ran, run_change};
+use crate::http::run_change::{ChangeOutcome, NotApplied, Plannable, run_change};
 
 pub(super) const RESOURCE: Resource = Resource {
     tag: "secrets",
@@ -117,7 +117,7 @@ async fn put(
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
-) -> Result<(StatusCode, Json<rest::Secret>), NotMade> {
+) -> Result<(StatusCode, Json<rest::Secret>), NotApplied> {
     let name = validate_name(&name, "/path/name")?;
     let is_dry_run = query.is_dry_run();
     let request = SecretRequest::one(name, parse(&write, "the body")?, query)?;
@@ -130,7 +130,7 @@ async fn put_several(
     State(api): State<Api>,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
-) -> Result<Json<ChangedSecrets>, NotMade> {
+) -> Result<Json<ChangedSecrets>, NotApplied> {
     let is_dry_run = query.is_dry_run();
     let request = SecretRequest::several(parse(&write, "the body needs the map secrets, in which each name")?, query)?;
     Ok(Json(store(&api, write, &request, is_dry_run).await?.0))
@@ -150,13 +150,13 @@ async fn store(
     mut write: WriteRequest,
     request: &SecretRequest,
     is_dry_run: bool,
-) -> Result<(ChangedSecrets, bool), NotMade> {
+) -> Result<(ChangedSecrets, bool), NotApplied> {
     if !is_dry_run {
         key::prepare_to_encrypt(api, &mut write).await?;
     }
     let (view, effect, is_new) = match run_change(api, &write, request, is_dry_run).await? {
-        Ran::Tried(planned, _) => (planned.after, planned.effect, false),
-        Ran::Made(made) => (api.backend.view(), made.effect, made.report == Some(true)),
+        ChangeOutcome::DryRun(planned, _) => (planned.after, planned.effect, false),
+        ChangeOutcome::Applied(applied) => (api.backend.view(), applied.effect, applied.report == Some(true)),
     };
     let items = request.names().map(|(team, name)| find(&view.fleet, team, name)).collect::<Result<_, _>>()?;
     Ok((ChangedSecrets { items, dry_run: is_dry_run.then_some(true), effect }, is_new))
@@ -167,7 +167,7 @@ async fn delete(
     PathParams(name): PathParams<String>,
     QueryParams(SecretQuery { team }): QueryParams<SecretQuery>,
     write: WriteRequest,
-) -> Result<StatusCode, NotMade> {
+) -> Result<StatusCode, NotApplied> {
     run_change(&api, &write, &RequestedChange::from(Edit::DeleteSecret { name: name.into(), team }), false).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -189,8 +189,8 @@ pub(super) async fn run(context: &CommandContext, args: NewArgs) -> Result<(), C
         let value = Some(read_key(&path)?);
         let hosts = file.secrets.get(&secret).cloned();
         let body = PutSecret { value, hosts, revoke_old: false, team: team.clone() };
-        let trial = ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() };
-        context.client.call(PUT_SECRET.at([&secret]).query(&trial).body(&body)).await?;
+        let dry_run = ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() };
+        context.client.call(PUT_SECRET.at([&secret]).query(&dry_run).body(&body)).await?;
         new_secrets.push((secret, body));
     }
     let mut made = Vec::new();
