@@ -1,8 +1,8 @@
 //! Judges the files of groups by policies, which are written in CEL. All functions are pure, and every evaluation has a
 //! budget. `docs/reference/policies.md` has the variables, and `docs/adr/2026-12-29-policies.md` the reasons.
 
+mod evaluator;
 mod expression;
-mod judge;
 mod scope;
 #[cfg(test)]
 mod tests;
@@ -16,8 +16,8 @@ use ampora_collector::yaml::SyntaxError;
 use ampora_fleet::records::{Policy, PolicyMode};
 use ampora_fleet::state::limits::DETAIL_BYTES_MAX;
 
+pub use self::evaluator::{Case, Facts, Files, PolicyEvaluator};
 use self::expression::{Expression, error_at_start};
-pub use self::judge::{Case, Facts, Files, Judge};
 pub use self::values::{change_value, described_group, group_value};
 
 /// The policies that come with Ampora.

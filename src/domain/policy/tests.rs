@@ -60,9 +60,9 @@ fn facts() -> Facts {
 
 /// Judges the change of a group's files from `had` to `wanted`.
 fn judged(policy: NewPolicy, facts: &Facts, had: &[&str], wanted: &[&str]) -> Option<Violation> {
-    let judge = Judge::new([Arc::new(parse("rule", policy).unwrap())]);
-    let mut case = judge.case(facts);
-    case.judge(&merged(wanted), || merged(had), true);
+    let evaluator = PolicyEvaluator::new([Arc::new(parse("rule", policy).unwrap())]);
+    let mut case = evaluator.case(facts);
+    case.evaluate(&merged(wanted), || merged(had), true);
     case.violations().pop()
 }
 

@@ -38,7 +38,7 @@ type CheckKey = (Vec<(ConfigHash, UsedSecrets, bool, FileRules)>, bool);
 enum Depth {
     /// Only the merge is judged, because other parts may be needed to complete the files.
     Merge,
-    /// The merged files are checked, apart from settings and addresses, because the values of variables are disguised.
+    /// The merged files are checked, apart from settings and addresses, because the values of variables are hidden.
     Structure,
     /// The merged files are checked.
     Files,
@@ -267,7 +267,7 @@ impl Check<'_, '_> {
         let is_done =
             if status == CombinationStatus::New { self.judged.contains(&key) } else { self.passed.contains_key(&key) };
         // A viewer's dry run lacks the variables, which may form endpoints and other settings.
-        let has_values = !layers.iter().any(|layer| self.renderer.disguises(layer));
+        let has_values = !layers.iter().any(|layer| self.renderer.hides_values_of(layer));
         let checks_secrets = has_values && layers.iter().any(|layer| !layer.source.secrets.is_empty());
         if layers.len() == 1 && !is_complete && !checks_secrets || is_done {
             return Ok(None);

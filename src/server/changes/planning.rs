@@ -100,7 +100,8 @@ impl ChangeContext<'_> {
         let switches = approval::switches(&comparison, &impact, is_reviewed);
         let additions =
             content::describe(self.bodies, &comparison, &switches, &request.new_files, values, &mut effect).await;
-        effect.policies = policies::judge_change(self, &comparison, (&impact, &additions), &request.new_files).await?;
+        effect.policies =
+            policies::evaluate_change(self, &comparison, (&impact, &additions), &request.new_files).await?;
         if effect.policies.iter().any(|violation| violation.denies) {
             return Err(ChangeError::PolicyDenied(
                 effect.policies.into_iter().filter(|violation| violation.denies).collect(),

@@ -7,7 +7,7 @@ use ampora_fleet::selector::Selector;
 
 /// The layers that one possible agent has without a change, and with it.
 #[derive(Clone)]
-pub(crate) struct Step {
+pub(crate) struct LayerChange {
     /// `None` if there is no earlier release.
     pub(crate) had: Option<Vec<Layer>>,
     pub(crate) wanted: Vec<Layer>,
@@ -15,7 +15,10 @@ pub(crate) struct Step {
 
 /// Returns the steps from an earlier form of a group with one of its releases to a later one. Returns `None` if there are
 /// more than [`Selector::SETS_MAX`].
-pub(crate) fn steps(earlier: Option<(&Group, &Release)>, (group, release): (&Group, &Release)) -> Option<Vec<Step>> {
+pub(crate) fn steps(
+    earlier: Option<(&Group, &Release)>,
+    (group, release): (&Group, &Release),
+) -> Option<Vec<LayerChange>> {
     let releases = earlier.map(|(_, release)| release).into_iter().chain([release]);
     let parts = releases
         .flat_map(|release| release.reference.parts())
@@ -41,7 +44,7 @@ pub(crate) fn steps(earlier: Option<(&Group, &Release)>, (group, release): (&Gro
             );
             layers
         };
-        Step { had: earlier.map(layers), wanted: layers((group, release)) }
+        LayerChange { had: earlier.map(layers), wanted: layers((group, release)) }
     });
     Some(steps.collect())
 }

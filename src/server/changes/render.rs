@@ -354,7 +354,7 @@ impl<'a> Renderer<'a> {
     }
 
     /// Returns `true` if [`Self::read_layers`] gives a layer other text than agents get.
-    pub(crate) fn disguises(&self, layer: &Layer) -> bool {
+    pub(crate) fn hides_values_of(&self, layer: &Layer) -> bool {
         self.context.hides_secrets && layer.source.hash != layer.source.template
     }
 

@@ -25,7 +25,7 @@ pub(crate) use self::routes::{NewRoutes, new_routes};
 use crate::content::{Additions, Values, describe};
 use crate::effect::Comparison;
 use crate::planning::measure;
-use crate::policies::judge_change;
+use crate::policies::evaluate_change;
 use crate::render::Renderer;
 use crate::{ChangeContext, ChangeError, Planned};
 
@@ -83,7 +83,7 @@ impl ChangeContext<'_> {
             let routes = new_routes(&mut renderer, &comparison).await;
             let switches = switches(&comparison, &impact, true);
             let additions = describe(self.bodies, &comparison, &switches, &no_files, Values::Shown, &mut effect).await;
-            effect.policies = judge_change(self, &comparison, (&impact, &additions), &no_files).await?;
+            effect.policies = evaluate_change(self, &comparison, (&impact, &additions), &no_files).await?;
             // The warnings of the checks depend on nothing that can change while the request is open.
             let warnings: Vec<_> = stored.notes.iter().filter(|note| !effect.notes.contains(note)).cloned().collect();
             effect.notes.extend(warnings);

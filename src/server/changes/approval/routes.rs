@@ -14,7 +14,7 @@ use ampora_fleet::records::{Approval, FileRules, Group};
 use ampora_ids::ConfigHash;
 
 use crate::effect::Comparison;
-use crate::possible::{self, Step};
+use crate::possible::{self, LayerChange};
 use crate::render::Renderer;
 
 /// The routes that a change adds to each protected group with new files. A group whose files cannot be read is missing.
@@ -53,7 +53,9 @@ impl Reader<'_, '_> {
         for (index, reference) in new.releases().enumerate() {
             let release = comparison.after.release(reference.id)?;
             let earlier = if index == 0 { assigned } else { Some(release) };
-            for Step { had, wanted } in possible::steps(earlier.map(|earlier| (old, &**earlier)), (new, release))? {
+            for LayerChange { had, wanted } in
+                possible::steps(earlier.map(|earlier| (old, &**earlier)), (new, release))?
+            {
                 if had.as_ref() == Some(&wanted) {
                     continue;
                 }

@@ -16,11 +16,11 @@ use ampora_proto::config::Files;
 use ampora_rollouts::impact::PartSet;
 use futures_util::future::BoxFuture;
 
-pub(crate) use self::of_change::{audit_edits, judge_change};
-use self::reader::{Dossier, Reader};
+pub(crate) use self::of_change::{audit_edits, evaluate_change};
+use self::reader::{PolicyInput, Reader};
 use crate::drafts::{Draft, JUDGED_MAX};
 use crate::in_use::{Members, layers_of, stored};
-use crate::possible::{self, Step};
+use crate::possible::{self, LayerChange};
 use crate::{Bodies, ChangeError, hidden};
 
 /// Returns the violations of some policies by the revisions that some groups run or are rolling out. None of them denies
@@ -40,12 +40,12 @@ pub fn present_violations<'a>(
         let mut found = Vec::new();
         for group in groups {
             if reader.reaches(group) {
-                let mut dossier = Dossier::new(facts(group));
+                let mut input = PolicyInput::new(facts(group));
                 if let Some(release) = fleet.target_release(group).and_then(|target| stored(fleet, target)) {
-                    dossier.add(possible::steps(None, (group, &release)), &in_use(fleet, group, &release).await);
+                    input.add(possible::steps(None, (group, &release)), &in_use(fleet, group, &release).await);
                 }
                 found.extend(
-                    reader.judge(dossier).await?.into_iter().map(|violation| Violation { denies: false, ..violation }),
+                    reader.evaluate(input).await?.into_iter().map(|violation| Violation { denies: false, ..violation }),
                 );
             }
         }
@@ -71,8 +71,8 @@ pub fn violations_of_draft<'a>(
         let new_files = BTreeMap::from([(hash, draft.files.clone())]);
         let mut reader = Reader::new(bodies, &new_files, fleet.policies(None).cloned().collect(), draft.hides_secrets);
         let of_team = Facts { team: fleet.scope().cloned(), ..Facts::default() };
-        let mut dossier =
-            Dossier::new(group.map_or(of_team, |group| Facts {
+        let mut input =
+            PolicyInput::new(group.map_or(of_team, |group| Facts {
                 earlier: Some(group_value(group, group.collector())),
                 ..facts(group)
             }));
@@ -89,14 +89,14 @@ pub fn violations_of_draft<'a>(
                 let layer = |layer: &Layer| {
                     if is_replaced(layer) { Layer { overrides: layer.overrides, ..own.clone() } } else { layer.clone() }
                 };
-                steps.push(Step { wanted: had.iter().map(layer).collect(), had: Some(had) });
+                steps.push(LayerChange { wanted: had.iter().map(layer).collect(), had: Some(had) });
             }
         }
         steps.truncate(JUDGED_MAX);
-        steps.extend(steps.is_empty().then(|| Step { had: None, wanted: vec![own] }));
+        steps.extend(steps.is_empty().then(|| LayerChange { had: None, wanted: vec![own] }));
         // A draft may still lack what another part adds, so no combination counts as one in use.
-        dossier.add(Some(steps), &[]);
-        reader.judge(dossier).await
+        input.add(Some(steps), &[]);
+        reader.evaluate(input).await
     })
 }
 

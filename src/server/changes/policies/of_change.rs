@@ -13,17 +13,17 @@ use ampora_policy::{Facts, change_value, group_value};
 use ampora_proto::config::Files;
 use ampora_rollouts::impact::Impact;
 
-use super::reader::{Dossier, Reader};
+use super::reader::{PolicyInput, Reader};
 use super::{facts, in_use};
 use crate::content::Additions;
 use crate::effect::Comparison;
 use crate::in_use::stored;
-use crate::possible::{self, Step};
+use crate::possible::{self, LayerChange};
 use crate::{ChangeContext, ChangeError};
 
 /// Returns the policies that the changed groups break, those that deny the change first. Nothing is judged that only
 /// returns to the revision just before, or only has new values of secrets.
-pub(crate) async fn judge_change(
+pub(crate) async fn evaluate_change(
     context: &ChangeContext<'_>,
     comparison: &Comparison<'_>,
     (impact, additions): (&Impact, &Additions),
@@ -47,18 +47,18 @@ pub(crate) async fn judge_change(
         let change = Some(change(context, &group.name, impact, additions));
         let facts = Facts { change, earlier: old.map(|old| earlier_value(old, group)), ..facts(group) };
         let is_edited = facts.earlier != facts.group;
-        let mut dossier = Dossier::new(facts);
+        let mut input = PolicyInput::new(facts);
         let has_steps = if labelled.is_empty() {
-            add_steps_of_group(&mut dossier, comparison, (old, group), is_edited).await
+            add_steps_of_group(&mut input, comparison, (old, group), is_edited).await
         } else {
             let steps = labelled.iter().flat_map(|agent| steps_of_agent(comparison, group, agent, old.is_some()));
             let steps: Vec<_> = steps.filter(|step| !keeps_files(step)).collect();
             let wanted = Vec::from_iter(steps.iter().map(|step| step.wanted.clone()));
-            dossier.add(Some(steps), &wanted);
+            input.add(Some(steps), &wanted);
             !wanted.is_empty()
         };
         if has_steps || is_edited {
-            found.extend(reader.judge(dossier).await?);
+            found.extend(reader.evaluate(input).await?);
         }
     }
     found.sort_by_key(|violation| !violation.denies);
@@ -90,7 +90,7 @@ fn change(context: &ChangeContext<'_>, group: &Arc<str>, impact: &Impact, additi
 
 /// Adds the combinations of each release that a group gives out or can return to. Returns `true` if any has new files.
 async fn add_steps_of_group(
-    dossier: &mut Dossier,
+    input: &mut PolicyInput,
     comparison: &Comparison<'_>,
     (old, new): (Option<&Group>, &Group),
     is_edited: bool,
@@ -110,12 +110,12 @@ async fn add_steps_of_group(
     }
     let others = others.into_iter().filter(|release| release.id != target.reference.id);
     let others: Vec<_> = others.filter_map(|release| stored(after, release)).collect();
-    dossier.facts.keeps_files = !has_new_parts && had.is_some_and(|had| has_same_parts(had, &target));
-    if dossier.facts.keeps_files && !is_edited {
+    input.facts.keeps_files = !has_new_parts && had.is_some_and(|had| has_same_parts(had, &target));
+    if input.facts.keeps_files && !is_edited {
         return false;
     }
     for (had, release) in [(had, &target)].into_iter().chain(others.iter().map(|other| (Some(other), other))) {
-        dossier.add(possible::steps(old.zip(had), (new, release)), &in_use(after, new, release).await);
+        input.add(possible::steps(old.zip(had), (new, release)), &in_use(after, new, release).await);
     }
     true
 }
@@ -125,16 +125,16 @@ fn has_same_parts(old: &Release, new: &Release) -> bool {
     let [old_selectors, selectors] =
         [old, new].map(|release| release.reference.parts().iter().map(|part| &part.selector));
     let [had, wanted] = [old, new].map(|release| Layer::of_release(release, |_, _| true));
-    old_selectors.eq(selectors) && keeps_files(&Step { had: Some(had), wanted })
+    old_selectors.eq(selectors) && keeps_files(&LayerChange { had: Some(had), wanted })
 }
 
-fn keeps_files(Step { had, wanted }: &Step) -> bool {
+fn keeps_files(LayerChange { had, wanted }: &LayerChange) -> bool {
     let key = |layer: &Layer| (layer.source.hash, layer.overrides, layer.source.rules);
     had.as_ref().is_some_and(|had| had.iter().map(key).eq(wanted.iter().map(key)))
 }
 
 /// Returns the steps of an agent that gets other labels, for each release that it may get in its group.
-fn steps_of_agent(comparison: &Comparison<'_>, group: &Group, agent: &AgentRecord, stays: bool) -> Vec<Step> {
+fn steps_of_agent(comparison: &Comparison<'_>, group: &Group, agent: &AgentRecord, stays: bool) -> Vec<LayerChange> {
     let Comparison { before, after, .. } = *comparison;
     let releases =
         after.target_release(group).into_iter().chain(&group.settled).filter_map(|release| stored(after, release));
@@ -147,7 +147,7 @@ fn steps_of_agent(comparison: &Comparison<'_>, group: &Group, agent: &AgentRecor
             layers.extend(temporary.map(|temporary| Layer::of_temporary(temporary)));
             layers
         };
-        steps.push(Step {
+        steps.push(LayerChange {
             had: if stays { before.agent(agent.uid).map(|earlier| layers(earlier)) } else { None },
             wanted: layers(agent),
         });

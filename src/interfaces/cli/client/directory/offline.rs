@@ -10,7 +10,7 @@ use ampora_collector::parts::{self, MergeError, Part};
 use ampora_collector::variables;
 use ampora_fleet::records::FileRules;
 use ampora_fleet::selector::Selector;
-use ampora_policy::{Facts, Files as Judged, Judge, described_group};
+use ampora_policy::{Facts, Files as Judged, PolicyEvaluator, described_group};
 use ampora_proto::config::{File, Files};
 
 use super::layout::{self, Layout, POLICIES, Paths};
@@ -32,9 +32,9 @@ pub(in crate::client) struct Judgment {
 }
 
 impl Judgment {
-    fn add(&mut self, judge: &Judge, facts: &Facts, combinations: impl Iterator<Item = (Judged, bool)>) {
-        let mut case = judge.case(facts);
-        combinations.for_each(|(files, is_in_use)| case.judge(&files, || Judged::None, is_in_use));
+    fn add(&mut self, evaluator: &PolicyEvaluator, facts: &Facts, combinations: impl Iterator<Item = (Judged, bool)>) {
+        let mut case = evaluator.case(facts);
+        combinations.for_each(|(files, is_in_use)| case.evaluate(&files, || Judged::None, is_in_use));
         let needed = if facts.group.is_some() { "a change" } else { "a group or a change" };
         self.not_checked.extend(case.unjudged.iter().map(|name| format!("the policy {name}, which reads {needed}")));
         self.violations.extend(case.violations());
@@ -58,7 +58,7 @@ pub(in crate::client) fn judge_files(directory: &Path, files: &Files) -> Result<
 pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliError> {
     let directory = if directory.ends_with(POLICIES) { &directory.join("..") } else { directory };
     let Reading { layout, request, .. } = Reading::of(directory, None)?;
-    let judge = parse(directory, request.policies, &layout.objects[POLICIES])?;
+    let evaluator = parse(directory, request.policies, &layout.objects[POLICIES])?;
     let mut judgment = Judgment::default();
     for (name, group) in &request.groups {
         let plan =
@@ -76,7 +76,7 @@ pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliE
         let value = Some(described_group([name, team, selector, approval, plan], collector));
         let facts = Facts { name: name.as_str().into(), team: group.team.clone(), group: value, ..Facts::default() };
         match read_layers(&layout, group, &layout.groups[name])? {
-            Some(layers) => judgment.add(&judge, &facts, combinations(&layers).into_iter()),
+            Some(layers) => judgment.add(&evaluator, &facts, combinations(&layers).into_iter()),
             None => {
                 judgment.not_checked.insert(format!("the group {name}, whose files are not all in the directory"));
             }
@@ -119,7 +119,11 @@ pub(in crate::client) fn merged_files(
     Ok(Some((name.to_owned(), merged.files)))
 }
 
-fn parse(directory: &Path, policies: BTreeMap<String, NewPolicy>, paths: &Paths) -> Result<Judge, ClientError> {
+fn parse(
+    directory: &Path,
+    policies: BTreeMap<String, NewPolicy>,
+    paths: &Paths,
+) -> Result<PolicyEvaluator, ClientError> {
     if policies.is_empty() {
         return Err(invalid(directory, "there are no policies"));
     }
@@ -129,7 +133,7 @@ fn parse(directory: &Path, policies: BTreeMap<String, NewPolicy>, paths: &Paths)
             ClientError::InvalidFiles(error_at(&paths[&name], Some(position), format!("{field}, {error}")))
         })
     });
-    Ok(Judge::new(parsed.collect::<Result<Vec<_>, _>>()?))
+    Ok(PolicyEvaluator::new(parsed.collect::<Result<Vec<_>, _>>()?))
 }
 
 /// The configuration or a part of a group, with its variables filled in.

@@ -24,7 +24,7 @@ use crate::{change_value, mode_name};
 const SUSPECTS_MAX: usize = 256;
 
 /// Some policies. Each is parsed when a group first needs it, and has one budget for all groups.
-pub struct Judge {
+pub struct PolicyEvaluator {
     rules: Vec<Rule>,
 }
 
@@ -110,8 +110,8 @@ impl Files {
     }
 }
 
-impl Judge {
-    /// Creates a judge.
+impl PolicyEvaluator {
+    /// Creates an evaluator.
     pub fn new(policies: impl IntoIterator<Item = Arc<Policy>>) -> Self {
         Self { rules: policies.into_iter().map(|policy| Rule { policy, parsed: OnceLock::new() }).collect() }
     }
@@ -194,7 +194,7 @@ impl<'a> Case<'a> {
 
     /// Judges the files of one combination of parts. `had` returns the files that the same members have without the
     /// change. Unless `is_in_use` is set, files with which no collector would start are not blamed.
-    pub fn judge(&mut self, files: &Files, had: impl FnOnce() -> Files, is_in_use: bool) {
+    pub fn evaluate(&mut self, files: &Files, had: impl FnOnce() -> Files, is_in_use: bool) {
         // Incomplete files may have been excused, so completing them must not make their violations old ones.
         let baseline = || Some(had()).filter(|had| !had.are_incomplete() || files.are_incomplete());
         let new = LazyCell::new(|| files.read());
