@@ -23,7 +23,7 @@ pub mod synopsis;
 pub mod template;
 pub mod topology;
 mod tree;
-pub mod trial;
+pub mod validation;
 pub mod variables;
 pub mod yaml;
 

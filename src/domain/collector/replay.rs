@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::destinations;
 use crate::pipelines::{self, Pipeline, type_of};
 use crate::tree::YamlNode;
-use crate::trial::document;
+use crate::validation::document;
 
 /// The value of every secret in a replay, and of labels that are not known.
 pub const PLACEHOLDER: &str = "ampora-placeholder";

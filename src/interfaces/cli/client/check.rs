@@ -4,7 +4,7 @@
 mod in_use;
 mod merged;
 mod program;
-mod trials;
+mod validator;
 
 use std::path::PathBuf;
 
@@ -96,7 +96,7 @@ pub(super) fn run(
     process: &ProcessContext,
 ) -> Result<(), CliError> {
     if let Some(path) = args.with.take() {
-        return trials::run(path, args, connection, process);
+        return validator::run(path, args, connection, process);
     }
     if args.files.is_empty()
         && let Some(directory) = &args.policies

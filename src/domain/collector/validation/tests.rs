@@ -1,4 +1,4 @@
-//! Tests of trials, with the output of collector 0.164.
+//! Tests of validations, with the output of collector 0.164.
 
 use ampora_proto::config::File;
 
@@ -54,10 +54,10 @@ fn decoding(errors: &str) -> String {
 /// Returns the findings after runs with these outputs, and the document for a further run.
 fn run(outputs: &[&str]) -> (Vec<Finding>, Option<String>) {
     let (files, environment) = (files(&[("", CONFIG)]), BTreeSet::new());
-    let mut trial = Trial::all(&files, &environment).remove(0).unwrap();
-    outputs.iter().for_each(|output| trial.refused(output));
-    let next = trial.next_document();
-    (trial.finish().findings, next)
+    let mut validation = Validation::all(&files, &environment).remove(0).unwrap();
+    outputs.iter().for_each(|output| validation.refused(output));
+    let next = validation.next_document();
+    (validation.finish().findings, next)
 }
 
 fn lines(findings: &[Finding]) -> Vec<(usize, &str)> {
@@ -86,7 +86,7 @@ fn each_error_of_decoding_has_its_line() {
 }
 
 #[test]
-fn complaints_that_the_host_may_resolve_are_warnings() {
+fn errors_that_the_host_may_resolve_are_warnings() {
     let (findings, next) = run(&["Error: exporters::otlp: address 1: missing port\n\
          exporters::otlp::sending_queue: `queue_size` must be positive\n\
          extensions::file_storage: directory must exist: stat /var/lib/queue: no such file or directory\n"]);
@@ -152,10 +152,10 @@ fn only_known_references_reach_the_collector() {
 }
 
 #[test]
-fn each_resource_of_the_bridge_is_a_trial_and_other_files_are_none() {
+fn each_resource_of_the_bridge_is_validated_and_other_files_are_not() {
     let environment = BTreeSet::new();
     let documents = |named: &[(&str, &str)]| -> Vec<_> {
-        Trial::all(&files(named), &environment).into_iter().map(|trial| trial?.next_document()).collect()
+        Validation::all(&files(named), &environment).into_iter().map(|validation| validation?.next_document()).collect()
     };
     let resources = [("a/b", "spec: {config: {receivers: {nop: }}}"), ("a/c", "kind: OpenTelemetryCollector")];
     assert_eq!(documents(&resources), [Some(r#"{"receivers": {"nop": null}}"#.to_owned()), None]);

@@ -1,4 +1,4 @@
-//! Splits the error output of `validate` into complaints, and finds the setting that each is about.
+//! Splits the output of `validate` into errors, and finds the setting that each is about.
 //!
 //! A collector prints no line numbers. It names settings in three ways, depending on how far it got:
 //!
@@ -23,7 +23,7 @@ const HEADING: &str = "decoding failed due to the following error(s):";
 const REPETITION: &str = "collector server run finished with error";
 
 /// One error of a collector.
-pub(super) struct Complaint<'a> {
+pub(super) struct ValidationError<'a> {
     pub(super) place: Located<'a>,
     pub(super) message: String,
     /// Whether the collector does not know the key, whatever its value is.
@@ -46,40 +46,40 @@ pub(super) fn is_about_decoding(output: &str) -> bool {
     output.contains(DECODING)
 }
 
-/// Returns at least one complaint. A complaint whose setting cannot be found is placed at the root.
-pub(super) fn read<'a>(output: &str, root: &'a YamlNode) -> Vec<Complaint<'a>> {
+/// Returns at least one error. An error whose setting cannot be found is placed at the root.
+pub(super) fn read<'a>(output: &str, root: &'a YamlNode) -> Vec<ValidationError<'a>> {
     let root = Located { node: root, location: root.location, path: Vec::new(), is_in_list: false };
     let error = output.split_once("Error: ").map_or("", |(_warnings, error)| error);
     let lines = error.lines().take_while(|line| !line.contains(REPETITION)).filter(|line| !line.trim().is_empty());
-    let mut complaints = Vec::new();
-    if let Some((_, errors)) = error.split_once(DECODING) {
-        let first = errors.lines().take(1);
+    let mut errors = Vec::new();
+    if let Some((_, details)) = error.split_once(DECODING) {
+        let first = details.lines().take(1);
         let mut headings = vec![root.clone()];
         for line in first.chain(lines.skip(1)) {
-            read_decoding_line(line.trim(), &mut headings, &mut complaints);
+            read_decoding_line(line.trim(), &mut headings, &mut errors);
         }
     } else {
-        complaints.extend(lines.map(|line| read_validation_line(line, &root)));
+        errors.extend(lines.map(|line| read_validation_line(line, &root)));
     }
-    if complaints.is_empty() {
+    if errors.is_empty() {
         let message = output.lines().next().unwrap_or("the collector failed without a message").to_owned();
-        complaints.push(Complaint { place: root, message, is_about_key: true });
+        errors.push(ValidationError { place: root, message, is_about_key: true });
     }
-    complaints
+    errors
 }
 
 /// Reads a line such as `'protocols.grpc' …`. `headings` has the places of the earlier headings. The output does not
 /// show where the errors of a heading end, so a name belongs to the latest heading that has it.
-fn read_decoding_line<'a>(line: &str, headings: &mut Vec<Located<'a>>, complaints: &mut Vec<Complaint<'a>>) {
+fn read_decoding_line<'a>(line: &str, headings: &mut Vec<Located<'a>>, errors: &mut Vec<ValidationError<'a>>) {
     let (name, message) = line.strip_prefix('\'').and_then(|rest| rest.split_once("' ")).unwrap_or(("", line));
     let named = headings.iter().rev().find_map(|heading| heading.follow(name));
     let Some(place) = named.clone().or_else(|| headings.last().cloned()) else { return };
     if let Some((_, keys)) = message.split_once("has invalid keys: ") {
-        complaints.extend(keys.split(", ").map(|key| {
+        errors.extend(keys.split(", ").map(|key| {
             let mut parents = named.iter().chain(headings.iter().rev());
             let found = parents.find_map(|parent| parent.child(key)).or_else(|| place.nearest(key));
             let message = format!("the collector has no setting {key:?} here");
-            Complaint { place: found.unwrap_or_else(|| place.clone()), message, is_about_key: true }
+            ValidationError { place: found.unwrap_or_else(|| place.clone()), message, is_about_key: true }
         }));
     } else if let Some(heading) = message.strip_suffix(HEADING) {
         headings.push(place.narrow(heading));
@@ -88,7 +88,7 @@ fn read_decoding_line<'a>(line: &str, headings: &mut Vec<Located<'a>>, complaint
         let message = message.split(" (valid values: ").next().unwrap_or(message);
         let id = message.split_once(" for id: ").map(|(_, id)| id);
         let is_about_key = id.is_some() || place.path.len() == 1 && !message.starts_with("error reading");
-        complaints.push(Complaint {
+        errors.push(ValidationError {
             place: place.narrow(id.unwrap_or(message)),
             message: message.into(),
             is_about_key,
@@ -97,14 +97,14 @@ fn read_decoding_line<'a>(line: &str, headings: &mut Vec<Located<'a>>, complaint
 }
 
 /// Reads a line that starts with a path, or else names a component and its kind.
-fn read_validation_line<'a>(line: &str, root: &Located<'a>) -> Complaint<'a> {
+fn read_validation_line<'a>(line: &str, root: &Located<'a>) -> ValidationError<'a> {
     let line = line.strip_prefix("invalid configuration: ").unwrap_or(line);
     let by_path = line.split_once(": ").and_then(|(path, message)| Some((root.follow(path)?, message)));
     let (place, message) = by_path.unwrap_or_else(|| {
         let section = words(line).find_map(|(word, _)| root.child(&format!("{word}s")));
         (section.unwrap_or_else(|| root.clone()), line)
     });
-    Complaint { place: place.narrow(message), message: message.to_owned(), is_about_key: false }
+    ValidationError { place: place.narrow(message), message: message.to_owned(), is_about_key: false }
 }
 
 /// Returns the words of a message, and whether each is in double quotes.

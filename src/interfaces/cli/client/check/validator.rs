@@ -10,7 +10,7 @@ use ampora_collector::check::Unchecked;
 use ampora_collector::files::check_files;
 use ampora_collector::parts::{Merged, Origin};
 use ampora_collector::template::Place;
-use ampora_collector::trial::Trial;
+use ampora_collector::validation::Validation;
 use ampora_text::counted;
 use ampora_time::WallTime;
 use serde::Serialize;
@@ -39,7 +39,7 @@ enum RunOutcome {
     Accepted,
     /// The files are not a collector's configuration.
     Skipped,
-    /// Every complaint may be due to a value or a file that only the agent's host has.
+    /// Every error may be due to a value or a file that only the agent's host has.
     Undecided,
     Refused,
 }
@@ -76,7 +76,7 @@ struct SourceFinding {
 }
 
 /// A collector and its answers so far.
-struct Trials {
+struct Validator {
     program: Program,
     /// The names of the variables in `--env`.
     environment: BTreeSet<String>,
@@ -113,13 +113,13 @@ pub(super) fn run(
         let sources: Vec<_> = sources.iter().collect();
         merge(&sources).map_err(|error| CliError::Failed(error.to_string()))?;
         return build_runtime()?.block_on(async {
-            let mut trials = Trials::start(program, environment).await?;
-            trials.add(None, &sources).await?;
-            trials.finish(output)
+            let mut validator = Validator::start(program, environment).await?;
+            validator.add(None, &sources).await?;
+            validator.finish(output)
         });
     }
     with_node(connection, process, async |context| {
-        let mut trials = Trials::start(program, environment).await?;
+        let mut validator = Validator::start(program, environment).await?;
         let groups = match &args.group {
             Some(name) => vec![context.client.call(SHOW_GROUP.at([name])).await?.body],
             None => context.client.list(LIST_GROUPS.call(), None).await?.body.items,
@@ -127,10 +127,10 @@ pub(super) fn run(
         let progress = ProgressLine::new(&output);
         for group in &groups {
             progress.update(&format!("checking {}", cell(&group.name)));
-            trials.add_group(&context.client, group).await?;
+            validator.add_group(&context.client, group).await?;
         }
         drop(progress);
-        trials.finish(output)
+        validator.finish(output)
     })
 }
 
@@ -155,7 +155,7 @@ impl SourceFinding {
     }
 }
 
-impl Trials {
+impl Validator {
     async fn start(program: Program, environment: BTreeSet<String>) -> Result<Self, CliError> {
         let not_checked = [Unchecked::LocalFiles.to_string(), "whether the components start".to_owned()].into();
         let report = Report { collector: program.version().await?, items: Vec::new(), not_checked };
@@ -189,21 +189,21 @@ impl Trials {
                 return Ok(());
             }
         };
-        // A trial needs a parsed document, and the check knows which files a collector's parser refuses.
+        // A validation needs a parsed document, and the check knows which files a collector's parser refuses.
         let (mut findings, own): (Vec<_>, _) =
             check_files(&merged.files).report.findings.into_iter().partition(|finding| finding.rule == INVALID_YAML);
         let mut verdict = RunOutcome::Accepted;
-        for trial in Trial::all(&merged.files, &self.environment) {
-            let Some(mut trial) = trial else {
+        for validation in Validation::all(&merged.files, &self.environment) {
+            let Some(mut validation) = validation else {
                 verdict = RunOutcome::Skipped;
                 continue;
             };
-            while let Some(document) = trial.next_document()
+            while let Some(document) = validation.next_document()
                 && let Some(output) = self.program.validate(&document).await?
             {
-                trial.refused(&output);
+                validation.refused(&output);
             }
-            let outcome = trial.finish();
+            let outcome = validation.finish();
             if outcome.has_stand_ins {
                 let limit = "the values of references, which got the stand-in 1; --env NAME=VALUE sets a variable";
                 self.report.not_checked.insert(limit.to_owned());

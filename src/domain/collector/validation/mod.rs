@@ -1,11 +1,11 @@
 //! Finds the lines of a configuration that a collector refuses. The caller runs the collector's `validate` on each
-//! document that a [`Trial`] returns, and gives the trial the output.
+//! document that a [`Validation`] returns, and gives the validation the output.
 //!
-//! A collector stops at the first component that it cannot decode. The trial therefore removes the refused settings and
-//! asks for another run, until the collector has read the whole document.
+//! A collector stops at the first component that it cannot decode. The validation therefore removes the refused
+//! settings and asks for another run, until the collector has read the whole document.
 
-mod complaints;
 pub(crate) mod document;
+mod errors;
 #[cfg(test)]
 mod tests;
 
@@ -15,13 +15,13 @@ use ampora_api_types::checks::{Finding, Severity};
 use ampora_proto::config::Files;
 use ampora_redact::Certainty;
 
-use self::complaints::Complaint;
+use self::errors::ValidationError;
 use crate::check::{self, FINDINGS_MAX, SourceFile};
 use crate::files::describe_finding;
 use crate::tree::{self, SourceRange, YamlNode, YamlValue};
 use crate::{bridge, yaml};
 
-/// The maximum number of runs in one trial.
+/// The maximum number of runs in one validation.
 const RUNS_MAX: usize = 32;
 /// The minimum length of a secret that is looked for in messages. A shorter text would also match ordinary words.
 const SECRET_BYTES_MIN: usize = 4;
@@ -33,9 +33,9 @@ service: {extensions: [opamp]}
 /// The messages of the operating system for a file that only the host of an agent has, or lets a collector read.
 const FILE_ERRORS: [&str; 2] = ["no such file or directory", "permission denied"];
 
-/// The trial of one configuration with one collector.
+/// The validation of one configuration with one collector.
 #[derive(Debug)]
-pub struct Trial<'a> {
+pub struct Validation<'a> {
     files: &'a Files,
     /// The names of the environment variables that the collector is given.
     environment: &'a BTreeSet<String>,
@@ -46,22 +46,23 @@ pub struct Trial<'a> {
     outcome: Outcome,
 }
 
-/// The result of a trial.
+/// The result of a validation.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// An error for each refused setting, and a warning for each complaint that the agent's host may resolve. The
+    /// An error for each refused setting, and a warning for each problem that the agent's host may resolve. The
     /// path is empty if the line is not known.
     pub findings: Vec<Finding>,
     /// Whether the collector was given stand-ins for references.
     pub has_stand_ins: bool,
 }
 
-impl<'a> Trial<'a> {
-    /// Returns a trial for each collector that the files configure: one under a supervisor, or one for each resource of
-    /// the operator's bridge. An item is `None` if its files hold no configuration that a collector can read.
+impl<'a> Validation<'a> {
+    /// Returns a validation for each collector that the files configure: one under a supervisor, or one for each
+    /// resource of the operator's bridge. An item is `None` if its files hold no configuration that a collector can
+    /// read.
     #[must_use]
     pub fn all(files: &'a Files, environment: &'a BTreeSet<String>) -> Vec<Option<Self>> {
-        let trial = |root: YamlNode| Self {
+        let validation = |root: YamlNode| Self {
             files,
             environment,
             outcome: Outcome { findings: Vec::new(), has_stand_ins: document::has_stand_ins(&root, environment) },
@@ -77,7 +78,7 @@ impl<'a> Trial<'a> {
         if !resources.is_empty() {
             let configs = resources.iter().map(|resource| resource.at(&["spec", "config"]));
             return configs
-                .map(|config| config.filter(|config| !config.entries().is_empty()).cloned().map(trial))
+                .map(|config| config.filter(|config| !config.entries().is_empty()).cloned().map(validation))
                 .collect();
         }
         let mut sources: Vec<_> = files.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
@@ -85,10 +86,10 @@ impl<'a> Trial<'a> {
             return vec![None];
         }
         sources.push(SourceFile { name: "", body: SUPERVISOR_FILE.as_bytes() });
-        vec![check::merged(&sources).map(trial)]
+        vec![check::merged(&sources).map(validation)]
     }
 
-    /// Returns the document for the next run, or `None` if the trial is over.
+    /// Returns the document for the next run, or `None` if the validation is over.
     #[must_use]
     pub fn next_document(&self) -> Option<String> {
         (self.runs_left > 0).then(|| document::write(&self.root, self.environment))
@@ -97,19 +98,19 @@ impl<'a> Trial<'a> {
     /// Records that the collector refused the latest document with this error output.
     pub fn refused(&mut self, output: &str) {
         let mut paths = Vec::new();
-        for complaint in complaints::read(output, &self.root).into_iter().take(FINDINGS_MAX) {
-            if !self.follows_from_removal(&complaint) {
-                let finding = self.describe(&complaint);
+        for error in errors::read(output, &self.root).into_iter().take(FINDINGS_MAX) {
+            if !self.follows_from_removal(&error) {
+                let finding = self.describe(&error);
                 self.outcome.findings.push(finding);
             }
-            paths.push(complaint.place.path);
+            paths.push(error.place.path);
         }
-        paths.retain(|path| complaints::is_about_decoding(output) && remove(&mut self.root, path));
+        paths.retain(|path| errors::is_about_decoding(output) && remove(&mut self.root, path));
         self.runs_left = if paths.is_empty() { 0 } else { self.runs_left.saturating_sub(1) };
         self.removed.append(&mut paths);
     }
 
-    /// Ends the trial.
+    /// Ends the validation.
     #[must_use]
     pub fn finish(mut self) -> Outcome {
         let findings = &mut self.outcome.findings;
@@ -121,13 +122,13 @@ impl<'a> Trial<'a> {
         self.outcome
     }
 
-    /// Returns whether the collector may only be missing a setting or a component that the trial has removed.
-    fn follows_from_removal(&self, Complaint { place, .. }: &Complaint<'_>) -> bool {
+    /// Returns whether the collector may only be missing a setting or a component that the validation has removed.
+    fn follows_from_removal(&self, ValidationError { place, .. }: &ValidationError<'_>) -> bool {
         let names_component = |removed: &[String]| matches!(removed, [_, id] if place.node.text() == Some(id));
         self.removed.iter().any(|removed| removed.starts_with(&place.path) || names_component(removed))
     }
 
-    fn describe(&self, Complaint { place, message, is_about_key }: &Complaint<'_>) -> Finding {
+    fn describe(&self, ValidationError { place, message, is_about_key }: &ValidationError<'_>) -> Finding {
         let needs_file = FILE_ERRORS.iter().any(|error| message.contains(error));
         let needs_value = !is_about_key && document::has_stand_ins(place.node, self.environment);
         let message = self.without_secrets(message);
