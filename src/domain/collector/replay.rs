@@ -113,7 +113,7 @@ pub enum Treatment {
 
 /// A processor in a pipeline, or a connector.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step {
+pub struct ReplayedComponent {
     pub id: String,
     /// Its type, in the spelling without underscores.
     pub kind: String,
@@ -124,7 +124,7 @@ pub struct Step {
     pub texts: Vec<String>,
 }
 
-impl Step {
+impl ReplayedComponent {
     /// Returns `true` if the collector runs the step.
     pub fn runs(&self) -> bool {
         matches!(self.treatment, Treatment::Exact | Treatment::Approximate(_))
@@ -169,7 +169,7 @@ pub struct Lane {
     /// The IDs of its receivers, including connectors.
     pub receivers: Vec<String>,
     /// Its processors.
-    pub steps: Vec<Step>,
+    pub steps: Vec<ReplayedComponent>,
     /// The IDs of its exporters, including connectors, each with its address.
     pub exporters: Vec<(String, Option<Arc<str>>)>,
 }
@@ -191,7 +191,7 @@ pub struct Plan {
     /// The pipelines.
     pub lanes: Vec<Lane>,
     /// The connectors that the pipelines use. One that does not run counts as an exporter.
-    pub connectors: BTreeMap<String, Step>,
+    pub connectors: BTreeMap<String, ReplayedComponent>,
     /// The receivers of the files that these are compared with. None of them can be a sample's receiver under a new name.
     pub earlier_receivers: BTreeSet<String>,
     /// The name of the exporter for OTLP/HTTP.
@@ -211,12 +211,17 @@ impl Plan {
         }
         let ends = all.iter().flat_map(|pipeline| pipeline.receivers.iter().chain(&pipeline.exporters));
         let connectors: BTreeSet<_> = ends.filter(|id| pipelines::is_connector(&root, id)).collect();
-        let connectors = connectors.into_iter().map(|id| (id.clone(), Step::new(&root, "connectors", id, build)));
+        let connectors =
+            connectors.into_iter().map(|id| (id.clone(), ReplayedComponent::new(&root, "connectors", id, build)));
         let lane = |pipeline: &Pipeline| Lane {
             id: pipeline.id.clone(),
             signal: pipeline.signal,
             receivers: pipeline.receivers.clone(),
-            steps: pipeline.processors.iter().map(|id| Step::new(&root, "processors", id, build)).collect(),
+            steps: pipeline
+                .processors
+                .iter()
+                .map(|id| ReplayedComponent::new(&root, "processors", id, build))
+                .collect(),
             exporters: Vec::from_iter(
                 pipeline
                     .exporters
@@ -232,7 +237,7 @@ impl Plan {
 
     /// Returns `true` if an ID is that of a connector which runs.
     pub fn connects(&self, id: &str) -> bool {
-        self.connectors.get(id).is_some_and(Step::runs)
+        self.connectors.get(id).is_some_and(ReplayedComponent::runs)
     }
 
     /// Returns the indices of the lanes that get a batch from one of these receivers, or else from a new one of their types.

@@ -53,7 +53,7 @@ impl From<Hello> for SeedState {
 
 /// The next step of a node with an empty data directory.
 #[derive(Debug, PartialEq, Eq)]
-enum Step<'a> {
+enum SeedAction<'a> {
     /// Found a new cluster.
     FoundCluster,
     /// Join at one of these addresses.
@@ -62,7 +62,7 @@ enum Step<'a> {
     Wait(String),
 }
 
-fn next_step<'a>(is_first_seed: bool, others: &[(&'a str, SeedState)]) -> Step<'a> {
+fn next_step<'a>(is_first_seed: bool, others: &[(&'a str, SeedState)]) -> SeedAction<'a> {
     let mut members = Vec::new();
     let mut clusters = Vec::new();
     let mut unknown = Vec::new();
@@ -78,11 +78,11 @@ fn next_step<'a>(is_first_seed: bool, others: &[(&'a str, SeedState)]) -> Step<'
     }
     clusters.dedup();
     match clusters.len() {
-        0 if !unknown.is_empty() => Step::Wait(unknown.join("; ")),
-        0 if is_first_seed => Step::FoundCluster,
-        0 => Step::Wait("the first seed has not founded the cluster yet".to_owned()),
-        1 => Step::Join(members),
-        _ => Step::Wait(format!("{} belong to different clusters", members.join(", "))),
+        0 if !unknown.is_empty() => SeedAction::Wait(unknown.join("; ")),
+        0 if is_first_seed => SeedAction::FoundCluster,
+        0 => SeedAction::Wait("the first seed has not founded the cluster yet".to_owned()),
+        1 => SeedAction::Join(members),
+        _ => SeedAction::Wait(format!("{} belong to different clusters", members.join(", "))),
     }
 }
 
@@ -102,9 +102,9 @@ pub(super) async fn find_cluster(
         let others = join_all(others.map(|seed| query_seed(seed, shared_key))).await;
         let mut reasons = Vec::new();
         match next_step(seeds.first().is_some_and(is_this_node), &others) {
-            Step::FoundCluster => return Ok(None),
-            Step::Wait(why) => reasons.push(why),
-            Step::Join(members) => {
+            SeedAction::FoundCluster => return Ok(None),
+            SeedAction::Wait(why) => reasons.push(why),
+            SeedAction::Join(members) => {
                 let keys = [shared_key.key_hash()];
                 let own_key = &joining_node.key;
                 for member in members {
@@ -204,9 +204,9 @@ mod tests {
     #[test]
     fn only_the_first_seed_founds_a_cluster_if_all_are_empty() {
         let empty = [("b", Empty), ("c", Empty)];
-        assert_eq!(next_step(true, &[]), Step::FoundCluster);
-        assert_eq!(next_step(true, &empty), Step::FoundCluster);
-        assert!(matches!(next_step(false, &empty), Step::Wait(_)));
+        assert_eq!(next_step(true, &[]), SeedAction::FoundCluster);
+        assert_eq!(next_step(true, &empty), SeedAction::FoundCluster);
+        assert!(matches!(next_step(false, &empty), SeedAction::Wait(_)));
     }
 
     #[test]
@@ -214,15 +214,15 @@ mod tests {
         let starting = Hello { cluster_id: None, node: Some(NodeId(2)), ..join::hello_request(0) };
         for state in [Unknown("refused".to_owned()), starting.into()] {
             let step = next_step(true, &[("b", Empty), ("c", state)]);
-            assert!(matches!(step, Step::Wait(why) if why.starts_with("c: ")));
+            assert!(matches!(step, SeedAction::Wait(why) if why.starts_with("c: ")));
         }
     }
 
     #[test]
     fn a_node_joins_only_if_the_seeds_report_a_single_cluster() {
         let one_cluster = [("b", Unknown(String::new())), ("c", Member(7)), ("d", Member(7))];
-        assert_eq!(next_step(true, &one_cluster), Step::Join(vec!["c", "d"]));
+        assert_eq!(next_step(true, &one_cluster), SeedAction::Join(vec!["c", "d"]));
         let two_clusters = [("b", Member(7)), ("c", Member(8))];
-        assert!(matches!(next_step(true, &two_clusters), Step::Wait(_)));
+        assert!(matches!(next_step(true, &two_clusters), SeedAction::Wait(_)));
     }
 }

@@ -21,7 +21,7 @@ use ampora_fleet::state::limits::VARIABLES_MAX;
 use ampora_proto::config::{BODY_BYTES_MAX, File, Files};
 
 use self::pieces::Pieces;
-use self::source::Source;
+use self::source::TemplateFile;
 pub use crate::references::ValueKind;
 use crate::variables::{Resolver, VariableError};
 
@@ -116,7 +116,7 @@ impl Problem {
 /// all that an agent needs.
 #[must_use]
 pub fn references(files: &Files) -> Vec<Reference> {
-    let sources = files.iter().filter_map(|file| Source::read(file, FileRules::First).ok()?);
+    let sources = files.iter().filter_map(|file| TemplateFile::read(file, FileRules::First).ok()?);
     sources.flat_map(|source| source.references()).collect()
 }
 
@@ -140,9 +140,9 @@ impl Template {
         let mut pieces = Vec::new();
         let mut references = Vec::new();
         for file in files {
-            let source = Source::read(file, rules)?;
+            let source = TemplateFile::read(file, rules)?;
             pieces.push(source.as_ref().map(Pieces::cut).transpose()?.unwrap_or_default());
-            references.extend(source.iter().flat_map(Source::references));
+            references.extend(source.iter().flat_map(TemplateFile::references));
         }
         Ok(Self { files: files.clone(), pieces, references, variables: Variables::new(), rules })
     }
@@ -183,7 +183,9 @@ impl Template {
         self.refuse_variables(|reference| !reference.has_default && !values.contains_key(&*reference.name))?;
         let mut resolver = Resolver::new(values);
         let files = self.rewrite(|file, _| {
-            Source::read(file, self.rules)?.map(|source| substitute::substitute(&source, &mut resolver)).transpose()
+            TemplateFile::read(file, self.rules)?
+                .map(|source| substitute::substitute(&source, &mut resolver))
+                .transpose()
         })?;
         let filled = Self { variables: resolver.into_used(), ..Self::new(&files, self.rules)? };
         // Values that stand side by side can spell a new reference.

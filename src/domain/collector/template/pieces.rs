@@ -4,7 +4,7 @@ use ampora_proto::config::BODY_BYTES_MAX;
 
 use super::needs::Need;
 use super::scalars::Scalar;
-use super::source::Source;
+use super::source::TemplateFile;
 use super::{Place, Problem, ValueError, is_number_or_boolean};
 use crate::references::{self, ValueKind, Written};
 use crate::yaml::scalar::push_escaped;
@@ -46,7 +46,7 @@ enum Position {
 
 impl Pieces {
     /// Cuts a file at its references. Fails if one of them is invalid, or stands where its value could do harm.
-    pub(super) fn cut(source: &Source<'_>) -> Result<Self, ValueError> {
+    pub(super) fn cut(source: &TemplateFile<'_>) -> Result<Self, ValueError> {
         let mut pieces = Self::default();
         let is_yaml = source.scalars.is_some() && !embeds_yaml(source);
         for (written, offset) in source.all() {
@@ -69,7 +69,7 @@ impl Pieces {
         Ok(pieces)
     }
 
-    fn push_scalar(&mut self, source: &Source<'_>, scalar: &Scalar) -> Result<(), ValueError> {
+    fn push_scalar(&mut self, source: &TemplateFile<'_>, scalar: &Scalar) -> Result<(), ValueError> {
         let (references, rest) = references::split(&scalar.value);
         let is_expanded =
             references.iter().map(|(before, _)| *before).chain([rest]).any(|literal| nesting(literal, 0).1);
@@ -203,7 +203,7 @@ fn nesting(text: &str, mut depth: usize) -> (usize, bool) {
 }
 
 /// Returns whether a file is a resource that holds a collector's configuration as text, which is parsed a second time.
-fn embeds_yaml(source: &Source<'_>) -> bool {
+fn embeds_yaml(source: &TemplateFile<'_>) -> bool {
     let root = source.text.contains("spec").then(|| synopsis::parse(&source.file.body)).flatten();
     root.filter(bridge::is_resource)
         .is_some_and(|root| root.at(&["spec", "config"]).is_some_and(|config| config.text().is_some()))

@@ -11,7 +11,7 @@ use crate::references::{self, Written};
 use crate::{files, yaml};
 
 /// A file that holds references.
-pub(super) struct Source<'a> {
+pub(super) struct TemplateFile<'a> {
     pub(super) file: &'a File,
     pub(super) text: Cow<'a, str>,
     /// The scalars that hold references, or `None` if the file is not YAML.
@@ -20,7 +20,7 @@ pub(super) struct Source<'a> {
     line_starts: Vec<usize>,
 }
 
-impl<'a> Source<'a> {
+impl<'a> TemplateFile<'a> {
     /// Returns `None` if the file is not text or has no reference.
     pub(super) fn read(file: &'a File, rules: FileRules) -> Result<Option<Self>, ValueError> {
         let Some(text) = yaml::decode_text(&file.body).ok().filter(|text| text.contains(references::PREFIX)) else {

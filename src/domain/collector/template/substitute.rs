@@ -4,14 +4,14 @@ use ampora_proto::config::BODY_BYTES_MAX;
 use serde_saphyr::granit_parser::ScalarStyle;
 
 use super::scalars::Scalar;
-use super::source::Source;
+use super::source::TemplateFile;
 use super::{Problem, ValueError, is_number_or_boolean};
 use crate::references::{self, ValueKind, Written};
 use crate::variables::{Notation, Resolver};
 use crate::yaml::scalar::{fits_plain, is_printable, is_typed};
 
 /// Returns the text of a file with its variables replaced.
-pub(super) fn substitute(source: &Source<'_>, resolver: &mut Resolver<'_>) -> Result<String, ValueError> {
+pub(super) fn substitute(source: &TemplateFile<'_>, resolver: &mut Resolver<'_>) -> Result<String, ValueError> {
     let text = &*source.text;
     let mut out = String::new();
     let mut copied_to = 0;
@@ -55,7 +55,7 @@ pub(super) fn substitute(source: &Source<'_>, resolver: &mut Resolver<'_>) -> Re
 
 /// Returns the value of each reference, or `None` for a label or a secret.
 fn values<'a>(
-    source: &Source<'_>,
+    source: &TemplateFile<'_>,
     references: impl Iterator<Item = (Written<'a>, usize)>,
     notation: Notation,
     resolver: &mut Resolver<'_>,

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use ampora_api_types::replays::{FieldChange, Outcome, ReplayFinding, ReplayFindingKind as Kind};
 use ampora_api_types::samples::SensitiveKind;
 use ampora_api_types::sentences::enumerated;
-use ampora_collector::replay::Step;
+use ampora_collector::replay::ReplayedComponent;
 use ampora_text::pluralize;
 use regex::{Regex, RegexBuilder};
 
@@ -63,7 +63,7 @@ fn finding(kind: Kind, component: &str, text: String, detail: &str) -> ReplayFin
 
 fn of_steps(run: &Run, steps: &StepPairs<'_>) -> Vec<ReplayFinding> {
     // A processor that several pipelines share is judged by all its records.
-    let mut by_id = BTreeMap::<_, (&Step, Vec<Pair<'_>>)>::new();
+    let mut by_id = BTreeMap::<_, (&ReplayedComponent, Vec<Pair<'_>>)>::new();
     for ((lane, position), pairs) in steps {
         let step = &run.plan.lanes[*lane].steps[*position];
         by_id.entry(&step.id).or_insert((step, Vec::new())).1.extend(pairs);
@@ -102,7 +102,7 @@ fn failure(Failure { component, statement, error, count }: &Failure) -> ReplayFi
     finding(Kind::Failure, component, text, &format!("{statement}: {error}"))
 }
 
-fn drops(step: &Step, pairs: &[Pair<'_>]) -> Option<ReplayFinding> {
+fn drops(step: &ReplayedComponent, pairs: &[Pair<'_>]) -> Option<ReplayFinding> {
     // Returns the number of dropped records with a property, and that of all with it.
     let among = |has_it: fn(&Record) -> bool| {
         let all = pairs.iter().filter(|pair| pair.before.is_some_and(has_it));
@@ -129,7 +129,7 @@ fn drops(step: &Step, pairs: &[Pair<'_>]) -> Option<ReplayFinding> {
 
 /// Returns the patterns of a step's replacements that match no name and no value before or after it. Go and Rust have
 /// nearly the same syntax, and a pattern that cannot be compiled here is not judged.
-fn unmatched_patterns<'a>(step: &'a Step, pairs: &[Pair<'_>]) -> Vec<&'a str> {
+fn unmatched_patterns<'a>(step: &'a ReplayedComponent, pairs: &[Pair<'_>]) -> Vec<&'a str> {
     let written =
         step.texts.iter().flat_map(|text| REPLACEMENT.captures_iter(text)).filter_map(|captures| captures.get(1));
     let compiled =

@@ -22,7 +22,7 @@ use ampora_time::WallTime;
 use bytes::Bytes;
 use clap::Args;
 
-use self::in_use::Source;
+use self::in_use::LayerFiles;
 use self::merged::MergedSources;
 use super::args::parse_name;
 use super::cells::{cell, optional};
@@ -103,7 +103,7 @@ pub(super) fn run(
     {
         return report_judgment(offline::judge_groups(directory)?, output_settings(&connection, process));
     }
-    let sources = (!args.parts.is_empty()).then(|| Source::local(&args.files, &args.parts)).transpose()?;
+    let sources = (!args.parts.is_empty()).then(|| LayerFiles::local(&args.files, &args.parts)).transpose()?;
     let merged = sources.map(MergedSources::new);
     let mut files = merged.as_ref().map_or_else(|| read_files(&args.files), |merged| Ok(merged.to_check()))?;
     let output = output_settings(&connection, process);
@@ -362,7 +362,7 @@ not checked: local files that a supervisor adds
         let shortened = |text: String| text.replace(&format!("{}/", directory.path().display()), "");
         let output = |suffix: &str| {
             let parts = [format!("{}{suffix}", paths[1].display())];
-            let merged = MergedSources::new(Source::local(&paths[..1], &parts).unwrap());
+            let merged = MergedSources::new(LayerFiles::local(&paths[..1], &parts).unwrap());
             let mut report = check_files(&to_files(&merged.to_check()).unwrap()).report;
             let files = merged.locate(&mut report);
             shortened(report_text(&report, &files))

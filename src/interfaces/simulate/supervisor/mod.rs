@@ -39,23 +39,23 @@ const CAPABILITIES: u64 = bits::REPORTS_STATUS
 
 /// A message that the supervisor sends some time after its cause.
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum DelayedMessage {
     Health(Phase),
     EffectiveConfig,
     Applied,
 }
 
 /// Steps, each with its delay in milliseconds since their cause.
-type Schedule = &'static [(u64, Step)];
+type Schedule = &'static [(u64, DelayedMessage)];
 
 /// The steps after *applying*. A supervisor reports *applied* only after its `config_apply_timeout`, 5 s by default.
 const CHANGE: Schedule = &[
-    (2, Step::Health(Phase::Stopped)),
-    (5, Step::Health(Phase::ExtensionsStarting)),
-    (10, Step::EffectiveConfig),
-    (43, Step::Health(Phase::PipelinesStarting)),
-    (45, Step::Health(Phase::Running)),
-    (5_000, Step::Applied),
+    (2, DelayedMessage::Health(Phase::Stopped)),
+    (5, DelayedMessage::Health(Phase::ExtensionsStarting)),
+    (10, DelayedMessage::EffectiveConfig),
+    (43, DelayedMessage::Health(Phase::PipelinesStarting)),
+    (45, DelayedMessage::Health(Phase::Running)),
+    (5_000, DelayedMessage::Applied),
 ];
 /// A restart of the collector is a change without its last step.
 const RESTART: Schedule = CHANGE.split_at(CHANGE.len() - 1).0;
@@ -201,12 +201,14 @@ impl Agent for Supervisor {
         let (_, step) = self.schedule.0.split_off_first()?;
         let mut message = self.sender.next_message();
         match *step {
-            Step::Health(phase) => {
+            DelayedMessage::Health(phase) => {
                 self.health = (phase, due_at);
                 message.health = Some(self.health());
             }
-            Step::EffectiveConfig => message.effective_config = Some(self.collector.effective_config(self.sender.uid)),
-            Step::Applied => {
+            DelayedMessage::EffectiveConfig => {
+                message.effective_config = Some(self.collector.effective_config(self.sender.uid))
+            }
+            DelayedMessage::Applied => {
                 if self.is_applying() {
                     self.status.set_status(RemoteConfigStatuses::Applied);
                 }

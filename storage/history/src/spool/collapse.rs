@@ -14,7 +14,7 @@ use super::open::Spool;
 #[derive(Debug)]
 pub(super) struct Search {
     /// The segments, oldest first.
-    pub(super) sources: Vec<Source>,
+    pub(super) sources: Vec<SegmentCursor>,
     /// The number of sources whose first event has been read.
     started: usize,
     /// The next event of each source.
@@ -28,7 +28,7 @@ type Found = (Entry, usize, u32);
 
 /// A segment that is being searched.
 #[derive(Debug)]
-pub(super) struct Source {
+pub(super) struct SegmentCursor {
     pub(super) name: Name,
     /// The first row that has not been read.
     next_row: u32,
@@ -38,7 +38,7 @@ pub(super) struct Source {
     superseded: Vec<u64>,
 }
 
-impl Source {
+impl SegmentCursor {
     pub(super) fn has_superseded(&self) -> bool {
         !self.superseded.is_empty()
     }
@@ -73,7 +73,7 @@ impl Source {
 impl Search {
     /// Starts a search of the sealed segments.
     pub(super) fn new(spool: &Spool) -> Self {
-        let source = |name| Source { name, next_row: 0, buffer: Vec::new(), superseded: Vec::new() };
+        let source = |name| SegmentCursor { name, next_row: 0, buffer: Vec::new(), superseded: Vec::new() };
         let names = spool.names(&|segment| segment.draft.is_none());
         Self { sources: names.into_iter().map(source).collect(), started: 0, heads: BinaryHeap::new(), latest: None }
     }

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use super::collapse::{Search, Source};
+use super::collapse::{Search, SegmentCursor};
 use super::format::Name;
 use super::marks::SentCursor;
 use super::open::{Spool, WriteState};
@@ -55,7 +55,7 @@ pub(super) enum ShrinkState {
     /// Searching for superseded events.
     Searching(Search),
     /// Removing the superseded events from these segments, last one first.
-    Collapsing(Vec<Source>),
+    Collapsing(Vec<SegmentCursor>),
     /// Removing the segments after this one, except for the events that may be on their way to a sink.
     Dropping(Option<Name>),
 }
@@ -160,7 +160,7 @@ impl Spool {
                 if !search.step(self)? {
                     return Ok(ShrinkState::Searching(search));
                 }
-                search.sources.retain(Source::has_superseded);
+                search.sources.retain(SegmentCursor::has_superseded);
                 search.sources.reverse();
                 ShrinkState::Collapsing(search.sources)
             }

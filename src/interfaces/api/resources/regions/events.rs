@@ -148,7 +148,7 @@ impl RegionEventReader {
 }
 
 /// A stream of frames from one cluster, tagged with its name. A `None` item ends the merged stream.
-type Source = BoxStream<'static, Option<(Arc<str>, Vec<Frame>)>>;
+type ClusterFrames = BoxStream<'static, Option<(Arc<str>, Vec<Frame>)>>;
 
 /// `GET /events` with `region`.
 pub(super) async fn merged(api: &Api, scope: Scope, mut local: LocalCall) -> Result<Response, Problem> {
@@ -221,7 +221,7 @@ fn own_target(scope: &Scope, resume_cursor: Option<&Cursor>) -> Request {
 }
 
 /// Reads the stream of this cluster. The stream ends when the set of regions changes, so that the client reconnects.
-fn own_source(api: Api, scope: Scope, body: Body) -> Source {
+fn own_source(api: Api, scope: Scope, body: Body) -> ClusterFrames {
     let mut parser = FrameParser::default();
     let frames = body.into_data_stream().flat_map(move |chunk| {
         let mut frames = chunk.ok().and_then(|chunk| parser.push(&chunk).ok());

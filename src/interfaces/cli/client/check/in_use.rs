@@ -15,7 +15,7 @@ use crate::client::error::ClientError;
 use crate::client::http::Client;
 
 /// A configuration or a part.
-pub(super) struct Source {
+pub(super) struct LayerFiles {
     /// The name by which the output refers to it, such as `edge@3`.
     pub(super) name: String,
     /// The files as they were written. Only these are quoted, because a variable may hold a secret.
@@ -26,7 +26,7 @@ pub(super) struct Source {
     pub(super) overrides: bool,
 }
 
-impl Source {
+impl LayerFiles {
     /// Reads the files of a configuration, and then one file for each part, which is given as `FILE[+override]`.
     pub(super) fn local(files: &[PathBuf], parts: &[String]) -> Result<Vec<Self>, ClientError> {
         let read = |paths: &[PathBuf], overrides| {
@@ -66,7 +66,7 @@ impl Source {
 ///
 /// # Errors
 /// Returns the reason why no agent gets these files.
-pub(super) fn merge(sources: &[&Source]) -> Result<Merged, MergeError> {
+pub(super) fn merge(sources: &[&LayerFiles]) -> Result<Merged, MergeError> {
     let all: Vec<_> = sources
         .iter()
         .map(|source| Part { name: &source.name, files: &source.rendered, overrides: source.overrides })

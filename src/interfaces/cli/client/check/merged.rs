@@ -5,16 +5,16 @@ use ampora_collector::parts::{Located, MergeError, Merged};
 use ampora_proto::config::File;
 
 use super::InputFile;
-use super::in_use::{Source, merge};
+use super::in_use::{LayerFiles, merge};
 
 /// Local files and the result of their merge.
 pub(super) struct MergedSources {
-    sources: Vec<Source>,
+    sources: Vec<LayerFiles>,
     result: Result<Merged, MergeError>,
 }
 
 impl MergedSources {
-    pub(super) fn new(sources: Vec<Source>) -> Self {
+    pub(super) fn new(sources: Vec<LayerFiles>) -> Self {
         Self { result: merge(&sources.iter().collect::<Vec<_>>()), sources }
     }
 
@@ -43,7 +43,7 @@ impl MergedSources {
             }
         };
         report.findings = located.into_iter().map(|finding| self.in_written_file(finding)).collect();
-        let named = |source: &Source| {
+        let named = |source: &LayerFiles| {
             if source.overrides { format!("{} with override", source.name) } else { source.name.clone() }
         };
         report.merge_order = self.sources.iter().map(named).collect();

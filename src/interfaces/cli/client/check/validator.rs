@@ -15,7 +15,7 @@ use ampora_text::counted;
 use ampora_time::WallTime;
 use serde::Serialize;
 
-use super::in_use::{Source, merge};
+use super::in_use::{LayerFiles, merge};
 use super::program::Program;
 use super::{CollectorArgs, InputFile, finding_text};
 use crate::args::ConnectionArgs;
@@ -109,7 +109,7 @@ pub(super) fn run(
         return Err(CliError::Usage("--with needs one of FILE, --group and --all-groups"));
     }
     if !args.files.is_empty() {
-        let sources = Source::local(&args.files, &args.parts)?;
+        let sources = LayerFiles::local(&args.files, &args.parts)?;
         let sources: Vec<_> = sources.iter().collect();
         merge(&sources).map_err(|error| CliError::Failed(error.to_string()))?;
         return build_runtime()?.block_on(async {
@@ -136,7 +136,7 @@ pub(super) fn run(
 
 impl SourceFinding {
     /// Moves a finding in the merged files to its origin. The line is quoted only if it `is_located`.
-    fn new(mut finding: Finding, origin: Origin, is_located: bool, sources: &[&Source]) -> Self {
+    fn new(mut finding: Finding, origin: Origin, is_located: bool, sources: &[&LayerFiles]) -> Self {
         let mut files =
             sources.iter().filter(|source| *source.name == *origin.source).flat_map(|source| &source.written);
         let quoted = files.find(|file| *file.name == *origin.file).map(InputFile::masked);
@@ -171,7 +171,7 @@ impl Validator {
         if group.parts.iter().any(|part| part.selector.is_some()) {
             self.report.not_checked.insert("combinations of parts that no member has".to_owned());
         }
-        let sources = Source::all_of(client, &list).await?;
+        let sources = LayerFiles::all_of(client, &list).await?;
         for indices in &list.combinations {
             let combination: Vec<_> = indices.iter().filter_map(|index| sources.get(*index)).collect();
             self.add(Some(&group.name), &combination).await?;
@@ -180,7 +180,7 @@ impl Validator {
     }
 
     /// Tries a configuration with the parts that follow it.
-    async fn add(&mut self, group: Option<&str>, sources: &[&Source]) -> Result<(), CliError> {
+    async fn add(&mut self, group: Option<&str>, sources: &[&LayerFiles]) -> Result<(), CliError> {
         let configuration = sources.iter().map(|source| &*source.name).collect::<Vec<_>>().join("+");
         let merged = match merge(sources) {
             Ok(merged) => merged,
@@ -244,7 +244,7 @@ fn origin(merged: &Merged, finding: &Finding) -> Origin {
 }
 
 /// Returns the errors and warnings of the check, followed by those of the merge.
-fn own_findings(checked: Vec<Finding>, merged: &Merged, sources: &[&Source]) -> Vec<SourceFinding> {
+fn own_findings(checked: Vec<Finding>, merged: &Merged, sources: &[&LayerFiles]) -> Vec<SourceFinding> {
     let checked = checked
         .into_iter()
         .filter(|finding| finding.severity != Severity::Info)
