@@ -233,7 +233,7 @@ async fn enroll<'a>(
     }
     let credentials = CredentialFiles::beside(&path, owner);
 
-    let proxy = Proxy::on_way_to(&request::url(&file)?, environment);
+    let proxy = Proxy::for_url(&request::url(&file)?, environment);
     let mut token_places = file.token_references();
     let has_token_file = |path: &&PathBuf| path.is_file() && token.as_deref().is_some_and(tokens::is_in);
     token_places.extend(args.token_file.iter().filter(has_token_file).map(|path| path.display().to_string()));

@@ -162,7 +162,7 @@ impl<'a> Pod<'a> {
         let _lock = files::lock_directory_of(&self.path)?;
         let mut file = self.file()?;
         let fallback = if file.can_run_alone() { None } else { fallback };
-        file.suit_pod(fallback, has_gate.then_some(LINES_GATE));
+        file.configure_for_pod(fallback, has_gate.then_some(LINES_GATE));
         file.save()?;
         let mut command = Command::new(&self.program);
         command.arg("--config").arg(&self.path).kill_on_drop(true);

@@ -11,7 +11,7 @@ pub(super) struct Proxy(Vec<(&'static str, String)>);
 
 impl Proxy {
     /// Returns the proxy through which `url` is reached. Like the supervisor, it uses none for its own machine.
-    pub(super) fn on_way_to(url: &Url, environment: &Environment) -> Option<Self> {
+    pub(super) fn for_url(url: &Url, environment: &Environment) -> Option<Self> {
         let variable = |name: &str| variable(environment, name).or_else(|| variable(environment, &name.to_lowercase()));
         // A supervisor does not know `ALL_PROXY`.
         let [http, https] = ["HTTP_PROXY", "HTTPS_PROXY"].map(|name| variable(name).or_else(|| variable("ALL_PROXY")));
@@ -55,7 +55,7 @@ mod tests {
             ("https://127.0.0.1", &[("HTTPS_PROXY", "p:1")], ""),
         ] {
             let environment = variables.iter().map(|&(name, value)| (name.into(), value.into())).collect();
-            let proxy = Proxy::on_way_to(&url.parse().unwrap(), &environment);
+            let proxy = Proxy::for_url(&url.parse().unwrap(), &environment);
             assert_eq!(proxy.map(|it| it.environment_file()).unwrap_or_default(), expected, "{url} {variables:?}");
         }
     }

@@ -133,7 +133,7 @@ impl<'a> SupervisorFile<'a> {
 
     /// Makes the supervisor answer probes, print its collector's log, and use `fallback` until it first connects. The
     /// collector starts with the feature `gate`.
-    pub(super) fn suit_pod(&mut self, fallback: Option<&Path>, gate: Option<&str>) {
+    pub(super) fn configure_for_pod(&mut self, fallback: Option<&Path>, gate: Option<&str>) {
         let gate = gate.map(|gate| Value::from(format!("--feature-gates={gate}")));
         self.set_list("args", gate.into_iter().chain([Value::from(LOG_TO_STDOUT)]).collect());
         self.set(&["healthcheck", "endpoint"], PROBE_ADDRESS);

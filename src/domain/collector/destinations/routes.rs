@@ -77,8 +77,8 @@ impl Route {
 /// Returns the routes of files whose variables have been filled in. Takes time in proportion to their size.
 #[must_use]
 pub fn routes(files: &Files) -> Routes {
-    let whole = || digest(files.iter().flat_map(|file| [file.name.as_bytes(), &file.body]));
-    understand(files).unwrap_or_else(|| [(whole(), Route::default())].into())
+    let files_digest = || digest(files.iter().flat_map(|file| [file.name.as_bytes(), &file.body]));
+    understand(files).unwrap_or_else(|| [(files_digest(), Route::default())].into())
 }
 
 /// Returns `None` unless each file is for a collector or a bridge, and a collector reads it as Ampora does.
@@ -110,13 +110,13 @@ fn add_collector(root: &YamlNode, routes: &mut Routes) -> Option<()> {
         let section = section.text()?;
         for (id, settings) in as_map(content)? {
             let component = Component { section, id: id.text()?, settings };
-            let whole = component.add_to(routes);
+            let definition = component.add_to(routes);
             defined
                 .entry(section)
                 .or_default()
                 .entry(component.id.split_whitespace().collect())
                 .or_default()
-                .push(whole);
+                .push(definition);
         }
     }
     for (name, pipeline) in root.at(&["service", "pipelines"]).map_or(&[][..], YamlNode::entries) {
@@ -129,17 +129,18 @@ fn add_collector(root: &YamlNode, routes: &mut Routes) -> Option<()> {
             for id in items.iter().filter_map(YamlNode::text).flat_map(|text| text.split(',')) {
                 let id: String = id.split_whitespace().collect();
                 let sections = || [section, "connectors"].into_iter().filter_map(|name| defined.get(name));
-                let mut wholes: Vec<_> = sections().filter_map(|section| section.get(&id)).flatten().cloned().collect();
-                if wholes.is_empty() {
+                let mut definitions: Vec<_> =
+                    sections().filter_map(|section| section.get(&id)).flatten().cloned().collect();
+                if definitions.is_empty() {
                     // The host may define the component, and a reference can stand for any of them.
                     if id.contains('$') {
-                        wholes.extend(sections().flat_map(BTreeMap::values).flatten().cloned());
+                        definitions.extend(sections().flat_map(BTreeMap::values).flatten().cloned());
                     }
-                    wholes.push(Some((digest([&id]), None)));
+                    definitions.push(Some((digest([&id]), None)));
                 }
-                for (whole, address) in wholes.into_iter().flatten() {
+                for (component_digest, address) in definitions.into_iter().flatten() {
                     let route = Route::new(&["service", "pipelines", signal, section], address.as_deref());
-                    routes.insert(digest([&whole[..], signal.as_bytes(), section.as_bytes()]), route);
+                    routes.insert(digest([&component_digest[..], signal.as_bytes(), section.as_bytes()]), route);
                 }
                 (routes.len() <= ROUTES_MAX).then_some(())?;
             }
@@ -187,9 +188,9 @@ impl Component<'_> {
             return None;
         }
         counted.sort_unstable();
-        let whole = digest([identity].iter().chain(&counted));
-        routes.insert(whole, Route::new(&[self.section, self.id], None));
-        Some((whole, first_address))
+        let component_digest = digest([identity].iter().chain(&counted));
+        routes.insert(component_digest, Route::new(&[self.section, self.id], None));
+        Some((component_digest, first_address))
     }
 }
 

@@ -149,9 +149,9 @@ impl Chosen {
         for Entry { starter, component, processors, .. } in &self.sources {
             let processors: String = processors.iter().chain(shared.clone()).map(|id| format!(", {id}")).collect();
             for signal in &starter.signals {
-                let takers =
+                let accepting =
                     self.destinations.iter().filter(|destination| destination.starter.signals.contains(signal));
-                let exporters = takers.map(|destination| &*destination.component).collect::<Vec<_>>().join(", ");
+                let exporters = accepting.map(|destination| &*destination.component).collect::<Vec<_>>().join(", ");
                 if !exporters.is_empty() {
                     let lists = format!("receivers: [{component}], processors: [memory_limiter{processors}]");
                     text += &format!("    {signal}/{}: {{{lists}, exporters: [{exporters}]}}\n", starter.name);

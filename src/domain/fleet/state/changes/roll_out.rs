@@ -157,7 +157,7 @@ impl Fleet {
             if is_current {
                 open.is_under_way()
             } else {
-                !situation.leaves_plan_of(open) && !self.has_done_its_work(cx, open)
+                !situation.leaves_plan_of(open) && !self.is_effectively_complete(cx, open)
             }
         });
         if let Some(open) = blocking {
@@ -172,7 +172,7 @@ impl Fleet {
     }
 
     /// Returns `true` if the release has settled, and all agents have confirmed it or have had their time to do so.
-    fn has_done_its_work(&self, cx: &Context<'_>, open: &Rollout) -> bool {
+    fn is_effectively_complete(&self, cx: &Context<'_>, open: &Rollout) -> bool {
         let watched_until = open.settled_at.map(|at| at + self.rollout_rules().confirm_timeout_ms);
         watched_until.is_some_and(|until| is_confirmed_by_all(open) || cx.fleet_time > until)
     }
@@ -198,7 +198,7 @@ impl Fleet {
     fn check_may_end(&self, cx: &Context<'_>, situation: &Situation<'_>, open: &Rollout) -> Result<(), Rejection> {
         let is_named = situation.change.replaces.contains(&open.id) || situation.intent.cause == Cause::Reverted;
         let is_foreign = open.cluster.is_some() && open.cluster != situation.change.cluster;
-        if is_foreign && open.is_active() && !is_named && !self.has_done_its_work(cx, open) {
+        if is_foreign && open.is_active() && !is_named && !self.is_effectively_complete(cx, open) {
             return Err(Rejection::RolloutOpen { rollout: open.id, started_by: Arc::clone(&open.started_by) });
         }
         Ok(())
@@ -255,7 +255,7 @@ impl Fleet {
             Rollout { plan_of, expected_drop, stopped_teams, ..new_rollout(cx, situation, id, &group, to, plan) };
         if let Some(open) = &situation.open {
             self.check_may_end(cx, situation, open)?;
-            if blinds_data_gate(situation, open, &rollout) {
+            if bypasses_data_gate(situation, open, &rollout) {
                 return Err(Rejection::BlindsDataGate(open.id));
             }
             if open.is_under_way() && open.to.id == rollout.to.id {
@@ -290,7 +290,7 @@ impl Fleet {
 }
 
 /// Returns `true` if a new rollout would deliver the files that the data gate has stopped, only without telemetry.
-fn blinds_data_gate(situation: &Situation<'_>, open: &Rollout, new: &Rollout) -> bool {
+fn bypasses_data_gate(situation: &Situation<'_>, open: &Rollout, new: &Rollout) -> bool {
     let has_new_files = new.from.as_ref().is_none_or(|from| from.hash != new.to.hash);
     let is_stopped = open.is_under_way() && open.gate == Some(Gate::Data) && !situation.leaves_plan_of(open);
     is_stopped && has_new_files && !new.to.telemetry && open.to.twin() == new.to.id

@@ -189,7 +189,7 @@ fn body(api: &Api, fleet: &Fleet, sample: &Sample, figures: Option<BTreeMap<TapP
         taken_by: Arc::clone(&sample.taken_by),
         closes_at: rfc3339(sample.taken_at + u64::from(sample.seconds) * 1000),
         expires_at: rfc3339(sample.taken_at + SAMPLE_LIFETIME_MS),
-        cost: take::cost(&sample.taps),
+        cost: take::describe_cost(&sample.taps),
         points,
     }
 }

@@ -63,7 +63,7 @@ pub(super) async fn take(
     let taps = choose_taps(&api, &view.fleet, group, signal, &request.agents).await?;
     let group = Arc::clone(&group.name);
     let node = api.backend.status().node;
-    let price = cost(&taps);
+    let cost = describe_cost(&taps);
     let proposal = TakeSample { id: Arc::clone(&id), group, signal, taps, node, wanted, seconds };
     if is_dry_run {
         let (after, _) = api.change_context(write.step_origin()).apply_to_copy(&view, &proposal.into())?;
@@ -71,16 +71,16 @@ pub(super) async fn take(
         let shown = body(&api, &after.fleet, sample, Some(BTreeMap::new()));
         return Ok((StatusCode::OK, Json(rest::Sample { id: Arc::default(), ..shown })));
     } else if !request.allow_restarts
-        && let Some(price) = price
+        && let Some(cost) = cost
     {
-        return Err(Problem::at(Code::RestartsNeeded, "/allow_restarts", price));
+        return Err(Problem::at(Code::RestartsNeeded, "/allow_restarts", cost));
     }
     write.propose(&api, proposal).await?;
     Ok((StatusCode::CREATED, Json(describe_one(&api, &id).await?)))
 }
 
 /// Names the cost of the temporary ones among some taps.
-pub(super) fn cost(taps: &[Tap]) -> Option<String> {
+pub(super) fn describe_cost(taps: &[Tap]) -> Option<String> {
     let count = taps.iter().filter(|tap| tap.shape != TapShape::Standing).count();
     let get = pluralize(count, "gets", "get");
     let their = pluralize(count, "its collector restarts", "their collectors restart");
