@@ -26,7 +26,7 @@ const HEARTBEATS_PER_SECOND: usize = 17;
 
 const FORGET_AFTER_SECONDS: u64 = 120;
 
-/// The time after the last replacement: the retention, the period of its duty, and some to spare.
+/// The time after the last replacement: the retention, the period of its task, and some to spare.
 const REST_SECONDS: u64 = FORGET_AFTER_SECONDS + 90;
 
 /// Options of the measurement.

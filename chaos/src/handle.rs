@@ -75,7 +75,7 @@ pub struct ProcessState {
     pub rows: Option<Arc<Rows>>,
     /// The server that holds the sessions of the connected agents.
     pub server: Option<Arc<AgentServer>>,
-    /// The simulated duty's lease, as last acquired by this process.
+    /// The simulated task's lease, as last acquired by this process.
     pub lease: Option<LeaseGuard>,
 }
 

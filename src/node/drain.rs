@@ -97,7 +97,7 @@ pub(super) async fn wait_for_divergence(consensus: &Consensus) {
 async fn drain(time_limit: Duration, server: &AgentServer, tasks: NodeTasks, reason: ShutdownReason) {
     // A removed node is treated like a standalone one, because it cannot propose anything.
     let has_no_peers = server.node.liveness.is_alone() || reason == ShutdownReason::Removed;
-    tasks.duties.stop();
+    tasks.singletons.stop();
     if !has_no_peers && tokio::time::timeout(time_limit / 4, hand_over(server)).await.is_err() {
         tracing::warn!("leadership and leases could not be handed over in time");
     }

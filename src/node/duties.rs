@@ -1,5 +1,5 @@
-//! Starts the background tasks: the tasks that run on every node, and the duties. A duty is a task that runs only on
-//! the node that holds its lease.
+//! Starts the background tasks: the tasks that run on every node, and the singleton tasks. A singleton task is a task
+//! that runs only on the node that holds its lease.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use ampora_agents::server::AgentServer;
 use ampora_agents::sessions::silence;
 use ampora_base::config::Config;
 use ampora_base::tasks::{TaskName, Tasks};
-use ampora_duties::backup::BackupDuty;
+use ampora_duties::backup::BackupTask;
 use ampora_duties::leases::{self, LeaseGuard};
 use ampora_duties::retention::exported::ExportProgress;
 use ampora_duties::retention::{audit, fleet, postgres, tokens};
@@ -27,8 +27,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::history::HistoryParts;
 
-/// Starts all background tasks. Returns the task group that contains the duties, because a drain stops that group
-/// first.
+/// Starts all background tasks. Returns the task group that contains the singleton tasks, because a drain stops that
+/// group first.
 pub(super) fn start(
     config: &Config,
     server: &Arc<AgentServer>,
@@ -53,13 +53,13 @@ pub(super) fn start(
     let flow = server.flow.clone();
     let data_dir = config.node.data_dir.clone();
     final_tasks.spawn_restarting(TaskName::Flow, move |stop| flow::drive(flow.clone(), data_dir.clone(), stop));
-    let duties = background.child_group();
+    let singletons = background.child_group();
     let export_progress = ExportProgress::new(config.postgres.url.is_some());
-    start_cluster_duties(config, server, &export_progress, &duties);
+    start_cluster_tasks(config, server, &export_progress, &singletons);
     if let Some(database) = &history.postgres {
-        start_postgres_duties(config, &server.node, database, &export_progress, &duties);
+        start_postgres_tasks(config, &server.node, database, &export_progress, &singletons);
     }
-    duties
+    singletons
 }
 
 /// Starts the tasks that tend the agents of this node.
@@ -116,34 +116,39 @@ pub(super) fn start_watching(config: &Config, server: &Arc<AgentServer>, api: am
     });
 }
 
-/// Starts the `backup` duty if backups are scheduled.
-pub(super) fn start_backups(config: &Config, server: &Arc<AgentServer>, store: &Store, duties: &Tasks) {
+/// Starts the `backup` task if backups are scheduled.
+pub(super) fn start_backups(config: &Config, server: &Arc<AgentServer>, store: &Store, singletons: &Tasks) {
     if config.backup.age_max().is_none() {
         return;
     }
-    let duty = Arc::new(BackupDuty {
+    let task = Arc::new(BackupTask {
         settings: config.backup.clone(),
         data_dir: config.node.data_dir.clone(),
         rows: store.rows(),
     });
-    let back_up = move |lease| duty.clone().perform(lease);
-    leases::spawn(duties, &server.node, TaskName::Backup, leases::BACKUP, config.dispatch.leader_lease, back_up);
+    let back_up = move |lease| task.clone().perform(lease);
+    leases::spawn(singletons, &server.node, TaskName::Backup, leases::BACKUP, config.dispatch.leader_lease, back_up);
 }
 
-/// Starts the duties that every cluster needs: rollouts, notifications, deliveries and retention.
-fn start_cluster_duties(config: &Config, server: &Arc<AgentServer>, export_progress: &ExportProgress, duties: &Tasks) {
+/// Starts the singleton tasks that every cluster needs: rollouts, notifications, deliveries and retention.
+fn start_cluster_tasks(
+    config: &Config,
+    server: &Arc<AgentServer>,
+    export_progress: &ExportProgress,
+    singletons: &Tasks,
+) {
     rollout::register_metrics();
     let lock_delay = config.dispatch.leader_lease;
     let node = &server.node;
     let flow = server.flow.clone();
     let roll_out = move |lease| rollout::perform(lease, flow.clone());
-    leases::spawn(duties, node, TaskName::Rollout, leases::ROLLOUT, lock_delay, roll_out);
+    leases::spawn(singletons, node, TaskName::Rollout, leases::ROLLOUT, lock_delay, roll_out);
     // A repeated message is harmless, so the next holder need not wait. It may have to report the loss of the last one.
     let sender = Sender::new(config);
     let flow = server.flow.clone();
     let notify = move |lease| notifications::perform(lease, sender.clone(), flow.clone());
-    leases::spawn(duties, node, TaskName::Notifications, leases::NOTIFICATIONS, Duration::ZERO, notify);
-    leases::spawn(duties, node, TaskName::Deliveries, leases::DELIVERIES, lock_delay, deliveries::perform);
+    leases::spawn(singletons, node, TaskName::Notifications, leases::NOTIFICATIONS, Duration::ZERO, notify);
+    leases::spawn(singletons, node, TaskName::Deliveries, leases::DELIVERIES, lock_delay, deliveries::perform);
     let rules = fleet::RetentionRules::new(config.agents.forget_after, config.dispatch.ownership_ttl);
     let audit_days = config.audit.retention_days;
     let history = server.reports.history.clone();
@@ -159,29 +164,29 @@ fn start_cluster_duties(config: &Config, server: &Arc<AgentServer>, export_progr
             );
         }
     };
-    leases::spawn(duties, node, TaskName::Retention, leases::RETENTION, lock_delay, retain);
+    leases::spawn(singletons, node, TaskName::Retention, leases::RETENTION, lock_delay, retain);
 }
 
-/// Starts the duties of a cluster that stores history in Postgres.
-fn start_postgres_duties(
+/// Starts the singleton tasks of a cluster that stores history in Postgres.
+fn start_postgres_tasks(
     config: &Config,
     node: &Arc<LocalNode>,
     database: &PostgresHandle,
     export_progress: &ExportProgress,
-    duties: &Tasks,
+    singletons: &Tasks,
 ) {
     let lock_delay = config.dispatch.leader_lease;
     let export_database = database.clone();
     let export = move |lease| export::perform(lease, export_database.clone());
-    leases::spawn(duties, node, TaskName::HistoryExport, leases::HISTORY_EXPORT, lock_delay, export);
+    leases::spawn(singletons, node, TaskName::HistoryExport, leases::HISTORY_EXPORT, lock_delay, export);
     let days = postgres::RetentionDays { history: config.history.retention_days, audit: config.audit.retention_days };
     let retention_database = database.clone();
     let retention = move |lease| postgres::perform(lease, retention_database.clone(), days);
-    leases::spawn(duties, node, TaskName::HistoryRetention, leases::HISTORY_RETENTION, lock_delay, retention);
+    leases::spawn(singletons, node, TaskName::HistoryRetention, leases::HISTORY_RETENTION, lock_delay, retention);
     let export_progress = export_progress.clone();
     let consensus = node.consensus.clone();
     let database = database.clone();
-    duties.spawn_restarting(TaskName::ExportCursors, move |stop| {
+    singletons.spawn_restarting(TaskName::ExportCursors, move |stop| {
         export_progress.clone().poll_cursors(consensus.clone(), database.clone(), stop)
     });
 }

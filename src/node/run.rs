@@ -211,7 +211,7 @@ pub async fn run(
     expose_agents(&config, &server, &history, &peering, &peer_service, &backend);
     let tasks = serve(&config, listeners, admin, &certificates, &server, &history, &log.raft_runtime)?;
     tasks.background.spawn_restarting(TaskName::MetricsUpkeep, move |stop| run_metrics_upkeep(metrics.clone(), stop));
-    duties::start_backups(&config, &server, &store, &tasks.duties);
+    duties::start_backups(&config, &server, &store, &tasks.singletons);
     duties::start_watching(&config, &server, api);
     start_cluster_tasks(&config, &server, &peering, lag, keys, &tasks.background);
     let info = tasks.node_info(node, &config);
@@ -394,8 +394,8 @@ pub(super) struct NodeTasks {
     pub(super) admin_address: SocketAddr,
     /// The bound address of the metrics listener, if there is one.
     metrics_address: Option<SocketAddr>,
-    /// The duties that run under leases.
-    pub(super) duties: Tasks,
+    /// The singleton tasks that run under leases.
+    pub(super) singletons: Tasks,
     /// All other tasks, such as the reconciler and the upkeep of metrics.
     pub(super) background: Tasks,
     /// The tasks that write session changes and reports to the log in batches. They stop last.
@@ -419,7 +419,7 @@ impl NodeTasks {
     }
 }
 
-/// Starts the duties, the background tasks and the OpAMP listener.
+/// Starts the singleton tasks, the background tasks and the OpAMP listener.
 fn serve(
     config: &Config,
     listeners: BoundListeners,
@@ -432,7 +432,7 @@ fn serve(
     let listener = listen_for_agents(listeners.opamp, listeners.opamp_address)?;
     let opamp_runtime = DedicatedRuntime::for_agents()?;
     let background = Tasks::new();
-    let duties = duties::start(config, server, history, &background, opamp_runtime.handle(), raft_runtime.handle());
+    let singletons = duties::start(config, server, history, &background, opamp_runtime.handle(), raft_runtime.handle());
     let export = history.start_export(config, server, &background);
     let batches = server.node.tasks.clone();
 
@@ -451,7 +451,7 @@ fn serve(
         admin,
         admin_address: listeners.admin_address,
         metrics_address: listeners.metrics_address,
-        duties,
+        singletons,
         background,
         batches,
         export,

@@ -2,11 +2,11 @@
 //! machine, without real sockets, threads or files.
 
 mod disk;
-mod duty;
 mod membership;
 mod observed_rows;
 mod peers;
 mod process;
+mod singleton;
 mod sockets;
 
 pub use membership::start_copy;

@@ -33,7 +33,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::observed_rows::ObservedRows;
-use super::{disk, duty, membership, peers, sockets};
+use super::{disk, membership, peers, singleton, sockets};
 use crate::clocks::Clocks;
 use crate::handle::{INBOX_MAX, NewConnection, NodeHandle, OperatorRequest, QUEUE_CAPACITY};
 use crate::invariants::Oracle;
@@ -111,7 +111,7 @@ async fn run(mut environment: Environment) -> anyhow::Result<()> {
     }
     environment.trace.note(&environment.handle.name(), format_args!("is epoch {epoch}"));
     let server = create_server(&environment, &consensus, changes, epoch)?;
-    spawn_duties(&server, &environment, &tasks);
+    spawn_background_tasks(&server, &environment, &tasks);
     let (connections, mut accepted) = mpsc::channel::<NewConnection>(QUEUE_CAPACITY);
     environment.handle.with(|process| {
         process.server = Some(server.clone());
@@ -185,8 +185,8 @@ fn open_store(environment: &mut Environment, tasks: &Tasks) -> anyhow::Result<(L
     Ok((Log::new(kv, flusher), Arc::new(observed_rows)))
 }
 
-/// Starts the background tasks and duties that `ampora::node` starts in production.
-fn spawn_duties(server: &Arc<AgentServer>, environment: &Environment, tasks: &Tasks) {
+/// Starts the background tasks and singleton tasks that `ampora::node` starts in production.
+fn spawn_background_tasks(server: &Arc<AgentServer>, environment: &Environment, tasks: &Tasks) {
     let stop = tasks.stopping();
     tasks.spawn(reconcile::drive(server.owner.clone(), stop.clone()));
     tasks.spawn(wall_time::drive(server.node.clone(), stop.clone()));
@@ -202,8 +202,8 @@ fn spawn_duties(server: &Arc<AgentServer>, environment: &Environment, tasks: &Ta
     tasks.spawn(leases::hold(node.clone(), leases::ROLLOUT, LOCK_DELAY, stop.clone(), roll_out));
     tasks.spawn(leases::hold(node.clone(), leases::DELIVERIES, LOCK_DELAY, stop.clone(), deliveries::perform));
     let (handle, oracle) = (environment.handle.clone(), environment.oracle.clone());
-    tasks.spawn(leases::hold(node.clone(), duty::NAME, LOCK_DELAY, stop, move |lease| {
-        duty::perform(lease, handle.clone(), oracle.clone())
+    tasks.spawn(leases::hold(node.clone(), singleton::NAME, LOCK_DELAY, stop, move |lease| {
+        singleton::perform(lease, handle.clone(), oracle.clone())
     }));
 }
 

@@ -31,7 +31,7 @@ const CHANGES_MAX: usize = 500;
 /// lost.
 const INBOX_MAX: usize = 4_096;
 
-/// Tasks: duties, connections and calls.
+/// Tasks: singleton tasks, connections and calls.
 const TASKS_MAX: usize = 1_000;
 
 /// Unflushed batches of the store during the longest stall of the disk.

@@ -1,8 +1,8 @@
 //! Serves the agents connected to this node.
 //!
-//! The files stand in folders by purpose, called *rooms*. A room imports only from those before it:
+//! The files are grouped into modules by purpose. A module imports only from those before it:
 //!
-//! 1. [`node`]: what all rooms share, such as the clock, the lease and the fleet.
+//! 1. [`node`]: what all modules share, such as the clock, the lease and the fleet.
 //! 2. [`sessions`]: the state of each agent.
 //! 3. [`reports`]: the way from a report to the log, to history and to the disk.
 //! 4. [`offers`]: configurations, settings and instructions for agents.
@@ -11,9 +11,9 @@
 //! 7. [`identity`]: authentication, enrollment, credentials and duplicate uids.
 //! 8. [`connections`]: the messages of sockets and polls.
 //!
-//! Each of the first seven has one struct that holds its state and refers to the lower rooms that it needs. The logic
+//! Each of the first seven has one struct that holds its state and refers to the lower modules that it needs. The logic
 //! is in free functions, and each takes the lowest of these structs that is enough for it. [`server::AgentServer`]
-//! holds all seven, and of the rooms only [`connections`] takes it.
+//! holds all seven, and of the modules only [`connections`] takes it.
 
 pub mod connections;
 pub mod flow;

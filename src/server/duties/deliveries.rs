@@ -1,4 +1,4 @@
-//! The `deliveries` duty: advances dispatches (operators' instructions to agents) and their deliveries (one per agent).
+//! The `deliveries` task: advances dispatches (operators' instructions to agents) and their deliveries (one per agent).
 //!
 //! It runs on the node that holds the `deliveries` lease. It creates the deliveries of dispatches that have a selector,
 //! expires overdue deliveries, and finishes deliveries whose sending node has failed.
@@ -22,7 +22,7 @@ const EXPIRY_PERIOD: Duration = Duration::from_secs(1);
 /// The maximum number of deliveries expired per log entry.
 const EXPIRED_PER_ENTRY_MAX: u16 = 256;
 
-/// Performs the duty while the lease is held.
+/// Runs the task while the lease is held.
 pub async fn perform(lease: LeaseGuard) {
     let node = lease.node().clone();
     let mut tick = tokio::time::interval(EXPIRY_PERIOD);
@@ -37,7 +37,7 @@ pub async fn perform(lease: LeaseGuard) {
         expire(&lease).await;
         bulk_actions.advance(&lease).await;
         tokio::select! {
-            () = node.changes.next_deliveries_duty() => has_work = true,
+            () = node.changes.next_deliveries_work() => has_work = true,
             _ = tick.tick() => {}
         }
     }

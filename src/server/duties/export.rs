@@ -37,9 +37,9 @@ const DELIVERIES_MAX: usize = 2_000;
 /// The number of deliveries examined before yielding to other tasks.
 const DELIVERIES_PER_YIELD: usize = 4_096;
 
-/// Performs the duty while the lease is held.
+/// Runs the task while the lease is held.
 pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle) {
-    let _guard = postgres.duty_guard(PostgresTask::AuditExport);
+    let _guard = postgres.task_guard(PostgresTask::AuditExport);
     let mut backoff = Backoff::default();
     let mut position = ExportPosition::default();
     loop {

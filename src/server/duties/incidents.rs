@@ -1,4 +1,4 @@
-//! Looks for alerts on every node, and records the incidents on the node that has the `notifications` duty.
+//! Looks for alerts on every node, and records the incidents on the node that has the `notifications` task.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

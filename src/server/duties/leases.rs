@@ -1,4 +1,4 @@
-//! Named leases, which let one node at a time perform a duty (a cluster-wide background task).
+//! Named leases, which let one node at a time run a singleton task (a cluster-wide background task).
 //!
 //! The holder checks its lease before each step. Its proposals carry a fence, a number that grows with each new holder.
 //! The fleet rejects proposals with an outdated fence, so a former holder cannot write.
@@ -142,26 +142,26 @@ pub fn spawn<F>(
     task: TaskName,
     name: &'static str,
     lock_delay: Duration,
-    duty: impl Fn(LeaseGuard) -> F + Clone + Send + Sync + 'static,
+    work: impl Fn(LeaseGuard) -> F + Clone + Send + Sync + 'static,
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
     let node = Arc::clone(node);
-    tasks.spawn_restarting(task, move |stop| hold(node.clone(), name, lock_delay, stop, duty.clone()));
+    tasks.spawn_restarting(task, move |stop| hold(node.clone(), name, lock_delay, stop, work.clone()));
 }
 
-/// Acquires the lease whenever possible and runs `duty` while it is held, until `stop` is cancelled.
+/// Acquires the lease whenever possible and runs `work` while it is held, until `stop` is cancelled.
 ///
 /// If the holder fails, other nodes must wait for `lock_delay` before they can acquire the lease.
 ///
 /// # Panics
-/// Passes on a panic of `duty`, after it has released the lease.
+/// Passes on a panic of `work`, after it has released the lease.
 pub async fn hold<F>(
     node: Arc<LocalNode>,
     name: &'static str,
     lock_delay: Duration,
     stop: CancellationToken,
-    duty: impl Fn(LeaseGuard) -> F,
+    work: impl Fn(LeaseGuard) -> F,
 ) where
     F: Future<Output = ()>,
 {
@@ -176,7 +176,7 @@ pub async fn hold<F>(
         };
         held_gauge.set(1.0);
         tracing::debug!(lease = name, fence = ?lease.fence, "acquired a lease");
-        let performing = AssertUnwindSafe(async { duty(lease.clone()).await }).catch_unwind();
+        let performing = AssertUnwindSafe(async { work(lease.clone()).await }).catch_unwind();
         let panic = tokio::select! {
             result = performing => result.err(),
             () = lease.wait_until_lost() => None,

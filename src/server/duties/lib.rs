@@ -1,7 +1,7 @@
-//! The *duties*: work that one node does for the whole cluster while it holds a named lease.
+//! The *singleton tasks*: work that one node does for the whole cluster while it holds a named lease.
 //!
-//! [`leases::spawn`] runs a duty. The lease gives it the [`ampora_agents::node::LocalNode`], and a duty that needs more,
-//! such as the data flow or Postgres, takes that as an argument.
+//! [`leases::spawn`] runs a singleton task. The lease gives it the [`ampora_agents::node::LocalNode`], and a singleton
+//! task that needs more, such as the data flow or Postgres, takes that as an argument.
 
 pub mod backup;
 pub mod deliveries;

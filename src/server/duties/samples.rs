@@ -1,7 +1,7 @@
 //! Keeps the standing taps on working agents, closes and deletes samples, and notes the volume around rollouts.
 //!
-//! The task runs on every node, and acts on the one that has the `rollout` duty. Its steps are harmless if two nodes make
-//! them, so it needs no lease of its own.
+//! The task runs on every node, and acts on the one that has the `rollout` task. Its steps are harmless if two nodes
+//! make them, so it needs no lease of its own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! A simulated operator who uploads collectors, gives them to a group from a source, takes samples and writes policies.
-//! It also plays the duty that records incidents.
+//! It also plays the task that records incidents.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! The data gate's part in a rollout: when a verdict holds a stage back, stops the rollout, or enters the log.
 //!
-//! The census draws a [`DataSample`]. The duty asks the owners of its agents for evidence, and hands the resulting
+//! The census draws a [`DataSample`]. The task asks the owners of its agents for evidence, and hands the resulting
 //! [`DataReading`] to the planner with a later census. The rules of the verdict itself are in the crate `flow`.
 
 mod sample;
@@ -41,7 +41,7 @@ pub type Subject = (RolloutId, Option<Option<Arc<str>>>);
 /// The latest reading of each subject.
 pub type Readings = BTreeMap<Subject, DataReading>;
 
-/// The result of judging a sample. It lives in the memory of the duty, and a new holder of the lease takes another.
+/// The result of judging a sample. It lives in the memory of the task, and a new holder of the lease takes another.
 #[derive(Clone, Debug)]
 pub struct DataReading {
     /// The revision of the rollout from which the sample was drawn. Every step makes the reading void.
@@ -101,7 +101,7 @@ impl<'a> DataGate<'a> {
         self.reading?.check.as_ref()
     }
 
-    /// Returns `true` if the gate waits for the duty, and not for the agents.
+    /// Returns `true` if the gate waits for the task, and not for the agents.
     pub(crate) fn awaits_reading(&self) -> bool {
         self.applies && self.reading.is_none()
     }

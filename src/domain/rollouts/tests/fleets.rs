@@ -127,7 +127,7 @@ impl World {
         }
     }
 
-    /// Does what the duty `retention` does for an agent that has not returned since its node died.
+    /// Does what the task `retention` does for an agent that has not returned since its node died.
     fn release_if_orphaned(&mut self, index: usize) {
         let uid = self.agents[index].uid;
         if self.fleet.agent(uid).is_some_and(|agent| agent.session.is_some() && !self.fleet.session_valid(agent)) {

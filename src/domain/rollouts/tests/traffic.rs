@@ -15,7 +15,7 @@ use super::world::World;
 use crate::census::Census;
 use crate::data_gate::{DataReading, DataSample, Readings};
 
-/// The traffic of all collectors, and the memory of the duty.
+/// The traffic of all collectors, and the memory of the task.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Traffic {
     pub(super) pipeline: Pipeline,
@@ -24,7 +24,7 @@ pub(super) struct Traffic {
     pub(super) outage: Option<Outage>,
     pub(super) has_incident: bool,
     pub(super) pattern: Pattern,
-    /// Whether the owners of the agents fail to answer the duty.
+    /// Whether the owners of the agents fail to answer the task.
     pub(super) are_owners_silent: bool,
     samples: Vec<DataSample>,
     readings: Readings,

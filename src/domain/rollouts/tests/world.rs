@@ -328,7 +328,7 @@ impl World {
         !ops.is_empty()
     }
 
-    /// Performs one round of the duty `rollout`.
+    /// Performs one round of the task `rollout`.
     fn move_rollouts(&mut self) {
         if self.fleet.open_rollouts().next().is_none() {
             return self.exchange_readings(&mut []);

@@ -1,8 +1,8 @@
-//! Connects the transports to the other rooms.
+//! Connects the transports to the other modules.
 //!
 //! [`endpoint`] takes the messages of sockets and polls, and [`forward`] sends a poll to the node that owns its agent.
-//! [`exchange`] runs a message through its session, and [`outgoing`] builds the reply. A message can touch every room,
-//! so only this room takes the whole [`crate::server::AgentServer`].
+//! [`exchange`] runs a message through its session, and [`outgoing`] builds the reply. A message can touch every
+//! module, so only this module takes the whole [`crate::server::AgentServer`].
 
 mod attached;
 pub mod endpoint;

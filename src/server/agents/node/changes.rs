@@ -64,7 +64,7 @@ pub struct Changes {
     state: Mutex<ChangeSets>,
     desired: Notify,
     deliveries: Notify,
-    deliveries_duty: Notify,
+    deliveries_work: Notify,
     nodes: Notify,
     rollout: Notify,
     tokens: Notify,
@@ -87,7 +87,7 @@ impl Changes {
             state: Mutex::default(),
             desired: Notify::new(),
             deliveries: Notify::new(),
-            deliveries_duty: Notify::new(),
+            deliveries_work: Notify::new(),
             nodes: Notify::new(),
             rollout: Notify::new(),
             tokens: Notify::new(),
@@ -131,8 +131,8 @@ impl Changes {
     }
 
     /// Waits until dispatches or nodes have changed since the last call.
-    pub async fn next_deliveries_duty(&self) {
-        self.deliveries_duty.notified().await;
+    pub async fn next_deliveries_work(&self) {
+        self.deliveries_work.notified().await;
     }
 
     /// Waits until nodes have changed since the last call.
@@ -223,9 +223,9 @@ impl EffectSink for Changes {
                     self.tokens.notify_one();
                     self.token_sweep.notify_one();
                 }
-                Effect::DispatchChanged { .. } => self.deliveries_duty.notify_one(),
+                Effect::DispatchChanged { .. } => self.deliveries_work.notify_one(),
                 Effect::NodeChanged { .. } => {
-                    self.deliveries_duty.notify_one();
+                    self.deliveries_work.notify_one();
                     self.nodes.notify_one();
                 }
                 Effect::SessionMoved { .. }
@@ -253,7 +253,7 @@ impl EffectSink for Changes {
     fn fleet_replaced(&self, _index: u64) {
         self.check_all();
         self.rollout.notify_one();
-        self.deliveries_duty.notify_one();
+        self.deliveries_work.notify_one();
         self.nodes.notify_one();
         self.tokens.notify_one();
         self.token_sweep.notify_one();
@@ -298,7 +298,7 @@ mod tests {
         let (agents, dispatches_changed) = changes.next_deliveries().await;
         assert!(agents == AgentSet::All && dispatches_changed);
         changes.next_rollout().await;
-        changes.next_deliveries_duty().await;
+        changes.next_deliveries_work().await;
         changes.next_nodes().await;
         changes.next_tokens().await;
         changes.next_token_sweep().await;

@@ -1,4 +1,4 @@
-//! Gives the other modules and the duties this node's identity, lease and clock, and its access to the fleet.
+//! Gives the other modules and the singleton tasks this node's identity, lease and clock, and its access to the fleet.
 //!
 //! This module holds no state of an agent.
 

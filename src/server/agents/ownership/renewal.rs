@@ -38,7 +38,8 @@ const RENEWAL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// The delay after a failed renewal or registration.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// How long renewals go on while the main runtime runs no task. Other nodes must then take over this node's duties.
+/// How long renewals go on while the main runtime runs no task. Other nodes must then take over this node's singleton
+/// tasks.
 const STALL_MAX: Duration = Duration::from_secs(60);
 
 /// Renews this node's lease through the leader.
@@ -113,7 +114,7 @@ impl Watchdog {
     }
 }
 
-/// Renews the lease until `stop` is cancelled. `main` is the runtime of the node's duties.
+/// Renews the lease until `stop` is cancelled. `main` is the runtime of the node's singleton tasks.
 pub async fn drive(owner: Arc<Owner>, main: Handle, stop: CancellationToken) {
     let mut could_act = false;
     let mut watchdog = Watchdog::new(&main, owner.node.clock.boot_time());

@@ -1,7 +1,7 @@
 //! The state of each agent that this node serves, and the registry that holds it.
 //!
-//! [`agent::Agent`] combines an agent's OpAMP session, its connection and its [`ownership`]. The higher rooms change
-//! that state under the agent's lock. This room also notices agents that are silent or have not described themselves.
+//! [`agent::Agent`] combines an agent's OpAMP session, its connection and its [`ownership`]. The higher modules change
+//! that state under the agent's lock. This module also notices agents that are silent or have not described themselves.
 
 pub mod agent;
 pub(crate) mod downloads;

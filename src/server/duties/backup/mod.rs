@@ -1,4 +1,4 @@
-//! The `backup` duty: periodically stores a verified backup, and deletes the oldest ones.
+//! The `backup` task: periodically stores a verified backup, and deletes the oldest ones.
 //!
 //! One node at a time makes backups: the holder of the `backup` lease. Each backup is recorded in the replicated log,
 //! so the next holder continues the schedule. Old backups are deleted only after that log entry is committed, which
@@ -39,9 +39,9 @@ const PAUSE_MAX: Duration = Duration::from_mins(5);
 /// The name suffix of every backup.
 const SUFFIX: &str = ".backup";
 
-/// The settings and the data that the duty needs.
+/// The settings and the data that the task needs.
 #[derive(Debug)]
-pub struct BackupDuty {
+pub struct BackupTask {
     /// The schedule and the destination.
     pub settings: BackupSection,
     /// The directory in which a backup is prepared.
@@ -68,7 +68,7 @@ trait Destination {
     async fn delete(&self, name: &str) -> anyhow::Result<()>;
 }
 
-impl BackupDuty {
+impl BackupTask {
     /// Makes a backup whenever one is due, until the future is dropped.
     pub async fn perform(self: Arc<Self>, lease: LeaseGuard) {
         let consensus = &lease.node().consensus;
@@ -120,8 +120,8 @@ impl BackupDuty {
         let record =
             LastBackup { index: view.applied_index, taken_at: view.fleet.deadline_time(node.consensus.fleet_time()) };
         let header = Header::new(name.clone(), &view.fleet, record.index, node.id, wall_time);
-        let duty = self.clone();
-        let prepared = heavy(move || duty.prepare(&view.fleet, &header)).await?;
+        let task = self.clone();
+        let prepared = heavy(move || task.prepare(&view.fleet, &header)).await?;
         let prepared = prepared.context("cannot prepare it in the data directory")?;
         let bytes = prepared.bytes;
         if let Some(failed) = failed_backup.replace(name.clone()) {

@@ -11,11 +11,11 @@ use ampora_time::FleetTime;
 
 use crate::leases::LeaseGuard;
 
-/// The minimum time between two plans for one dispatch. Planning reads all its deliveries, and the duty is woken by a
+/// The minimum time between two plans for one dispatch. Planning reads all its deliveries, and the task is woken by a
 /// change to any of them.
 const PLAN_INTERVAL_MS: u64 = 500;
 
-/// The timers of the open bulk actions. They are not replicated, so they restart if another node takes over the duty.
+/// The timers of the open bulk actions. They are not replicated, so they restart if another node takes over the task.
 #[derive(Debug, Default)]
 pub(super) struct BulkActions(BTreeMap<DispatchId, StepTimer>);
 

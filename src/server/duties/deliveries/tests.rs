@@ -48,7 +48,7 @@ async fn wait_until_instructed(client: &TestAgent) {
     .await;
 }
 
-fn spawn_duty(node: &Arc<LocalNode>, tasks: &Tasks) {
+fn spawn_task(node: &Arc<LocalNode>, tasks: &Tasks) {
     tasks.spawn(leases::hold(node.clone(), leases::DELIVERIES, Duration::ZERO, tasks.stopping(), super::perform));
 }
 
@@ -57,7 +57,7 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let tasks = Tasks::new();
-        spawn_duty(&nodes.node(1).node, &tasks);
+        spawn_task(&nodes.node(1).node, &tasks);
         let mut client = TestAgent::new(nodes.node(2), 1, 10);
         client.send_description().await;
         client.heartbeat().await;
@@ -201,7 +201,7 @@ fn a_selector_is_expanded_by_the_holder_and_delivered_by_the_owners() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let tasks = Tasks::new();
-        spawn_duty(&nodes.node(1).node, &tasks);
+        spawn_task(&nodes.node(1).node, &tasks);
         let mut clients = Vec::new();
         for (node_number, uid) in [(1, 1_u64), (2, 2), (2, 3)] {
             let mut client = TestAgent::new(nodes.node(node_number), u128::from(uid), 10 + uid);

@@ -14,11 +14,11 @@ use super::*;
 /// The lock delay in these tests. It is longer than the lifetime of a lease that is not renewed.
 const LOCK_DELAY: Duration = Duration::from_secs(5);
 
-/// The successive holders of the lease, and the number of duties that ended.
+/// The successive holders of the lease, and the number of singleton tasks that ended.
 #[derive(Default)]
 struct Holders {
     guards: Mutex<Vec<(u64, LeaseGuard)>>,
-    ended_duties: AtomicU64,
+    ended_tasks: AtomicU64,
 }
 
 impl Holders {
@@ -38,13 +38,13 @@ fn spawn_holder(node: &Arc<LocalNode>, holders: &Arc<Holders>, tasks: &Tasks) {
         holders.guards.lock().push((number, lease));
         let holders = holders.clone();
         async move {
-            let _count_on_drop = CountOnDrop(&holders.ended_duties);
+            let _count_on_drop = CountOnDrop(&holders.ended_tasks);
             std::future::pending::<()>().await;
         }
     }));
 }
 
-/// Spawns a duty that panics as soon as `bad_input` is cancelled.
+/// Spawns a singleton task that panics as soon as `bad_input` is cancelled.
 fn spawn_panicking_holder(node: &Arc<LocalNode>, holders: &Arc<Holders>, tasks: &Tasks, bad_input: &CancellationToken) {
     let number = node.id.0;
     let holders = holders.clone();
@@ -108,7 +108,7 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         let outcome = nodes.propose(stale_proposal).await;
         assert_eq!(outcome, Outcome::Rejected(Rejection::StaleLease("test".into())));
         nodes.resume_renewals(2);
-        until(|| holders.ended_duties.load(Ordering::Relaxed) == 1).await;
+        until(|| holders.ended_tasks.load(Ordering::Relaxed) == 1).await;
         let epoch = nodes.node(2).node.liveness.epoch();
         let refusal = old_lease.submit(no_op(2, epoch)).await.unwrap_err().to_string();
         assert!(refusal.starts_with("the lease test "), "{refusal}");
@@ -154,7 +154,7 @@ fn a_draining_node_releases_its_lease() {
 }
 
 #[test]
-fn a_duty_that_panics_leaves_its_lease_to_another_node() {
+fn a_task_that_panics_leaves_its_lease_to_another_node() {
     run(async {
         let nodes = TestNodes::start(2).await;
         // No liveness lease and no lock delay can expire.
@@ -176,7 +176,7 @@ fn a_duty_that_panics_leaves_its_lease_to_another_node() {
 }
 
 #[test]
-fn a_duty_that_panics_gets_a_new_lease_only_after_its_backoff() {
+fn a_task_that_panics_gets_a_new_lease_only_after_its_backoff() {
     run(async {
         let nodes = TestNodes::start(1).await;
         let holders = Arc::new(Holders::default());

@@ -1,4 +1,4 @@
-//! The `notifications` duty: delivers notices, removes the spent ones, and records incidents.
+//! The `notifications` task: delivers notices, removes the spent ones, and records incidents.
 //!
 //! All progress is in the fleet, so the next holder of the lease continues with the first message whose delivery has
 //! not been recorded.
@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval between two searches for spent notices.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Performs the duty while the lease is held.
+/// Runs the task while the lease is held.
 pub async fn perform(lease: LeaseGuard, sender: Sender, flow: Arc<Flow>) {
     tokio::join!(run_couriers(&lease, &sender), sweep(&lease), incidents::record(&lease, &flow));
 }

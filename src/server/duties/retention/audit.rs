@@ -18,7 +18,7 @@ const PERIOD: Duration = Duration::from_secs(600);
 
 const DAY_MS: u64 = 86_400_000;
 
-/// Performs the duty while the lease is held.
+/// Runs the task while the lease is held.
 pub async fn perform(lease: LeaseGuard, retention_days: u32, export_progress: ExportProgress) {
     let retention_ms = u64::from(retention_days).saturating_mul(DAY_MS);
     let mut tick = tokio::time::interval(PERIOD);

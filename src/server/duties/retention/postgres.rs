@@ -26,9 +26,9 @@ pub struct RetentionDays {
     pub audit: u32,
 }
 
-/// Performs the duty while the lease is held.
+/// Runs the task while the lease is held.
 pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle, days: RetentionDays) {
-    let _guard = postgres.duty_guard(PostgresTask::Retention);
+    let _guard = postgres.task_guard(PostgresTask::Retention);
     let mut backoff = Backoff::default();
     loop {
         postgres.wait_for_schema().await;

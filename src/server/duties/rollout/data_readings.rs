@@ -1,4 +1,4 @@
-//! Takes the readings of the data gate beside the rounds of the duty, so that a slow owner delays no step.
+//! Takes the readings of the data gate beside the rounds of the task, so that a slow owner delays no step.
 
 use std::sync::Arc;
 use std::time::Duration;

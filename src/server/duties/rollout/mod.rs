@@ -1,7 +1,7 @@
-//! The `rollout` duty: takes the census of the open rollouts, and proposes the steps that the planner derives from it.
+//! The `rollout` task: takes the census of the open rollouts, and proposes the steps that the planner derives from it.
 //! It also moves temporary parts.
 //!
-//! The duty is level-triggered, and its proposals are compare-and-set operations. Extra or concurrent rounds are
+//! The task is level-triggered, and its proposals are compare-and-set operations. Extra or concurrent rounds are
 //! harmless, so the lease only avoids duplicate work.
 
 mod data_readings;
@@ -45,14 +45,14 @@ const INTERVAL_MS: u64 = 1_000;
 const RECORDS_PER_YIELD: usize = 1024;
 
 /// The state carried from one round to the next.
-struct Duty {
+struct RolloutTask {
     lease: LeaseGuard,
     started_at: FleetTime,
     /// Fleet time before which no move without a step is proposed.
     progress_due_at: FleetTime,
 }
 
-/// Performs the duty while the lease is held.
+/// Runs the task while the lease is held.
 pub async fn perform(lease: LeaseGuard, flow: Arc<Flow>) {
     let (samples, samples_seen) = watch::channel(Vec::new());
     let (readings, readings_seen) = watch::channel(Readings::new());
@@ -68,7 +68,7 @@ async fn run_rounds(
     mut readings: watch::Receiver<Readings>,
 ) {
     let node = lease.node().clone();
-    let mut duty = Duty { lease, started_at: node.consensus.fleet_time(), progress_due_at: FleetTime::ZERO };
+    let mut task = RolloutTask { lease, started_at: node.consensus.fleet_time(), progress_due_at: FleetTime::ZERO };
     let mut quarantine_log = QuarantineTracker::default();
     let mut overlay_planner = OverlayPlanner::default();
     let mut transitions = Transitions::new(&node.consensus.view().fleet);
@@ -85,15 +85,15 @@ async fn run_rounds(
         );
         let has_overlays = overlays::are_in_use(&view.fleet);
         let outdated = if has_overlays { temporary_parts::find_outdated(&view.fleet).await } else { Vec::new() };
-        // The wait for commits is not included: one that a leader failure delays would pause the duty for minutes.
+        // The wait for commits is not included: one that a leader failure delays would pause the task for minutes.
         let census_time = Duration::from_millis(node.clock.boot_time().ms_since(began_at));
-        let mut check_at = duty.move_rollouts(&view.fleet, censuses, now).await;
+        let mut check_at = task.move_rollouts(&view.fleet, censuses, now).await;
         // No change of the fleet tells that an owner has begun or ceased to withhold an offer.
         if view.fleet.open_rollouts().next().is_some() && !flow.cluster_flow().statuses.stuck.is_empty() {
             check_at = check_at.into_iter().chain([now + INTERVAL_MS]).min();
         }
         if has_overlays {
-            temporary_parts::move_overlays(&duty.lease, &mut overlay_planner, &view.fleet, &outdated, now).await;
+            temporary_parts::move_overlays(&task.lease, &mut overlay_planner, &view.fleet, &outdated, now).await;
             check_at = check_at.into_iter().chain([now + INTERVAL_MS]).min();
         } else {
             overlay_planner = OverlayPlanner::default();
@@ -126,7 +126,7 @@ async fn take_census(fleet: &Fleet, now: FleetTime, held: BTreeSet<InstanceUid>)
     censuses.finish().collect()
 }
 
-impl Duty {
+impl RolloutTask {
     /// Plans all rollouts and proposes their moves. Returns the fleet time of the next check.
     async fn move_rollouts(&mut self, fleet: &Fleet, censuses: Vec<Census>, now: FleetTime) -> Option<FleetTime> {
         let time = Now { fleet_time: now, wall_time: fleet.agreed_wall_time(now), planning_since: self.started_at };
@@ -145,7 +145,7 @@ impl Duty {
                 self.progress_due_at = now + INTERVAL_MS;
             }
         }
-        // A move that takes effect wakes the duty. This check is for one that does not.
+        // A move that takes effect wakes the task. This check is for one that does not.
         checks.extend((!moves.is_empty()).then_some(now + INTERVAL_MS));
         for moves in moves.chunks(ROLLOUT_MOVES_MAX) {
             match self.lease.propose(MoveRollouts { moves: moves.to_vec() }).await {

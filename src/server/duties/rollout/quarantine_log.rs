@@ -1,4 +1,4 @@
-//! Finds and logs new quarantines, on the node that runs the rollout duty.
+//! Finds and logs new quarantines, on the node that runs the rollout task.
 //!
 //! A version is quarantined when it has failed on too many agents of a group, or loses their data. It is then no longer
 //! offered to that group.
@@ -11,9 +11,9 @@ use ampora_fleet::state::Fleet;
 use ampora_ids::ReleaseId;
 use ampora_time::WallTime;
 
-/// The age below which a quarantine counts as new in the first check after the duty starts on this node.
+/// The age below which a quarantine counts as new in the first check after the task starts on this node.
 ///
-/// Older quarantines are assumed to have been reported by the node that ran the duty before.
+/// Older quarantines are assumed to have been reported by the node that ran the task before.
 const RECENT_MS: u64 = 60_000;
 
 /// Detects new quarantines. It only remembers those that the fleet still has, so its size is bounded.

@@ -1,6 +1,6 @@
 //! Updates the metrics for rollout state changes and for gates (failure limits) that were reached.
 //!
-//! Only the node that runs the rollout duty updates them, so that the sum over all nodes includes each event once.
+//! Only the node that runs the rollout task updates them, so that the sum over all nodes includes each event once.
 
 use std::collections::BTreeMap;
 

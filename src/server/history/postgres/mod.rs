@@ -110,16 +110,17 @@ impl PostgresHandle {
         std::mem::replace(slot, last_error)
     }
 
-    /// Returns a guard that clears the error of `task` when dropped. Hold it while this node runs `task` as a duty.
-    pub fn duty_guard(&self, task: PostgresTask) -> DutyGuard {
-        DutyGuard(self.clone(), task)
+    /// Returns a guard that clears the error of `task` when dropped. Hold it while this node runs `task` as a singleton
+    /// task.
+    pub fn task_guard(&self, task: PostgresTask) -> TaskGuard {
+        TaskGuard(self.clone(), task)
     }
 }
 
-/// Clears a duty's error when this node stops performing it.
-pub struct DutyGuard(PostgresHandle, PostgresTask);
+/// Clears a singleton task's error when this node stops performing it.
+pub struct TaskGuard(PostgresHandle, PostgresTask);
 
-impl Drop for DutyGuard {
+impl Drop for TaskGuard {
     fn drop(&mut self) {
         self.0.replace_error(self.1, None);
     }

@@ -58,7 +58,7 @@ impl Site {
         self.app.report(uid, AgentUpdate { components_hash: Some(version.into()), components, ..Default::default() });
     }
 
-    /// Does the duties of a node once. Returns the numbers of the agents that should then have a standing tap.
+    /// Runs the singleton tasks of a node once. Returns the numbers of the agents that should then have a standing tap.
     async fn plan(&self) -> Vec<u128> {
         let (fleet, bodies) = (self.app.memory.view().fleet, &self.app.api);
         let search = TapSearch { bodies, fleet: &fleet, group: fleet.group("prod").unwrap(), stuck: &[].into() };

@@ -1,6 +1,6 @@
 //! Removes expired data from the fleet (the replicated state).
 //!
-//! This duty only proposes what to remove. `Fleet::apply` makes the final decision when it applies the log entry.
+//! This task only proposes what to remove. `Fleet::apply` makes the final decision when it applies the log entry.
 //!
 //! Each pass scans the collections in bounded steps. It makes no proposal if nothing has expired.
 
@@ -24,7 +24,7 @@ use ampora_history::queue::HistoryQueue;
 /// The pause between proposals, so that proposals from operators and agents take priority.
 const ENTRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Performs the duty while the lease is held.
+/// Runs the task while the lease is held.
 pub async fn perform(lease: LeaseGuard, history: HistoryQueue, rules: RetentionRules, export_progress: ExportProgress) {
     let mut planner = RetentionPlanner::new(rules, export_progress);
     let mut tick = tokio::time::interval(rules.period());

@@ -140,7 +140,7 @@ impl TestFleet {
         ConfigHash(hash)
     }
 
-    /// Runs one pass in the same way as the duty.
+    /// Runs one pass in the same way as the task.
     fn run_pass(&mut self) {
         self.planner.begin();
         for _ in 0..10_000 {
@@ -201,7 +201,7 @@ fn labeled_agents_stay_a_week_and_agents_of_a_dead_node_get_time_to_reconnect() 
     let label = ("team".into(), "core".into());
     fixture.apply(Edit::SetLabels(SetLabels { agent: uid(1), labels: vec![label] }).into());
     fixture.disconnect(1);
-    // The duty has been running for a while when the node dies. Registering again ends its sessions.
+    // The task has been running for a while when the node dies. Registering again ends its sessions.
     fixture.run_for(HOUR_MS, MINUTE_MS);
     fixture.register();
     fixture.connect(3);
@@ -368,7 +368,7 @@ fn retention_records_the_disconnect_of_agents_whose_owner_died() {
         let (server, tasks) = (nodes.node(1), Tasks::new());
         let rules = RetentionRules::new(None, TTL);
         let history = server.reports.history.clone();
-        let duty = leases::hold(server.node.clone(), leases::RETENTION, TTL, tasks.stopping(), move |lease| {
+        let task = leases::hold(server.node.clone(), leases::RETENTION, TTL, tasks.stopping(), move |lease| {
             let history = history.clone();
             async move {
                 let now = lease.node().consensus.fleet_time();
@@ -386,7 +386,7 @@ fn retention_records_the_disconnect_of_agents_whose_owner_died() {
                 std::future::pending::<()>().await;
             }
         });
-        tasks.spawn(duty);
+        tasks.spawn(task);
         until(|| server.reports.history.event_count() > 0).await;
         tasks.stop();
         let events = server.reports.history.take(usize::MAX);

@@ -1,4 +1,4 @@
-//! Generates edits of notifications, and the proposals of their duty.
+//! Generates edits of notifications, and the proposals of their task.
 
 use super::*;
 use crate::proposal::{DeleteNotification, DropNotices, IncidentStep, NoteAttempt, NoteIncidents, PutNotification};

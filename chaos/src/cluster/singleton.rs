@@ -1,4 +1,4 @@
-//! A duty (a background task that only the holder of a lease may run) that exists only in the simulation.
+//! A singleton task (a background task that only the holder of a lease may run) that exists only in the simulation.
 //!
 //! It writes as often as possible, so that two simultaneous lease holders are detected.
 
