@@ -85,7 +85,7 @@ fn agent_answer(state: &str, cause: Option<&str>) -> Value {
         "processors": [{"id": "p", "signal": "metrics", "passed": 3, "filtered": 4}],
         "exporters": [exporter], "memory_bytes": 4, "cpu_cores": 0.25,
     });
-    json!({"Answer": {"Agent": {"standing": "Losing", "report": report, "losing_since": 5, "hour": [point()]}}})
+    json!({"Answer": {"Agent": {"status": "Losing", "report": report, "losing_since": 5, "hour": [point()]}}})
 }
 
 fn unconfirmed_answer() -> Value {

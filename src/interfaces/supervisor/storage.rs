@@ -55,7 +55,7 @@ impl Storage {
             _lock: lock,
         };
         let record = match storage.read(RECORD) {
-            Some(last_without_package) if text.starts_with(MARK.as_bytes()) => last_without_package,
+            Some(own) if text.starts_with(MARK.as_bytes()) => own,
             _ => storage.import(&state["last_remote_config_status"]),
         };
         match storage.save(record) {

@@ -1,6 +1,6 @@
 //! The leader's membership task: adds learners, and promotes, demotes and removes members.
 //!
-//! Unlike singleton tasks, the task needs no lease to exclude other nodes. Only the leader can change the
+//! Unlike a singleton task, this task needs no lease to exclude other nodes. Only the leader can change the
 //! membership, and each step takes effect only if the term and the membership are still those that the task observed.
 
 use std::collections::BTreeMap;

@@ -133,7 +133,7 @@ fn an_incident_outlasts_the_node_that_announced_it() {
     let settings = [ALLOW_RECEIVERS, "dispatch.ownership_ttl_seconds=3", "rollout.confirm_timeout_seconds=1"];
     let (mut cluster, receiver) = (AMPORA.cluster_of_three(&settings), Receiver::start());
     receiver.subscribe(&cluster[1], "pager", &["incident.*"]);
-    let leases = cluster[1].call_until(&LIST_LEASES.call(), "the duty", |it| it.items.iter().any(is_sender)).items;
+    let leases = cluster[1].call_until(&LIST_LEASES.call(), "the task", |it| it.items.iter().any(is_sender)).items;
     let sender = leases.into_iter().find(is_sender).unwrap().node_id;
     let other = cluster.other_node(sender);
     let mut agent = Agent::connected("edge", cluster[other].opamp_addr);

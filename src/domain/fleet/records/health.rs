@@ -69,7 +69,7 @@ impl Health {
     }
 
     /// Returns the failing components, or else the kind of the error; `None` if the agent is healthy or starting.
-    pub fn fingerprint(&self) -> Option<ErrorFingerprint> {
+    pub fn error_fingerprint(&self) -> Option<ErrorFingerprint> {
         match self.condition() {
             Condition::Healthy | Condition::Starting => None,
             Condition::Updating if self.status.starts_with("0/") => Some(ErrorFingerprint::of_text("no pod")),
@@ -114,7 +114,7 @@ impl ErrorFingerprint {
         self.0 & Self::OF_COMPONENTS != 0
     }
 
-    /// Returns `true` if `other` is this error, or a part of it.
+    /// Returns `true` if `other` is the same error, or a part of it.
     pub fn includes(self, other: Self) -> bool {
         self == other || other.names_components() && self.0 & other.0 == other.0
     }

@@ -270,7 +270,7 @@ pub const CONFIRMED_MAX: usize = 200;
 /// Each renewal changes one row. That leaves half of [`ROWS_MAX`] for marking nodes as dead.
 pub const RENEWALS_MAX: usize = 256;
 
-/// The maximum number of named leases. The program defines one for each task (a background task that runs on one node
+/// The maximum number of named leases. The program defines one for each singleton task (a task that runs on one node
 /// at a time).
 pub const LEASES_MAX: usize = 64;
 

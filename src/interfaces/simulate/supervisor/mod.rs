@@ -206,7 +206,7 @@ impl Agent for Supervisor {
                 message.health = Some(self.health());
             }
             DelayedMessage::EffectiveConfig => {
-                message.effective_config = Some(self.collector.effective_config(self.sender.uid))
+                message.effective_config = Some(self.collector.effective_config(self.sender.uid));
             }
             DelayedMessage::Applied => {
                 if self.is_applying() {

@@ -247,7 +247,7 @@ impl Machine {
                 self.begin_trial(remote_config);
             }
             (Phase::CheckingOffer(remote_config), Err(failure)) => {
-                self.answer(&remote_config, Failed, failure.message())
+                self.answer(&remote_config, Failed, failure.message());
             }
             (Phase::CheckingCurrent(remote_config), _) if remote_config != self.record.current() => {}
             (Phase::CheckingCurrent(remote_config), Ok(has_pipelines)) => {

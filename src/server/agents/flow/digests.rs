@@ -127,5 +127,5 @@ fn publish(flow: &Flow, fleet: &Fleet, has_telemetry: bool) {
     }
     let statuses = old.statuses.replaced_by(statuses);
     let archive = Arc::clone(&old.archive);
-    *flow.cluster_flow.write() = Arc::new(ClusterFlow { figures, statuses, missing, observations, archive });
+    *flow.cluster.write() = Arc::new(ClusterFlow { figures, statuses, missing, observations, archive });
 }

@@ -82,7 +82,7 @@ async fn handle(flow: &Arc<Flow>, from: NodeId, message: Message) -> Option<Repl
         Message::Lines(uid, lines) => flow.logs.append(uid, lines, flow.node.clock.wall_time()),
         Message::Digest(digest) => flow.digests.insert(from, digest, flow.node.clock.boot_time()),
         Message::Observations(observations) => {
-            flow.observations.insert(from, observations, flow.node.clock.boot_time())
+            flow.observations.insert(from, observations, flow.node.clock.boot_time());
         }
         Message::Tapped(id, point, request) => samples::add(flow, id, point, request).await,
         Message::Question(question) => return answer(flow, question).await.map(Reply::Answer),

@@ -41,7 +41,7 @@ pub struct Flow {
     pub(super) observations: Latest<Observations>,
     /// What this node last found to be wrong. The task that finds it needs the index, and so runs elsewhere.
     pub alerts: RwLock<Arc<Alerts>>,
-    pub(super) cluster_flow: RwLock<Arc<ClusterFlow>>,
+    pub(super) cluster: RwLock<Arc<ClusterFlow>>,
     /// Whether other nodes may have recorded minutes that the archive lacks.
     pub(super) has_gap: AtomicBool,
     /// Whether the archive has changed since it was saved.
@@ -64,7 +64,7 @@ impl Flow {
             digests: Latest::default(),
             observations: Latest::default(),
             alerts: RwLock::default(),
-            cluster_flow: RwLock::default(),
+            cluster: RwLock::default(),
             has_gap: AtomicBool::default(),
             is_unsaved: AtomicBool::default(),
         }
@@ -72,7 +72,7 @@ impl Flow {
 
     /// Returns the current figures of the whole cluster, in constant time.
     pub fn cluster_flow(&self) -> Arc<ClusterFlow> {
-        Arc::clone(&self.cluster_flow.read())
+        Arc::clone(&self.cluster.read())
     }
 }
 
