@@ -8,7 +8,7 @@ use std::time::Duration;
 use ampora_base::clock::SystemClock;
 use ampora_collector::composition::{Composition, Layer, source};
 use ampora_collector::template::Template;
-use ampora_fleet::records::{FileRules, Source, TapShape};
+use ampora_fleet::records::{FileRules, LayerSource, TapShape};
 use ampora_flow::{TAPS_PATH, VOLUME_PATH};
 use ampora_ids::ConfigHash;
 use ampora_simulate::made_up_logs;
@@ -88,7 +88,7 @@ impl Taps {
 fn offered(tap: Option<TapShape>, counts_volume: bool) -> anyhow::Result<Bytes> {
     let (files, hash) = (files(CONFIG)?, ConfigHash([0; 32]));
     let source = source(hash, hash, &Template::new(&files, FileRules::LATEST)?, [].into());
-    let source = Source { counts_volume, ..source };
+    let source = LayerSource { counts_volume, ..source };
     let layer = Layer { name: "logs@1".to_owned(), source, variables: [].into(), overrides: false };
     let merged = Composition::offered(&[(layer, files)], tap)?.into_merged();
     merged.files.iter().next().map(|file| file.body.clone()).context("the offer has no file")

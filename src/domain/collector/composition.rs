@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use ampora_fleet::records::{
-    AgentRecord, FileRules, LabelUse, Part, Release, Source, TapShape, TemporaryPart, UsedSecrets, Variables,
+    AgentRecord, FileRules, LabelUse, LayerSource, Part, Release, TapShape, TemporaryPart, UsedSecrets, Variables,
 };
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
@@ -23,7 +23,7 @@ pub struct Layer {
     /// The version as `NAME@NUMBER`.
     pub name: String,
     /// The hashes of its files.
-    pub source: Source,
+    pub source: LayerSource,
     /// The values of its variables.
     pub variables: Variables,
     /// Whether its values replace different earlier ones.
@@ -64,13 +64,13 @@ impl Layer {
 }
 
 /// Describes the stored files `template`, which with their variables are `filled` and have the hash `hash`.
-pub fn source(template: ConfigHash, hash: ConfigHash, filled: &Template, secrets: UsedSecrets) -> Source {
+pub fn source(template: ConfigHash, hash: ConfigHash, filled: &Template, secrets: UsedSecrets) -> LayerSource {
     let mut labels = BTreeMap::new();
     for reference in filled.references().iter().filter(|reference| reference.kind == ValueKind::Label) {
         *labels.entry(&*reference.name).or_insert(true) &= reference.has_default;
     }
     let labels = labels.into_iter().map(|(key, has_default)| LabelUse { key: Arc::from(key), has_default });
-    Source {
+    LayerSource {
         template,
         hash,
         labels: labels.collect(),

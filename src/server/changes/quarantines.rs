@@ -3,7 +3,7 @@
 //! The fleet compares the identities of releases. A release with a further part, or a temporary part on top of the settled
 //! release, has another identity but can give the members the same files. Only a scan of the members shows that.
 
-use ampora_fleet::records::{AgentRecord, Group, Part, Quarantined, ReleaseRef, Source, TemporaryPart};
+use ampora_fleet::records::{AgentRecord, Group, LayerSource, Part, Quarantined, ReleaseRef, TemporaryPart};
 use ampora_fleet::state::Fleet;
 
 use crate::ChangeError;
@@ -113,7 +113,7 @@ fn has_parts_of<'a>(agent: &AgentRecord, mut parts: impl Iterator<Item = &'a Par
 }
 
 /// Ignores the rules, which usually make no difference. Later rules must not bring quarantined files back.
-fn is_same(a: &Source, b: &Source) -> bool {
+fn is_same(a: &LayerSource, b: &LayerSource) -> bool {
     (a.template, a.hash, &a.secrets, &a.collector) == (b.template, b.hash, &b.secrets, &b.collector)
 }
 

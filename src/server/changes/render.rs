@@ -13,7 +13,7 @@ use ampora_collector::template::{self, Problem, Template, ValueError, ValueKind}
 use ampora_collector::variables;
 use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{Assign, Edit, PutGroup, Rendered};
-use ampora_fleet::records::{FileRules, Part, ReleaseRef, Source, TemporaryPart, Variables};
+use ampora_fleet::records::{FileRules, LayerSource, Part, ReleaseRef, TemporaryPart, Variables};
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
@@ -43,7 +43,7 @@ pub(crate) struct RenderedRelease {
 /// One version with the variables of a group.
 struct RenderedVersion {
     found: ReleaseRef,
-    source: Source,
+    source: LayerSource,
     /// The variables that it uses.
     variables: Variables,
     /// The files, or those with placeholders if secrets are hidden.

@@ -8,7 +8,7 @@ use ampora_base::tasks::heavy;
 use ampora_collector::composition::{Composition, Layer};
 use ampora_collector::replay::PLACEHOLDER;
 use ampora_collector::template::ValueKind;
-use ampora_fleet::records::{AgentRecord, FileRules, Group, Part, ReleaseRef, Source, Tap};
+use ampora_fleet::records::{AgentRecord, FileRules, Group, LayerSource, Part, ReleaseRef, Tap};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
@@ -65,7 +65,10 @@ impl Stack {
                 };
                 layers.push((layer, files));
             }
-            let source = Source { rules: FileRules::LATEST, ..Source::fixed(ConfigHash([0; 32]), ConfigHash([0; 32])) };
+            let source = LayerSource {
+                rules: FileRules::LATEST,
+                ..LayerSource::fixed(ConfigHash([0; 32]), ConfigHash([0; 32]))
+            };
             let blank = Layer { name: String::new(), source, variables: group.variables.clone(), overrides: false };
             Ok(Self { name: revision_name(fleet, &group.name, &release.reference), layers, agent, blank })
         })

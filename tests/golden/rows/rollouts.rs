@@ -50,8 +50,8 @@ pub(crate) fn release(version: u32) -> ReleaseRef {
     }
 }
 
-fn source() -> Source {
-    Source {
+fn source() -> LayerSource {
+    LayerSource {
         template: hash(1),
         hash: hash(2),
         labels: vec![LabelUse { key: "zone".into(), has_default: true }],

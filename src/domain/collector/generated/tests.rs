@@ -1,6 +1,6 @@
 //! Tests the rewiring of pipelines. `tests/system/interop/samples` runs the results in real collectors.
 
-use ampora_fleet::records::{Source, Variables};
+use ampora_fleet::records::{LayerSource, Variables};
 use ampora_ids::ConfigHash;
 use ampora_redact::Certainty;
 
@@ -21,7 +21,7 @@ service:
 ";
 
 fn offered(yaml: &str, counts_volume: bool, tap: Option<TapShape>) -> Files {
-    let source = Source { counts_volume, ..Source::fixed(ConfigHash([0; 32]), ConfigHash([0; 32])) };
+    let source = LayerSource { counts_volume, ..LayerSource::fixed(ConfigHash([0; 32]), ConfigHash([0; 32])) };
     let layer = Layer { name: "edge@1".to_owned(), source, variables: Variables::default(), overrides: false };
     let file = File { name: String::new(), content_type: "text/yaml".to_owned(), body: yaml.to_owned().into() };
     Composition::offered(&[(layer, Files::new(vec![file]).unwrap())], tap).unwrap().merged().files.clone()

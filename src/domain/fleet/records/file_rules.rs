@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ReleaseRef, Source};
+use super::{LayerSource, ReleaseRef};
 
 /// An edition of the rules for rendering files. Its number goes into the hashes of offers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -37,7 +37,7 @@ impl ReleaseRef {
 
     /// Returns `true` if both releases give agents the same files, apart from the values of secrets.
     pub fn has_inputs_of(&self, other: &Self) -> bool {
-        let inputs = |source: &Source| (source.template, source.hash, source.rules);
+        let inputs = |source: &LayerSource| (source.template, source.hash, source.rules);
         let mut pairs = self.parts().iter().zip(other.parts());
         inputs(&self.base()) == inputs(&other.base())
             && self.parts().len() == other.parts().len()

@@ -105,7 +105,7 @@ pub use package::{Collector, CollectorFile, Package, PackageAggregate, PackageFi
 pub use peer::Peer;
 pub use person::{Person, PersonName};
 pub use policy::{Policy, PolicyMode};
-pub use recipe::{LabelUse, Overlay, Part, Recipe, Source, TemporaryPart, Unrenderable, UnrenderableCause};
+pub use recipe::{LabelUse, LayerSource, Overlay, Part, Recipe, TemporaryPart, Unrenderable, UnrenderableCause};
 pub use region::{Grant, Invitation, Region, Regions, Roster};
 pub use release::{EXITED_MARKER, NO_REASON, Quarantined, Quarantines, Release, ReleaseRef, Variables, release_id};
 pub use revision::{Explanation, Revision, RevisionName};

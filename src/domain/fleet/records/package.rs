@@ -9,7 +9,7 @@ use ampora_packaging::{Choice, Digest, PLATFORM_ATTRIBUTE, PackageId};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{AgentRecord, HashKey, ReleaseRef, Rollout, Source};
+use super::{AgentRecord, HashKey, LayerSource, ReleaseRef, Rollout};
 
 /// One version of a collector.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -158,7 +158,7 @@ impl ReleaseRef {
         if self.collector() == collector.as_ref() {
             return self;
         }
-        let base = Source { collector, ..self.base().into_owned() };
+        let base = LayerSource { collector, ..self.base().into_owned() };
         let parts = self.parts().to_vec();
         self.made_of(base, parts, key)
     }

@@ -19,14 +19,14 @@ pub struct Recipe {
     /// Keeps the hash of an offer from confirming the guess of a label.
     pub key: HashKey,
     /// The files of the group's configuration.
-    pub base: Source,
+    pub base: LayerSource,
     /// The parts, in the order in which they are merged. At most [`crate::state::limits::PARTS_MAX`].
     pub parts: Vec<Part>,
 }
 
 /// The files of one version with their variables filled in, and the values that they still need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Source {
+pub struct LayerSource {
     /// The hash of the stored files.
     pub template: ConfigHash,
     /// The hash of the files with their variables filled in.
@@ -58,7 +58,7 @@ pub struct Part {
     /// The number of the version.
     pub version: u32,
     /// Its files.
-    pub source: Source,
+    pub source: LayerSource,
     /// Selects the members that get the part; `None` for all.
     pub selector: Option<Selector>,
     /// Whether its values replace different earlier ones, instead of conflicting with them.
@@ -114,7 +114,7 @@ pub enum UnrenderableCause {
     MissingComponent,
 }
 
-impl Source {
+impl LayerSource {
     /// Describes files that need no further value.
     pub fn fixed(template: ConfigHash, hash: ConfigHash) -> Self {
         let labels = Vec::new();
@@ -305,7 +305,7 @@ impl AgentRecord {
     }
 
     /// Returns the key of a label that these files need. A default does not stand in for a label that may have been cut.
-    pub fn lacks_for<'a>(&self, source: &'a Source) -> Option<&'a Arc<str>> {
+    pub fn lacks_for<'a>(&self, source: &'a LayerSource) -> Option<&'a Arc<str>> {
         let is_missing =
             |used: &&LabelUse| self.label(&used.key).is_none_or(|value| value.is_none() && !used.has_default);
         source.labels.iter().find(is_missing).map(|label| &label.key)

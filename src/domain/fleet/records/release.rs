@@ -11,7 +11,7 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::{AgentRecord, ConfigKind, Gate, HashKey, Part, Recipe, Source, Synopsis};
+use super::{AgentRecord, ConfigKind, Gate, HashKey, LayerSource, Part, Recipe, Synopsis};
 
 /// Part of a supervisor's error when its collector has exited.
 pub const EXITED_MARKER: &str = "exited unexpectedly";
@@ -75,11 +75,11 @@ pub fn release_id(template: ConfigHash, hash: ConfigHash, telemetry: bool) -> Re
 impl ReleaseRef {
     /// Returns the release of the same version that has these files and parts. `key` is that of the cluster.
     #[must_use]
-    pub fn made_of(mut self, base: Source, parts: Vec<Part>, key: HashKey) -> Self {
+    pub fn made_of(mut self, base: LayerSource, parts: Vec<Part>, key: HashKey) -> Self {
         if !parts.is_empty() && self.synopsis.kind == ConfigKind::Other {
             self.synopsis.kind = ConfigKind::Collector;
         }
-        let (hash, recipe) = if base == Source::fixed(base.template, base.hash) && parts.is_empty() {
+        let (hash, recipe) = if base == LayerSource::fixed(base.template, base.hash) && parts.is_empty() {
             (base.hash, None)
         } else {
             let recipe = Recipe { key: key.for_offers(), base, parts };
@@ -89,8 +89,8 @@ impl ReleaseRef {
     }
 
     /// Returns the files of the configuration.
-    pub fn base(&self) -> Cow<'_, Source> {
-        let fixed = || Cow::Owned(Source::fixed(self.template, self.hash));
+    pub fn base(&self) -> Cow<'_, LayerSource> {
+        let fixed = || Cow::Owned(LayerSource::fixed(self.template, self.hash));
         self.recipe.as_ref().map_or_else(fixed, |recipe| Cow::Borrowed(&recipe.base))
     }
 
@@ -132,7 +132,7 @@ impl ReleaseRef {
         if self.counts_volume() == counts_volume {
             return self;
         }
-        let base = Source { counts_volume, ..self.base().into_owned() };
+        let base = LayerSource { counts_volume, ..self.base().into_owned() };
         let parts = self.parts().to_vec();
         self.made_of(base, parts, key)
     }

@@ -297,7 +297,7 @@ impl OfferLru {
 #[cfg(test)]
 mod tests {
     use ampora_fleet::proposal::{Edit, PutSecret};
-    use ampora_fleet::records::{Recipe, Source, Synopsis};
+    use ampora_fleet::records::{LayerSource, Recipe, Synopsis};
     use ampora_ids::ReleaseId;
 
     use super::*;
@@ -307,7 +307,7 @@ mod tests {
     fn release_with_secret(fleet: &Fleet) -> Release {
         let hash = ConfigHash([1; 32]);
         let secrets = [("key".into(), Some(fleet.secret(None, "key").unwrap().value))].into();
-        let base = Source { secrets, ..Source::fixed(hash, hash) };
+        let base = LayerSource { secrets, ..LayerSource::fixed(hash, hash) };
         let reference = ReleaseRef {
             id: ReleaseId([1; 16]),
             team: None,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ampora_api_types::policies::Violation;
 use ampora_collector::composition::Layer;
-use ampora_fleet::records::{FileRules, Group, Policy, Release, Source};
+use ampora_fleet::records::{FileRules, Group, LayerSource, Policy, Release};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_policy::{Facts, group_value};
@@ -76,7 +76,7 @@ pub fn violations_of_draft<'a>(
                 earlier: Some(group_value(group, group.collector())),
                 ..facts(group)
             }));
-        let source = Source { rules: FileRules::LATEST, ..Source::fixed(hash, hash) };
+        let source = LayerSource { rules: FileRules::LATEST, ..LayerSource::fixed(hash, hash) };
         let variables = group.map(|group| group.variables.clone()).unwrap_or_default();
         let own = Layer { name: String::new(), source, variables, overrides: false };
         let is_replaced = |layer: &Layer| layer.name.split('@').next() == Some(draft.configuration);

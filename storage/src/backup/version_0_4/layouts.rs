@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use ampora_fleet::records::{
     AgentRecord, AuditRecord, BadHealth, ChangeRequest, ConfigState, FileRules, Gate, Group, Health, Incident,
-    LabelUse, NO_REASON, Overlay, PackageAggregate, Preconditions, Profile, Quarantined, Rollout, RolloutHistory,
-    Source, Unrenderable, UnrenderableCause,
+    LabelUse, LayerSource, NO_REASON, Overlay, PackageAggregate, Preconditions, Profile, Quarantined, Rollout,
+    RolloutHistory, Unrenderable, UnrenderableCause,
 };
 use ampora_time::{DeadlineTime, WallTime};
 use serde::Deserializer;
@@ -60,7 +60,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         Quarantined => quarantined,
         Rollout => rollout,
         RolloutHistory => rollout_history,
-        Source => source,
+        LayerSource => source,
         Unrenderable => unrenderable,
     }
     None
@@ -329,7 +329,7 @@ fn package_aggregate(input: &mut Input<'_>) -> Result<PackageAggregate, CodecErr
 }
 
 /// The rules, volume and the collector were stored as a last label, whose flag was above 1.
-fn source(input: &mut Input<'_>) -> Result<Source, CodecError> {
+fn source(input: &mut Input<'_>) -> Result<LayerSource, CodecError> {
     const HAS_COLLECTOR: u8 = 32;
     const COUNTS_VOLUME: u8 = 64;
 
@@ -343,7 +343,7 @@ fn source(input: &mut Input<'_>) -> Result<Source, CodecError> {
         Some(Arc::new(collector.to_string().try_into().map_err(CodecError::new)?))
     };
     let rules = FileRules::numbered(flags & !(COUNTS_VOLUME | HAS_COLLECTOR));
-    Ok(Source {
+    Ok(LayerSource {
         template,
         hash,
         labels: labels.into_iter().map(|(key, flag)| LabelUse { key, has_default: flag == 1 }).collect(),

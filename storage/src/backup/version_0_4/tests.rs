@@ -47,7 +47,7 @@ fn a_revision_whose_parts_had_the_old_rules_is_refused_by_name() {
     let with_part = |rules| {
         let reference: ReleaseRef = revision.release.reference.clone();
         let base = reference.base().into_owned();
-        let source = ampora_fleet::records::Source { rules, ..base.clone() };
+        let source = ampora_fleet::records::LayerSource { rules, ..base.clone() };
         let part = Part { configuration: "extra".into(), version: 1, source, selector: None, overrides: false };
         let mut revision = Arc::unwrap_or_clone(Arc::clone(&revision));
         revision.release.reference = reference.made_of(base, vec![part], ampora_fleet::records::HashKey::default());

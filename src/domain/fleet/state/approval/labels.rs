@@ -9,8 +9,8 @@ use std::sync::Arc;
 use super::reasons::approval_reason;
 use crate::proposal::{Assign, Edit, PutGroup};
 use crate::records::{
-    AgentRecord, Approval, ApprovalCause, ApprovalReason, ChangeRequest, Group, Labels, Membership, Part, ReleaseRef,
-    Source, TemporaryPart, team_in, value_in,
+    AgentRecord, Approval, ApprovalCause, ApprovalReason, ChangeRequest, Group, Labels, LayerSource, Membership, Part,
+    ReleaseRef, TemporaryPart, team_in, value_in,
 };
 use crate::state::Fleet;
 
@@ -19,7 +19,7 @@ use crate::state::Fleet;
 struct Relabeling<'a>([&'a Labels; 2]);
 
 impl Relabeling<'_> {
-    fn alters_source(self, source: &Source) -> bool {
+    fn alters_source(self, source: &LayerSource) -> bool {
         source.labels.iter().any(|used| value_in(self.0[0], &used.key) != value_in(self.0[1], &used.key))
     }
 

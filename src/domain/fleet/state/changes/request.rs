@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{PutSecret, RolloutCommand, SetLabels};
 use crate::proposal::{CreateVersion, Declaration, Proposal};
 use crate::records::{
-    Approval, Collector, ExpectedDrop, Explanation, Pace, Part, Source, StagedPlan, TemporaryPart, Variables,
+    Approval, Collector, ExpectedDrop, Explanation, LayerSource, Pace, Part, StagedPlan, TemporaryPart, Variables,
 };
 use crate::selector::Selector;
 
@@ -177,7 +177,7 @@ impl Assign {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rendered {
     /// The files of the version.
-    pub base: Source,
+    pub base: LayerSource,
     pub parts: Vec<Part>,
     /// The variables that the version and the parts use.
     pub variables: Variables,
@@ -186,7 +186,7 @@ pub struct Rendered {
 impl Rendered {
     /// Describes a version that uses only variables, and whose stored files `template` are rendered to the files `hash`.
     pub fn with_variables(template: ConfigHash, variables: Variables, hash: ConfigHash) -> Self {
-        Self { base: Source::fixed(template, hash), parts: Vec::new(), variables }
+        Self { base: LayerSource::fixed(template, hash), parts: Vec::new(), variables }
     }
 }
 

@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::proposal::{MoveOverlays, Rendered};
-use crate::records::{Part, Source, TemporaryPart, Variables};
+use crate::records::{LayerSource, Part, TemporaryPart, Variables};
 use crate::state::tests::restore::restored;
 
 /// Returns a version of `edge` as a part.
 fn part(version: u8, members: &str) -> Part {
-    let (source, selector) = (Source::fixed(hash(version), hash(version)), Some(selector(members)));
+    let (source, selector) = (LayerSource::fixed(hash(version), hash(version)), Some(selector(members)));
     Part { configuration: "edge".into(), version: version.into(), source, selector, overrides: false }
 }
 

@@ -10,8 +10,8 @@ use crate::proposal::{
     PutRolloutRules, Rendered, RequestChange, RolloutCommand, RolloutMove, StageEdits, Start, Step,
 };
 use crate::records::{
-    Approval, ChangeSummary, ExpectedDrop, Gate, GateAction, LabelUse, Part, PersonName, Progress, RolloutRules,
-    Source, StagedPlan, StoppedTeam, TemporaryPart, Variables,
+    Approval, ChangeSummary, ExpectedDrop, Gate, GateAction, LabelUse, LayerSource, Part, PersonName, Progress,
+    RolloutRules, StagedPlan, StoppedTeam, TemporaryPart, Variables,
 };
 use crate::state::tests::changes::canary_plan;
 
@@ -23,10 +23,10 @@ fn variables() -> impl Strategy<Value = Variables> {
     prop::collection::btree_map(text(), text(), 0..2)
 }
 
-fn source() -> impl Strategy<Value = Source> {
+fn source() -> impl Strategy<Value = LayerSource> {
     let label = (prop::sample::select(vec!["env", "a"]), any::<bool>())
         .prop_map(|(key, has_default)| LabelUse { key: key.into(), has_default });
-    (config_hash(), config_hash(), option::weighted(0.3, label)).prop_map(|(template, hash, label)| Source {
+    (config_hash(), config_hash(), option::weighted(0.3, label)).prop_map(|(template, hash, label)| LayerSource {
         secrets: Default::default(),
         rules: Default::default(),
         counts_volume: false,

@@ -1,7 +1,7 @@
 //! Tests of the rules for merging and filling in, and of what changes and checks say about merged files.
 
 use ampora_fleet::proposal::{Assign, Edit, PutGroup, Rendered};
-use ampora_fleet::records::{AgentUpdate, ConfigStatus, FileRules, PipelineSet, Source, Variables};
+use ampora_fleet::records::{AgentUpdate, ConfigStatus, FileRules, LayerSource, PipelineSet, Variables};
 use ampora_ids::InstanceUid;
 use http::Method;
 use serde_json::{Value, json};
@@ -58,7 +58,7 @@ async fn assign_by_first_rules(app: &TestApp, agent: InstanceUid, edge: &str) {
     let model = app.memory.view().fleet.group("model").unwrap().assigned.clone().unwrap();
     assert_eq!(app.write(Method::DELETE, "/groups/model").send().await.status, 204);
 
-    let base = Source { rules: FileRules::First, ..model.base().into_owned() };
+    let base = LayerSource { rules: FileRules::First, ..model.base().into_owned() };
     let rendered = Some(Box::new(Rendered { base, parts: Vec::new(), variables: Variables::new() }));
     let assign = Assign::Version { configuration: "edge".into(), version: Some(model.version), rendered };
     app.apply(Edit::PutGroup(PutGroup { name: "prod".into(), assign, ..PutGroup::default() }).into());
