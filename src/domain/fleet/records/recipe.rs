@@ -88,7 +88,7 @@ pub struct Overlay {
     /// Whether the agent had refused its files before it got the parts, and has confirmed none since. Its failure then
     /// says nothing about them.
     pub was_failing: bool,
-    /// The [hashes](Source::hash) of the temporary parts in the files that the agent was sent last.
+    /// The [hashes](LayerSource::hash) of the temporary parts in the files that the agent was sent last.
     pub sent: Vec<ConfigHash>,
     /// The tap. It comes, goes and takes the blame like a part, but only the offer shows it.
     pub tap: Option<Tap>,
