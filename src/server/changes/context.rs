@@ -1,4 +1,4 @@
-//! The inputs of a change apart from the fleet, and the trial of a proposal on a copy of the fleet.
+//! The inputs of a change apart from the fleet, and the dry run of a proposal on a copy of the fleet.
 
 use std::io;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_fleet::outcome::Outcome;
 use ampora_fleet::proposal::{Entry, Origin, Proposal};
 use ampora_ids::{BodyHash, ConfigHash, NodeId};
-use ampora_index::flow::Board;
+use ampora_index::flow::ClusterFlow;
 use ampora_proto::config::{File, Files};
 use ampora_raft::View;
 use ampora_secrets::Contents;
@@ -62,7 +62,7 @@ pub struct ChangeContext<'a> {
     /// The values and keys of a committed state of the fleet.
     pub secrets: Arc<Contents>,
     /// The present flow of data.
-    pub flow: Arc<Board>,
+    pub flow: Arc<ClusterFlow>,
 }
 
 impl ChangeContext<'_> {
@@ -78,7 +78,7 @@ impl ChangeContext<'_> {
             origin: self.origin.clone(),
             proposal: proposal.clone(),
         };
-        let (fleet, outcome) = view.fleet.rehearse(view.applied_index.saturating_add(1), &entry);
+        let (fleet, outcome) = view.fleet.dry_run(view.applied_index.saturating_add(1), &entry);
         outcome.check()?;
         Ok((View { fleet, applied_index: view.applied_index }, outcome))
     }

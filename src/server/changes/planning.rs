@@ -86,7 +86,7 @@ impl ChangeContext<'_> {
         effect.notes.extend(secrets::warnings(self, &comparison));
         effect.notes.extend(notes);
         effect.notes.extend(collectors::notes(&mut renderer, &comparison).await);
-        effect.notes.extend(restarts::queue_notes([&view.fleet, &foreseen], &self.flow.standings.stuck).await);
+        effect.notes.extend(restarts::queue_notes([&view.fleet, &foreseen], &self.flow.statuses.stuck).await);
         effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
         // Another cluster must not learn the values of this one from a preview.
         let hides_values = self.hides_secrets || request.change.cluster.is_some();
@@ -95,12 +95,13 @@ impl ChangeContext<'_> {
         let keeps_destinations =
             routes.iter().filter(|(_, new)| new.is_empty()).map(|(group, _)| Arc::clone(group)).collect();
         let mut change = Change { keeps_destinations, ..request.change.clone() };
-        let objections = after.fleet.objections(&view.fleet, &change);
-        let is_reviewed = !objections.is_empty() || after.fleet.policies(None).next().is_some();
+        let reasons = after.fleet.approval_reasons(&view.fleet, &change);
+        let is_reviewed = !reasons.is_empty() || after.fleet.policies(None).next().is_some();
         let switches = approval::switches(&comparison, &impact, is_reviewed);
         let additions =
             content::describe(self.bodies, &comparison, &switches, &request.new_files, values, &mut effect).await;
-        effect.policies = policies::judge_change(self, &comparison, (&impact, &additions), &request.new_files).await?;
+        effect.policies =
+            policies::evaluate_change(self, &comparison, (&impact, &additions), &request.new_files).await?;
         if effect.policies.iter().any(|violation| violation.denies) {
             return Err(ChangeError::PolicyDenied(
                 effect.policies.into_iter().filter(|violation| violation.denies).collect(),
@@ -108,9 +109,9 @@ impl ChangeContext<'_> {
         }
         change.edits.extend(policies::audit_edits(&effect.policies));
         sources::note_hand_edits(&comparison, &request, &mut effect);
-        effect.approval = objections.iter().map(approval::objection_body).collect();
+        effect.approval = reasons.iter().map(approval::reason_body).collect();
         let comment = Arc::clone(&request.explanation.comment);
-        let draft = if objections.is_empty() {
+        let draft = if reasons.is_empty() {
             None
         } else {
             Some(Draft::new(&comparison, &impact, &effect, &additions, &routes, comment).await)
@@ -167,7 +168,7 @@ impl ChangeContext<'_> {
     }
 }
 
-/// Attributes a rejection that only the trial can find to its group.
+/// Attributes a rejection that only the dry run can find to its group.
 fn name_group(fleet: &Fleet, error: ChangeError) -> ChangeError {
     if let ChangeError::Rejected(Rejection::VersionQuarantined(group)) = &error {
         let group = Arc::clone(group);

@@ -13,7 +13,7 @@ use ampora_collector::template::{self, Problem, Template, ValueError, ValueKind}
 use ampora_collector::variables;
 use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{Assign, Edit, PutGroup, Rendered};
-use ampora_fleet::records::{FileRules, Part, ReleaseRef, Source, TemporaryPart, Variables};
+use ampora_fleet::records::{FileRules, LayerSource, Part, ReleaseRef, TemporaryPart, Variables};
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
@@ -43,7 +43,7 @@ pub(crate) struct RenderedRelease {
 /// One version with the variables of a group.
 struct RenderedVersion {
     found: ReleaseRef,
-    source: Source,
+    source: LayerSource,
     /// The variables that it uses.
     variables: Variables,
     /// The files, or those with placeholders if secrets are hidden.
@@ -354,7 +354,7 @@ impl<'a> Renderer<'a> {
     }
 
     /// Returns `true` if [`Self::read_layers`] gives a layer other text than agents get.
-    pub(crate) fn disguises(&self, layer: &Layer) -> bool {
+    pub(crate) fn hides_values_of(&self, layer: &Layer) -> bool {
         self.context.hides_secrets && layer.source.hash != layer.source.template
     }
 

@@ -1,7 +1,7 @@
 //! Keeps the standing taps on working agents, closes and deletes samples, and notes the volume around rollouts.
 //!
-//! The task runs on every node, and acts on the one that has the `rollout` duty. Its steps are harmless if two nodes make
-//! them, so it needs no lease of its own.
+//! The task runs on every node, and acts on the one that has the `rollout` task. Its steps are harmless if two nodes
+//! make them, so it needs no lease of its own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ async fn due_steps(
     mut arrivals: Option<&mut Arrivals>,
 ) -> Vec<SampleStep> {
     let now = flow.node.consensus.fleet_time();
-    let stuck = Arc::clone(&flow.board().standings.stuck);
+    let stuck = Arc::clone(&flow.cluster_flow().statuses.stuck);
     let mut steps = Vec::new();
     for sample in fleet.samples() {
         if now >= sample.opened_at + SAMPLE_LIFETIME_MS {

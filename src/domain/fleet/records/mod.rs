@@ -72,7 +72,8 @@ pub use authority::Authority;
 pub use browser_session::{BrowserChange, BrowserSession, BrowserSessions, LoginLink};
 pub use bulk::{Bulk, BulkProgress, Selection, StopReason};
 pub use change_request::{
-    Account, Approval, ChangeRequest, Decision, Ending, GroupsByTeam, Objection, ObjectionCause, Premises, Requester,
+    Approval, ApprovalCause, ApprovalReason, ChangeRequest, ChangeSummary, Decision, Ending, GroupsByTeam,
+    Preconditions, Requester,
 };
 pub use classify::{ErrorClass, ErrorFact, HealthClass, SHUTDOWN_ERROR, is_error_status, pods};
 pub use cluster_head::ClusterHead;
@@ -88,7 +89,7 @@ pub use file_rules::FileRules;
 pub use forgotten::ForgottenAgent;
 pub use group::{Admission, Group, Pace};
 pub use hash_key::HashKey;
-pub use health::{Condition, Health, Illness, normalized_words};
+pub use health::{Condition, Health, ErrorFingerprint, normalized_words};
 pub use idempotency::IdempotencyRow;
 pub use incident::{Incident, IncidentEvent, Transition};
 pub use join_token::JoinToken;
@@ -106,7 +107,7 @@ pub use package::{Collector, CollectorFile, Package, PackageAggregate, PackageFi
 pub use peer::Peer;
 pub use person::{Person, PersonName};
 pub use policy::{Policy, PolicyMode};
-pub use recipe::{LabelUse, Overlay, Part, Recipe, Source, TemporaryPart, Unrenderable, UnrenderableCause};
+pub use recipe::{LabelUse, LayerSource, Overlay, Part, Recipe, TemporaryPart, Unrenderable, UnrenderableCause};
 pub use region::{Grant, Invitation, Region, Regions, Roster};
 pub use release::{NO_REASON, Quarantined, Quarantines, Release, ReleaseRef, Variables, release_id};
 pub use revision::{Explanation, Revision, RevisionName};

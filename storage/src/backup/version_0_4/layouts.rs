@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use ampora_fleet::records::{
     AgentRecord, AuditRecord, BadHealth, CapabilityNames, ChangeRequest, ConfigState, ErrorClass, FileRules, Gate,
-    Group, Health, Incident, LabelUse, NO_REASON, Overlay, PackageAggregate, Premises, Profile, Quarantined, Rollout,
-    RolloutHistory, Source, Unrenderable, UnrenderableCause,
+    Group, Health, Incident, LabelUse, NO_REASON, Overlay, PackageAggregate, Preconditions, Profile, Quarantined, Rollout,
+    RolloutHistory, LayerSource, Unrenderable, UnrenderableCause,
 };
 use ampora_time::{DeadlineTime, WallTime};
 use serde::Deserializer;
@@ -56,11 +56,11 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         Incident => incidents::incident,
         Overlay => overlay,
         PackageAggregate => package_aggregate,
-        Premises => premises,
+        Preconditions => preconditions,
         Quarantined => quarantined,
         Rollout => rollout,
         RolloutHistory => rollout_history,
-        Source => source,
+        LayerSource => source,
         Unrenderable => unrenderable,
     }
     None
@@ -186,7 +186,7 @@ fn bad_health(input: &mut Input<'_>) -> Result<BadHealth, CodecError> {
         episodes: input.read()?,
         past_ms: input.read()?,
         since: input.read()?,
-        illness_before: flag.added(input)?,
+        error_before: flag.added(input)?,
         was_lost: flag.added(input)?,
     })
 }
@@ -309,13 +309,13 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
     })
 }
 
-fn premises(input: &mut Input<'_>) -> Result<Premises, CodecError> {
+fn preconditions(input: &mut Input<'_>) -> Result<Preconditions, CodecError> {
     let groups = input.read()?;
     let configurations = input.read()?;
     let secrets = input.read()?;
     let agents = input.read()?;
     let flag = GrowthFlag::read(input)?;
-    Ok(Premises {
+    Ok(Preconditions {
         groups,
         configurations,
         secrets,
@@ -338,7 +338,7 @@ fn package_aggregate(input: &mut Input<'_>) -> Result<PackageAggregate, CodecErr
 }
 
 /// The rules, volume and the collector were stored as a last label, whose flag was above 1.
-fn source(input: &mut Input<'_>) -> Result<Source, CodecError> {
+fn source(input: &mut Input<'_>) -> Result<LayerSource, CodecError> {
     const HAS_COLLECTOR: u8 = 32;
     const COUNTS_VOLUME: u8 = 64;
 
@@ -352,7 +352,7 @@ fn source(input: &mut Input<'_>) -> Result<Source, CodecError> {
         Some(Arc::new(collector.to_string().try_into().map_err(CodecError::new)?))
     };
     let rules = FileRules::numbered(flags & !(COUNTS_VOLUME | HAS_COLLECTOR));
-    Ok(Source {
+    Ok(LayerSource {
         template,
         hash,
         labels: labels.into_iter().map(|(key, flag)| LabelUse { key, has_default: flag == 1 }).collect(),
@@ -370,12 +370,12 @@ fn change_request(input: &mut Input<'_>) -> Result<ChangeRequest, CodecError> {
         id: input.read()?,
         team: input.read()?,
         requester: input.read()?,
-        account: input.read()?,
+        summary: input.read()?,
         groups: input.read()?,
-        bystanders: input.read()?,
+        other_teams: input.read()?,
         needs_admin: input.read()?,
         change: None,
-        premises: Premises::default(),
+        preconditions: Preconditions::default(),
         requested_at: WallTime::ZERO,
         expires_at: DeadlineTime::ZERO,
         decision: None,
@@ -385,7 +385,7 @@ fn change_request(input: &mut Input<'_>) -> Result<ChangeRequest, CodecError> {
         input.skip_rest();
         return Ok(request);
     }
-    request.premises = input.read()?;
+    request.preconditions = input.read()?;
     request.requested_at = input.read()?;
     request.expires_at = input.read()?;
     request.decision = input.read()?;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::groups_of;
 use crate::outcome::{ApprovalRejection, Rejection};
 use crate::proposal::{Change, Command, ProposerKind, StageEdits};
-use crate::records::{Account, AuditAction, ChangeRequest, NoticeKind, PersonName, Requester};
+use crate::records::{AuditAction, ChangeRequest, ChangeSummary, NoticeKind, PersonName, Requester};
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{
     DESCRIPTION_BYTES_MAX, DETAIL_BYTES_MAX, OPEN_REQUESTS_MAX, REQUEST_EDITS_BYTES_MAX, REQUEST_OPEN_MS, REQUESTS_MAX,
@@ -22,8 +22,8 @@ use crate::state::{Fleet, limit_reached};
 pub struct RequestChange {
     /// The change. It is rejected as outdated if it needs no approval.
     pub change: Change,
-    /// The proposer's account of it.
-    pub account: Account,
+    /// The proposer's summary of it.
+    pub summary: ChangeSummary,
     /// See [`Requester::person`].
     pub person: Option<PersonName>,
     /// See [`Requester::token`].
@@ -35,7 +35,7 @@ impl Command for RequestChange {
     type Output = ChangeRequestId;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangeRequestId, Rejection> {
-        if let Some(existing) = fleet.repeated_request(self.account.fingerprint, cx.team, cx.deadline_time) {
+        if let Some(existing) = fleet.repeated_request(self.summary.fingerprint, cx.team, cx.deadline_time) {
             return Ok(existing.id);
         }
         let request = self.to_record(fleet, cx)?;
@@ -51,7 +51,7 @@ impl Command for RequestChange {
             fleet.staged_edits.remove(cx, &(staged_id, part));
         }
         let actor = Some(cx.actor);
-        let comment = &self.account.comment;
+        let comment = &self.summary.comment;
         fleet.audit_request(cx, AuditAction::ChangeRequestOpen, &request, comment);
         fleet.announce_request(cx, NoticeKind::RequestOpened, &request, actor, comment);
         fleet.change_requests.put(cx, id, request);
@@ -65,14 +65,14 @@ impl RequestChange {
     /// # Errors
     /// If the change is too large.
     pub fn split(self, id: u128) -> Result<(Vec<StageEdits>, Self), Rejection> {
-        let other_bytes = encoded_bytes(&(&self.account, &self.person, &self.token));
+        let other_bytes = encoded_bytes(&(&self.summary, &self.person, &self.token));
         let (parts, change) = self.change.split_beside(other_bytes, id)?;
         Ok((parts, Self { change, ..self }))
     }
 
     /// Checks the limits, tries the change, and returns the new request.
     fn to_record(&self, fleet: &Fleet, cx: &Context<'_>) -> Result<ChangeRequest, Rejection> {
-        let Account { title, comment, description, .. } = &self.account;
+        let ChangeSummary { title, comment, description, .. } = &self.summary;
         check_length(title, DETAIL_BYTES_MAX, "title")?;
         check_length(comment, DETAIL_BYTES_MAX, "comment")?;
         check_length(description, DESCRIPTION_BYTES_MAX, "description of a change request")?;
@@ -89,21 +89,21 @@ impl RequestChange {
             return Err(limit_reached("open change requests of one team", TEAM_REQUESTS_MAX));
         }
         let (after, _) = fleet.try_change(&mut cx.clone(), &self.change)?;
-        let groups = groups_of(after.objections(fleet, &change));
+        let groups = groups_of(after.approval_reasons(fleet, &change));
         let first = groups.first().ok_or(Rejection::ChangeOutdated)?;
         // Nothing tells whether the operator of another cluster is also a person of this one.
         if change.cluster.is_some() {
             return Err(ApprovalRejection::Needed(Arc::clone(first)).into());
         }
         let team = cx.team.cloned().or_else(|| after.sole_owner(fleet, &groups));
-        let mut premises = after.premises(fleet, &change, &groups);
-        premises.digest = fleet.digest_of(&premises, team.as_ref());
+        let mut preconditions = after.preconditions(fleet, &change, &groups);
+        preconditions.digest = fleet.digest_of(&preconditions, team.as_ref());
         let changes_team =
             |uid| fleet.agent(uid).map(|agent| agent.team()) != after.agent(uid).map(|agent| agent.team());
         let newest = fleet.change_requests(None).next().map_or(0, |newest| newest.id.0);
         Ok(ChangeRequest {
             id: ChangeRequestId(cx.index.max(newest.saturating_add(1))),
-            bystanders: fleet.bystanders(team.as_ref(), &groups),
+            other_teams: fleet.other_teams(team.as_ref(), &groups),
             team,
             requester: Requester {
                 actor: Arc::clone(cx.actor),
@@ -111,12 +111,12 @@ impl RequestChange {
                 person: self.person.clone(),
                 token: Arc::clone(&self.token),
             },
-            account: self.account.clone(),
+            summary: self.summary.clone(),
             groups,
-            needs_admin: premises.agents.iter().any(|labels| changes_team(labels.agent))
+            needs_admin: preconditions.agents.iter().any(|labels| changes_team(labels.agent))
                 || !after.starts_samples(fleet).is_empty(),
             change: Some(change),
-            premises,
+            preconditions,
             requested_at: cx.wall_time,
             expires_at: cx.deadline_time + REQUEST_OPEN_MS,
             decision: None,

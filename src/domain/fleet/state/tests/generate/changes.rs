@@ -10,8 +10,8 @@ use crate::proposal::{
     PutRolloutRules, Rendered, RequestChange, RolloutCommand, RolloutMove, StageEdits, Start, Step,
 };
 use crate::records::{
-    Account, Approval, ExpectedDrop, Gate, GateAction, LabelUse, Part, PersonName, Progress, RolloutRules, Source,
-    StagedPlan, StoppedTeam, TemporaryPart, Variables,
+    Approval, ChangeSummary, ExpectedDrop, Gate, GateAction, LabelUse, LayerSource, Part, PersonName, Progress,
+    RolloutRules, StagedPlan, StoppedTeam, TemporaryPart, Variables,
 };
 use crate::state::tests::changes::canary_plan;
 
@@ -23,10 +23,10 @@ fn variables() -> impl Strategy<Value = Variables> {
     prop::collection::btree_map(text(), text(), 0..2)
 }
 
-fn source() -> impl Strategy<Value = Source> {
+fn source() -> impl Strategy<Value = LayerSource> {
     let label = (prop::sample::select(vec!["env", "a"]), any::<bool>())
         .prop_map(|(key, has_default)| LabelUse { key: key.into(), has_default });
-    (config_hash(), config_hash(), option::weighted(0.3, label)).prop_map(|(template, hash, label)| Source {
+    (config_hash(), config_hash(), option::weighted(0.3, label)).prop_map(|(template, hash, label)| LayerSource {
         secrets: Default::default(),
         rules: Default::default(),
         counts_volume: false,
@@ -177,8 +177,8 @@ pub(in crate::state::tests) fn approvals() -> impl Strategy<Value = Proposal> {
             .prop_map(|(edit, emergency)| Change { emergency, ..edit.into() }.into()),
         4 => (edits, option::of(person()), text()).prop_map(|(edits, person, comment)| {
             let change = Change { edits, ..Change::default() };
-            let account = Account { fingerprint: change.fingerprint(None), comment, ..Account::default() };
-            RequestChange { change, account, person, token: "a".into() }.into()
+            let summary = ChangeSummary { fingerprint: change.fingerprint(None), comment, ..ChangeSummary::default() };
+            RequestChange { change, summary, person, token: "a".into() }.into()
         }),
         3 => (number().prop_map(ChangeRequestId), answer, text())
             .prop_map(|(id, answer, comment)| DecideRequest { id, answer, comment }.into()),
