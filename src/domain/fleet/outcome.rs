@@ -34,12 +34,12 @@ pub trait Output: Sized {
 macro_rules! outcomes {
     ($(
         #[$doc:meta]
-        $variant:ident $(($value:ty))? $(as $name:ident { $($(#[$field_doc:meta])+ $field:ident: $kind:ty,)+ })?,
+        $variant:ident $(($value:ty))? $(as $name:ident { $($(#[$field_doc:meta])* $field:ident: $kind:ty,)+ })?,
     )+) => {
         /// The result of an entry.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         pub enum Outcome {
-            $(#[$doc] $variant $(($value))? $({ $($(#[$field_doc])+ $field: $kind,)+ })?,)+
+            $(#[$doc] $variant $(($value))? $({ $($(#[$field_doc])* $field: $kind,)+ })?,)+
         }
 
         $($(
@@ -58,7 +58,7 @@ macro_rules! outcomes {
             #[$doc]
             #[derive(Clone, Debug, PartialEq, Eq)]
             pub struct $name {
-                $($(#[$field_doc])+ pub $field: $kind,)+
+                $($(#[$field_doc])* pub $field: $kind,)+
             }
 
             impl Output for $name {

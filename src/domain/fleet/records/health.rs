@@ -77,7 +77,9 @@ impl Health {
             Condition::Updating if self.ready_pods() == Some(0) => Some(ErrorFingerprint::of_text("no pod")),
             Condition::Updating => Some(ErrorFingerprint::of_text("some pods")),
             Condition::Failing if self.components.names_components() => Some(self.components),
-            Condition::Failing => Some(ErrorFingerprint::of_text(self.last_error.lines().next().unwrap_or(&self.status))),
+            Condition::Failing => {
+                Some(ErrorFingerprint::of_text(self.last_error.lines().next().unwrap_or(&self.status)))
+            }
         }
     }
 }

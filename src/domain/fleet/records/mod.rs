@@ -89,7 +89,7 @@ pub use file_rules::FileRules;
 pub use forgotten::ForgottenAgent;
 pub use group::{Admission, Group, Pace};
 pub use hash_key::HashKey;
-pub use health::{Condition, Health, ErrorFingerprint, normalized_words};
+pub use health::{Condition, ErrorFingerprint, Health, normalized_words};
 pub use idempotency::IdempotencyRow;
 pub use incident::{Incident, IncidentEvent, Transition};
 pub use join_token::JoinToken;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::classify::reports_exit;
-use super::{AgentRecord, ConfigKind, Gate, HashKey, Part, Recipe, LayerSource, Synopsis};
+use super::{AgentRecord, ConfigKind, Gate, HashKey, LayerSource, Part, Recipe, Synopsis};
 
 /// The message of a failure that the agent has not explained.
 pub const NO_REASON: &str = "no reason was reported";

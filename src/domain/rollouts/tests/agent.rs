@@ -321,7 +321,8 @@ impl Agent {
             Wellness::Ill(_) => ("StatusRecoverableError".to_owned(), "no broker answers"),
             Wellness::Pods(ready) => (format!("{ready}/{BRIDGE_PODS}"), ""),
         };
-        let components = if let Wellness::Ill(components) = wellness { components } else { ErrorFingerprint::default() };
+        let components =
+            if let Wellness::Ill(components) = wellness { components } else { ErrorFingerprint::default() };
         Health { components, ..Health::new(wellness == Wellness::Healthy, status, last_error) }
     }
 

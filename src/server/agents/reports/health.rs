@@ -1,6 +1,6 @@
 //! Reads from a health tree what its top does not say: the failing components, and the pods of a bridge's collectors.
 
-use ampora_fleet::records::{Condition, Health, ErrorFingerprint, is_error_status, pods};
+use ampora_fleet::records::{Condition, ErrorFingerprint, Health, is_error_status, pods};
 use ampora_proto::wire::ComponentHealth;
 
 /// Completes the summary of a tree's top with what only its components say.

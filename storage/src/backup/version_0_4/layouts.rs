@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use ampora_fleet::records::{
     AgentRecord, AuditRecord, BadHealth, CapabilityNames, ChangeRequest, ConfigState, ErrorClass, FileRules, Gate,
-    Group, Health, Incident, LabelUse, NO_REASON, Overlay, PackageAggregate, Preconditions, Profile, Quarantined, Rollout,
-    RolloutHistory, LayerSource, Unrenderable, UnrenderableCause,
+    Group, Health, Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageAggregate, Preconditions, Profile,
+    Quarantined, Rollout, RolloutHistory, Unrenderable, UnrenderableCause,
 };
 use ampora_time::{DeadlineTime, WallTime};
 use serde::Deserializer;
