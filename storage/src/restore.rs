@@ -154,7 +154,8 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         let (added, removed): (Vec<_>, Vec<_>) = changes.puts.into_iter().partition(|(_, row)| row.is_some());
         let added = added.into_iter().filter_map(|(key, row)| row.map(|row| (key, row)));
         let keep = |key: &RowKey| key.kind().is_disk_only && removed.iter().all(|(removed, _)| removed != key);
-        let disk_only = backup_rows.by_ref().filter(|read| read.as_ref().map_or(true, |(key, _)| keep(key)));
+        let completed = std::iter::from_fn(|| backup_rows.next_completed(fleet));
+        let disk_only = completed.filter(|read| read.as_ref().map_or(true, |(key, _)| keep(key)));
         let all_rows = in_memory.chain(added).map(Ok).chain(disk_only);
         store
             .rows()
@@ -199,6 +200,17 @@ struct BackupRows<R> {
 impl<'a, F: Read> BackupRows<BufReader<&'a mut F>> {
     fn open(file: &'a mut F) -> Result<Self, BackupError> {
         Ok(Self { reader: Reader::open(BufReader::new(file))?, chunk: Vec::new().into_iter() })
+    }
+}
+
+impl<R: Read> BackupRows<R> {
+    /// Returns the next row, with what an older format did not store in it.
+    fn next_completed(&mut self, fleet: &Fleet) -> Option<Result<(RowKey, Row), BackupError>> {
+        let mut read = self.next()?;
+        if let Ok((_, row)) = &mut read {
+            self.reader.complete(row, fleet);
+        }
+        Some(read)
     }
 }
 

@@ -8,6 +8,7 @@ use std::io::{self, Read};
 
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_fleet::state::Feature;
+use ampora_fleet::state::Fleet;
 use ampora_fleet::state::Interner;
 use ampora_ids::KeyId;
 use serde::de::DeserializeOwned;
@@ -122,6 +123,13 @@ impl<R: Read> Reader<R> {
                 self.verified_sha256 = Some(end.sha256);
                 Ok(None)
             }
+        }
+    }
+
+    /// Adds to a row what an older format did not store in it. `fleet` holds the other rows of the same backup.
+    pub(crate) fn complete(&self, row: &mut Row, fleet: &Fleet) {
+        if self.converter.is_some() {
+            version_0_4::complete(row, fleet);
         }
     }
 

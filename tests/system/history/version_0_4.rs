@@ -129,7 +129,10 @@ fn operators_find_their_tokens_revisions_rules_and_audit() {
         assert_eq!(&listed, revisions.as_array().unwrap(), "{group}");
     }
     let timeline = node.run(&["timeline", "--group", "variables", "--since", "36500d"]);
-    assert!(timeline.contains("variables revision 2") && timeline.contains("a number in a header"), "{timeline}");
+    assert!(
+        timeline.contains("Created variables revision 2") && timeline.contains("a number in a header"),
+        "{timeline}"
+    );
 
     // Exporting the fleet and applying the result makes no new revision, and the source has not drifted.
     node.run(&["export", "fleet"]);

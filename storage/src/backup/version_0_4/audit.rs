@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use ampora_fleet::records::{AuditComment, AuditRecord, AuditSubject, RevisionName};
+use ampora_fleet::records::{AuditAction, AuditComment, AuditRecord, AuditSubject, RevisionName};
+use ampora_fleet::state::Fleet;
 use ampora_ids::{ChangeRequestId, InstanceUid, RolloutId};
 use serde_json::Value;
 
@@ -79,5 +80,25 @@ pub(super) fn attach_comment(records: &mut [AuditRecord]) {
     let Some(text) = state_after(holder)["comment"].as_str().map(Arc::<str>::from) else { return };
     for record in records {
         record.subject.comment = Some(AuditComment { text: Arc::clone(&text), is_for_team: record.team == team });
+    }
+}
+
+/// Adds the facts that version 0.4.0 looked up in the fleet whenever it showed a record.
+pub(super) fn complete(record: &mut AuditRecord, fleet: &Fleet) {
+    let is_event = AuditAction::named(&record.action).is_some_and(AuditAction::is_event);
+    let subject = &mut record.subject;
+    if let Some(agent) = subject.agent.and_then(|uid| fleet.agent(uid)) {
+        subject.agent_name = Some(agent.description.name().into());
+    }
+    if !is_event
+        && let [group] = &subject.groups[..]
+        && let Some(revision) = subject.revision.as_ref().and_then(|name| fleet.revision(group, name.number))
+        && revision.created_at == record.at
+    {
+        subject.revision_created_by = Some(Arc::clone(&revision.by));
+        let comment = &revision.explanation.comment;
+        if !comment.is_empty() {
+            subject.comment = Some(AuditComment { text: Arc::clone(comment), is_for_team: true });
+        }
     }
 }

@@ -26,6 +26,10 @@ pub(super) fn incident(input: &mut Input<'_>) -> Result<Incident, CodecError> {
         Some(NoticeKind::DataLoss) => AlertCode::DataLoss,
         Some(NoticeKind::RolloutPaused) => AlertCode::RolloutPaused,
         Some(NoticeKind::RolloutRollingBack) => AlertCode::RevisionBlocked,
+        // It has taken this code after it opened without such a notice, so it must also close without one.
+        None if [AlertCode::DataLoss, AlertCode::RolloutPaused, AlertCode::RevisionBlocked].contains(&alert.code) => {
+            AlertCode::ConfigFailed
+        }
         _ => alert.code,
     };
     let mut incident = Incident { opened_as, relapses, ..Incident::opened(id, alert, changed_at) };

@@ -12,13 +12,14 @@ mod layouts;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
 use ampora_fleet::records::{AuditRecord, FileRules, Part};
 use ampora_fleet::rows::{Row, RowKey};
-use ampora_fleet::state::Feature;
+use ampora_fleet::state::{Feature, Fleet};
+use ampora_ids::{InstanceUid, ReleaseId};
 use serde::de::DeserializeOwned;
 
 use self::layouts::OldLayout;
@@ -56,6 +57,10 @@ pub(super) struct Converter {
     records_of_entry: Vec<AuditRecord>,
     /// What an operator must do in the old cluster before its backup can be converted.
     obstacles: BTreeSet<String>,
+    /// The releases with parts that version 0.3.0 merged. They outlive their group while an agent has them.
+    releases_with_old_rules: BTreeSet<ReleaseId>,
+    /// For each release, one of the agents that have it or would roll back to it.
+    agent_of_release: BTreeMap<ReleaseId, InstanceUid>,
 }
 
 impl Converter {
@@ -90,9 +95,25 @@ impl Converter {
         if let Row::Meta(meta) = &mut row {
             Arc::make_mut(meta).feature_level = Feature::Base.level();
         }
-        self.obstacles.extend(obstacle_in(&row));
+        self.check(&row);
         converted.push((key, row));
         Ok(())
+    }
+
+    /// Notes what keeps a row from being converted.
+    fn check(&mut self, row: &Row) {
+        self.obstacles.extend(obstacle_in(row));
+        if let Row::Release(release) = row
+            && release.reference.parts().iter().any(has_old_rules)
+        {
+            self.releases_with_old_rules.insert(release.reference.id);
+        }
+        if let Row::Agent(agent) = row {
+            let rollback_target = agent.attempt().and_then(|attempt| attempt.rollback_target);
+            for release in agent.rollout_history.release.into_iter().chain(rollback_target) {
+                self.agent_of_release.insert(release, agent.uid);
+            }
+        }
     }
 
     fn finish_entry(&mut self, converted: &mut Vec<(RowKey, Row)>) {
@@ -104,14 +125,29 @@ impl Converter {
 
     /// Fails if some rows cannot be carried over unchanged.
     pub(super) fn finish(&self) -> Result<(), BackupError> {
-        if self.obstacles.is_empty() {
+        let agents = self.releases_with_old_rules.iter().filter_map(|release| self.agent_of_release.get(release));
+        let of_agents = agents.map(|uid| {
+            format!(
+                "agent {uid}, and maybe others, has parts that version 0.3.0 merged: let it apply another revision, or \
+                 forget it"
+            )
+        });
+        let mut obstacles: Vec<_> = self.obstacles.iter().cloned().chain(of_agents).collect();
+        if obstacles.is_empty() {
             return Ok(());
         }
-        let mut obstacles: Vec<_> = self.obstacles.iter().take(OBSTACLES_NAMED_MAX).cloned().collect();
-        if self.obstacles.len() > obstacles.len() {
-            obstacles.push(format!("and {} more", self.obstacles.len() - obstacles.len()));
+        if obstacles.len() > OBSTACLES_NAMED_MAX {
+            let omitted = obstacles.split_off(OBSTACLES_NAMED_MAX);
+            obstacles.push(format!("and {} more", omitted.len()));
         }
         Err(BackupError::NotConvertible { obstacles })
+    }
+}
+
+/// Adds to a converted row what only the fleet of the whole backup can tell.
+pub(super) fn complete(row: &mut Row, fleet: &Fleet) {
+    if let Row::Audit(record) = row {
+        audit::complete(Arc::make_mut(record), fleet);
     }
 }
 
@@ -125,11 +161,14 @@ fn decode_row(envelope: &[u8]) -> io::Result<Row> {
     decode_body(&body)
 }
 
+/// Version 0.3.0 merged parts by rules that this version lacks. Agents could get other files under the same hash.
+fn has_old_rules(part: &Part) -> bool {
+    part.source.rules == FileRules::First
+}
+
 /// Says what keeps a row from being converted, and what to do about it.
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other rows can be converted")]
 fn obstacle_in(row: &Row) -> Option<String> {
-    // Version 0.3.0 merged parts by rules that this version lacks. Agents could get other files under the same hash.
-    let has_old_rules = |part: &Part| part.source.rules == FileRules::First;
     match row {
         Row::Rollout(rollout) if rollout.is_open() => {
             Some(format!("rollout {} of group {} is open: let it end, or roll it back", rollout.id, rollout.group))
@@ -138,12 +177,18 @@ fn obstacle_in(row: &Row) -> Option<String> {
             Some(format!("change request {} is open: approve, reject or withdraw it", request.id))
         }
         Row::Revision(revision) if revision.release.reference.parts().iter().any(has_old_rules) => Some(format!(
-            "{} revision {} has parts that version 0.3.0 merged, so its files could differ: replace the group with a \
-             new one",
+            "{} revision {} has parts that version 0.3.0 merged, so its files could differ: create a new group for \
+             its agents, and then delete this one in a separate change",
             revision.group, revision.number
         )),
         Row::Group(group) if group.temporary.iter().any(|temporary| has_old_rules(&temporary.part)) => {
             Some(format!("group {} has a temporary part that version 0.3.0 merged: remove it", group.name))
+        }
+        Row::Agent(agent) => {
+            let overlay = agent.rollout_history.overlay.as_ref()?;
+            let is_affected = overlay.parts.iter().any(|temporary| has_old_rules(&temporary.part));
+            is_affected
+                .then(|| format!("agent {} has a temporary part that version 0.3.0 merged: remove it", agent.uid))
         }
         _ => None,
     }

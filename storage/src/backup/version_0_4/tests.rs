@@ -56,7 +56,18 @@ fn a_revision_whose_parts_had_the_old_rules_is_refused_by_name() {
     assert_eq!(obstacle_in(&with_part(FileRules::Second)), None);
 
     let mut converter = Converter::default();
-    converter.obstacles.extend(obstacle_in(&with_part(FileRules::First)));
+    converter.check(&with_part(FileRules::First));
     let refusal = converter.finish().unwrap_err().to_string();
     assert!(refusal.contains(&format!("{} revision {} has parts", revision.group, revision.number)), "{refusal}");
+
+    // The group has been deleted, but an agent that is offline still has the release.
+    let Row::Revision(old) = with_part(FileRules::First) else { panic!() };
+    let mut converter = Converter::default();
+    converter.check(&Row::Release(Arc::new(old.release.clone())));
+    assert!(converter.finish().is_ok());
+    let Row::Agent(mut agent) = sample("agents.0") else { panic!() };
+    Arc::make_mut(&mut agent).rollout_history.release = Some(old.release.reference.id);
+    converter.check(&Row::Agent(Arc::clone(&agent)));
+    let refusal = converter.finish().unwrap_err().to_string();
+    assert!(refusal.contains(&format!("agent {}, and maybe others", agent.uid)), "{refusal}");
 }
