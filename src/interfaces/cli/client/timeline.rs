@@ -90,8 +90,9 @@ mod tests {
     fn events_have_clock_times_and_comments() {
         let timeline = json!({"applied_index": 1, "items": [
             {"id": "i3", "at": "2026-12-17T03:14:05.250Z", "kind": "incident", "action": "incident.opened",
-             "text": "prod has fallen silent"},
+             "title": "prod has fallen silent", "text": "prod has fallen silent"},
             {"id": "a9", "at": "2026-12-17T04:12:00+01:00", "kind": "change", "action": "group.put", "group": "prod",
+             "title": "Created prod revision 7", "detail": "added part cut",
              "text": "Created prod revision 7: added part cut", "by": "ada", "comment": "less\u{1b} noise"},
         ]});
         insta::assert_snapshot!(rendered(VIEW, &serde_json::from_value(timeline).unwrap()));

@@ -330,8 +330,9 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest,
             let release = || if record.reports_own_metrics() { outlets::release_of(fleet, record) } else { None };
             let outlets = || flow.outlets.get_or_request(&release()?.reference, record);
             let status = watched.status(now, outlets);
-            let (stuck, queue) =
-                (status == FlowStatus::Losing).then(|| watched.stuck_queue(flow, fleet, record, now)).flatten().unzip();
+            let stuck_queue =
+                if status == FlowStatus::Losing { watched.stuck_queue(flow, fleet, record, now) } else { None };
+            let (stuck, queue) = stuck_queue.unzip();
             let status = stuck.unwrap_or(status);
             digest.statuses.push((*uid, status));
             queues.extend(queue.map(|queue| (*uid, queue)));

@@ -1,4 +1,6 @@
 //! Converts the sample of every kind of row that the golden tests of version 0.4.0 had. `tests/system` restores a real backup.
+//!
+//! The sample of an incident had a made-up code, which was replaced by `data_loss`.
 
 use ampora_fleet::records::{ReleaseRef, RolloutState};
 
@@ -66,7 +68,7 @@ fn a_revision_whose_parts_had_the_old_rules_is_refused_by_name() {
     converter.check(&Row::Release(Arc::new(old.release.clone())));
     assert!(converter.finish().is_ok());
     let Row::Agent(mut agent) = sample("agents.0") else { panic!() };
-    Arc::make_mut(&mut agent).rollout_history.release = Some(old.release.reference.id);
+    Arc::make_mut(&mut Arc::make_mut(&mut agent).rollout_history).release = Some(old.release.reference.id);
     converter.check(&Row::Agent(Arc::clone(&agent)));
     let refusal = converter.finish().unwrap_err().to_string();
     assert!(refusal.contains(&format!("agent {}, and maybe others", agent.uid)), "{refusal}");

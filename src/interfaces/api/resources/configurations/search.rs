@@ -84,7 +84,8 @@ fn first_line(files: &Files, version: u32, wanted: &str) -> (Option<MatchingLine
     let line = files.iter().find_map(|file| {
         let body = ampora_redact::body(&file.body);
         bytes += body.len();
-        let (line, text) = (1..).zip(body.lines()).find(|(_, text)| text.to_lowercase().contains(wanted))?;
+        let mut numbered_lines = (1..).zip(body.lines());
+        let (line, text) = numbered_lines.find(|(_, text)| text.to_lowercase().contains(wanted))?;
         let text = truncate_chars(text.trim(), LINE_CHARS_MAX).to_owned();
         Some(MatchingLine { version, file: file.name.clone(), line, text })
     });

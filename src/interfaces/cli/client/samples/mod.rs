@@ -229,7 +229,8 @@ async fn take(context: &CommandContext, args: TakeArgs) -> Result<(), CliError> 
         tokio::select! {
             () = tokio::time::sleep(POLL_PAUSE) => {}
             _ = &mut interrupt => {
-                let (id, end) = (cell(&reply.body.id), clock_time(&reply.body.closes_at));
+                let id = cell(&reply.body.id);
+                let end = clock_time(&reply.body.closes_at);
                 return Err(CliError::Failed(format!("the taps stay open until {end} UTC, or until `ampora samples delete {id}`")));
             }
         }

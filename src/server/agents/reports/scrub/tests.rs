@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ampora_fleet::proposal::{Edit, PutGroup, PutSecret, PutTeam};
-use ampora_fleet::records::{Condition, ConfigStatus, SHUTDOWN_ERROR};
+use ampora_fleet::records::{Condition, ConfigStatus, Health, SHUTDOWN_ERROR};
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Restore;
 use ampora_flow::{Kind, Reading, Signal};
