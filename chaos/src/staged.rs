@@ -4,7 +4,7 @@ use ampora_duties::leases;
 use ampora_ids::ConfigHash;
 use tokio::sync::oneshot;
 
-use crate::clients::{assign_quarantined, roll_out_by_percent, roll_out_to_canaries};
+use crate::clients::{assign_blocked, roll_out_by_percent, roll_out_to_canaries};
 use crate::drills::CLOCK_AHEAD_MS;
 use crate::invariants::describe;
 use crate::rng::Rng;
@@ -24,7 +24,7 @@ impl World {
             let settled =
                 self.operate(roll_out_to_canaries(clients, rng, ready), Some((seed, is_ready)), "liveness")?;
             self.expect_everywhere(settled, "rollback_reaches_all");
-            self.operate(assign_quarantined(self.clients.clone(), Rng::new(seed, 5)), None, "liveness")?;
+            self.operate(assign_blocked(self.clients.clone(), Rng::new(seed, 5)), None, "liveness")?;
         } else {
             self.set_planner_clock_ahead();
             let invariant = "good_release_completes";

@@ -361,14 +361,14 @@ tests:
               summary: An incident of the kind refused is open.
               action: ampora status describes it
 
-  - name: AmporaVersionQuarantined
+  - name: AmporaRevisionBlocked
     interval: 1m
     input_series:
-      - {series: 'ampora_config_quarantined{job="ampora",instance="a"}', values: '0x60 1x60'}
+      - {series: 'ampora_config_blocked{job="ampora",instance="a"}', values: '0x60 1x60'}
     alert_rule_test:
-      - {eval_time: 1h, alertname: AmporaVersionQuarantined, exp_alerts: []}
+      - {eval_time: 1h, alertname: AmporaRevisionBlocked, exp_alerts: []}
       - eval_time: 2h
-        alertname: AmporaVersionQuarantined
+        alertname: AmporaRevisionBlocked
         exp_alerts:
           - exp_labels: {job: ampora, severity: warning}
             exp_annotations:

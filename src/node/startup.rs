@@ -243,7 +243,7 @@ pub(super) async fn publish_rollout_rules(
 ) -> Result<(), RunError> {
     let timeout_ms = config.rollout.confirm_timeout.as_millis();
     let rules = RolloutRules {
-        quarantine_failures: config.rollout.quarantine_failures,
+        block_after_failures: config.rollout.block_after_failures,
         confirm_timeout_ms: u64::try_from(timeout_ms).unwrap_or(u64::MAX),
     };
     if consensus.view().fleet.rollout_rules() == rules {

@@ -322,7 +322,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::AuditHead,
         RowKey::Audit(300),
         RowKey::Downtime,
-        RowKey::Quarantines("edge".into()),
+        RowKey::BlockedRevisions("edge".into()),
         RowKey::RolloutRules,
         RowKey::EnrollmentToken("id".into()),
         RowKey::Enrollment(uid(7)),

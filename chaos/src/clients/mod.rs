@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use agent::AgentState;
 use ampora_base::tasks::Tasks;
-pub(crate) use operator::staged::{assign_quarantined, roll_out_by_percent, roll_out_to_canaries};
+pub(crate) use operator::staged::{assign_blocked, roll_out_by_percent, roll_out_to_canaries};
 use parking_lot::Mutex;
 
 use crate::handle::NodeHandle;

@@ -4,7 +4,7 @@
 //! - `paused_means_paused`: an agent that enters the stage during a pause receives nothing until the rollout resumes.
 //!   The entry that labels the agent follows the pause in the log, so this also holds on partitioned nodes.
 //! - `no_early_start`: no agent receives the version before the start time, whatever the clock of the planner says.
-//! - `quarantine_holds`: no agent receives a quarantined version that is assigned again, even by another group.
+//! - `block_holds`: no agent receives a blocked version that is assigned again, even by another group.
 //! - `stage_needs_evidence`: no stage of any rollout passes before its version has worked on an agent.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +42,7 @@ pub enum Allowed {
         from_us: u64,
     },
     /// No agent.
-    Quarantined,
+    Blocked,
 }
 
 /// The bounds, and the agents that have received each version.
@@ -66,7 +66,7 @@ impl Check {
             }
             Allowed::Share { from_us, .. } if trace.now_us() < from_us => ("no_early_start", "before the start time"),
             Allowed::Share { agents, .. } if reached.len() > agents => ("stage_contained", "beyond the stage's share"),
-            Allowed::Quarantined => ("quarantine_holds", "in spite of its quarantine"),
+            Allowed::Blocked => ("block_holds", "although it is blocked"),
             Allowed::Canaries { .. } | Allowed::Share { .. } => return,
         };
         trace.violation(invariant, format_args!("a{number} received the version {circumstance}"));

@@ -65,7 +65,7 @@ pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now: FleetTime) -> Option<BulkSt
     let mut unhealthy = Vec::new();
     if bulk.in_batches {
         unhealthy = unhealthy_after_batch(fleet, dispatch, bulk, now)?;
-        let limit = fleet.rollout_rules().quarantine_failures as usize;
+        let limit = fleet.rollout_rules().block_after_failures as usize;
         if unhealthy.len() >= limit.clamp(1, FAILURES_MAX) {
             return stop_step(SETTLE_MS, StopReason::Unhealthy, unhealthy);
         }

@@ -62,8 +62,8 @@ pub enum Mutant {
     ClaimUnsettled,
     /// Agents that an edit moves into a group get its settled release without a rollout.
     NewcomersAdmitted,
-    /// A group that takes the agents of another does not inherit its quarantines.
-    QuarantineLeftBehind,
+    /// A group that takes the agents of another does not inherit its blocked revisions.
+    BlockLeftBehind,
     /// A stage soaks and passes although none of its agents works.
     EvidenceIgnored,
     /// A rollback ends without waiting for its agents.

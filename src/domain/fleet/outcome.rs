@@ -275,9 +275,9 @@ pub enum Rejection {
     /// A live node owns the agent's session.
     #[error("agent {0} is connected")]
     AgentConnected(InstanceUid),
-    /// The group has no quarantined version.
+    /// The group has no blocked version.
     #[error("nothing is blocked in group {0}")]
-    NothingQuarantined(Arc<str>),
+    NothingBlocked(Arc<str>),
     /// The group has no earlier version to revert to.
     #[error("group {0} has nothing to go back to, or has that revision already")]
     NothingToRevert(Arc<str>),
@@ -378,9 +378,9 @@ pub enum Rejection {
     /// The version is already settled in the group.
     #[error("no agent would change: group {0} already runs this version")]
     NoChange(Arc<str>),
-    /// The version is quarantined in the group.
+    /// The version is blocked in the group.
     #[error("this revision is blocked in group {0}")]
-    VersionQuarantined(Arc<str>),
+    RevisionBlocked(Arc<str>),
     /// The rollout cannot be cancelled, because it may already have offered the version to agents.
     #[error("rollout {0} has started: it can be rolled back, not cancelled")]
     RolloutStarted(RolloutId),

@@ -57,7 +57,7 @@ impl Reading {
         let usual = PerGate::from_fn(|gate| {
             let share = (u64::from(covered.present() + covered[Standing::Lost]) * u64::from(gates.percent.get(gate)))
                 .div_ceil(100);
-            let limit = share.max(rules.quarantine_failures.into()).clamp(1, FAILURES_MAX as u64);
+            let limit = share.max(rules.block_after_failures.into()).clamp(1, FAILURES_MAX as u64);
             u32::try_from(limit).unwrap_or(u32::MAX)
         });
         // In a stage with few agents, the first of them that counts toward a gate reaches the limit.

@@ -240,8 +240,10 @@ impl Arrivals {
             return;
         };
         let arriving = self.0.entry(name(entered)).or_default();
-        let sources =
-            left.iter().chain(&agent.rollout_history.group).filter(|source| !before.quarantines(source).is_empty());
+        let sources = left
+            .iter()
+            .chain(&agent.rollout_history.group)
+            .filter(|source| !before.blocked_revisions(source).is_empty());
         arriving.sources.extend(sources.take(GROUPS_MAX.saturating_sub(arriving.sources.len())).cloned());
         arriving.left.insert(left);
         if agent.accepts_config() && !agent.is_unconfigured() && arriving.releases.len() < ROLLBACK_TARGETS_MAX {

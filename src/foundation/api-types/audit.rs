@@ -20,7 +20,7 @@ pub struct AuditQuery {
     /// The exact name of the actor.
     #[param(example = "admin")]
     pub actor: Option<String>,
-    /// The exact action.
+    /// The exact action. It also finds the records that an earlier version wrote under another name.
     #[param(example = "group.put")]
     pub action: Option<String>,
     /// The exact name of the affected resource.

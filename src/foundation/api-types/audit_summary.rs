@@ -35,7 +35,7 @@ pub fn summarize(old_state: &Value, new_state: &Value) -> String {
     if let Some(name) = new_state["revision_name"].as_str() {
         return text_of(&new_state["reason"]).map_or_else(|| name.to_owned(), |reason| format!("{name}; {reason}"));
     }
-    // In the record of a quarantine, `after` has two fields: `group` and `reason`.
+    // In the record of a blocked revision, `after` has two fields: `group` and `reason`.
     if let Some((_, version)) = format_field("assignment", &new_state["group"]["assignment"])
         && let Some(reason) = text_of(&new_state["reason"])
     {
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn quarantine_shows_the_version_and_the_reason() {
+    fn a_blocked_revision_shows_the_version_and_the_reason() {
         let after = json!({"group": group_json(7, 0), "reason": "3 agents failed"});
         assert_eq!(summarize(&group_json(7, 0), &after), "edge@7: 3 agents failed");
     }

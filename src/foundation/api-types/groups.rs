@@ -28,8 +28,8 @@ endpoints! {
     PUT_GROUP = PUT "/api/v1/groups/{name}" query(ChangeQuery) body(PutGroup) -> Group;
     /// Delete a group
     DELETE_GROUP = DELETE "/api/v1/groups/{name}" query(ChangeQuery);
-    /// Lift a group's quarantine
-    LIFT_QUARANTINE = POST "/api/v1/groups/{name}/quarantine/lift" query(ChangeQuery) body(Lift) -> Group;
+    /// Retry the blocked revisions of a group
+    RETRY_GROUP = POST "/api/v1/groups/{name}/retry" query(ChangeQuery) body(RetryGroup) -> Group;
     /// Revert a group to its previous version
     REVERT_GROUP = POST "/api/v1/groups/{name}/revert" query(RevertQuery) -> Group;
 }
@@ -55,10 +55,10 @@ pub struct GroupListQuery {
     pub r#continue: Option<String>,
 }
 
-/// The optional body of `POST /groups/{name}/quarantine/lift`.
+/// The optional body of `POST /groups/{name}/retry`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Lift {
+pub struct RetryGroup {
     /// The data that the release is meant to drop, so that the data gate does not stop it again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_drop: Option<ExpectedDrop>,
@@ -276,10 +276,10 @@ pub struct Group {
     /// The previously settled version, which `revert` restores.
     pub previous: Option<GroupVersion>,
     pub priority: i32,
-    /// The most recently quarantined version.
-    pub quarantined: Option<Quarantine>,
-    /// The hashes of all versions quarantined in this group.
-    pub quarantined_hashes: Vec<String>,
+    /// The most recently blocked version.
+    pub blocked: Option<BlockedRevision>,
+    /// The hashes of all versions blocked in this group.
+    pub blocked_hashes: Vec<String>,
     /// The `ETag`, which changes with every edit of the group.
     pub revision: u64,
     /// The revision that the group runs or is rolling out. Null without one.
@@ -404,7 +404,7 @@ pub struct GroupWindow {
 
 /// A version that failed on too many agents.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct Quarantine {
+pub struct BlockedRevision {
     /// The number of agents on which the version failed.
     pub agents: u32,
     pub hash: String,

@@ -165,7 +165,7 @@ codes! {
     /// The agent has never reported the requested data.
     NotReported = "not_reported", NOT_FOUND, false, "the agent has not reported this data";
     /// No revision is blocked in the group.
-    NothingQuarantined = "nothing_quarantined", CONFLICT, false, "nothing is blocked";
+    NothingBlocked = "nothing_blocked", CONFLICT, false, "nothing is blocked";
     /// The group has no previous version.
     NothingToRevert = "nothing_to_revert", CONFLICT, false, "there is no revision to roll back to";
     /// No notification has this name.
@@ -229,6 +229,8 @@ codes! {
     ReservedKey = "reserved_key", UNPROCESSABLE_ENTITY, false, "the key is reserved for filters";
     /// The sample needs temporary taps, and the request lacks `allow_restarts`. The detail names the cost.
     RestartsNeeded = "restarts_needed", CONFLICT, false, "the sample would restart collectors";
+    /// The revision is blocked in the group. `ampora rollouts retry` unblocks it.
+    RevisionBlocked = "revision_blocked", CONFLICT, false, "the revision is blocked";
     /// The group has no revision with this number. The detail names the nearest.
     RevisionNotFound = "revision_not_found", NOT_FOUND, false, "no such revision";
     /// No role binding has this name.
@@ -298,8 +300,6 @@ codes! {
     VariablesMissing = "variables_missing", CONFLICT, false, "the group lacks variables of the configuration";
     /// The configuration has no such version.
     VersionNotFound = "version_not_found", NOT_FOUND, false, "no such version";
-    /// The revision is blocked in the group. `ampora rollouts retry` unblocks it.
-    VersionQuarantined = "version_quarantined", CONFLICT, false, "the revision is blocked";
     /// The number of voters would exceed the limit or be even.
     VotersLimit = "voters_limit", CONFLICT, false, "the number of voters is not allowed";
 }

@@ -119,7 +119,7 @@ named_enum! {
 }
 
 /// The limits that stop a rollout, as percentages of the agents covered so far. The resulting number of agents is
-/// at least `rollout.quarantine_failures` and at most 1000.
+/// at least `rollout.block_after_failures` and at most 1000.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RolloutGates {
@@ -145,7 +145,7 @@ impl Default for RolloutGates {
 }
 
 named_enum! {
-    /// The action to take when a gate reaches its limit. `rollback`, the default, also quarantines the version.
+    /// The action to take when a gate reaches its limit. `rollback`, the default, also blocks the version.
     OnGate {
         Rollback = "rollback",
         Pause = "pause",

@@ -242,7 +242,7 @@ pub struct RolloutCounts {
     pub unhealthy: u32,
 }
 
-/// A team for which a rollout was stopped. Lifting the group's quarantine offers it the version again.
+/// A team for which a rollout was stopped. A retry of the group offers it the version again.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct StoppedTeam {
     /// Null if the team only held the others back.

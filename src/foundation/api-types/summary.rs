@@ -29,7 +29,7 @@ named_enum! {
         ConfigFailed = "config_failed",
         Unhealthy = "unhealthy",
         NodeDown = "node_down",
-        Quarantined = "quarantined",
+        RevisionBlocked = "revision_blocked",
         RolloutPaused = "rollout_paused",
         ChangeRequest = "change_request",
         Silent = "silent",

@@ -92,9 +92,9 @@ pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'
             ));
             continue;
         };
-        let mut blocked =
-            comparison.before.quarantines(&rollout.group).iter().map(|quarantine| quarantine.release.collector());
-        if blocked.any(|quarantined| quarantined == Some(collector)) {
+        let mut blocked_collectors =
+            comparison.before.blocked_revisions(&rollout.group).iter().map(|blocked| blocked.release.collector());
+        if blocked_collectors.any(|blocked| blocked == Some(collector)) {
             notes.push(format!(
                 "{} was part of a revision that has failed in {}: `--collector` or `--unset collector` leaves it out",
                 collector.package, rollout.group

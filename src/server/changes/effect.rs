@@ -28,7 +28,7 @@ pub(crate) struct Comparison<'a> {
     pub(crate) before: &'a Fleet,
     pub(crate) after: &'a Fleet,
     pub(crate) change: &'a Change,
-    /// The groups whose record, quarantines or rollout differ.
+    /// The groups whose record, blocked revisions or rollout differ.
     pub(crate) groups: Vec<Arc<str>>,
     /// The rollouts that start.
     pub(crate) started: Vec<&'a Rollout>,
@@ -81,7 +81,7 @@ impl<'a> Comparison<'a> {
         let groups = self.groups.iter().filter_map(|name| self.after.group(name));
         let notes = groups.flat_map(|group| {
             [
-                self.quarantine_note(group),
+                self.blocked_note(group),
                 self.variables_note(context, group),
                 self.secrets_note(group),
                 self.taps_note(group),
@@ -163,8 +163,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn quarantine_note(&self, group: &Group) -> Option<String> {
-        let name = revision_name(self.after, &group.name, &self.after.assigned_quarantine(group)?.release);
+    fn blocked_note(&self, group: &Group) -> Option<String> {
+        let name = revision_name(self.after, &group.name, &self.after.blocked_assignment(group)?.release);
         Some(format!("{name} is blocked in group {}, so its agents do not get it", group.name))
     }
 
@@ -202,12 +202,13 @@ impl<'a> Comparison<'a> {
         })
     }
 
-    /// Tells that a rollout offers files that were quarantined in its group.
+    /// Tells that a rollout offers files that were blocked in its group.
     fn retry_note(&self, rollout: &Rollout) -> Option<String> {
         let group = self.after.group(&rollout.group)?;
-        let mut quarantines = self.before.quarantines(&group.name).iter().chain(self.after.quarantines(&group.name));
+        let mut blocked_revisions =
+            self.before.blocked_revisions(&group.name).iter().chain(self.after.blocked_revisions(&group.name));
         let has_failed =
-            quarantines.any(|quarantine| rollout.to.may_fail_like(&quarantine.release, rollout.from.as_ref()));
+            blocked_revisions.any(|blocked| rollout.to.may_fail_like(&blocked.release, rollout.from.as_ref()));
         let is_slowed = rollout.plan == RolloutPlan::SlowStart && group.pace == Pace::AllAtOnce;
         let consequence = if is_slowed { ", so the rollout uses slow start" } else { "" };
         (has_failed && !rollout.is_revert && self.is_new_release(rollout)).then(|| {

@@ -50,7 +50,7 @@ pub enum ChangeError {
     #[error("in group {group}, {conflict}, and the later part does not override")]
     PartsConflict { group: Arc<str>, conflict: Box<MergeError> },
     #[error("agents of {group} would get the same files as with {version}, which is blocked")]
-    RepeatsQuarantine { group: Arc<str>, version: String },
+    RepeatsBlockedRevision { group: Arc<str>, version: String },
     #[error(
         "{version} uses components that connected agents of {group} lack. A supervisor reports the components that its \
          collector had when the supervisor started: if the collectors were replaced since, restart the supervisors' \

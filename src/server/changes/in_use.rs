@@ -72,7 +72,7 @@ pub fn list_combinations<'a>(fleet: &'a Fleet, group: &'a Group) -> BoxFuture<'a
     Box::pin(async move {
         let mut list = GroupCombinations::default();
         let mut known = Vec::new();
-        let next = if fleet.assigned_quarantine(group).is_none() { group.next() } else { None };
+        let next = if fleet.blocked_assignment(group).is_none() { group.next() } else { None };
         for reference in group.settled.iter().chain(next) {
             let Some(release) = stored(fleet, reference) else { continue };
             let mut combinations = Members::of(fleet, &group.name, reference, &group.temporary).await.combinations;

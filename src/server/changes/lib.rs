@@ -8,6 +8,7 @@
 
 pub mod apply;
 pub mod approval;
+mod blocked_revisions;
 mod checks;
 pub mod collectors;
 mod combinations;
@@ -28,7 +29,6 @@ pub mod parts;
 mod planning;
 pub mod policies;
 mod possible;
-mod quarantines;
 mod render;
 pub mod replays;
 mod request;

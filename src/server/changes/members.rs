@@ -175,8 +175,8 @@ impl MemberCounts {
 /// Resolves a hash to a version. Prefers the group's own releases, and then any release. Otherwise, returns the newest
 /// version with that hash from the first configuration that contains one.
 fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<ReleaseRef> {
-    let quarantined = fleet.quarantines(&group.name).iter().map(|quarantine| &quarantine.release);
-    let mut own = group.assigned.iter().chain(&group.settled).chain(&group.previous).chain(quarantined);
+    let blocked_releases = fleet.blocked_revisions(&group.name).iter().map(|blocked| &blocked.release);
+    let mut own = group.assigned.iter().chain(&group.settled).chain(&group.previous).chain(blocked_releases);
     let any = || fleet.release_with_hash(hash).map(|release| &release.reference);
     if let Some(release) = own.find(|release| release.hash == hash).or_else(any) {
         return Some(release.clone());

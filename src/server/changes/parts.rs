@@ -108,8 +108,8 @@ pub fn parts_body(group: &Group) -> Vec<rest::Part> {
 ///
 /// Returns the number of the newest version, and a note for each group that is skipped.
 ///
-/// A group whose release is quarantined is skipped, unless this configuration alone can be at fault. Its new release
-/// would otherwise offer the rest of the quarantined one again.
+/// A group whose release is blocked is skipped, unless this configuration alone can be at fault. Its new release
+/// would otherwise offer the rest of the blocked one again.
 ///
 /// # Errors
 /// Fails if the configuration does not exist.
@@ -125,7 +125,7 @@ pub fn move_to_newest(
         if !release.versions().any(|(used, number, _)| **used == *name && number != newest) {
             continue;
         }
-        if fleet.assigned_quarantine(group).is_some() && !differs_only_in(name, release, group.settled.as_ref()) {
+        if fleet.blocked_assignment(group).is_some() && !differs_only_in(name, release, group.settled.as_ref()) {
             let group = &group.name;
             let version = revision_name(fleet, group, release);
             notes.push(format!(
@@ -161,7 +161,7 @@ pub fn skip_team(fleet: &Fleet, request: &mut RequestedChange, error: &ChangeErr
             | ChangeError::VariablesMissing { .. }
             | ChangeError::SecretMissing { .. }
             | ChangeError::SecretHost { .. }
-            | ChangeError::RepeatsQuarantine { .. }
+            | ChangeError::RepeatsBlockedRevision { .. }
             | ChangeError::StandingStageEmpty { .. }
     );
     if !is_of_team {

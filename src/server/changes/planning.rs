@@ -22,8 +22,8 @@ use crate::members::GroupCounts;
 use crate::render::Renderer;
 use crate::scan::AgentScan;
 use crate::{
-    ChangeContext, ChangeError, RequestedChange, collectors, combinations, content, hidden, policies, quarantines,
-    restarts, secrets, sources,
+    ChangeContext, ChangeError, RequestedChange, blocked_revisions, collectors, combinations, content, hidden,
+    policies, restarts, secrets, sources,
 };
 
 /// A change that has passed all checks.
@@ -74,7 +74,7 @@ impl ChangeContext<'_> {
 
         let comparison = Comparison::new(&view.fleet, &after.fleet, &request.change);
         secrets::check_invited(&comparison)?;
-        quarantines::check(&comparison).await?;
+        blocked_revisions::check(&comparison).await?;
         let (notes, foreseen) = combinations::check(self, &mut renderer, &request, &comparison).await?;
         let subject = outcome.group.as_ref().map(|group| &group.name).filter(|name| comparison.groups.contains(name));
         let subject = subject.and_then(|name| foreseen.group(name)).map(Arc::as_ref);
@@ -170,7 +170,7 @@ impl ChangeContext<'_> {
 
 /// Attributes a rejection that only the dry run can find to its group.
 fn name_group(fleet: &Fleet, error: ChangeError) -> ChangeError {
-    if let ChangeError::Rejected(Rejection::VersionQuarantined(group)) = &error {
+    if let ChangeError::Rejected(Rejection::RevisionBlocked(group)) = &error {
         let group = Arc::clone(group);
         error.in_group(&group)
     } else if let ChangeError::Rejected(Rejection::RolloutOpen { rollout, .. }) = &error

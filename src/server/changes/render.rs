@@ -419,11 +419,11 @@ fn variable_error(group: &Arc<str>, version: &ReleaseRef, files: &Files, error: 
 
 /// Returns the releases that keep their [rules](FileRules) if a group is assigned their inputs again, the most recent
 /// first. Under other rules they would have another identity, and `apply` would bring back one that was withdrawn or
-/// quarantined. A new group may be one with the same selector under another name.
+/// blocked. A new group may be one with the same selector under another name.
 fn known_releases<'a>(fleet: &'a Fleet, name: &str, selector: Option<&Selector>) -> Vec<&'a ReleaseRef> {
     let group = fleet.group(name).or_else(|| fleet.groups(None).find(|group| Some(&group.selector) == selector));
     let withdrawn = group.and_then(|group| fleet.release(group.withdrawn?)).map(|release| &release.reference);
-    let quarantines = fleet.quarantines(group.map_or(name, |group| &group.name));
-    let quarantined = quarantines.iter().map(|quarantine| &quarantine.release);
-    group.into_iter().flat_map(|group| group.releases()).chain(withdrawn).chain(quarantined).collect()
+    let blocked_revisions = fleet.blocked_revisions(group.map_or(name, |group| &group.name));
+    let blocked_releases = blocked_revisions.iter().map(|blocked| &blocked.release);
+    group.into_iter().flat_map(|group| group.releases()).chain(withdrawn).chain(blocked_releases).collect()
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_api_types::revisions::{RevisionDiff, VersionFailure};
-use ampora_fleet::records::{Group, Quarantined, Revision};
+use ampora_fleet::records::{BlockedRevision, Group, Revision};
 use ampora_fleet::state::Fleet;
 use ampora_time::timestamp::rfc3339;
 use futures_util::future::BoxFuture;
@@ -40,17 +40,17 @@ pub fn compare<'a>(
 pub fn version_failures<'a>(fleet: &'a Fleet, only: Option<&'a str>) -> impl Iterator<Item = VersionFailure> + 'a {
     let of_groups = fleet
         .groups(None)
-        .flat_map(|group| fleet.quarantines(&group.name).iter().map(move |quarantine| (group, quarantine)));
-    of_groups.flat_map(move |(group, quarantine)| {
+        .flat_map(|group| fleet.blocked_revisions(&group.name).iter().map(move |blocked| (group, blocked)));
+    of_groups.flat_map(move |(group, blocked)| {
         let suspects =
-            suspects(fleet, group, quarantine).filter(move |(name, _)| only.is_none_or(|only| only == &***name));
+            suspects(fleet, group, blocked).filter(move |(name, _)| only.is_none_or(|only| only == &***name));
         suspects.map(move |(name, version)| VersionFailure {
             configuration: Arc::clone(name),
             version,
             group: Arc::clone(&group.name),
-            revision_number: fleet.revision_of(&group.name, quarantine.release.id).map(|revision| revision.number),
-            reason: ampora_redact::text(&quarantine.reason()).into_owned(),
-            since: rfc3339(quarantine.since),
+            revision_number: fleet.revision_of(&group.name, blocked.release.id).map(|revision| revision.number),
+            reason: ampora_redact::text(&blocked.reason()).into_owned(),
+            since: rfc3339(blocked.since),
         })
     })
 }
@@ -59,10 +59,10 @@ pub fn version_failures<'a>(fleet: &'a Fleet, only: Option<&'a str>) -> impl Ite
 fn suspects<'a>(
     fleet: &'a Fleet,
     group: &'a Group,
-    quarantine: &'a Quarantined,
+    blocked: &'a BlockedRevision,
 ) -> impl Iterator<Item = (&'a Arc<str>, u32)> {
-    let stopped = fleet.rollouts(None).find(|rollout| rollout.to.id == quarantine.release.id && rollout.gate.is_some());
+    let stopped = fleet.rollouts(None).find(|rollout| rollout.to.id == blocked.release.id && rollout.gate.is_some());
     let working = [stopped.and_then(|rollout| rollout.from.as_ref()), group.settled.as_ref()];
-    let versions = quarantine.release.versions().map(|(name, version, _)| (name, version));
+    let versions = blocked.release.versions().map(|(name, version, _)| (name, version));
     versions.filter(move |(name, version)| !working.iter().flatten().any(|release| release.uses(name, *version)))
 }

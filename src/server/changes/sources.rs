@@ -69,7 +69,7 @@ pub fn ownership(fleet: &Fleet, object: &Object) -> Option<Ownership> {
     let group = if object.kind == ObjectKind::Group { fleet.group(&object.name) } else { None };
     let state = if source.objects.get(object) == Some(&Listing::Unlisted) {
         SyncState::Unlisted
-    } else if group.is_some_and(|group| fleet.assigned_quarantine(group).is_some()) {
+    } else if group.is_some_and(|group| fleet.blocked_assignment(group).is_some()) {
         SyncState::Blocked
     } else if fleet.has_drifted(&source, object) {
         SyncState::Drifted

@@ -13,7 +13,7 @@ const NOT_TAKEN: &str = "only `ampora-supervisor` with a trusted key takes a col
 /// Describes the collector of an agent.
 pub fn agent_collector(agent: &AgentRecord, desired: &Desired) -> AgentCollector {
     // A blocked revision is no longer meant for those on which it has not failed.
-    let is_blocked = desired.reason == Some(Reason::Quarantined) && failure(agent, desired.assigned()).is_none();
+    let is_blocked = desired.reason == Some(Reason::RevisionBlocked) && failure(agent, desired.assigned()).is_none();
     let release = if is_blocked { desired.version.as_ref() } else { desired.assigned() };
     let collector = release.and_then(ReleaseRef::collector);
     let mut described = AgentCollector {

@@ -155,7 +155,7 @@ fn condition_for(reason: Reason) -> Option<ConfigCondition> {
         Reason::Unverified | Reason::Unassigned => None,
         Reason::Failed => Some(ConfigCondition::Failed),
         Reason::WrongKind => Some(ConfigCondition::WrongKind),
-        Reason::Quarantined => Some(ConfigCondition::Quarantined),
+        Reason::RevisionBlocked => Some(ConfigCondition::RevisionBlocked),
         Reason::CannotRender => Some(ConfigCondition::CannotRender),
         Reason::Waiting => Some(ConfigCondition::Waiting),
         Reason::Held | Reason::Forbidden => Some(ConfigCondition::Held),

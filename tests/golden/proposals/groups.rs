@@ -63,7 +63,7 @@ fn edits() -> Vec<Edit> {
             revision: Some(ExpectedRevision::At(9)),
             to: Some(Assign::version("conf", Some(1))),
         },
-        Edit::Lift { name: "edge".into(), revision: Some(ExpectedRevision::At(9)) },
+        Edit::RetryGroup { name: "edge".into(), revision: Some(ExpectedRevision::At(9)) },
         Edit::SetLabels(SetLabels {
             agent: uid(1),
             labels: vec![("team".into(), "core".into()), ("zone".into(), "".into())],
@@ -117,7 +117,7 @@ pub(super) fn proposals() -> Vec<Proposal> {
         keeps_destinations: vec!["edge".into()],
         emergency: Some("fire".into()),
     };
-    let rules = RolloutRules { quarantine_failures: 1_000, confirm_timeout_ms: u64::MAX };
+    let rules = RolloutRules { block_after_failures: 1_000, confirm_timeout_ms: u64::MAX };
     let mut samples = vec![change.into(), staged_edits().into(), PutRolloutRules { rules }.into()];
     let ended = vec![EndedPart { group: "edge".into(), part: temporary_part(), failure: Some("no".into()) }];
     samples.push(MoveOverlays { ended, agents: vec![uid(1)] }.into());

@@ -22,6 +22,7 @@ fn subject() -> AuditSubject {
         change_request: Some(ChangeRequestId(302)),
         version: Some(("conf".into(), 3)),
         comment: Some(AuditComment { text: "why".into(), is_for_team: true }),
+        renamed_action: Some("group.retry".into()),
     }
 }
 

@@ -291,7 +291,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    let quarantined = Quarantined {
+    let blocked = BlockedRevision {
         release: release(3),
         twin: Some(release(3).twin()),
         gate: Gate::Failed,
@@ -301,8 +301,8 @@ pub(super) fn rows() -> Vec<Row> {
     };
     let mut rows = vec![
         Row::Release(Arc::new(Release { reference: release_with_parts(), variables: variables() })),
-        Row::Quarantines(Arc::new(Quarantines { group: "edge".into(), releases: vec![quarantined] })),
-        Row::RolloutRules(Arc::new(RolloutRules { quarantine_failures: 3, confirm_timeout_ms: 60_000 })),
+        Row::BlockedRevisions(Arc::new(BlockedRevisions { group: "edge".into(), releases: vec![blocked] })),
+        Row::RolloutRules(Arc::new(RolloutRules { block_after_failures: 3, confirm_timeout_ms: 60_000 })),
         Row::StagedEdits(Arc::new(crate::proposals::groups::staged_edits())),
         Row::Revision(Arc::new(revision())),
     ];
@@ -315,7 +315,7 @@ pub(super) fn rows() -> Vec<Row> {
 
 pub(super) fn rejections() -> [Outcome; 15] {
     let rejections = [
-        Rejection::NothingQuarantined("edge".into()),
+        Rejection::NothingBlocked("edge".into()),
         Rejection::NothingToRevert("edge".into()),
         Rejection::UnknownRollout(ROLLOUT),
         Rejection::RolloutOver(ROLLOUT),
@@ -325,7 +325,7 @@ pub(super) fn rejections() -> [Outcome; 15] {
         Rejection::InvalidPlan { pointer: "/stages".into(), detail: "why".into() },
         Rejection::RolloutOpen { rollout: ROLLOUT, started_by: "admin".into() },
         Rejection::NoChange("edge".into()),
-        Rejection::VersionQuarantined("edge".into()),
+        Rejection::RevisionBlocked("edge".into()),
         Rejection::RolloutStarted(ROLLOUT),
         Rejection::RolloutPaused(ROLLOUT),
         Rejection::GateExceeded(ROLLOUT),

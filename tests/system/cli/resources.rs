@@ -100,7 +100,7 @@ fn group_errors_contain_the_location_and_the_reason() {
     let refused = run(&node, &selector).failed(1);
     assert_contains(&refused, &["code: invalid_selector", "at /selector, line 1"]);
     for (words, code) in [
-        ("rollouts retry prod", "nothing_quarantined"),
+        ("rollouts retry prod", "nothing_blocked"),
         ("rollouts rollback prod", "nothing_to_revert"),
         ("groups put prod --config other", "configuration_not_found"),
         ("groups put x --priority 1", "validation_failed"),

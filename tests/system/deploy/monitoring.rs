@@ -170,7 +170,7 @@ fn trigger_agent_alerts(prometheus: &Prometheus, cluster: &Cluster) {
     let excess_agents = prometheus.assert_fires_after(&["NodeFull", "MessagesRejected"], || {
         cluster[1].simulate_agents("--count 22 --profile refusing --label conf=edge --seed 1")
     });
-    prometheus.assert_fires_after(&["VersionQuarantined", "ConfigNotApplied", "NotificationsDelayed"], || {
+    prometheus.assert_fires_after(&["RevisionBlocked", "ConfigNotApplied", "NotificationsDelayed"], || {
         let nobody = PutNotification { url: Some("http://127.0.0.1:1/".to_owned()), ..PutNotification::default() };
         cluster[1].call(&PUT_NOTIFICATION.at(["chat"]).body(&nobody));
         cluster[1].assign("edge", "bad: simulate-bad\n")

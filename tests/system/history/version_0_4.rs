@@ -134,6 +134,11 @@ fn operators_find_their_tokens_revisions_rules_and_audit() {
         "{timeline}"
     );
 
+    // A record keeps the old name of its action, but is found and shown under the new one.
+    assert_eq!(&*node.audit_of("group.block")[0].action, "group.quarantine");
+    let timeline = node.run(&["timeline", "--group", "blocked", "--since", "36500d"]);
+    assert!(timeline.contains("A gate has blocked blocked revision 2"), "{timeline}");
+
     // Exporting the fleet and applying the result makes no new revision, and the source has not drifted.
     node.run(&["export", "fleet"]);
     node.run(&["apply", "-f", "fleet", "--dry-run"]);

@@ -21,10 +21,10 @@ fn start_three(testbed: &Testbed) -> ([Supervisor; 3], String) {
     (supervisors, hash)
 }
 
-/// Waits until the second version is quarantined and all collectors run the first one. Asserts that one supervisor was
+/// Waits until the second version is blocked and all collectors run the first one. Asserts that one supervisor was
 /// offered the second version and its way back, and that the others were offered nothing.
 fn assert_only_one_was_hurt(testbed: &Testbed, supervisors: &[Supervisor; 3], offers_before: [usize; 3], first: &str) {
-    testbed.node.until_group("everyone", "the quarantine", |group| group.quarantined.is_some());
+    testbed.node.until_group("everyone", "the blocked revision", |group| group.blocked.is_some());
     let agents = testbed.node.until_agents("all collectors run the first version", |agents| {
         agents.iter().all(|it| it.config.reported_hash.as_deref() == Some(first) && is_healthy(it) == Some(true))
     });

@@ -120,14 +120,14 @@ fn check_reverted(content_type: &str, text: &str, transport: Transport) {
         .call(&put_group("everyone", &PutGroup { allow_missing: true, ..assigning("edge", Some(Pace::SlowStart)) }));
     let agent =
         testbed.node.within(POLL_TIMEOUT).until_agent(&uid, "the agent runs the previous version again", |agent| {
-            agent.config.why == ConfigCondition::Quarantined.into()
+            agent.config.why == ConfigCondition::RevisionBlocked.into()
                 && runs_desired(agent)
                 && is_healthy(agent) == Some(true)
         });
     assert_eq!((desired_version(&agent), agent.config.drifted), (Some(1), false), "{agent:#?}");
     testbed.wait_effective(&uid, "interop.marker: first");
-    let quarantine = testbed.node.group("everyone").quarantined.unwrap();
-    assert_eq!((quarantine.version, quarantine.agents), (2, 1), "{quarantine:#?}");
+    let blocked = testbed.node.group("everyone").blocked.unwrap();
+    assert_eq!((blocked.version, blocked.agents), (2, 1), "{blocked:#?}");
     assert_eq!(supervisor.offers(), 3, "expected offers: version 1, the broken version, version 1 again");
 }
 

@@ -47,7 +47,7 @@ fn an_agent_that_fails_returns_without_waiting_for_a_gate() {
     assert_eq!((&config.why, &*config.error), (&ConfigCondition::Failed.into(), "no such exporter"));
     assert_eq!([config.desired, config.withheld].map(|it| it.unwrap().version), [1, 2]);
     let group = node.until_group("edge", "the counts", |group| (group.confirmed, group.failed) == (2, 1));
-    assert!(group.quarantined.is_none(), "{group:#?}");
+    assert!(group.blocked.is_none(), "{group:#?}");
 }
 
 /// Saves a backup, runs `meanwhile`, kills the node, and starts another one from the backup in `home`.

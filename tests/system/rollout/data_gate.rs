@@ -160,7 +160,7 @@ fn a_version_that_loses_data_is_rolled_back() {
     assert_eq!((data.new.losing, data.new.examples.len(), data.old.active, data.old.losing), (2, 2, 2, 0));
     assert!(data.new.before.unwrap().logs.sent > 0.0 && data.new.signals.logs.failed > 0.0);
     assert_eq!(rollout.reason.as_ref(), Some(&data.text));
-    assert_eq!(site.node.group("all").quarantined.unwrap().reason, data.text);
+    assert_eq!(site.node.group("all").blocked.unwrap().reason, data.text);
     assert_eq!(Vec::from_iter(site.collectors.iter().map(|collector| collector.applied_offers)), [3, 3, 1, 1]);
     let fired = sum_of_samples(&site.node.metrics(), "ampora_rollout_gate_fired_total", &["\"data\""]);
     assert!(fired >= 1.0, "{fired}");

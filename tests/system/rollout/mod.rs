@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use ampora_api_types::agents::ConfigCondition;
 use ampora_api_types::changes::ChangeQuery;
-use ampora_api_types::groups::{Group, LIFT_QUARANTINE, Pace, PutGroup, REVERT_GROUP};
+use ampora_api_types::groups::{Group, Pace, PutGroup, RETRY_GROUP, REVERT_GROUP};
 use ampora_simulate::Profile;
 use ampora_test_kit::requests::{assigning, put_group};
 use fleet::{BAD_CONFIG, Fleet, GOOD_CONFIG};
@@ -26,9 +26,9 @@ const FIRST_BATCH: u64 = 10;
 /// How long a test watches a stopped rollout to verify that it does not continue.
 const OBSERVATION_TIME: Duration = Duration::from_secs(5);
 
-/// Returns the number of the group's quarantined version.
-fn quarantined(group: &Group) -> Option<u32> {
-    group.quarantined.as_ref().map(|quarantine| quarantine.version)
+/// Returns the number of the group's blocked version.
+fn blocked_version(group: &Group) -> Option<u32> {
+    group.blocked.as_ref().map(|blocked| blocked.version)
 }
 
 /// Returns the number of agents that the open rollout has reached.
@@ -58,28 +58,28 @@ fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverted() {
 
     fleet.create_version(BAD_CONFIG);
     fleet.assign(None);
-    fleet.until("the version is quarantined and all agents run the previous one", |group| {
+    fleet.until("the version is blocked and all agents run the previous one", |group| {
         assert!(fleet.bad_offers() <= FIRST_BATCH, "{group:?}");
-        quarantined(group) == Some(2) && group.confirmed == AGENTS
+        blocked_version(group) == Some(2) && group.confirmed == AGENTS
     });
     std::thread::sleep(OBSERVATION_TIME);
     assert!((3..=FIRST_BATCH).contains(&fleet.bad_offers()));
     let group = fleet.group();
     assert_eq!((group.settled.as_ref(), group.confirmed), (Some(&good), AGENTS));
     let agent = &fleet.node.agents()[0];
-    assert_eq!(agent.config.why, ConfigCondition::Quarantined.into(), "{agent:?}");
-    fleet.until_metric("ampora_config_quarantined", 1.0);
+    assert_eq!(agent.config.why, ConfigCondition::RevisionBlocked.into(), "{agent:?}");
+    fleet.until_metric("ampora_config_blocked", 1.0);
 
     let before = fleet.bad_offers();
-    fleet.node.call(&LIFT_QUARANTINE.at(["all"]));
+    fleet.node.call(&RETRY_GROUP.at(["all"]));
     fleet.until("the version failed again", |group| {
         assert!(fleet.bad_offers() <= before + FIRST_BATCH, "{group:?}");
-        quarantined(group) == Some(2) && group.confirmed == AGENTS
+        blocked_version(group) == Some(2) && group.confirmed == AGENTS
     });
     assert!(fleet.bad_offers() >= before + 3, "should be offered again");
     let group = fleet.node.call(&REVERT_GROUP.at(["all"]));
     assert_eq!((group.next, group.settled), (None, Some(good)));
-    fleet.until_metric("ampora_config_quarantined", 0.0);
+    fleet.until_metric("ampora_config_blocked", 0.0);
 }
 
 #[test]
@@ -88,9 +88,9 @@ fn a_version_that_makes_agents_unhealthy_is_reverted() {
     let fleet = Fleet::start_configured(AGENTS, Profile::Breaking, &["rollout.confirm_timeout_seconds=10"]);
     fleet.create_version(BAD_CONFIG);
     fleet.assign(Some(Pace::SlowStart));
-    fleet.until("the version is quarantined and all agents run the previous one", |group| {
+    fleet.until("the version is blocked and all agents run the previous one", |group| {
         assert!(fleet.bad_offers() <= FIRST_BATCH, "{group:?}");
-        quarantined(group) == Some(2) && group.confirmed == AGENTS
+        blocked_version(group) == Some(2) && group.confirmed == AGENTS
     });
     std::thread::sleep(OBSERVATION_TIME);
     assert!((3..=FIRST_BATCH).contains(&fleet.bad_offers()));

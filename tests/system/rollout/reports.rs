@@ -120,11 +120,11 @@ fn an_agent_that_loses_the_pipelines_of_its_version_has_drifted() {
 #[test]
 fn a_password_in_the_texts_of_an_agent_does_not_reach_the_audit() {
     const ERROR: &str = "cannot connect to postgres://otel:hunter2@db/otel";
-    let node = AMPORA.start(&["rollout.quarantine_failures=1"]);
+    let node = AMPORA.start(&["rollout.block_after_failures=1"]);
     let mut agent = Agent::connected("edge", node.opamp_addr);
     start_slowly(&node);
     agent.wait_for_offers(1);
     agent.fail(ERROR);
-    let audit = format!("{:?}", eventually("the quarantine", || node.audit_of("group.quarantine").pop()));
+    let audit = format!("{:?}", eventually("the blocked revision", || node.audit_of("group.block").pop()));
     assert!(audit.contains("cannot connect") && !audit.contains("hunter2"), "{audit}");
 }

@@ -70,18 +70,18 @@ pub(crate) async fn roll_out_to_canaries(
     Ok(settled)
 }
 
-/// Assigns the settled version, and then the quarantined one again: in its group, and in a new one that takes all agents.
-pub(crate) async fn assign_quarantined(clients: Clients, rng: Rng) -> anyhow::Result<()> {
-    let mut operator = Operator { clients, rng, name: "quarantine".to_owned(), calls: 0 };
+/// Assigns the settled version, and then the blocked one again: in its group, and in a new one that takes all agents.
+pub(crate) async fn assign_blocked(clients: Clients, rng: Rng) -> anyhow::Result<()> {
+    let mut operator = Operator { clients, rng, name: "blocked".to_owned(), calls: 0 };
     let fleet = operator.clients.oracle.fleet();
     let group = fleet.group("all").context("no group")?;
-    let quarantined = &fleet.assigned_quarantine(group).context("no quarantine")?.release;
-    operator.allow(quarantined.hash, Allowed::Quarantined);
-    for release in group.settled.iter().chain([quarantined]) {
+    let blocked = &fleet.blocked_assignment(group).context("no blocked revision")?.release;
+    operator.allow(blocked.hash, Allowed::Blocked);
+    for release in group.settled.iter().chain([blocked]) {
         operator.propose_retrying(assign(release.version, Pace::AllAtOnce)).await;
     }
     let heir = PutGroup {
-        assign: Assign::version("edge", Some(quarantined.version)),
+        assign: Assign::version("edge", Some(blocked.version)),
         pace: Some(Pace::AllAtOnce),
         ..overriding_group("heir", Selector::everyone())
     };

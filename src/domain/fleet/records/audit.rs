@@ -77,6 +77,8 @@ pub struct AuditSubject {
     pub version: Option<(Arc<str>, u32)>,
     /// The operator's comment on the change that the record belongs to.
     pub comment: Option<AuditComment>,
+    /// The present name of the action, if an earlier version has recorded it under another one.
+    pub renamed_action: Option<Arc<str>>,
 }
 
 impl AuditSubject {
@@ -98,6 +100,11 @@ pub struct AuditComment {
 impl AuditRecord {
     /// The maximum size of a stored record. The limit keeps each record a small value in the store.
     pub const BYTES_MAX: usize = 6 * 1024;
+
+    /// Returns the name that this version has for the action. The field `action` is hashed, so it keeps an old name.
+    pub fn current_action(&self) -> &Arc<str> {
+        self.subject.renamed_action.as_ref().unwrap_or(&self.action)
+    }
 
     /// Computes the hash of the record.
     ///

@@ -80,8 +80,8 @@ actions! {
         EnrollmentTokenDelete = "enrollment_token.delete": "revoked enrollment token {name}",
         FeatureLevelSet = "feature_level.set": "raised the feature level",
         GroupDelete = "group.delete": "deleted group {target}",
-        GroupLift = "group.lift": "retried the blocked revision of {target}",
         GroupPut = "group.put": "changed group {target}",
+        GroupRetry = "group.retry": "retried the blocked revision of {target}",
         GroupRevert = "group.revert": "rolled back {target}",
         JoinTokenCreate = "join_token.create": "created a join token",
         JoinTokenDelete = "join_token.delete": "revoked a join token",
@@ -140,7 +140,7 @@ actions! {
     }
     events {
         BackupSave = "backup.save": "A scheduled backup was stored",
-        GroupQuarantine = "group.quarantine": "The new revision of {target} was blocked",
+        GroupBlock = "group.block": "The new revision of {target} was blocked",
         NodeDown = "node.down": "Node {target} stopped answering",
         NodeUp = "node.up": "Node {target} is back",
         PartExpired = "part.expired": "The temporary part {target} ended",

@@ -37,7 +37,7 @@ pub struct Group {
     pub telemetry: bool,
     /// The hosts by which other collectors reach the members, each as `HOST` or `HOST:PORT`.
     pub addresses: Vec<Arc<str>>,
-    /// The release that an operator assigned last, even if it is in quarantine. With `None` the members are offered
+    /// The release that an operator assigned last, even if it is blocked. With `None` the members are offered
     /// nothing, even if groups of lower priority match.
     pub assigned: Option<ReleaseRef>,
     /// The parts that have an end time. The other parts belong to the assigned release.

@@ -109,7 +109,7 @@ pub use person::{Person, PersonName};
 pub use policy::{Policy, PolicyMode};
 pub use recipe::{LabelUse, LayerSource, Overlay, Part, Recipe, TemporaryPart, Unrenderable, UnrenderableCause};
 pub use region::{Grant, Invitation, Region, Regions, Roster};
-pub use release::{NO_REASON, Quarantined, Quarantines, Release, ReleaseRef, Variables, release_id};
+pub use release::{BlockedRevision, BlockedRevisions, NO_REASON, Release, ReleaseRef, Variables, release_id};
 pub use revision::{Explanation, Revision, RevisionName};
 pub use role_binding::{Claim, RoleBinding};
 pub use rollout::{

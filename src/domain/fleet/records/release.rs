@@ -164,20 +164,20 @@ impl ReleaseRef {
     }
 }
 
-/// The quarantined releases of a group. The row outlives the group, so that deleting a group lifts nothing.
+/// The blocked releases of a group. The row outlives the group, so that deleting a group unblocks nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Quarantines {
+pub struct BlockedRevisions {
     /// The name of the group.
     pub group: Arc<str>,
-    /// The releases, oldest first. At most [`crate::state::limits::QUARANTINED_MAX`].
-    pub releases: Vec<Quarantined>,
+    /// The releases, oldest first. At most [`crate::state::limits::BLOCKED_REVISIONS_MAX`].
+    pub releases: Vec<BlockedRevision>,
 }
 
-/// A release that no rollout of a group offers until an operator lifts the quarantine.
+/// A release that no rollout of a group offers until an operator retries it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Quarantined {
+pub struct BlockedRevision {
     pub release: ReleaseRef,
-    /// The release's [twin](ReleaseRef::twin), which is quarantined with it. `None` if the rollout only switched
+    /// The release's [twin](ReleaseRef::twin), which is blocked with it. `None` if the rollout only switched
     /// telemetry, so that the files are not to blame.
     pub twin: Option<ReleaseId>,
     /// The gate that stopped the release.
@@ -186,11 +186,11 @@ pub struct Quarantined {
     pub message: Arc<str>,
     /// The number of agents that failed, or lost data.
     pub failures: u32,
-    /// Wall time of the quarantine, for display.
+    /// Wall time at which the gate blocked it, for display.
     pub since: WallTime,
 }
 
-impl Quarantined {
+impl BlockedRevision {
     /// Says in one line why the gate stopped the release.
     pub fn reason(&self) -> String {
         let agents = counted(self.failures, "agent", "agents");

@@ -168,7 +168,7 @@ impl Rollout {
         self.staged_plan().map(|plan| plan.on_gate).unwrap_or_default()
     }
 
-    /// Returns `true` if the data gate quarantines the release on this verdict, instead of pausing.
+    /// Returns `true` if the data gate blocks the release on this verdict, instead of pausing.
     pub fn rolls_back_on(&self, check: &DataCheck) -> bool {
         self.on_gate() == GateAction::RollBack && check.judgment.may_roll_back
     }
@@ -392,8 +392,8 @@ pub struct RolloutFailure {
 /// The settings that decide when a rollout fails and how long it waits for an agent. They apply to the whole cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutRules {
-    /// The lowest limit of a gate (`rollout.quarantine_failures`).
-    pub quarantine_failures: u32,
+    /// The lowest limit of a gate (`rollout.block_after_failures`).
+    pub block_after_failures: u32,
     /// How long an agent may take to confirm a release (`rollout.confirm_timeout_seconds`). The gates watch a release
     /// for the same time after it has settled.
     pub confirm_timeout_ms: u64,
@@ -413,6 +413,6 @@ impl RolloutRules {
 
 impl Default for RolloutRules {
     fn default() -> Self {
-        Self { quarantine_failures: 3, confirm_timeout_ms: 60_000 }
+        Self { block_after_failures: 3, confirm_timeout_ms: 60_000 }
     }
 }

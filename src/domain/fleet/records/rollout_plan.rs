@@ -148,7 +148,7 @@ impl Default for Gates {
 /// The action when a gate reaches its limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GateAction {
-    /// Quarantines the version and returns its agents to the settled one.
+    /// Blocks the version and returns its agents to the settled one.
     #[default]
     RollBack,
     /// Makes no further offers.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{AgentRecord, EnrollmentToken, Group, Quarantines};
+use super::{AgentRecord, BlockedRevisions, EnrollmentToken, Group};
 use crate::selector::Selector;
 
 /// The key of the server label that names the team of an agent. A reported label with this key means nothing.
@@ -67,7 +67,7 @@ impl EnrollmentToken {
     }
 }
 
-impl Quarantines {
+impl BlockedRevisions {
     /// Returns the team of the group, which may have been deleted.
     pub(crate) fn team(&self) -> Option<&Arc<str>> {
         self.releases.first()?.release.team.as_ref()

@@ -89,9 +89,9 @@ impl Fleet {
         slots
     }
 
-    /// The groups whose record, quarantines or rollout changed since `old`, ignoring the counts of rollouts.
+    /// The groups whose record, blocked revisions or rollout changed since `old`, ignoring the counts of rollouts.
     pub fn changed_groups(&self, old: &Self) -> Vec<Arc<str>> {
-        let mut names = self.quarantines.changed_since(&old.quarantines);
+        let mut names = self.blocked_revisions.changed_since(&old.blocked_revisions);
         names.retain(|name| self.scope().is_none() || old.group(name).or(self.group(name)).is_some());
         for rollout in self.changed_rollouts(old).into_iter().filter_map(|id| self.rollout(id)) {
             if old.rollout(rollout.id).is_none_or(|before| before.revision != rollout.revision) {

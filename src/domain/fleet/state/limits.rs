@@ -141,11 +141,11 @@ pub const UNRENDERABLE_MAX: usize = 4;
 /// The maximum number of departures that are kept for an agent which has returned from them.
 pub const DEPARTURES_MAX: usize = 8;
 
-/// The highest limit of a gate, and the highest value for `rollout.quarantine_failures`.
+/// The highest limit of a gate, and the highest value for `rollout.block_after_failures`.
 pub const FAILURES_MAX: usize = 1_000;
 
-/// The maximum number of quarantined versions per group. Above the limit, the oldest is removed.
-pub const QUARANTINED_MAX: usize = 16;
+/// The maximum number of blocked versions per group. Above the limit, the oldest is removed.
+pub const BLOCKED_REVISIONS_MAX: usize = 16;
 
 /// The maximum number of stored rollouts. Above the limit, the oldest one that has ended is removed.
 pub const ROLLOUTS_MAX: usize = 10_000;

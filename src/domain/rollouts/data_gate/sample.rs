@@ -239,7 +239,7 @@ impl DataSample {
             let (verdict, text) = (Verdict::NoTelemetry, text.to_owned());
             return Judgment { verdict, text, may_roll_back: false, loss: None, ..judgment };
         }
-        // Agents that arrive from another group cannot quarantine the release on which the members depend.
+        // Agents that arrive from another group cannot block the release on which the members depend.
         Judgment { may_roll_back: judgment.may_roll_back && from.id != to.id, ..judgment }
     }
 }

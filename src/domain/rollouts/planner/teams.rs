@@ -6,7 +6,7 @@
 
 use ampora_fleet::proposal::Step;
 use ampora_fleet::records::{
-    Gate, GateAction, NO_REASON, Obstacle, Quarantined, RolloutState, StageState, StoppedTeam,
+    BlockedRevision, Gate, GateAction, NO_REASON, Obstacle, RolloutState, StageState, StoppedTeam,
 };
 use ampora_fleet::state::limits::{FAILED_STEP, STOPPED_TEAMS_MAX};
 use ampora_flow::Verdict;
@@ -115,7 +115,7 @@ impl Planner<'_> {
                 let (release, message) = (self.rollout.to.clone(), message.into());
                 (
                     Some(gate),
-                    Quarantined { release, twin: None, gate, message, failures, since: WallTime::ZERO }.reason(),
+                    BlockedRevision { release, twin: None, gate, message, failures, since: WallTime::ZERO }.reason(),
                 )
             }
             Step::Halt { gate, ref reason, .. } => (Some(gate), reason.to_string()),
@@ -173,7 +173,7 @@ impl<'a> Teams<'a> {
         let stopped = || rollout.teams_left_out().filter(|it| it.team != team.planner.census.team);
         let votes = stopped().filter(|it| it.at >= rollout.counted_since && (it.is_returned || !is_returned)).count();
         let mut others = self.teams.iter().filter(|other| !std::ptr::eq(*other, team));
-        votes + 1 >= (self.whole.rules.quarantine_failures as usize).max(2)
+        votes + 1 >= (self.whole.rules.block_after_failures as usize).max(2)
             || stopped().count() >= STOPPED_TEAMS_MAX
             || others.all(|other| !is_returned && !other.has_work())
     }

@@ -1,4 +1,4 @@
-//! Changes keep plans and quarantines, take effect together, and announce their effect.
+//! Changes keep plans and blocked revisions, take effect together, and announce their effect.
 
 use ampora_fleet::proposal::Change;
 use ampora_fleet::records::{RolloutPlan, Stage};
@@ -10,8 +10,8 @@ fn next_week(world: &World) -> StagedPlan {
     StagedPlan { start_at: Some(world.wall_time_in(7 * 24 * 3_600)), ..canaries_first(60) }
 }
 
-/// Returns a world in which version 3 is quarantined in `prod`, whose pace is all at once.
-fn quarantined() -> World {
+/// Returns a world in which version 3 is blocked in `prod`, whose pace is all at once.
+fn with_blocked_version() -> World {
     let mut world = prod(2, 4);
     world.spoil(3, Flaw::Rejected);
     world.settle(put("prod").version(3).gateway(1).pace(Pace::AllAtOnce));
@@ -81,38 +81,38 @@ fn every_change_follows_the_standing_plan() {
 }
 
 #[test]
-fn a_quarantined_version_with_another_value_uses_slow_start() {
-    let mut world = quarantined();
+fn a_blocked_version_with_another_value_uses_slow_start() {
+    let mut world = with_blocked_version();
     let offers = world.offers();
     world.settle(put("prod").gateway(2));
     assert_eq!(world.offers(), offers + 2, "one agent is sent the version and its way back");
 }
 
 #[test]
-fn no_change_offers_a_quarantined_release_and_a_corrected_one_replaces_it() {
+fn no_change_offers_a_blocked_release_and_a_corrected_one_replaces_it() {
     let mut world = prod(0, 6);
     world.spoil(2, Flaw::Rejected);
     world.settle(put("prod").version(2).pace(Pace::AllAtOnce));
     let refused = world.try_edit(put("prod").version(2).start(None));
-    assert!(matches!(refused, Err(Rejection::VersionQuarantined(_))));
+    assert!(matches!(refused, Err(Rejection::RevisionBlocked(_))));
     for version in [2, 1, 2, 1] {
         world.settle(put("prod").version(version));
         assert_eq!((world.reached(2), world.running(1), world.offers()), (6, 6, 18));
     }
-    assert!(matches!(world.try_edit(revert("prod", Some(2))), Err(Rejection::VersionQuarantined(_))));
+    assert!(matches!(world.try_edit(revert("prod", Some(2))), Err(Rejection::RevisionBlocked(_))));
     world.settle(put("prod").version(3));
     assert_eq!((world.rollout("prod").state, world.running(3)), (RolloutState::Succeeded, 6));
 }
 
 #[test]
-fn lift_tries_again_by_slow_start_even_on_the_agents_that_failed() {
-    let mut world = quarantined();
+fn a_retry_offers_again_by_slow_start_even_on_the_agents_that_failed() {
+    let mut world = with_blocked_version();
     let mut unrepaired = world.clone();
-    unrepaired.settle(lift("prod"));
+    unrepaired.settle(retry("prod"));
     assert_eq!((unrepaired.rollout("prod").failures_seen, unrepaired.running(1)), (1, 6));
     let revision = world.fleet.group("prod").unwrap().revision;
     world.agents.iter_mut().for_each(|agent| agent.flaws.clear());
-    let impact = world.edit(lift("prod"));
+    let impact = world.edit(retry("prod"));
     assert_eq!((impact.changed, impact.at_once), (6, 0));
     assert!(world.fleet.group("prod").unwrap().revision > revision);
     world.run(1);
@@ -123,18 +123,18 @@ fn lift_tries_again_by_slow_start_even_on_the_agents_that_failed() {
 }
 
 #[test]
-fn lift_replaces_a_rollback_that_has_not_ended() {
+fn a_retry_replaces_a_rollback_that_has_not_ended() {
     let mut world = prod(0, 3);
     world.spoil(2, Flaw::Rejected);
     world.edit(put("prod").version(2));
     world.run_until(5, "the gate fires", |world| world.rollout("prod").state == RolloutState::RollingBack);
     let stopped = world.rollout("prod").id;
-    world.edit(lift("prod"));
+    world.edit(retry("prod"));
     assert_eq!(world.fleet.rollout(stopped).unwrap().state, RolloutState::Replaced);
 }
 
 #[test]
-fn a_quarantine_follows_the_agents_into_any_group() {
+fn a_blocked_revision_follows_the_agents_into_any_group() {
     let new = put("new").selector("env=prod").version(3).gateway(1).pace(Pace::AllAtOnce);
     let changes: [&[&[Edit]]; 4] = [
         &[&[new.clone().into(), delete("prod")]],
@@ -143,14 +143,14 @@ fn a_quarantine_follows_the_agents_into_any_group() {
         &[&[delete("prod")], &[put("prod").selector("env=prod").version(3).gateway(1).into()]],
     ];
     for changes in changes {
-        let mut world = quarantined();
+        let mut world = with_blocked_version();
         let offers = world.offers();
         for edits in changes {
             assert_eq!(world.apply(*edits).changed, 0);
         }
         world.run(120);
         assert_eq!((world.offers(), world.fleet.rollouts(None).count()), (offers, 2), "{changes:?}");
-        assert!(world.fleet.groups(None).all(|group| world.fleet.assigned_quarantine(group).is_some()));
+        assert!(world.fleet.groups(None).all(|group| world.fleet.blocked_assignment(group).is_some()));
     }
 }
 

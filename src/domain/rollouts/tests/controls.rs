@@ -12,8 +12,8 @@ fn start_with(world: &mut World, shares: &[u32], soak_seconds: u32) {
     world.run(1);
 }
 
-fn quarantines(world: &World) -> usize {
-    world.fleet.quarantines("prod").len()
+fn blocked_count(world: &World) -> usize {
+    world.fleet.blocked_revisions("prod").len()
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn one_agent_that_was_ill_before_excuses_no_others() {
     start_with(&mut world, &[100], 90);
     world.agents.iter_mut().for_each(|agent| agent.claim = ill);
     world.run(60);
-    assert_eq!(quarantines(&world), 1);
+    assert_eq!(blocked_count(&world), 1);
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn one_host_that_is_always_down_excuses_no_canaries() {
     world.run(5);
     start_with(&mut world, &[10, 100], 90);
     world.run(60);
-    assert_eq!(quarantines(&world), 1);
+    assert_eq!(blocked_count(&world), 1);
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn a_restart_beside_a_canary_that_is_always_ill_is_no_outage() {
 }
 
 #[test]
-fn departures_that_are_not_proven_never_add_up_to_a_quarantine() {
+fn departures_that_are_not_proven_never_add_up_to_a_blocked_revision() {
     for (shares, sick, lost) in [(&[100][..], 1, 3), (&[40, 100], 1, 2), (&[90, 100], 0, 4)] {
         let mut world = fleet(Platform::Hosts, 20);
         start_with(&mut world, shares, 300);
@@ -73,7 +73,7 @@ fn departures_that_are_not_proven_never_add_up_to_a_quarantine() {
         world.set_sick(canaries[..sick].to_vec(), true);
         canaries[sick..sick + lost].iter().for_each(|index| world.end(*index, false));
         world.run(600);
-        assert_eq!(quarantines(&world), 0, "{shares:?}");
+        assert_eq!(blocked_count(&world), 0, "{shares:?}");
     }
 }
 
@@ -161,7 +161,7 @@ fn one_agent_of_the_control_protects_no_version() {
 }
 
 #[test]
-fn ill_health_that_the_control_shares_pauses_without_a_quarantine() {
+fn ill_health_that_the_control_shares_pauses_and_blocks_nothing() {
     let mut world = fleet(Platform::Hosts, 20);
     start(&mut world);
     world.run(10);
@@ -169,7 +169,7 @@ fn ill_health_that_the_control_shares_pauses_without_a_quarantine() {
     world.run(200);
     assert_eq!(world.rollout("prod").progress.obstacle, Some(Obstacle::Outage));
     let (rollout, most) = outcome(&mut world);
-    assert_eq!((rollout.state, most, world.fleet.quarantines("prod").len()), (RolloutState::Paused, 4, 0));
+    assert_eq!((rollout.state, most, world.fleet.blocked_revisions("prod").len()), (RolloutState::Paused, 4, 0));
     assert!(rollout.reason.contains("not blamed: the collector is down"), "{}", rollout.reason);
     world.set_sick(0..20, false);
     world.steer("prod", RolloutCommand::Resume).unwrap();

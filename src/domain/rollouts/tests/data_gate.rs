@@ -73,13 +73,13 @@ fn advance_skips_the_wait() {
 }
 
 #[test]
-fn a_loss_is_quarantined_in_the_first_stage_with_its_evidence() {
+fn a_loss_is_blocked_in_the_first_stage_with_its_evidence() {
     for (leak, place) in [(Leak::Rejected, "exporter `otlp_http`"), (Leak::Filter, "processor `filter`")] {
         let mut world = rolling(Some(leak), canaries_first(0));
         assert!(until_stopped(&mut world) <= 200);
         world.finish();
         assert_eq!((status(&world), world.reached(2), world.running(1)), (ROLLED_BACK, 2, 4));
-        let (rollout, reason) = (world.rollout("prod"), world.fleet.quarantines("prod")[0].reason());
+        let (rollout, reason) = (world.rollout("prod"), world.fleet.blocked_revisions("prod")[0].reason());
         assert!(*rollout.reason == reason && reason.contains("loses logs") && reason.contains(place), "{reason}");
         let check = rollout.progress.data.as_ref().unwrap();
         assert_eq!((check.examples.len(), check.judgment.old.reporting), (2, 2));
@@ -124,7 +124,7 @@ fn a_pause_of_the_data_gate_does_not_keep_other_gates_from_rolling_back() {
     let mut world = rolling(Some(Leak::DrySource), canaries_first(0));
     until_stopped(&mut world);
     world.set_sick(0..2, true);
-    world.run_until(60, "the quarantine", |world| !world.fleet.quarantines("prod").is_empty());
+    world.run_until(60, "the blocked revision", |world| !world.fleet.blocked_revisions("prod").is_empty());
     assert_eq!(world.rollout("prod").gate, Some(Gate::Unhealthy));
 }
 
@@ -284,14 +284,14 @@ fn switching_telemetry_on_is_not_blamed_for_the_loss_that_it_reveals() {
 }
 
 #[test]
-fn agents_that_are_moved_into_a_group_cannot_quarantine_its_settled_release() {
+fn agents_that_are_moved_into_a_group_cannot_block_its_settled_release() {
     let mut world = reporting(2, 2);
     world.traffic.edits.insert(2, Leak::Filter);
     world.join(2, Kind::Supervisor, "env=test");
     world.settle(put("test").selector("env=test").telemetry().version(2));
     world.edit(put("test").selector("*").priority(1).standing_plan(canaries_first(0)));
     world.run(600);
-    assert_eq!((world.rollout("test").gate, world.fleet.quarantines("test").len()), (Some(Gate::Data), 0));
+    assert_eq!((world.rollout("test").gate, world.fleet.blocked_revisions("test").len()), (Some(Gate::Data), 0));
 }
 
 #[test]

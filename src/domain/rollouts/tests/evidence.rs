@@ -10,7 +10,7 @@ fn assert_stopped(world: &mut World, gate: Gate, reached: usize) {
     world.finish();
     let rollout = world.rollout("prod");
     assert_eq!((rollout.state, rollout.gate), (RolloutState::RolledBack, Some(gate)));
-    assert!(world.fleet.quarantine("prod", rollout.to.id).is_some());
+    assert!(world.fleet.blocked_revision("prod", rollout.to.id).is_some());
     assert_eq!((world.reached(2), world.running(2)), (reached, 0));
 }
 

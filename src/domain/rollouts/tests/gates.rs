@@ -9,22 +9,22 @@ use ampora_time::WallTime;
 
 use super::*;
 
-fn is_quarantined(world: &World) -> bool {
-    !world.fleet.quarantines("prod").is_empty()
+fn is_blocked(world: &World) -> bool {
+    !world.fleet.blocked_revisions("prod").is_empty()
 }
 
-/// Returns `true` if a release that fails on some agents of a group is quarantined.
+/// Returns `true` if a release that fails on some agents of a group is blocked.
 fn is_stopped_by(mut world: World, failures: usize) -> bool {
     world.spoil_on(0..failures, 2, Flaw::Rejected);
     world.settle(put("prod").version(2).pace(Pace::AllAtOnce));
-    is_quarantined(&world)
+    is_blocked(&world)
 }
 
 #[test]
 fn the_limit_is_five_percent_but_at_least_the_setting() {
-    for (agents, quarantine_failures, limit) in [(10, 3, 3), (10, 1, 1), (20, 6, 6), (100, 3, 5)] {
+    for (agents, block_after_failures, limit) in [(10, 3, 3), (10, 1, 1), (20, 6, 6), (100, 3, 5)] {
         let mut world = prod(0, agents);
-        world.commit(PutRolloutRules { rules: RolloutRules { quarantine_failures, ..RolloutRules::default() } });
+        world.commit(PutRolloutRules { rules: RolloutRules { block_after_failures, ..RolloutRules::default() } });
         assert!(!is_stopped_by(world.clone(), limit - 1), "{agents} agents");
         assert!(is_stopped_by(world, limit), "{agents} agents");
     }
@@ -37,7 +37,7 @@ fn all_at_once_in_a_tiny_group_is_stopped_only_if_all_agents_fail() {
     world.spoil_on([0], 2, Flaw::Rejected);
     world.edit(put("prod").version(2).pace(Pace::AllAtOnce));
     world.run(300);
-    assert_eq!((is_quarantined(&world), world.runners(2)), (false, vec![1]));
+    assert_eq!((is_blocked(&world), world.runners(2)), (false, vec![1]));
 }
 
 #[test]
@@ -59,10 +59,10 @@ fn failed_and_unhealthy_agents_are_also_counted_together() {
     world.run(5);
     world.disconnect([2], ReleaseReason::Lost);
     world.run(60);
-    assert!(!is_quarantined(&world));
+    assert!(!is_blocked(&world));
     world.set_sick([3], true);
     world.finish();
-    assert_eq!((is_quarantined(&world), world.reached(2)), (true, 10));
+    assert_eq!((is_blocked(&world), world.reached(2)), (true, 10));
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn a_gate_can_pause_and_counts_from_zero_after_the_resume() {
     assert!(matches!(advanced, Err(Rejection::GateExceeded(_))));
     world.steer("prod", RolloutCommand::Resume).unwrap();
     let resumed = world.rollout("prod");
-    assert_eq!((resumed.gate, resumed.counted_since, is_quarantined(&world)), (None, world.fleet_time(), false));
+    assert_eq!((resumed.gate, resumed.counted_since, is_blocked(&world)), (None, world.fleet_time(), false));
     world.finish();
     assert_eq!((world.rollout("prod").state, world.runners(1)), (RolloutState::Succeeded, vec![0, 1, 2]));
 }

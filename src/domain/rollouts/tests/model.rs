@@ -55,7 +55,7 @@ enum Action {
     Delete(&'static str),
     DeleteVersion(u8),
     Revert(&'static str, Option<u8>),
-    Lift(&'static str),
+    Retry(&'static str),
     Steer(&'static str, RolloutCommand),
     PauseAll,
     BackUp,
@@ -108,7 +108,7 @@ fn operator_action() -> impl Strategy<Value = Action> {
         1 => group().prop_map(Action::Delete),
         1 => version().prop_map(Action::DeleteVersion),
         2 => (group(), option::of(version())).prop_map(|(group, to)| Action::Revert(group, to)),
-        2 => group().prop_map(Action::Lift),
+        2 => group().prop_map(Action::Retry),
         5 => (group(), command).prop_map(|(group, command)| Action::Steer(group, command)),
         4 => sample::select(vec![Action::PauseAll, Action::BackUp, Action::Restore, Action::KillNode]),
     ]
@@ -194,7 +194,7 @@ fn change_for(world: &World, action: &Action) -> Option<Change> {
         }
         Action::Delete(group) => vec![delete(group)],
         Action::Revert(group, to) => vec![revert(group, to)],
-        Action::Lift(group) => vec![lift(group)],
+        Action::Retry(group) => vec![retry(group)],
         Action::Steer(group, command) => vec![Edit::Steer { rollout: fleet.open_rollout(group)?.id, command }],
         Action::PauseAll => vec![Edit::PauseAll],
         _ => return None,
@@ -305,7 +305,7 @@ mod mutants {
     use proptest::strategy::ValueTree;
 
     use super::*;
-    use crate::tests::referee::{ANNOUNCED, PLANNED, PROVEN, QUARANTINED, RESTORED};
+    use crate::tests::referee::{ANNOUNCED, BLOCKED, PLANNED, PROVEN, RESTORED};
 
     #[test]
     fn every_mutant_breaks_its_promise() {
@@ -313,7 +313,7 @@ mod mutants {
             (Mutant::MovesNotAnnounced, ANNOUNCED),
             (Mutant::NewcomersAdmitted, PLANNED),
             (Mutant::EvidenceIgnored, PROVEN),
-            (Mutant::QuarantineLeftBehind, QUARANTINED),
+            (Mutant::BlockLeftBehind, BLOCKED),
             (Mutant::RollbackEndsEarly, RESTORED),
             (Mutant::CanariesNotReplaced, COMPLETED),
         ] {

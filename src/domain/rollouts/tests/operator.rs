@@ -78,8 +78,8 @@ pub(super) fn revert(group: &str, to: Option<u8>) -> Edit {
     Edit::Revert { name: group.into(), revision: None, to: to.map(assign) }
 }
 
-pub(super) fn lift(group: &str) -> Edit {
-    Edit::Lift { name: group.into(), revision: None }
+pub(super) fn retry(group: &str) -> Edit {
+    Edit::RetryGroup { name: group.into(), revision: None }
 }
 
 pub(super) fn plan(stages: impl Into<Vec<Stage>>) -> StagedPlan {

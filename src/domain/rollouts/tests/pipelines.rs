@@ -136,7 +136,7 @@ fn a_wrong_broker_is_blamed() {
     let mut world = editing(Pipeline::Kafka, Edited::DeadPort);
     start(&mut world);
     assert!(until_stopped(&mut world) <= 35);
-    assert_eq!(world.fleet.quarantines("prod").len(), 1);
+    assert_eq!(world.fleet.blocked_revisions("prod").len(), 1);
 }
 
 #[test]

@@ -69,7 +69,7 @@ fn without_a_control_evictions_only_pause() {
     world.edit(put("prod").version(2).start(plan([percent(100, 300)])));
     let (rollout, _) = outcome(&mut world);
     assert_eq!((rollout.state, rollout.gate), (RolloutState::Paused, Some(Gate::Disconnected)));
-    assert!(world.fleet.quarantines("prod").is_empty());
+    assert!(world.fleet.blocked_revisions("prod").is_empty());
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Checks the promises of rollouts against what the fake agents have received and reported.
 //!
 //! The referee reads groups and the state of rollouts from the fleet. It never reads attempts, stages, counts or
-//! quarantines, because those are the bookkeeping under test.
+//! blocked revisions, because those are the bookkeeping under test.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::impact::{AgentImpact, Impact};
 pub(super) const ANNOUNCED: &str = "no agent is offered what the preview did not announce";
 pub(super) const PLANNED: &str = "agents that an edit moves follow the plan of their new group";
 pub(super) const PROVEN: &str = "no stage passes without a working agent";
-pub(super) const QUARANTINED: &str = "no quarantined version is offered";
+pub(super) const BLOCKED: &str = "no blocked version is offered";
 pub(super) const RESTORED: &str = "rolled_back is true of every connected agent";
 pub(super) const COMPLETED: &str = "a good release completes";
 pub(super) const STEADY: &str = "an agent's files come to rest";
@@ -56,9 +56,9 @@ struct Account {
     offered_in: BTreeSet<(Files, Arc<str>)>,
     /// The value of `offered_by` before the last offer, if that offer was a return to earlier files.
     returns_from: Option<RolloutId>,
-    /// The quarantined files, each with the groups in which `lift` frees it.
+    /// The blocked files, each with the groups in which `retry` frees it.
     barred: BTreeMap<Files, BTreeSet<Arc<str>>>,
-    /// Quarantined files that a restore has forgotten. They are barred until an operator acts.
+    /// Blocked files that a restore has forgotten. They are barred until an operator acts.
     forgotten: BTreeSet<Files>,
     /// Whether a rollout has been stopped for its team.
     has_stopped_team: bool,
@@ -150,9 +150,9 @@ impl Referee {
 
     pub(super) fn changed(&mut self, now: u64, before: &Fleet, after: &Fleet, change: &Change, impact: &Impact) {
         self.note(now, format_args!("a change affects {} agents", impact.affected()));
-        let lifted =
-            change.edits.iter().filter_map(|it| if let Edit::Lift { name, .. } = it { Some(name) } else { None });
-        let lifted: Vec<_> = lifted.collect();
+        let retried =
+            change.edits.iter().filter_map(|it| if let Edit::RetryGroup { name, .. } = it { Some(name) } else { None });
+        let retried: Vec<_> = retried.collect();
         for record in after.agents(None) {
             let account = self.accounts.entry(record.uid).or_default();
             let AgentImpact { at_once, later, .. } = AgentImpact::of(before, after, record);
@@ -164,9 +164,9 @@ impl Referee {
             account.switches = 0;
             account.barred.retain(|_, groups| {
                 groups.extend(entered.map(|group| Arc::clone(&group.name)));
-                // Outside all groups, an agent carries only the quarantines of a group that has given it files.
+                // Outside all groups, an agent carries only the blocked revisions of a group that has given it files.
                 let is_carried = entered.is_some() || account.offered_in.iter().any(|(_, name)| groups.contains(name));
-                is_carried && !lifted.iter().any(|name| groups.contains(*name))
+                is_carried && !retried.iter().any(|name| groups.contains(*name))
             });
             if let Some(entered) = entered.filter(|entered| left.is_none_or(|left| left.name != entered.name))
                 && after.open_rollout(&entered.name).is_none_or(|open| open.plan != RolloutPlan::AllAtOnce)
@@ -239,7 +239,7 @@ impl Referee {
         let is_barred = account.barred.contains_key(&offer) || account.forgotten.contains(&offer);
         let is_last_resort = !works && current != Some(offer) && (is_settled || has_had_it);
         if is_barred && !is_last_resort {
-            self.fail(QUARANTINED, &who);
+            self.fail(BLOCKED, &who);
         }
         if account.switches >= SWITCHES_MAX && current != Some(offer) {
             self.fail(STEADY, &who);
@@ -329,7 +329,7 @@ impl Referee {
                 Some(Reason::Unverified) => account.is_unheard,
                 Some(Reason::Unassigned) => assigned.is_none(),
                 Some(Reason::Failed) => is_troubled,
-                Some(Reason::Quarantined) => is_stopped && under_way.is_none() || account.has_stopped_team,
+                Some(Reason::RevisionBlocked) => is_stopped && under_way.is_none() || account.has_stopped_team,
                 Some(Reason::Waiting) => under_way.is_some_and(|it| !is_up_to_date || !is_reached(it)),
                 Some(Reason::Held) => {
                     assigned.is_some() && !is_barred && under_way.is_none_or(|it| it.state == RolloutState::Paused)
@@ -370,7 +370,7 @@ impl Referee {
             }
             let group = group_of(fleet, agent).filter(|group| group.settled.is_some());
             let latest = group.and_then(|group| fleet.rollout(group.rollout?));
-            // A quarantine follows its agents into their next group, and then holds for all of its members.
+            // A blocked revision follows its agents into their next group, and then holds for all of its members.
             if let Some(release) = latest.filter(|it| it.state == RolloutState::Succeeded).map(|it| files(&it.to))
                 && agent.files() != Some(release)
                 && !account.troubled_by.contains(&release)

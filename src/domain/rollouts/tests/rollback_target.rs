@@ -173,7 +173,7 @@ fn a_revert_undoes_the_last_release_or_its_removal_once() {
 }
 
 #[test]
-fn revert_ignores_the_plan_but_not_a_quarantine() {
+fn revert_ignores_the_plan_but_not_a_blocked_revision() {
     let mut world = prod(2, 4);
     world.settle(put("prod").version(2).standing_plan(canaries_first(60)));
     world.spoil(3, Flaw::Rejected);
@@ -183,7 +183,7 @@ fn revert_ignores_the_plan_but_not_a_quarantine() {
     assert_nothing_to_revert(given_up, 2);
     assert_eq!(world.try_edit(revert("prod", Some(3))).err(), Some(Rejection::NothingToRevert("prod".into())));
     assert_eq!(world.edit(revert("prod", Some(1))).at_once, 6);
-    assert!(matches!(world.try_edit(revert("prod", Some(3))), Err(Rejection::VersionQuarantined(_))));
+    assert!(matches!(world.try_edit(revert("prod", Some(3))), Err(Rejection::RevisionBlocked(_))));
 }
 
 #[test]

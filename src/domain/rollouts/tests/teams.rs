@@ -78,7 +78,7 @@ fn reached(world: &World, agents: Range<usize>) -> usize {
 fn assert_unharmed(world: &mut World, case: &str) {
     assert_eq!(outcome(world), RolloutState::Succeeded, "{case}: {:#?}", world.rollout("prod"));
     assert!(world.agents[QUIET].iter().all(|agent| agent.offers.len() == 2), "{case}: {:?}", stopped(world));
-    assert_eq!((running(world, QUIET, 2), world.fleet.quarantines("prod").len()), (QUIET.len(), 0), "{case}");
+    assert_eq!((running(world, QUIET, 2), world.fleet.blocked_revisions("prod").len()), (QUIET.len(), 0), "{case}");
     assert!(stopped(world).iter().all(|(team, ..)| *team == "t1"), "{case}: {:?}", stopped(world));
 }
 
@@ -126,7 +126,7 @@ fn an_outage_or_stuck_queues_of_one_team_only_end_its_offers() {
     assert_unharmed(&mut stuck, "stuck");
     assert_eq!((stopped(&stuck), reached(&stuck, HOSTILE)), (vec![("t1", None, false)], 0));
     // Once that team alone is left, the operator decides about its queues.
-    stuck.edit(lift("prod"));
+    stuck.edit(retry("prod"));
     assert_eq!(outcome(&mut stuck), RolloutState::Paused);
     stuck.steer("prod", RolloutCommand::Resume).unwrap();
     assert_eq!((outcome(&mut stuck), stuck.running(2)), (RolloutState::Succeeded, 50));
@@ -198,7 +198,7 @@ fn a_version_that_is_bad_for_all_teams_is_stopped_in_its_first_stage() {
             world.spoil(2, flaw);
             world.edit(edit);
             assert_eq!(outcome(&mut world), RolloutState::RolledBack, "{sizes:?} {flaw:?}");
-            assert_eq!((world.rollout("prod").current_stage, world.fleet.quarantines("prod").len()), (0, 1));
+            assert_eq!((world.rollout("prod").current_stage, world.fleet.blocked_revisions("prod").len()), (0, 1));
             assert_eq!(world.running(1), world.agents.len());
         }
     }
@@ -210,7 +210,7 @@ fn an_outage_of_all_teams_pauses_the_rollout_and_a_resume_continues_it_for_all()
     world.edit(staged());
     world.run(10);
     world.set_sick(0..50, true);
-    assert_eq!((outcome(&mut world), world.fleet.quarantines("prod").len()), (RolloutState::Paused, 0));
+    assert_eq!((outcome(&mut world), world.fleet.blocked_revisions("prod").len()), (RolloutState::Paused, 0));
     world.set_sick(0..50, false);
     world.steer("prod", RolloutCommand::Resume).unwrap();
     assert_eq!((outcome(&mut world), world.running(2)), (RolloutState::Succeeded, 50));
@@ -231,20 +231,20 @@ fn the_first_stage_takes_an_agent_of_every_team() {
 
 #[test]
 fn a_returned_team_counts_as_one_failure_but_never_suffices() {
-    for (quarantine_failures, failures, expected) in
+    for (block_after_failures, failures, expected) in
         [(3, 1, RolloutState::Succeeded), (3, 2, RolloutState::RolledBack), (1, 0, RolloutState::Succeeded)]
     {
         let mut world = two_teams();
-        let rules = RolloutRules { quarantine_failures, ..RolloutRules::default() };
+        let rules = RolloutRules { block_after_failures, ..RolloutRules::default() };
         world.commit(PutRolloutRules { rules }).check().unwrap();
         world.spoil_on(HOSTILE.chain(0..failures), 2, Flaw::Rejected);
         world.edit(put("prod").version(2).start(plan([percent(100, 30)])));
-        assert_eq!(outcome(&mut world), expected, "{failures} of {quarantine_failures}");
+        assert_eq!(outcome(&mut world), expected, "{failures} of {block_after_failures}");
     }
 }
 
 #[test]
-fn a_returned_team_stays_without_the_version_until_it_is_lifted() {
+fn a_returned_team_stays_without_the_version_until_it_is_retried() {
     let mut world = two_teams();
     world.spoil_on(10..13, 2, Flaw::Rejected);
     world.settle(put("prod").version(2).start(plan([percent(100, 30)])));
@@ -271,31 +271,31 @@ fn a_returned_team_stays_without_the_version_until_it_is_lifted() {
 
     let mut protected = world.clone();
     protected.edit(Put(PutGroup { approval: Some(Approval::Always), ..put("prod").0 }));
-    assert!(matches!(protected.try_edit(lift("prod")), Err(Rejection::Approval(_))));
+    assert!(matches!(protected.try_edit(retry("prod")), Err(Rejection::Approval(_))));
 
     let mut unmended = world.clone();
     unmended.spoil_on(10..51, 2, Flaw::Rejected);
-    unmended.edit(lift("prod"));
+    unmended.edit(retry("prod"));
     assert_unharmed(&mut unmended, "unmended");
     assert_eq!((stopped(&unmended).len(), unmended.running(1)), (1, 41));
 
     world.agents.iter_mut().for_each(|agent| agent.flaws.clear());
-    world.edit(lift("prod"));
+    world.edit(retry("prod"));
     world.run(1);
     assert!(world.running(2) < 20, "the team follows the plan");
     assert_eq!((outcome(&mut world), world.running(2)), (RolloutState::Succeeded, 51));
-    assert!(matches!(world.try_edit(lift("prod")), Err(Rejection::NothingQuarantined(_))));
+    assert!(matches!(world.try_edit(retry("prod")), Err(Rejection::NothingBlocked(_))));
 }
 
 #[test]
-fn a_lift_during_the_rollout_offers_the_version_again() {
+fn a_retry_during_the_rollout_offers_the_version_again() {
     let mut world = two_teams();
     world.spoil_on(HOSTILE, 2, Flaw::Rejected);
     world.edit(staged());
     world.run(20);
     assert_eq!(stopped(&world).len(), 1);
     world.agents.iter_mut().for_each(|agent| agent.flaws.clear());
-    world.edit(lift("prod"));
+    world.edit(retry("prod"));
     assert_eq!((outcome(&mut world), world.running(2)), (RolloutState::Succeeded, 50));
 }
 

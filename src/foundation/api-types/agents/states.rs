@@ -34,7 +34,7 @@ closed_enum! {
         /// the agent has failed to store the collector.
         Failed = "failed",
         /// The agent is not offered the version of its group, because that failed on too many agents.
-        Quarantined = "quarantined",
+        RevisionBlocked = "revision_blocked",
         /// The agent keeps what it runs, because it lacks a label or a component that its files need, its parts conflict,
         /// or the collector has no file for its platform.
         CannotRender = "cannot_render",
@@ -86,7 +86,7 @@ impl ConfigCondition {
         match self {
             _ if keeps_withdrawn_files => ConfigState::Failed,
             Self::Failed | Self::Diverged => ConfigState::Failed,
-            Self::Quarantined | Self::CannotRender | Self::Held | Self::WrongKind => ConfigState::Blocked,
+            Self::RevisionBlocked | Self::CannotRender | Self::Held | Self::WrongKind => ConfigState::Blocked,
             Self::Applying | Self::Downloading | Self::Waiting | Self::Offline => ConfigState::Updating,
             Self::Unknown | Self::Current => ConfigState::UpToDate,
             Self::NoCapability | Self::Unmanaged => ConfigState::Unmanaged,

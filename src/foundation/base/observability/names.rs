@@ -150,7 +150,7 @@ declare! {
         "Agents by the state of their remote configuration, each counted once";
     AGENTS_UNHEALTHY: Gauge = "ampora_agents_unhealthy",
         "Agents that report themselves as unhealthy";
-    CONFIG_QUARANTINED: Gauge = "ampora_config_quarantined",
+    CONFIG_BLOCKED: Gauge = "ampora_config_blocked",
         "Configuration versions that failed on too many agents of a group and are not offered there";
     CHANGE_REQUESTS: Gauge = "ampora_change_requests",
         "Stored change requests, by state";

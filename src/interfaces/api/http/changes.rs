@@ -88,7 +88,7 @@ impl From<ChangeError> for Problem {
                 (Code::VariablesMissing, names.iter().map(describe).collect())
             }
             ChangeError::PartsConflict { .. } => (Code::PartsConflict, vec![at("/parts", &detail)]),
-            ChangeError::RepeatsQuarantine { .. } => (Code::VersionQuarantined, Vec::new()),
+            ChangeError::RepeatsBlockedRevision { .. } => (Code::RevisionBlocked, Vec::new()),
             ChangeError::ComponentsMissing { missing, .. } => {
                 (Code::ComponentsMissing, missing.iter().map(describe_missing).collect())
             }

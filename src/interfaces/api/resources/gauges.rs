@@ -49,7 +49,7 @@ struct GaugeCounts {
     disconnected: u32,
     left: u32,
     unhealthy: u32,
-    quarantined_groups: u32,
+    blocked_groups: u32,
     expiring_certificates: u32,
     websocket_sessions: u32,
     http_sessions: u32,
@@ -152,10 +152,10 @@ fn count_fleet(api: &Api) -> GaugeCounts {
     let view = api.backend.view();
     let presenter = AgentPresenter::new(api, &view);
     let fleet = &view.fleet;
-    // Count only groups whose assigned version is quarantined. A reverted or replaced version needs no attention.
-    let blocked_groups = fleet.groups(None).filter(|group| fleet.assigned_quarantine(group).is_some());
+    // Count only groups whose assigned version is blocked. A reverted or replaced version needs no attention.
+    let blocked_groups = fleet.groups(None).filter(|group| fleet.blocked_assignment(group).is_some());
     let mut counts = GaugeCounts {
-        quarantined_groups: u32::try_from(blocked_groups.count()).unwrap_or(u32::MAX),
+        blocked_groups: u32::try_from(blocked_groups.count()).unwrap_or(u32::MAX),
         ..GaugeCounts::default()
     };
     let soon = api.backend.now().wall_time + api.settings.certificate_lifetime_ms / 4;
@@ -244,7 +244,7 @@ fn set_agent_gauges(counts: &GaugeCounts) {
     }
     metrics::gauge!(names::CERTIFICATES_EXPIRING).set(f64::from(counts.expiring_certificates));
     metrics::gauge!(names::AGENTS_UNHEALTHY).set(f64::from(counts.unhealthy));
-    metrics::gauge!(names::CONFIG_QUARANTINED).set(f64::from(counts.quarantined_groups));
+    metrics::gauge!(names::CONFIG_BLOCKED).set(f64::from(counts.blocked_groups));
 }
 
 /// Returns the gauge value for the health of a subsystem.

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use ampora_api_types::change_requests::Approval;
 use ampora_api_types::client::Reply;
 use ampora_api_types::flow::Telemetry;
-use ampora_api_types::groups::{Group, GroupList, GroupVersion, LIST_GROUPS, Quarantine, SHOW_GROUP};
+use ampora_api_types::groups::{BlockedRevision, Group, GroupList, GroupVersion, LIST_GROUPS, SHOW_GROUP};
 use ampora_api_types::rollouts::RolloutPlan;
 use clap::Subcommand;
 
@@ -213,13 +213,13 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     lines.extend((!group.teams.is_empty()).then(|| ("admits", joined(&group.teams, ", "))));
     lines.push(("agents", progress_text(group)));
     lines.extend(group.rollout.as_ref().map(|id| ("open rollout", cell(id))));
-    if let Some(quarantine) = &group.quarantined {
-        let Quarantine { hash, name, parts, version, revision_number, .. } = quarantine.clone();
+    if let Some(blocked) = &group.blocked {
+        let BlockedRevision { hash, name, parts, version, revision_number, .. } = blocked.clone();
         let revision =
             GroupVersion { hash, name, parts, version, revision_number, revision_summary: None, collector: None };
-        lines.push(("blocked", format!("{}: {}", cell(revision.short_name()), cell(&quarantine.reason))));
-        let error = quarantine.message.trim_end();
-        lines.extend(quarantine.reason_shortened.then(|| ("error", escape_lines(error))));
+        lines.push(("blocked", format!("{}: {}", cell(revision.short_name()), cell(&blocked.reason))));
+        let error = blocked.message.trim_end();
+        lines.extend(blocked.reason_shortened.then(|| ("error", escape_lines(error))));
     }
     if let Some(window) = &group.window {
         let agents = agents_text(window.agents as usize);
@@ -239,7 +239,7 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
 /// Formats the revision that is fully rolled out, and any that is rolling out or blocked.
 fn assigned_text(group: &Group) -> String {
     let is_paused = group.rollout_state == Some(ampora_api_types::rollouts::RolloutState::Paused);
-    let state = match (is_quarantined(group), is_paused) {
+    let state = match (is_blocked(group), is_paused) {
         (true, _) => "blocked",
         (false, true) => "paused",
         (false, false) => "rolling out",
@@ -255,9 +255,9 @@ fn assigned_text(group: &Group) -> String {
     }
 }
 
-/// Returns whether the next version is quarantined.
-fn is_quarantined(group: &Group) -> bool {
-    group.next.as_ref().is_some_and(|next| group.quarantined_hashes.contains(&next.hash))
+/// Returns whether the next version is blocked.
+fn is_blocked(group: &Group) -> bool {
+    group.next.as_ref().is_some_and(|next| group.blocked_hashes.contains(&next.hash))
 }
 
 /// Formats the numbers of connected and offline members.
@@ -270,11 +270,11 @@ fn connected_text(group: &Group) -> String {
     }
 }
 
-/// Suggests how to recover from a quarantine, or from failures that have not stopped the open rollout.
+/// Suggests how to recover from a blocked revision, or from failures that have not stopped the open rollout.
 fn recovery_hint(group: &Group) -> Option<String> {
     let name = cell(&group.name);
     let can_revert = group.next.is_some() || group.previous.is_some();
-    if is_quarantined(group) {
+    if is_blocked(group) {
         Some(format!(
             "assign a corrected version, go back with `ampora rollouts rollback {name}`, or offer \
              it again with `ampora rollouts retry {name}`"
@@ -337,7 +337,7 @@ fn dry_run_text(group: &Group) -> String {
 /// Formats the lines that end the report of a change: the reasons why it reaches no agent, and the warnings.
 fn closing_lines(group: &Group) -> String {
     let hint = group.taken_by.as_ref().map(|taken_by| empty::hint(&group.name, group.matched, taken_by));
-    let blocked = if is_quarantined(group) { group.next.as_ref().zip(recovery_hint(group)) } else { None };
+    let blocked = if is_blocked(group) { group.next.as_ref().zip(recovery_hint(group)) } else { None };
     let blocked = blocked
         .map(|(next, hint)| format!("warning: {} is blocked and reaches no agent: {hint}\n", cell(next.short_name())));
     hint.unwrap_or_default() + &blocked.unwrap_or_default() + &warnings_text(group.warnings.iter().flatten())

@@ -38,10 +38,11 @@ impl Refusal {
                 Code::NameTaken,
                 Code::NoChange,
                 Code::NotReported,
-                Code::NothingQuarantined,
+                Code::NothingBlocked,
                 Code::NothingToRevert,
                 Code::OwnChange,
                 Code::PolicyDenied,
+                Code::RevisionBlocked,
                 Code::RolloutOpen,
                 Code::RolloutOver,
                 Code::RolloutPaused,
@@ -55,7 +56,6 @@ impl Refusal {
                 Code::SourceConflict,
                 Code::StageEmpty,
                 Code::VariablesMissing,
-                Code::VersionQuarantined,
             ]
             .iter()
             .any(|code| self.problem.is(*code))
@@ -94,7 +94,7 @@ impl Refusal {
                 "wait for it, roll it back, or end it with --replaces ID, which undoes none of its changes"
             }
             Some(Code::NothingToRevert) => "`ampora rollouts history GROUP` lists the revisions for --to-revision N",
-            Some(Code::VersionQuarantined) => {
+            Some(Code::RevisionBlocked) => {
                 "`ampora rollouts retry GROUP` unblocks the revision, and offers it again if it is still assigned"
             }
             Some(Code::RegionNotFound | Code::RegionUnreachable) => "`ampora cluster regions list` shows all regions",
@@ -212,11 +212,11 @@ mod tests {
     #[test]
     fn redundant_title_is_omitted() {
         let text = problem(json!({
-            "title": "nothing is quarantined", "detail": "group g has no quarantine",
-            "code": "nothing_quarantined", "status": 409,
+            "title": "nothing is blocked", "detail": "group g has no blocked revision",
+            "code": "nothing_blocked", "status": 409,
         }))
         .to_string();
-        assert_eq!(text, "group g has no quarantine\ncode: nothing_quarantined (HTTP 409)");
+        assert_eq!(text, "group g has no blocked revision\ncode: nothing_blocked (HTTP 409)");
         for code in ["name_taken", "own_change"] {
             let text = problem(json!({"title": "title", "detail": "detail", "code": code})).to_string();
             assert!(text.starts_with("detail\n"), "{text}");

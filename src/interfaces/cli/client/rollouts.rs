@@ -10,7 +10,7 @@ pub(super) mod start;
 use ampora_api_types::change_requests::ChangeRequestList;
 use ampora_api_types::client::Reply;
 use ampora_api_types::endpoint::Endpoint;
-use ampora_api_types::groups::{GroupVersion, LIFT_QUARANTINE, Lift, SHOW_GROUP};
+use ampora_api_types::groups::{GroupVersion, RETRY_GROUP, RetryGroup, SHOW_GROUP};
 use ampora_api_types::rollouts::{
     LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutCounts, RolloutList,
     RolloutListQuery, RolloutState, SHOW_ROLLOUT,
@@ -210,8 +210,9 @@ pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> R
         RolloutsCommand::Resume(args) => steer(context, args.target, RESUME_ROLLOUT).await,
         RolloutsCommand::Rollback(args) => back::run(context, args).await,
         RolloutsCommand::Retry(args) => {
-            let call = LIFT_QUARANTINE.at([&args.group]).query(&args.overrides.query(&args.effect));
-            let reply = context.client.call(call.body(&Lift { expected_drop: args.drop.expected_drop() })).await?;
+            let call = RETRY_GROUP.at([&args.group]).query(&args.overrides.query(&args.effect));
+            let reply =
+                context.client.call(call.body(&RetryGroup { expected_drop: args.drop.expected_drop() })).await?;
             groups::show_change(context, &reply, &args.effect)
         }
         RolloutsCommand::Request(command) => change_requests::run(context, command).await,

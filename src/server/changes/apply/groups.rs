@@ -291,7 +291,7 @@ fn differs_only_in_secrets(old: &ReleaseRef, new: &ReleaseRef) -> bool {
 
 /// Returns the reason why a group must not get its declared release.
 fn withheld(fleet: &Fleet, group: &Group, release: &ReleaseRef) -> Option<String> {
-    let fate = if fleet.quarantine(&group.name, release.id).is_some() {
+    let fate = if fleet.blocked_revision(&group.name, release.id).is_some() {
         "is blocked"
     } else if has_withdrawn(group, release) {
         "was rolled back"

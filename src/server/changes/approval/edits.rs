@@ -99,16 +99,16 @@ fn group_details(comparison: &Comparison<'_>, old: Option<&Group>, new: &Group) 
     }));
     let ended = old_parts.iter().filter(|old| new.temporary.iter().all(|new| new.part != old.part));
     lines.extend(ended.map(|temporary| format!("{} ended", part(temporary))));
-    let quarantines = comparison.before.quarantines(&new.name).iter();
-    let lifted =
-        quarantines.filter(|quarantine| comparison.after.quarantine(&new.name, quarantine.release.id).is_none());
-    lines.extend(lifted.map(|quarantine| format!("{} is no longer blocked", group_version(&quarantine.release))));
-    let is_lift = |edit: &Edit| matches!(edit, Edit::Lift { name, .. } if *name == new.name);
-    if old.is_some_and(|old| old.withdrawn.is_some()) && comparison.change.edits.iter().any(is_lift) {
+    let blocked_revisions = comparison.before.blocked_revisions(&new.name).iter();
+    let unblocked =
+        blocked_revisions.filter(|blocked| comparison.after.blocked_revision(&new.name, blocked.release.id).is_none());
+    lines.extend(unblocked.map(|blocked| format!("{} is no longer blocked", group_version(&blocked.release))));
+    let is_retry = |edit: &Edit| matches!(edit, Edit::RetryGroup { name, .. } if *name == new.name);
+    if old.is_some_and(|old| old.withdrawn.is_some()) && comparison.change.edits.iter().any(is_retry) {
         lines.push("withdrawn revision allowed again".to_owned());
     }
     if let Some(old) = old
-        && comparison.change.edits.iter().any(is_lift)
+        && comparison.change.edits.iter().any(is_retry)
     {
         let teams = comparison.before.teams_left_out(old).map(|stop| stop.team.as_deref().unwrap_or("none"));
         lines.extend(teams.map(|team| format!("revision offered again to team: {team}")));

@@ -159,9 +159,9 @@ fn has_tried_together(fleet: &Fleet, group: &Group, names: &[&Arc<str>]) -> bool
             && used
                 .all(|name| release.secret(name) == fleet.secret(group.team.as_ref(), name).map(|secret| secret.value))
     };
-    let quarantined = fleet.quarantines(&group.name).iter().map(|quarantine| &quarantine.release);
+    let blocked_releases = fleet.blocked_revisions(&group.name).iter().map(|blocked| &blocked.release);
     let withdrawn = group.withdrawn.and_then(|id| fleet.release(id)).map(|release| &release.reference);
-    group.assigned.iter().chain(quarantined).chain(withdrawn).any(has_all)
+    group.assigned.iter().chain(blocked_releases).chain(withdrawn).any(has_all)
 }
 
 impl NamedSecret {

@@ -4,8 +4,8 @@
 //! The task is level-triggered, and its proposals are compare-and-set operations. Extra or concurrent rounds are
 //! harmless, so the lease only avoids duplicate work.
 
+mod blocked_log;
 mod data_readings;
-mod quarantine_log;
 mod temporary_parts;
 mod transitions;
 
@@ -25,7 +25,7 @@ use ampora_rollouts::planner::{Now, plan};
 use ampora_time::FleetTime;
 use tokio::sync::watch;
 
-use self::quarantine_log::QuarantineTracker;
+use self::blocked_log::BlockedRevisionTracker;
 use self::transitions::Transitions;
 use crate::leases::LeaseGuard;
 
@@ -69,13 +69,13 @@ async fn run_rounds(
 ) {
     let node = lease.node().clone();
     let mut task = RolloutTask { lease, started_at: node.consensus.fleet_time(), progress_due_at: FleetTime::ZERO };
-    let mut quarantine_log = QuarantineTracker::default();
+    let mut blocked_log = BlockedRevisionTracker::default();
     let mut overlay_planner = OverlayPlanner::default();
     let mut transitions = Transitions::new(&node.consensus.view().fleet);
     loop {
         let view = node.consensus.view();
         transitions.update_metrics(&view.fleet);
-        quarantine_log.log_new(&view.fleet, node.clock.wall_time());
+        blocked_log.log_new(&view.fleet, node.clock.wall_time());
         let now = node.consensus.fleet_time();
         let began_at = node.clock.boot_time();
         let mut censuses = take_census(&view.fleet, now, flow.cluster_flow().statuses.held()).await;

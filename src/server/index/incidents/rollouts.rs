@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::sentences::{agents, number};
-use ampora_fleet::records::{Alert, AlertCode, Cause, Group, Quarantined, ReleaseRef, Rollout, RolloutState};
+use ampora_fleet::records::{Alert, AlertCode, BlockedRevision, Cause, Group, ReleaseRef, Rollout, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Verdict;
 use ampora_time::WallTime;
@@ -27,7 +27,7 @@ fn latest<'a>(fleet: &'a Fleet, group: &str) -> Option<&'a Arc<Rollout>> {
 
 /// Returns the latest rollout of a group, if a gate has paused it or has blocked its revision.
 pub(super) fn stopped_in<'a>(fleet: &'a Fleet, group: &str) -> Option<&'a Arc<Rollout>> {
-    let is_blocked = fleet.group(group).is_some_and(|group| fleet.assigned_quarantine(group).is_some());
+    let is_blocked = fleet.group(group).is_some_and(|group| fleet.blocked_assignment(group).is_some());
     latest(fleet, group)
         .filter(|rollout| rollout.gate.is_some() && (rollout.state == RolloutState::Paused || is_blocked))
 }
@@ -47,8 +47,8 @@ fn verdict(rollout: &Rollout) -> Option<Verdict> {
 pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
     let fleet = &context.index.fleet;
     let alerts = fleet.groups(None).filter_map(|group| {
-        let blocked = fleet.assigned_quarantine(group).map(|quarantine| blocked(fleet, group, quarantine));
-        blocked.or_else(|| paused(context, stopped_in(fleet, &group.name)?)).or_else(|| left_out(fleet, group))
+        let alert = fleet.blocked_assignment(group).map(|blocked| blocked_alert(fleet, group, blocked));
+        alert.or_else(|| paused(context, stopped_in(fleet, &group.name)?)).or_else(|| left_out(fleet, group))
     });
     alerts.map(ActiveAlert::firing).collect()
 }
@@ -68,11 +68,11 @@ fn change_in(fleet: &Fleet, group: &str, release: &ReleaseRef) -> Option<String>
     fleet.revision_of(group, release.id).map(|revision| format!("Revision {}: {}", revision.number, revision.summary))
 }
 
-fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Alert {
+fn blocked_alert(fleet: &Fleet, group: &Group, blocked: &BlockedRevision) -> Alert {
     let name = &group.name;
-    let release = group.assigned.as_ref().unwrap_or(&quarantine.release);
-    // A group can inherit a quarantine, so the rollout that caused it may be that of another group.
-    let is_cause = |rollout: &&Arc<Rollout>| rollout.to.id == quarantine.release.id && rollout.gate.is_some();
+    let release = group.assigned.as_ref().unwrap_or(&blocked.release);
+    // A group can inherit a blocked revision, so the rollout that caused it may be that of another group.
+    let is_cause = |rollout: &&Arc<Rollout>| rollout.to.id == blocked.release.id && rollout.gate.is_some();
     let cause = latest(fleet, name).filter(is_cause).or_else(|| fleet.rollouts(None).find(is_cause));
     let counts = cause.map(|rollout| rollout.progress.counts).unwrap_or_default();
     let settled = group.settled.as_ref().map(|settled| release_name(fleet, name, settled));
@@ -85,18 +85,18 @@ fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Alert {
     Alert {
         is_error: counts.stranded > 0,
         title: format!("{name} could not roll out {}", release_name(fleet, name, release)).into(),
-        detail: sentences([Some(quoted_reason(&quarantine.reason())), aftermath, summary]),
-        message: Some(ampora_redact::shared(&quarantine.message)),
-        figure: if quarantine.failures > 0 { agents(quarantine.failures as usize).into() } else { Arc::default() },
+        detail: sentences([Some(quoted_reason(&blocked.reason())), aftermath, summary]),
+        message: Some(ampora_redact::shared(&blocked.message)),
+        figure: if blocked.failures > 0 { agents(blocked.failures as usize).into() } else { Arc::default() },
         baseline: if counts.agents > 0 {
             format!("of {}", number(counts.agents as usize)).into()
         } else {
             Arc::default()
         },
-        agents: quarantine.failures,
+        agents: blocked.failures,
         filter: if counts.hurt() > 0 { cause.map(|rollout| format!("failed_in={}", rollout.id).into()) } else { None },
         rollout: cause.map(|rollout| rollout.id),
-        since: quarantine.since,
+        since: blocked.since,
         ..of_release(name, release, AlertCode::RevisionBlocked)
     }
 }

@@ -56,8 +56,18 @@ fn subject_of(record: &AuditRecord) -> AuditSubject {
         rollout: after["rollout"].as_str().and_then(|id| id.parse().ok()).map(RolloutId),
         change_request: if resource == "change_request" { target.parse().ok().map(ChangeRequestId) } else { None },
         version: if resource == "version" { version_name(target) } else { None },
+        renamed_action: renamed_action(&record.action).map(|action| action.as_str().into()),
         ..AuditSubject::default()
     }
+}
+
+/// Returns the action that had this name, if it has another one now.
+pub(super) fn renamed_action(old_name: &str) -> Option<AuditAction> {
+    Some(match old_name {
+        "group.lift" => AuditAction::GroupRetry,
+        "group.quarantine" => AuditAction::GroupBlock,
+        _ => return None,
+    })
 }
 
 /// Parses `GROUP revision NUMBER: SUMMARY`.
@@ -85,7 +95,7 @@ pub(super) fn attach_comment(records: &mut [AuditRecord]) {
 
 /// Adds the facts that version 0.4.0 looked up in the fleet whenever it showed a record.
 pub(super) fn complete(record: &mut AuditRecord, fleet: &Fleet) {
-    let is_event = AuditAction::named(&record.action).is_some_and(AuditAction::is_event);
+    let is_event = AuditAction::named(record.current_action()).is_some_and(AuditAction::is_event);
     let subject = &mut record.subject;
     if let Some(agent) = subject.agent.and_then(|uid| fleet.agent(uid)) {
         subject.agent_name = Some(agent.description.name().into());

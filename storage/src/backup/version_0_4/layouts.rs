@@ -7,9 +7,9 @@ use std::any::type_name;
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, AuditRecord, BadHealth, CapabilityNames, ChangeRequest, ConfigState, ErrorClass, FileRules, Gate,
-    Group, Health, Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageAggregate, Preconditions, Profile,
-    Quarantined, Rollout, RolloutHistory, Unrenderable, UnrenderableCause,
+    AgentRecord, AuditRecord, BadHealth, BlockedRevision, CapabilityNames, ChangeRequest, ConfigState, ErrorClass,
+    FileRules, Gate, Group, Health, Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageAggregate,
+    Preconditions, Profile, Rollout, RolloutHistory, Unrenderable, UnrenderableCause,
 };
 use ampora_time::{DeadlineTime, WallTime};
 use serde::Deserializer;
@@ -57,7 +57,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         Overlay => overlay,
         PackageAggregate => package_aggregate,
         Preconditions => preconditions,
-        Quarantined => quarantined,
+        BlockedRevision => blocked_revision,
         Rollout => rollout,
         RolloutHistory => rollout_history,
         LayerSource => source,
@@ -168,13 +168,13 @@ fn unrenderable(input: &mut Input<'_>) -> Result<Unrenderable, CodecError> {
 }
 
 /// If the agents gave no reason, the message was the name of the gate.
-fn quarantined(input: &mut Input<'_>) -> Result<Quarantined, CodecError> {
+fn blocked_revision(input: &mut Input<'_>) -> Result<BlockedRevision, CodecError> {
     let release = input.read()?;
     let twin = input.read()?;
     let gate: Gate = input.read()?;
     let message: Arc<str> = input.read()?;
     let message = if &*message == gate.as_str() { NO_REASON.into() } else { message };
-    Ok(Quarantined { release, twin, gate, message, failures: input.read()?, since: input.read()? })
+    Ok(BlockedRevision { release, twin, gate, message, failures: input.read()?, since: input.read()? })
 }
 
 fn bad_health(input: &mut Input<'_>) -> Result<BadHealth, CodecError> {

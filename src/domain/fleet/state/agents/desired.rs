@@ -59,7 +59,7 @@ pub enum Reason {
     /// The release is made for another kind of agent.
     WrongKind,
     /// A gate has stopped the release, for all agents or for the agent's team.
-    Quarantined,
+    RevisionBlocked,
     /// The release cannot be rendered for the agent.
     CannotRender,
     /// The agent's files would have a secret that was revoked or lost, or would belong to another team.
@@ -148,7 +148,7 @@ impl Fleet {
         let during_pause =
             if given.is_ok() { open.and_then(|open| self.release_during_pause(open, agent)) } else { None };
         if let Some(from) = during_pause.filter(|from| self.stop_for(group, agent, from.id).is_none()) {
-            let reason = self.assigned_quarantine(group).map_or(Reason::Waiting, |_| Reason::Quarantined);
+            let reason = self.blocked_assignment(group).map_or(Reason::Waiting, |_| Reason::RevisionBlocked);
             return keep(Some(from), reason, open.map(|open| open.id));
         }
 
@@ -166,17 +166,18 @@ impl Fleet {
         // 7. An agent that is given nothing keeps its release. If it cannot run the assigned one, it is left alone.
         let (release, basis) = match given {
             Ok((release, basis)) => (Some(release), basis),
-            Err(Reason::Quarantined) => (self.release_for_stopped_team(group, agent), Basis::Kept),
+            Err(Reason::RevisionBlocked) => (self.release_for_stopped_team(group, agent), Basis::Kept),
             Err(_) if agent.can_run(assigned) || self.must_return(agent) => (self.kept_release(agent), Basis::Kept),
             Err(_) => (None, Basis::Kept),
         };
 
-        // 8. If that is not the assigned release, the reason is its quarantine, its failure, or else the first refusal above.
+        // 8. If that is not the assigned release, the reason is that it is blocked or has failed, or else the first
+        //    refusal above.
         let is_rolled_out = under_way.is_some_and(|open| open.to.id == assigned.id);
         let reason = if release.is_some_and(|release| release.id == assigned.id) {
             None
-        } else if !is_rolled_out && self.assigned_quarantine(group).is_some() {
-            Some(if agent.has_kind_for(assigned) { Reason::Quarantined } else { Reason::WrongKind })
+        } else if !is_rolled_out && self.blocked_assignment(group).is_some() {
+            Some(if agent.has_kind_for(assigned) { Reason::RevisionBlocked } else { Reason::WrongKind })
         } else if release.is_none() && is_coming && self.has_failed_with(agent, assigned, Basis::Settled) {
             Some(Reason::Failed)
         } else {
@@ -201,7 +202,7 @@ impl Fleet {
             || open.stage_of(agent).is_some() || group.settled.is_none() && (agent.is_unconfigured() || is_new());
         let is_reached = agent.attempt().is_some_and(|attempt| open.has_made(attempt));
         if open.stop_of(agent.team(), open.to.id).is_some_and(|stop| stop.is_returned || !is_reached) {
-            return Err(Reason::Quarantined);
+            return Err(Reason::RevisionBlocked);
         }
         if is_reached || may_offer && is_covered() {
             // The release may have been assigned under another name since the start.
@@ -236,10 +237,10 @@ impl Fleet {
     /// Returns the settled release of a group for a member. `open` is the group's active rollout, which may watch it.
     fn settled_release<'a>(&'a self, group: &'a Group, open: Option<&Rollout>, agent: &AgentRecord) -> Given<'a> {
         if mutants::is_active(Mutant::RollbackKeepsSent)
-            && let Some(quarantine) = self.assigned_quarantine(group)
-            && agent.rollout_history.release == Some(quarantine.release.id)
+            && let Some(blocked) = self.blocked_assignment(group)
+            && agent.rollout_history.release == Some(blocked.release.id)
         {
-            return Ok((&quarantine.release, Basis::Settled));
+            return Ok((&blocked.release, Basis::Settled));
         }
         let watching = open.filter(|open| open.settled_at.is_some());
         Ok((self.admitted_release(group, agent)?, watching.map_or(Basis::Settled, |open| Basis::Rollout(open.id))))
@@ -250,7 +251,7 @@ impl Fleet {
         let settled = group.settled.as_ref().ok_or(Reason::Held)?;
         self.check_may_give(agent, settled)?;
         if self.stop_for(group, agent, settled.id).is_some() {
-            return Err(Reason::Quarantined);
+            return Err(Reason::RevisionBlocked);
         }
         // The bridge may have collectors that are newer than the backup.
         if group.admission == Admission::Restored && is_restarted_bridge(agent) {

@@ -26,7 +26,7 @@ impl Change {
                 Edit::PutGroup(put) => digest.add(&PutGroup { revision: None, ..put.clone() }),
                 Edit::DeleteGroup { .. }
                 | Edit::Revert { .. }
-                | Edit::Lift { .. }
+                | Edit::RetryGroup { .. }
                 | Edit::SetLabels(_)
                 | Edit::Steer { .. }
                 | Edit::PauseAll
@@ -121,8 +121,8 @@ impl Fleet {
         for name in &preconditions.groups {
             // A new rollout takes over the plan of one that is under way.
             let planned = self.open_rollout(name).filter(|open| open.is_under_way() && open.staged_plan().is_some());
-            let quarantined: Vec<_> = self.quarantines(name).iter().map(|quarantine| quarantine.release.id).collect();
-            digest.add(&(self.group(name).map(|group| group.revision), planned.map(|rollout| rollout.id), quarantined));
+            let blocked_ids: Vec<_> = self.blocked_revisions(name).iter().map(|blocked| blocked.release.id).collect();
+            digest.add(&(self.group(name).map(|group| group.revision), planned.map(|rollout| rollout.id), blocked_ids));
         }
         for name in &preconditions.configurations {
             digest.add(&self.configuration(name).map(|configuration| {

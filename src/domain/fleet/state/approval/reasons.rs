@@ -30,7 +30,7 @@ impl Fleet {
                 Edit::PutGroup(PutGroup { name, .. })
                 | Edit::DeleteGroup { name, .. }
                 | Edit::Revert { name, .. }
-                | Edit::Lift { name, .. }
+                | Edit::RetryGroup { name, .. }
                 | Edit::RenewSecret { group: name, .. } => drop(edited.insert(name)),
                 Edit::Arrive(arrival) => {
                     found.extend(
@@ -57,9 +57,9 @@ impl Fleet {
             let old = before.group(name);
             let new = after.group(name);
             if let Some(old) = old.filter(|old| old.approval != Approval::None) {
-                let is_lifted = before.quarantines(name) != after.quarantines(name);
+                let is_retried = before.blocked_revisions(name) != after.blocked_revisions(name);
                 let causes =
-                    new.map_or(vec![ApprovalCause::Weakening], |new| after.causes(old, new, change, is_lifted));
+                    new.map_or(vec![ApprovalCause::Weakening], |new| after.causes(old, new, change, is_retried));
                 found.extend(causes.into_iter().filter_map(|cause| approval_reason(old, cause)));
             }
             if let Some(new) = new.filter(|new| old.is_none_or(|old| old.membership() != new.membership())) {
@@ -74,7 +74,7 @@ impl Fleet {
     }
 
     /// Returns the reasons why the edit of a protected group needs approval.
-    fn causes(&self, old: &Group, new: &Group, change: &Change, is_lifted: bool) -> Vec<ApprovalCause> {
+    fn causes(&self, old: &Group, new: &Group, change: &Change, is_retried: bool) -> Vec<ApprovalCause> {
         let may_lose_members =
             (&old.selector, &old.teams) != (&new.selector, &new.teams) || new.priority < old.priority;
         let had = |secret: (&Arc<str>, _)| old.assigned.iter().flat_map(ReleaseRef::secrets).any(|used| used == secret);
@@ -91,7 +91,7 @@ impl Fleet {
         let mut causes: Vec<_> = all.into_iter().filter(|(_, applies)| *applies).map(|(cause, _)| cause).collect();
         // Without a release, nothing could take an ended part from a host that was forgotten meanwhile.
         let abandons = old.assigned.is_some() && new.assigned.is_none();
-        let is_edited = old.approval == Approval::Always && (is_lifted || !at_most_ends_parts(old, new));
+        let is_edited = old.approval == Approval::Always && (is_retried || !at_most_ends_parts(old, new));
         if causes.is_empty() && (abandons || is_edited) {
             causes.push(ApprovalCause::Edit);
         }

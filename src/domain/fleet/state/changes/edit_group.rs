@@ -125,7 +125,7 @@ impl Fleet {
     ) -> Result<Option<ReleaseRef>, Rejection> {
         let (reference, variables) = match assign {
             Assign::Nothing => return Ok(None),
-            // If the assigned release is quarantined, a switch of telemetry applies to the one that agents run.
+            // If the assigned release is blocked, a switch of telemetry applies to the one that agents run.
             Assign::Keep => {
                 let kept = self.target_release(group).or(group.assigned.as_ref());
                 let Some((kept, stored)) = kept.and_then(|kept| Some((kept, self.releases.get(&kept.id)?))) else {
@@ -202,7 +202,7 @@ impl Fleet {
             self.roll_back_for_operator(cx, AuditAction::GroupRevert, &open);
             return Ok(());
         }
-        let is_blocked = self.assigned_quarantine(&group).is_some() && group.next().is_some();
+        let is_blocked = self.blocked_assignment(&group).is_some() && group.next().is_some();
         let target = if is_blocked && leads_to(group.settled.as_ref()) {
             group.settled.clone()
         } else {
@@ -210,8 +210,8 @@ impl Fleet {
             let target =
                 target.filter(|target| group.assigned.as_ref().is_none_or(|assigned| assigned.id != target.id));
             let target = target.ok_or_else(nothing_to_revert)?;
-            if self.quarantine(name, target.id).is_some() {
-                return Err(Rejection::VersionQuarantined(Arc::clone(name)));
+            if self.blocked_revision(name, target.id).is_some() {
+                return Err(Rejection::RevisionBlocked(Arc::clone(name)));
             }
             self.check_not_revoked(name, Some(&target))?;
             session.intents.entry(Arc::clone(name)).or_default().cause = Cause::Reverted;
@@ -254,7 +254,7 @@ impl Fleet {
         group.previous = None;
     }
 
-    pub(super) fn lift_quarantine(
+    pub(super) fn retry_group(
         &mut self,
         cx: &mut Context<'_>,
         session: &mut Session<'_>,
@@ -264,17 +264,17 @@ impl Fleet {
         let mut group = self.group_at_revision(name, revision)?;
         let withdrawn = group.withdrawn.take();
         let leaves_teams_out = self.teams_left_out(&group).next().is_some();
-        let is_retried = self.assigned_quarantine(&group).is_some()
+        let is_retried = self.blocked_assignment(&group).is_some()
             || leaves_teams_out
             || withdrawn.is_some() && withdrawn == group.assigned.as_ref().map(|assigned| assigned.id);
-        if self.quarantines.remove(cx, name).is_none() && withdrawn.is_none() && !leaves_teams_out {
-            return Err(Rejection::NothingQuarantined(Arc::clone(name)));
+        if self.blocked_revisions.remove(cx, name).is_none() && withdrawn.is_none() && !leaves_teams_out {
+            return Err(Rejection::NothingBlocked(Arc::clone(name)));
         }
         cx.effect(Effect::GroupChanged { name: Arc::clone(name) });
         if is_retried {
-            session.intents.entry(Arc::clone(name)).or_default().cause = Cause::Lifted;
+            session.intents.entry(Arc::clone(name)).or_default().cause = Cause::Retried;
         }
-        self.store_edited_group(cx, AuditAction::GroupLift, group);
+        self.store_edited_group(cx, AuditAction::GroupRetry, group);
         Ok(())
     }
 

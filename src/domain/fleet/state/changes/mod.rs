@@ -245,7 +245,7 @@ impl Fleet {
             Edit::PutGroup(put) => self.put_group(cx, session, put),
             Edit::DeleteGroup { name, revision } => self.delete_group(cx, session, name, *revision),
             Edit::Revert { name, revision, to } => self.revert_group(cx, session, name, *revision, to.as_ref()),
-            Edit::Lift { name, revision } => self.lift_quarantine(cx, session, name, *revision),
+            Edit::RetryGroup { name, revision } => self.retry_group(cx, session, name, *revision),
             Edit::SetLabels(labels) => labels.apply(self, cx),
             Edit::Steer { rollout, command } => self.steer(cx, session.change, *rollout, *command),
             Edit::PutSecret(put) => self.put_secret(cx, put),
@@ -266,7 +266,7 @@ impl Fleet {
     /// Builds the outcome from the last edit that names a group or a rollout.
     fn summarize(&self, before: &Self, edits: &[&Edit]) -> Changed {
         let subject = edits.iter().rev().find_map(|edit| match edit {
-            Edit::PutGroup(PutGroup { name, .. }) | Edit::Revert { name, .. } | Edit::Lift { name, .. } => {
+            Edit::PutGroup(PutGroup { name, .. }) | Edit::Revert { name, .. } | Edit::RetryGroup { name, .. } => {
                 let group = self.groups.get(name)?;
                 // The variables, also those of temporary parts, may be secret, and an outcome outlives its group under
                 // an idempotency key.

@@ -9,7 +9,7 @@ use super::edit_group::assign;
 use super::roll_out::Cause;
 use super::{Edit, Session};
 use crate::outcome::Rejection;
-use crate::records::{AuditAction, Group, Quarantined, Release, ReleaseRef, Rollout, RolloutState};
+use crate::records::{AuditAction, BlockedRevision, Group, Release, ReleaseRef, Rollout, RolloutState};
 use crate::state::Fleet;
 use crate::state::context::Context;
 
@@ -26,7 +26,7 @@ pub(super) fn by_group<'a>(edits: &[&'a Edit]) -> BTreeMap<&'a str, Vec<&'a Arc<
 
 impl Fleet {
     /// Applies one edit, together with the later ones of its group. A release with only some of the new values may be
-    /// quarantined, and must not exist even between two edits.
+    /// blocked, and must not exist even between two edits.
     pub(super) fn renew_secret(
         &mut self,
         cx: &mut Context<'_>,
@@ -58,15 +58,15 @@ impl Fleet {
             current.iter().fold(release.clone(), |release, (secret, value)| release.with_secret(secret, *value, key))
         };
         let uses_any = |release: &&ReleaseRef| secrets.iter().any(|secret| release.uses_secret(secret));
-        // If the assigned release is quarantined, the value goes into the one that agents run, unless that has no use for it.
+        // If the assigned release is blocked, the value goes into the one that agents run, unless that has no use for it.
         let kept = self.target_release(&group).into_iter().chain(&group.assigned).find(uses_any);
         let Some((kept, stored)) = kept.and_then(|kept| Some((kept.clone(), self.releases.get(&kept.id)?))) else {
             return self.rely_on_open_rollout(session, &group, secrets, renew);
         };
         let renewed = Release { reference: renew(&kept), variables: stored.variables.clone() };
-        if self.quarantine(name, renewed.reference.id).is_some() && self.revokes(session, &kept, secrets) {
+        if self.blocked_revision(name, renewed.reference.id).is_some() && self.revokes(session, &kept, secrets) {
             // The current value has failed here, so the group would be left without one.
-            return Err(Rejection::VersionQuarantined(Arc::clone(name)));
+            return Err(Rejection::RevisionBlocked(Arc::clone(name)));
         }
         if renewed.reference.id == kept.id
             || group.assigned.as_ref().is_some_and(|assigned| assigned.id == renewed.reference.id)
@@ -86,11 +86,12 @@ impl Fleet {
             let differs = !release.has_inputs_of(&kept) || release.collector() != kept.collector();
             used.all(|secret| release.secret(secret) == kept.secret(secret)) && uses_any(&release) && differs
         };
-        let quarantines = self.quarantines(name).iter().filter(|quarantine| is_at_fault(&quarantine.release)).cloned();
-        for quarantine in quarantines.collect::<Vec<_>>() {
-            let release = renew(&quarantine.release);
-            let twin = quarantine.twin.map(|_| release.twin());
-            self.add_quarantine(cx, name, Quarantined { release, twin, ..quarantine });
+        let blocked_revisions =
+            self.blocked_revisions(name).iter().filter(|blocked| is_at_fault(&blocked.release)).cloned();
+        for blocked in blocked_revisions.collect::<Vec<_>>() {
+            let release = renew(&blocked.release);
+            let twin = blocked.twin.map(|_| release.twin());
+            self.block_revision(cx, name, BlockedRevision { release, twin, ..blocked });
         }
         let withdrawn = group.withdrawn.take().and_then(|id| self.releases.get(&id));
         if let Some(withdrawn) = withdrawn.filter(|release| is_at_fault(&release.reference)) {

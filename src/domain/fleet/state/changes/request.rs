@@ -62,8 +62,8 @@ pub enum Edit {
         /// The version to return to; `None` for the release before the current one.
         to: Option<Assign>,
     },
-    /// Ends the quarantines of a group, and its withdrawal of a release.
-    Lift {
+    /// Unblocks the revisions of a group, and ends its withdrawal of a release.
+    RetryGroup {
         /// The group.
         name: Arc<str>,
         /// The revision from `If-Match`.
@@ -230,7 +230,7 @@ pub struct Start {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Arrival {
     pub group: Arc<str>,
-    /// The groups from which they come, or which last gave them a release. `group` inherits their quarantines.
+    /// The groups from which they come, or which last gave them a release. `group` inherits their blocked revisions.
     pub sources: Vec<Arc<str>>,
     /// The group from which all of them come, if there is one.
     pub only_source: Option<Arc<str>>,

@@ -37,7 +37,7 @@ pub(super) enum Cause {
     /// The operator asks for a rollout, perhaps with a plan.
     Started(Option<Arc<StagedPlan>>),
     /// The assigned release may be offered again.
-    Lifted,
+    Retried,
     /// An earlier release is assigned by `revert`.
     Reverted,
 }
@@ -95,7 +95,7 @@ impl Fleet {
         mut group: Group,
     ) -> Result<(), Rejection> {
         for source in situation.arrival.iter().flat_map(|arrival| &arrival.sources) {
-            self.inherit_quarantines(cx, &group.name, source);
+            self.inherit_blocked_revisions(cx, &group.name, source);
         }
         // A rename does not give the teams a release that was stopped for them.
         let renamed = situation.intent.renames.as_ref().filter(|old| !self.stopped_teams(old).is_empty());
@@ -106,16 +106,16 @@ impl Fleet {
             group.rollout = old.rollout;
             self.put_group_record(cx, group.clone());
         }
-        let is_quarantined = |release: &ReleaseRef| self.quarantine(&group.name, release.id).is_some();
-        let target = self.target_release(&group).filter(|target| !is_quarantined(target)).cloned();
+        let is_blocked = |release: &ReleaseRef| self.blocked_revision(&group.name, release.id).is_some();
+        let target = self.target_release(&group).filter(|target| !is_blocked(target)).cloned();
         if situation.intent.cause == Cause::None
-            && situation.open.as_ref().is_some_and(|open| open.is_active() && is_quarantined(&open.to))
+            && situation.open.as_ref().is_some_and(|open| open.is_active() && is_blocked(&open.to))
         {
-            // Agents arrive for which the release of the open rollout is quarantined.
-            return Err(Rejection::VersionQuarantined(group.name));
+            // Agents arrive for which the release of the open rollout is blocked.
+            return Err(Rejection::RevisionBlocked(group.name));
         }
         // The teams that get another chance follow the plan, as newcomers do.
-        let retries_teams = situation.intent.cause == Cause::Lifted && self.teams_left_out(&group).next().is_some();
+        let retries_teams = situation.intent.cause == Cause::Retried && self.teams_left_out(&group).next().is_some();
         let has_newcomers = situation.brings_other_than(target.as_ref()) || retries_teams && group.next().is_none();
         // An agent that brings the new release along must not be sent the settled one first.
         let restricts = has_newcomers || group.settled.is_some() && situation.brings_other_than(group.settled.as_ref());
@@ -137,7 +137,7 @@ impl Fleet {
             _ if has_newcomers || retries_teams => true,
             _ if is_open => situation.under_way().map_or(!is_settled, |open| restarts(situation, open, &group)),
             Cause::Assigned | Cause::Reverted if is_settled => group.admission == Admission::Natives,
-            Cause::Assigned | Cause::Reverted | Cause::Lifted => has_work,
+            Cause::Assigned | Cause::Reverted | Cause::Retried => has_work,
             Cause::None => false,
         };
         if starts {
@@ -164,8 +164,8 @@ impl Fleet {
             Err(Rejection::RolloutOpen { rollout: open.id, started_by: Arc::clone(&open.started_by) })
         } else if is_current {
             Err(Rejection::NoChange(Arc::clone(&group.name)))
-        } else if self.assigned_quarantine(group).is_some() {
-            Err(Rejection::VersionQuarantined(Arc::clone(&group.name)))
+        } else if self.blocked_assignment(group).is_some() {
+            Err(Rejection::RevisionBlocked(Arc::clone(&group.name)))
         } else {
             Ok(())
         }
@@ -221,9 +221,9 @@ impl Fleet {
             (_, Some(open)) => return (open.plan.clone(), Some(open.id)),
             (cause, None) => {
                 // Files that have failed before are never offered to all agents at once, even with other values.
-                let mut quarantines = self.quarantines(&group.name).iter();
-                let has_failed = *cause == Cause::Lifted
-                    || quarantines.any(|quarantine| to.may_fail_like(&quarantine.release, group.settled.as_ref()));
+                let mut blocked_revisions = self.blocked_revisions(&group.name).iter();
+                let has_failed = *cause == Cause::Retried
+                    || blocked_revisions.any(|blocked| to.may_fail_like(&blocked.release, group.settled.as_ref()));
                 // Neither a rename nor arriving agents end a slow start.
                 let is_slow = situation.under_way().is_some_and(|open| !situation.leaves_plan_of(open));
                 let stays_slow = is_slow && *cause == Cause::None && !situation.intent.has_new_plan;
@@ -249,7 +249,7 @@ impl Fleet {
         let expected_drop =
             situation.change.expected_drop.or(latest.map(|latest| latest.expected_drop)).unwrap_or_default();
         let stopped_teams = (situation.open.as_ref().or_else(|| self.rollout(group.rollout?)))
-            .map(|latest| inherited_stops(latest, &group, to.id, situation.intent.cause == Cause::Lifted))
+            .map(|latest| inherited_stops(latest, &group, to.id, situation.intent.cause == Cause::Retried))
             .unwrap_or_default();
         let mut rollout =
             Rollout { plan_of, expected_drop, stopped_teams, ..new_rollout(cx, situation, id, &group, to, plan) };

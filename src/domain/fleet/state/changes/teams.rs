@@ -10,7 +10,7 @@ use crate::state::limits::GROUP_TEAMS_MAX;
 use crate::state::{Fleet, limit_reached};
 
 impl Fleet {
-    /// Keeps a new group from inheriting the rollout or the quarantines that another team has left under its name.
+    /// Keeps a new group from inheriting the rollout or the blocked revisions that another team has left under its name.
     pub(super) fn claim_name(
         &mut self,
         cx: &mut Context<'_>,
@@ -20,8 +20,8 @@ impl Fleet {
         if self.open_rollout(name).is_some_and(|open| open.to.team.as_ref() != team) {
             return Err(Rejection::NameTaken(Arc::clone(name)));
         }
-        if self.quarantines(name).iter().any(|quarantine| quarantine.release.team.as_ref() != team) {
-            self.quarantines.remove(cx, name);
+        if self.blocked_revisions(name).iter().any(|blocked| blocked.release.team.as_ref() != team) {
+            self.blocked_revisions.remove(cx, name);
         }
         Ok(())
     }

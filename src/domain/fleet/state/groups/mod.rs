@@ -1,7 +1,7 @@
-//! Groups: sets of agents that a selector chooses, with their releases and quarantines. `changes` edits them.
+//! Groups: sets of agents that a selector chooses, with their releases and blocked revisions. `changes` edits them.
 
+mod blocked_revisions;
 pub(super) mod group_index;
 pub(crate) mod move_overlays;
-mod quarantines;
 pub(super) mod releases;
 mod revisions;

@@ -12,7 +12,7 @@ use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
-    AuditAction, Gate, GateAction, NO_REASON, OpenedStage, PauseCause, Progress, Quarantined, Rollout, RolloutPlan,
+    AuditAction, BlockedRevision, Gate, GateAction, NO_REASON, OpenedStage, PauseCause, Progress, Rollout, RolloutPlan,
     RolloutState, StageState, StoppedTeam,
 };
 use crate::state::Fleet;
@@ -23,7 +23,7 @@ use crate::state::limits::{
 };
 use crate::state::sizes::encoded_bytes;
 
-/// The rows that a step may change besides those of agents: the rollout, its group, two rows of quarantines, an audit
+/// The rows that a step may change besides those of agents: the rollout, its group, two rows of blocked revisions, an audit
 /// record and a notice.
 const ROWS_PER_STEP: usize = 4 + AUDIT_ROWS + NOTICE_ROWS;
 
@@ -74,7 +74,7 @@ pub enum Step {
     Settle,
     /// Records the failure of agents whose bad health has lasted too long, at most [`FAILED_STEP`].
     MarkFailed(Vec<InstanceUid>),
-    /// Pauses the rollout or quarantines its release, as its plan says. The data gate acts on the verdict in the census.
+    /// Pauses the rollout or blocks its release, as its plan says. The data gate acts on the verdict in the census.
     Stop {
         /// The gate that has reached its limit.
         gate: Gate,
@@ -246,10 +246,10 @@ impl Fleet {
     ) {
         let message = truncate_bytes(message, DETAIL_BYTES_MAX).into();
         let twin = Some(rollout.to.twin()).filter(|twin| rollout.from.as_ref().is_none_or(|from| from.id != *twin));
-        let quarantine =
-            Quarantined { release: rollout.to.clone(), twin, gate, message, failures, since: cx.wall_time };
+        let blocked =
+            BlockedRevision { release: rollout.to.clone(), twin, gate, message, failures, since: cx.wall_time };
         // A pause for an outage blames no agent, so its message is all of its reason.
-        let reason = if failures == 0 { quarantine.message.to_string() } else { quarantine.reason() };
+        let reason = if failures == 0 { blocked.message.to_string() } else { blocked.reason() };
         rollout.gate = Some(gate);
         if !rolls_back {
             return self.pause_for(cx, rollout, PauseCause::Gate, &reason);
@@ -265,9 +265,9 @@ impl Fleet {
         let after = Json::Object(fields.into_iter().chain(revision).collect());
         let team = group.team.clone();
         let target = Arc::clone(&group.name);
-        let change = AuditedChange { team, action: AuditAction::GroupQuarantine, target, before, after, subject };
+        let change = AuditedChange { team, action: AuditAction::GroupBlock, target, before, after, subject };
         self.record_event(cx, ROLLOUT_ACTOR, change);
-        self.add_quarantine(cx, &group.name, quarantine);
+        self.block_revision(cx, &group.name, blocked);
         self.put_group_record(cx, group);
     }
 }

@@ -71,19 +71,19 @@ impl Fleet {
 }
 
 /// Returns the stops that the new rollout of a group takes over from the `latest` one. The teams get another chance
-/// with its release if that `is_lifted`, or if the group returns to it.
+/// with its release if that `is_retried`, or if the group returns to it.
 pub(in crate::state) fn inherited_stops(
     latest: &Rollout,
     group: &Group,
     to: ReleaseId,
-    is_lifted: bool,
+    is_retried: bool,
 ) -> Vec<StoppedTeam> {
     let [settled, previous] =
         [&group.settled, &group.previous].map(|reference| reference.as_ref().map(|release| release.id));
     let keeps_release = settled == Some(to) || latest.is_active() && latest.to.id == to;
     let inherit = |stop: &StoppedTeam| {
         if stop.release == to {
-            (keeps_release && !is_lifted).then(|| stop.clone())
+            (keeps_release && !is_retried).then(|| stop.clone())
         } else {
             let is_kept = [settled, previous].contains(&Some(stop.release));
             is_kept.then(|| StoppedTeam { reason: Arc::default(), ..stop.clone() })

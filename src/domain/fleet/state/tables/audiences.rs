@@ -69,7 +69,7 @@ audiences! {
     // A team uses configurations and obeys policies without a team, and its agents may be members of a group without one.
     Configuration: configuration => Audience::shared(configuration.team.as_ref()),
     Policy: policy => Audience::shared(policy.team.as_ref()),
-    Quarantines: quarantines => Audience::shared(quarantines.team()),
+    BlockedRevisions: blocked_revisions => Audience::shared(blocked_revisions.team()),
     Release: release => Audience::shared(release.reference.team.as_ref()),
 
     Incident: incident => match &incident.alert {

@@ -52,8 +52,8 @@ declare::tables! {
     13 enrollment_tokens: Table<EnrollmentToken> as EnrollmentToken(id: Arc<str>), parts: 2, user_data: "enrollment tokens";
     /// The enrollment of an agent.
     14 enrollments: Table<Enrollment> as Enrollment(agent: InstanceUid), parts: 2;
-    /// The quarantined releases of a group.
-    15 quarantines: Table<Quarantines> as Quarantines(group: Arc<str>), parts: 68;
+    /// The blocked releases of a group.
+    15 blocked_revisions: Table<BlockedRevisions> as BlockedRevisions(group: Arc<str>), parts: 68;
     /// The settings for rollouts.
     16 rollout_rules: Single<RolloutRules> as RolloutRules, parts: 1;
     /// The liveness lease of a node.

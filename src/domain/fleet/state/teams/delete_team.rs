@@ -30,9 +30,9 @@ impl Command for DeleteTeam {
         }
         cx.audit(AuditAction::TeamDelete, name, Json::from(&**team), Json::Null);
         fleet.teams.remove(cx, name);
-        let quarantines = fleet.quarantines.values().filter(|row| row.team() == Some(name));
-        for group in quarantines.map(|row| Arc::clone(&row.group)).take(cx.rows_left()).collect::<Vec<_>>() {
-            fleet.quarantines.remove(cx, &group);
+        let blocked_revisions = fleet.blocked_revisions.values().filter(|row| row.team() == Some(name));
+        for group in blocked_revisions.map(|row| Arc::clone(&row.group)).take(cx.rows_left()).collect::<Vec<_>>() {
+            fleet.blocked_revisions.remove(cx, &group);
         }
         let incidents = fleet.incidents().filter(|incident| incident.alert.team.as_ref() == Some(name));
         for id in incidents.map(|incident| incident.id).collect::<Vec<_>>() {

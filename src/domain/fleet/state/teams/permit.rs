@@ -103,7 +103,7 @@ impl Permit<'_> {
             }
             Edit::DeleteGroup { name, .. }
             | Edit::Revert { name, .. }
-            | Edit::Lift { name, .. }
+            | Edit::RetryGroup { name, .. }
             | Edit::RenewSecret { group: name, .. } => self.group(name),
             Edit::SetLabels(set_labels) => self.agent(set_labels.agent),
             Edit::Steer { rollout, .. } => self.rollout(*rollout),

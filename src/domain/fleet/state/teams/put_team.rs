@@ -57,6 +57,6 @@ fn has_remains(fleet: &Fleet, name: &Arc<str>) -> bool {
     own.rollouts.values().next().is_some()
         || own.change_requests(None).next().is_some()
         || own.dispatches.values().next().is_some()
-        || own.quarantines.values().any(|row| row.team().is_some())
+        || own.blocked_revisions.values().any(|row| row.team().is_some())
         || own.incidents().any(|incident| incident.alert.team.is_some())
 }

@@ -6,11 +6,11 @@ mod approval;
 mod atomicity;
 mod attempts;
 mod audited_groups;
+mod blocked_revisions;
 mod invited;
 mod moves;
 mod parts;
 mod plans;
-mod quarantine;
 mod records;
 mod restore;
 mod revert;
@@ -73,8 +73,8 @@ fn revert(to: Option<u32>) -> Edit {
     Edit::Revert { name: "g".into(), revision: None, to: to.map(|version| put(version).assign) }
 }
 
-fn lift() -> Edit {
-    Edit::Lift { name: "g".into(), revision: None }
+fn retry() -> Edit {
+    Edit::RetryGroup { name: "g".into(), revision: None }
 }
 
 fn change_of(edits: impl IntoIterator<Item = Edit>) -> Change {
@@ -240,8 +240,8 @@ impl Log {
         [1, 2, 3, 4].map(|n| self.desired_version(n))
     }
 
-    fn quarantined(&self, group: &str) -> Vec<u32> {
-        self.fleet.quarantines(group).iter().map(|quarantine| quarantine.release.version).collect()
+    fn blocked_versions(&self, group: &str) -> Vec<u32> {
+        self.fleet.blocked_revisions(group).iter().map(|blocked| blocked.release.version).collect()
     }
 }
 

@@ -54,7 +54,7 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
         admin_address: text.clone(),
     });
     let claims = (0..3).map(|n| claim_described(n, env_update("a"))).collect();
-    let rules = RolloutRules { quarantine_failures: 1, confirm_timeout_ms: u64::MAX };
+    let rules = RolloutRules { block_after_failures: 1, confirm_timeout_ms: u64::MAX };
     let rules = Proposal::PutRolloutRules(PutRolloutRules { rules });
     let notify = PutNotification { name: text.clone(), replaces: None, settings: settings("*", None) }.into();
     let mut proposals = vec![register, batch(NODE, Epoch(1), 1, claims), rules, first_keyring(), notify];

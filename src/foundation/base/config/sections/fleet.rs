@@ -52,9 +52,9 @@ section! {
 section! {
     /// Rollout settings.
     RolloutSection {
-        /// Number of failing agents that quarantines a version in a group until an operator lifts the quarantine. A
+        /// Number of failing agents that blocks a version in a group until an operator retries it. A
         /// settled version must also fail on 5 % of the connected agents.
-        quarantine_failures: u32 = 3 => whole("number", 1..=1_000);
+        block_after_failures: u32 = 3 => whole("number", 1..=1_000);
         /// Time that slow start waits for an agent to confirm. After it, the agent leaves the batch without enlarging
         /// the next one.
         confirm_timeout as confirm_timeout_seconds: Duration = Duration::from_secs(60) => seconds(1..=86_400);

@@ -89,7 +89,7 @@ async fn a_failure_stays_visible_after_the_agent_has_returned() {
 }
 
 #[tokio::test]
-async fn a_quarantine_leads_to_the_agents_that_failed() {
+async fn a_blocked_revision_leads_to_the_agents_that_failed() {
     let (app, old, _) = running_fleet().await;
     let (new, _) = assign(&app, "a: 2\n").await;
     for number in 1..=3 {
@@ -97,10 +97,10 @@ async fn a_quarantine_leads_to_the_agents_that_failed() {
         app.report_config(uid(number), &old, ConfigStatus::Applied, "");
     }
     app.plan_rollouts();
-    assert_eq!(concerned(&app, "quarantined").await, Some(vec![1, 2, 3]));
-    assert_eq!(rollout_history(&app, 4).await, json!(["quarantined", 1, 2]));
+    assert_eq!(concerned(&app, "revision_blocked").await, Some(vec![1, 2, 3]));
+    assert_eq!(rollout_history(&app, 4).await, json!(["revision_blocked", 1, 2]));
     assert_eq!(app.write(Method::POST, "/groups/prod/revert").send().await.ok(200)["failed"], 0);
-    assert_eq!(concerned(&app, "quarantined").await, None);
+    assert_eq!(concerned(&app, "revision_blocked").await, None);
     assert_eq!(rollout_history(&app, 4).await, json!(["current", 1, null]));
 }
 
@@ -136,7 +136,7 @@ async fn agents_without_a_rollback_target_are_stranded_until_they_get_another_ve
 }
 
 #[tokio::test]
-async fn nothing_is_withheld_from_an_agent_that_is_stranded_on_a_quarantined_version() {
+async fn nothing_is_withheld_from_an_agent_that_is_stranded_on_a_blocked_version() {
     let app = TestApp::new();
     let agents = [1, 2, 3].map(|number| app.add_agent(number, &[("env", "prod")]));
     let (hash, _) = assign(&app, "a: 1\n").await;
@@ -144,7 +144,7 @@ async fn nothing_is_withheld_from_an_agent_that_is_stranded_on_a_quarantined_ver
         app.report_config(agent, &hash, ConfigStatus::Failed, "no such receiver");
     }
     app.plan_rollouts();
-    assert_eq!(rollout_history(&app, 1).await, json!(["quarantined", null, null]));
+    assert_eq!(rollout_history(&app, 1).await, json!(["revision_blocked", null, null]));
     let agent = app.get(&format!("/agents/{}", uid(1))).await.ok(200);
     assert!(agent["config"]["hint"].to_string().contains("keeps the blocked revision"), "{agent}");
 }

@@ -199,12 +199,12 @@ fn condition_hint(
             ));
         }
         ConfigCondition::Failed => return Cow::Owned(failure_hint(record, desired, error)),
-        ConfigCondition::Quarantined if withheld(record, desired).is_none() => {
+        ConfigCondition::RevisionBlocked if withheld(record, desired).is_none() => {
             return Cow::Owned(format!(
                 "the agent keeps the blocked revision of {group}, because it has no earlier one: assign a working version"
             ));
         }
-        ConfigCondition::Quarantined => {
+        ConfigCondition::RevisionBlocked => {
             return Cow::Owned(format!(
                 "a gate has blocked the revision of {group}, for all agents or for this agent's team: assign a \
                  corrected version, or run `ampora rollouts rollback {group}` or `ampora rollouts retry {group}`"

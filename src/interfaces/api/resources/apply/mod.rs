@@ -81,7 +81,7 @@ pub(super) fn routes() -> Vec<Route> {
                 Code::SecretMissing,
                 Code::VariablesMissing,
                 Code::VersionNotFound,
-                Code::VersionQuarantined,
+                Code::RevisionBlocked,
             ]),
     ]
 }

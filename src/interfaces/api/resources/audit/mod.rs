@@ -83,7 +83,7 @@ impl AuditFilter {
     fn matches(&self, record: &AuditRecord) -> bool {
         let accepts = |wanted: &Option<String>, text: &str| wanted.as_deref().is_none_or(|w| w == text);
         accepts(&self.actor, &record.actor)
-            && accepts(&self.action, &record.action)
+            && (accepts(&self.action, &record.action) || accepts(&self.action, record.current_action()))
             && accepts(&self.target, &record.target)
             && self.since.is_none_or(|since| record.at >= since)
             && self.until.is_none_or(|until| record.at < until)

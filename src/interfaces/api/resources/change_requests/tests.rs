@@ -112,7 +112,7 @@ impl Site {
 
     /// Returns the rows that decide what agents run.
     fn managed_rows(&self) -> Vec<(RowKey, Row)> {
-        let names = ["agents", "configurations", "groups", "quarantines", "rollouts", "secrets", "secret_values"];
+        let names = ["agents", "configurations", "groups", "blocked_revisions", "rollouts", "secrets", "secret_values"];
         self.app.memory.view().fleet.rows().filter(|(key, _)| names.contains(&key.kind().name)).collect()
     }
 

@@ -43,7 +43,7 @@ pub(super) fn route() -> Route {
             Code::SecretHost,
             Code::SecretMissing,
             Code::VariablesMissing,
-            Code::VersionQuarantined,
+            Code::RevisionBlocked,
         ])
 }
 

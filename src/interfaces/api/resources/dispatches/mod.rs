@@ -58,7 +58,7 @@ fn routes() -> Vec<Route> {
                  `failed` delivery if it is a selector. A dispatch that matches no agent is `done` \
                  immediately. `agents` and `filter` skip agents that are not connected or lack the \
                  capability. A restart of more than ten agents runs in batches, and stops when \
-                 `rollout.quarantine_failures` agents are not healthy again in time.",
+                 `rollout.block_after_failures` agents are not healthy again in time.",
             )
             .example(json!({
                 "action": {"restart": {}},

@@ -195,7 +195,7 @@ impl BatchBuilder<'_> {
         });
         let mut names = new.changed_groups(old);
         names.extend(recounted.map(|record| Arc::clone(&record.group)));
-        // Rollouts and quarantines outlive their group, whose deletion must not be reported again.
+        // Rollouts and blocked revisions outlive their group, whose deletion must not be reported again.
         names.retain(|name| old.group(name).or(new.group(name)).is_some());
         names.sort();
         names.dedup();

@@ -1,9 +1,9 @@
-//! The requests that change one group: put, delete, revert and lift.
+//! The requests that change one group: put, delete, revert and retry.
 
 use std::sync::Arc;
 
 use ampora_api_types::changes::ChangeQuery;
-use ampora_api_types::groups::{self as rest, DeleteDryRun, Lift, PutGroup, RevertQuery};
+use ampora_api_types::groups::{self as rest, DeleteDryRun, PutGroup, RetryGroup, RevertQuery};
 use ampora_changes::collectors;
 use ampora_changes::groups::{parse_version, to_edit};
 use ampora_changes::names::validate_name;
@@ -76,15 +76,15 @@ pub(super) async fn delete(
     })
 }
 
-/// `POST /groups/{name}/quarantine/lift`: allows the quarantined and withdrawn releases of a group again.
-pub(super) async fn lift(
+/// `POST /groups/{name}/retry`: allows the blocked and withdrawn releases of a group again.
+pub(super) async fn retry(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<Response, NotApplied> {
-    let Lift { expected_drop } = if write.body.is_empty() { Lift::default() } else { write.json()? };
-    let edit = Edit::Lift { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)? };
+    let RetryGroup { expected_drop } = if write.body.is_empty() { RetryGroup::default() } else { write.json()? };
+    let edit = Edit::RetryGroup { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)? };
     let request = RequestedChange::new(vec![edit], &query)?.expecting(expected_drop)?;
     Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
 }

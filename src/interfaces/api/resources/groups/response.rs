@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::groups::{self as rest, GroupVersion, GroupWindow, Quarantine, RunningVersion};
+use ampora_api_types::groups::{self as rest, GroupVersion, GroupWindow, RunningVersion};
 use ampora_changes::approval::approval_name;
 use ampora_changes::groups::{group_revision, pace_name, telemetry_name};
 use ampora_changes::members::MemberCounts;
 use ampora_changes::parts::parts_body;
 use ampora_changes::sources::ownership;
-use ampora_fleet::records::{Group, ObjectKind, Quarantined, ReleaseRef, Role, Rollout, RolloutPlan, Variables};
+use ampora_fleet::records::{BlockedRevision, Group, ObjectKind, ReleaseRef, Role, Rollout, RolloutPlan, Variables};
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::phase;
 use ampora_time::timestamp::rfc3339;
@@ -17,7 +17,7 @@ use crate::resources::rollouts::plan_body;
 
 /// Builds the representation of a group from its record and counts, as `role` may see it.
 pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, role: Role) -> rest::Group {
-    let quarantined = fleet.quarantines(&group.name);
+    let blocked_revisions = fleet.blocked_revisions(&group.name);
     let latest = group.rollout.and_then(|id| fleet.rollout(id));
     let of_assigned =
         latest.filter(|latest| group.assigned.as_ref().is_some_and(|assigned| assigned.id == latest.to.id));
@@ -49,8 +49,8 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         plan: group.plan.as_deref().map(plan_body),
         previous: group.previous.as_ref().map(revision),
         priority: group.priority,
-        quarantined: quarantined.last().map(|quarantine| quarantine_body(quarantine, revision(&quarantine.release))),
-        quarantined_hashes: quarantined.iter().map(|quarantine| quarantine.release.hash.to_string()).collect(),
+        blocked: blocked_revisions.last().map(|blocked| blocked_revision_body(blocked, revision(&blocked.release))),
+        blocked_hashes: blocked_revisions.iter().map(|blocked| blocked.release.hash.to_string()).collect(),
         revision: group.revision,
         revision_number: target.revision_number,
         revision_summary: target.revision_summary,
@@ -114,17 +114,17 @@ fn current_batch(rollout: &Rollout) -> Option<GroupWindow> {
     })
 }
 
-fn quarantine_body(quarantine: &Quarantined, version: GroupVersion) -> Quarantine {
-    Quarantine {
-        agents: quarantine.failures,
+fn blocked_revision_body(blocked: &BlockedRevision, version: GroupVersion) -> rest::BlockedRevision {
+    rest::BlockedRevision {
+        agents: blocked.failures,
         hash: version.hash,
-        message: ampora_redact::text(&quarantine.message).into_owned(),
+        message: ampora_redact::text(&blocked.message).into_owned(),
         name: version.name,
         parts: version.parts,
-        reason: ampora_redact::text(&quarantine.reason()).into_owned(),
-        reason_shortened: quarantine.is_reason_shortened(),
+        reason: ampora_redact::text(&blocked.reason()).into_owned(),
+        reason_shortened: blocked.is_reason_shortened(),
         revision_number: version.revision_number,
-        since: rfc3339(quarantine.since),
+        since: rfc3339(blocked.since),
         version: version.version,
     }
 }

@@ -89,8 +89,8 @@ fn revision_body(fleet: &Fleet, group: &Group, revision: &Revision, rollouts: &[
         outcome: latest.map(|rollout| phase::state(rollout)),
         rollout: latest.map(|rollout| rollout.id.to_string()),
         blocked: fleet
-            .quarantine(&group.name, release.id)
-            .map(|quarantine| ampora_redact::text(&quarantine.reason()).into_owned()),
+            .blocked_revision(&group.name, release.id)
+            .map(|blocked| ampora_redact::text(&blocked.reason()).into_owned()),
         current: fleet.target_release(group).is_some_and(|target| target.id == release.id),
         unavailable: fleet.check_available(revision).err().map(|rejection| rejection.to_string()),
         configuration: group_revision(fleet, &group.name, release),

@@ -1,7 +1,7 @@
 //! The routes of `/groups`.
 
 use ampora_api_types::groups::{
-    DELETE_GROUP, DeleteDryRun, LIFT_QUARANTINE, LIST_COMBINATIONS, LIST_GROUPS, PUT_GROUP, REVERT_GROUP, SHOW_GROUP,
+    DELETE_GROUP, DeleteDryRun, LIST_COMBINATIONS, LIST_GROUPS, PUT_GROUP, RETRY_GROUP, REVERT_GROUP, SHOW_GROUP,
 };
 use serde_json::json;
 
@@ -82,7 +82,7 @@ fn combinations_route() -> Route {
 /// Returns the routes that retry or revert a failed change.
 fn rollback_routes() -> Vec<Route> {
     vec![
-        describe_change(Route::change(LIFT_QUARANTINE, change::lift))
+        describe_change(Route::change(RETRY_GROUP, change::retry))
             .optional_body()
             .example(json!({"expected_drop": {"logs": 90}}))
             .description(
@@ -92,7 +92,7 @@ fn rollback_routes() -> Vec<Route> {
             .returns(200, "The updated group, or a preview with `dry_run`")
             .optional_response_header("ETag", ETAG_DESCRIPTION)
             .with_approval()
-            .errors(&[Code::NothingQuarantined, Code::SecretHost]),
+            .errors(&[Code::NothingBlocked, Code::SecretHost]),
         describe_change(Route::change(REVERT_GROUP, change::revert))
             .description(
                 "Rolls the open rollout back, or returns all agents to the previous release at once. Plans and \
@@ -125,6 +125,6 @@ fn describe_change(route: Route) -> Route {
         Code::RolloutOpen,
         Code::StageEmpty,
         Code::ValidationFailed,
-        Code::VersionQuarantined,
+        Code::RevisionBlocked,
     ])
 }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::http::settings::Settings;
 use crate::testing::{TestApp, TestResponse};
 
+mod blocked_parts;
 mod changes;
 mod components;
 mod content;
@@ -14,7 +15,6 @@ mod kinds;
 mod merging;
 mod parts;
 mod plans;
-mod quarantined_parts;
 mod revisions;
 mod settings;
 mod temporary_parts;
@@ -63,8 +63,8 @@ async fn group_has_all_fields_and_current_counts() {
         "disconnected": 0,
         "confirmed": 1,
         "failed": 1,
-        "quarantined": null,
-        "quarantined_hashes": [],
+        "blocked": null,
+        "blocked_hashes": [],
         "rollout": rollouts["items"][0]["id"],
         "rollout_state": rollouts["items"][0]["state"],
         "running": [{"name": "edge", "version": 1, "hash": hash, "revision_number": 1, "agents": 1}],

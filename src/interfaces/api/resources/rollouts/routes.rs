@@ -93,7 +93,7 @@ fn start_route() -> Route {
             Code::SecretMissing,
             Code::VariablesMissing,
             Code::VersionNotFound,
-            Code::VersionQuarantined,
+            Code::RevisionBlocked,
         ])
 }
 

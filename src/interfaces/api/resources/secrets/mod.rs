@@ -52,7 +52,7 @@ const PUT_ERRORS: &[Code] = &[
     Code::StageEmpty,
     Code::TooManyAffected,
     Code::ValidationFailed,
-    Code::VersionQuarantined,
+    Code::RevisionBlocked,
 ];
 
 fn routes() -> Vec<Route> {
@@ -184,7 +184,7 @@ type Users<'a> = BTreeMap<(Option<&'a Arc<str>>, &'a Arc<str>), BTreeMap<&'a Arc
 fn users(fleet: &Fleet) -> Users<'_> {
     let mut users = Users::new();
     for (group, release) in fleet.releases_in_use() {
-        let is_offered = fleet.quarantine(group, release.id).is_none();
+        let is_offered = fleet.blocked_revision(group, release.id).is_none();
         for (name, value) in release.secrets() {
             let offered = if is_offered { value.and_then(|id| fleet.secret_value(id)) } else { None };
             let version = offered.map(|stored| stored.version);

@@ -144,7 +144,7 @@ async fn a_new_value_that_fails_on_the_canary_reaches_no_other_agent() {
     (0..3).for_each(|_| app.plan_rollouts());
     assert_eq!(values(), [[1], [1]]);
 
-    // The quarantine concerns the value, so the next one gets its chance.
+    // The revision is blocked only with that value, so the next one gets its chance.
     app.answer_offers(&[canary], ConfigStatus::Applied, "");
     app.plan_rollouts();
     put(&app, "", json!({"value": "third value"})).await.ok(200);

@@ -109,7 +109,7 @@ fn code_of(code: AlertCode) -> ConcernCode {
         AlertCode::NoCapability => ConcernCode::NoCapability,
         AlertCode::Held => ConcernCode::Held,
         AlertCode::CannotRender => ConcernCode::CannotRender,
-        AlertCode::RevisionBlocked | AlertCode::TeamsLeftOut => ConcernCode::Quarantined,
+        AlertCode::RevisionBlocked | AlertCode::TeamsLeftOut => ConcernCode::RevisionBlocked,
         AlertCode::AgentsStale => ConcernCode::Silent,
     }
 }

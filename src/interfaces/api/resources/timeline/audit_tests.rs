@@ -26,11 +26,11 @@ async fn put_group(app: &TestApp, body: &Value) {
     assert!(put.send().await.status.is_success());
 }
 
-/// Creates a group whose version is quarantined after it failed on the only member.
-async fn app_with_quarantine() -> TestApp {
+/// Creates a group whose version is blocked after it failed on the only member.
+async fn app_with_blocked_revision() -> TestApp {
     let app = TestApp::new();
     app.apply(Proposal::PutRolloutRules(PutRolloutRules {
-        rules: RolloutRules { quarantine_failures: 1, ..RolloutRules::default() },
+        rules: RolloutRules { block_after_failures: 1, ..RolloutRules::default() },
     }));
     let uid = app.add_agent(1, &[("env", "prod")]);
     let version = app.upload_version("edge", "a: 1\n").await;
@@ -45,8 +45,8 @@ async fn app_with_quarantine() -> TestApp {
 
 #[tokio::test]
 async fn changes_and_events_are_listed_in_one_order() {
-    let app = app_with_quarantine().await;
-    let all_actions = ["group.quarantine", "group.put", "group.put", "version.create"];
+    let app = app_with_blocked_revision().await;
+    let all_actions = ["group.block", "group.put", "group.put", "version.create"];
     assert_eq!(actions(&app, "").await, all_actions);
     assert_eq!(actions(&app, "?kind=rollout").await, &all_actions[..1]);
     assert_eq!(actions(&app, "?kind=change").await, &all_actions[1..]);
@@ -67,9 +67,9 @@ async fn changes_and_events_are_listed_in_one_order() {
 
 #[tokio::test]
 async fn a_blocked_revision_is_a_warning_without_an_author() {
-    let app = app_with_quarantine().await;
+    let app = app_with_blocked_revision().await;
     let event = items(&app, "viewer", "/timeline?group=prod").await.remove(0);
-    assert_eq!([&event["action"], &event["severity"]], ["group.quarantine", "warning"]);
+    assert_eq!([&event["action"], &event["severity"]], ["group.block", "warning"]);
     assert_eq!(event["title"], "A gate has blocked prod revision 1");
     assert!(event["detail"].as_str().unwrap().contains("1 agent failed"), "{event}");
     assert_eq!(event["by"], Value::Null);
@@ -77,7 +77,7 @@ async fn a_blocked_revision_is_a_warning_without_an_author() {
 
 #[tokio::test]
 async fn secrets_are_redacted_and_only_the_audit_has_states_and_addresses() {
-    let app = app_with_quarantine().await;
+    let app = app_with_blocked_revision().await;
     app.record_incidents();
     app.set_group("lab", json!({"selector": "env=lab"})).await;
     app.set_group("lab", json!({"selector": "env=test"})).await;

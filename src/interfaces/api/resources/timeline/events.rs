@@ -51,7 +51,7 @@ fn kind_of(action: AuditAction) -> EventKind {
         | AgentReadRaw | ConfigurationReadRaw | SnapshotRead => EventKind::Access,
         RolloutAdvance | RolloutCancel | RolloutPause | RolloutReplace | RolloutResume | RolloutRollback
         | RolloutTakeOver | RolloutFailed | RolloutGatePaused | RolloutRolledBack | RolloutStageOpened
-        | RolloutSucceeded | RolloutTeamStopped | GroupQuarantine | PartExpired | PartFailed => EventKind::Rollout,
+        | RolloutSucceeded | RolloutTeamStopped | GroupBlock | PartExpired | PartFailed => EventKind::Rollout,
         AgentForget | AgentLabel | AgentResetCredential | AgentRevoke | AgentStreamLogs | DispatchCancel
         | DispatchCreate => EventKind::Agent,
         NodeDemote | NodeJoin | NodePromote | NodeRemove | NodeDown | NodeUp | LeaderTransfer | ClusterRecover
@@ -68,7 +68,7 @@ fn severity_of(action: AuditAction) -> Option<EventSeverity> {
     use AuditAction::*;
     match action {
         NodeDown | RolloutFailed => Some(EventSeverity::Error),
-        ChangePolicies | GroupQuarantine | PartFailed | RolloutGatePaused | RolloutRolledBack | RolloutTeamStopped => {
+        ChangePolicies | GroupBlock | PartFailed | RolloutGatePaused | RolloutRolledBack | RolloutTeamStopped => {
             Some(EventSeverity::Warning)
         }
         RolloutStageOpened => Some(EventSeverity::Progress),
@@ -86,11 +86,11 @@ fn about_revision(action: AuditAction, record: &AuditRecord, reason: Option<&str
         AuditAction::GroupPut | AuditAction::RolloutStart if record.subject.revision_created_by.is_some() => "Created",
         AuditAction::GroupPut | AuditAction::RolloutStart => "Assigned",
         AuditAction::GroupRevert | AuditAction::RolloutRollback => "Rolled back to",
-        AuditAction::GroupLift => "Retried",
+        AuditAction::GroupRetry => "Retried",
         AuditAction::RolloutPause => "Paused",
         AuditAction::RolloutResume => "Resumed",
         AuditAction::RolloutAdvance => "Advanced",
-        AuditAction::GroupQuarantine => "A gate has blocked",
+        AuditAction::GroupBlock => "A gate has blocked",
         AuditAction::RolloutGatePaused => "A gate has paused",
         AuditAction::RolloutTeamStopped => "A gate has kept a team from",
         AuditAction::RolloutSucceeded => "The rollout has succeeded with",
@@ -113,7 +113,7 @@ fn about_revision(action: AuditAction, record: &AuditRecord, reason: Option<&str
 fn about_record(record: &AuditRecord, after: &Value, reason: Option<&str>, has_actor: bool) -> Wording {
     let agent_name = record.subject.agent_name.as_deref().filter(|name| !name.is_empty()).map(ampora_redact::text);
     let mut title = sentence::of(&RecordFacts {
-        action: &record.action,
+        action: record.current_action(),
         target: &ampora_redact::text(&record.target),
         agent_name: agent_name.as_deref(),
         before: &redacted_state(&record.before),
@@ -122,7 +122,7 @@ fn about_record(record: &AuditRecord, after: &Value, reason: Option<&str>, has_a
     if has_actor && let Some(first_letter) = title.get_mut(..1) {
         first_letter.make_ascii_uppercase();
     }
-    if AuditAction::named(&record.action) == Some(AuditAction::DispatchCreate) {
+    if AuditAction::named(record.current_action()) == Some(AuditAction::DispatchCreate) {
         // `ampora timeline ID` shows the result for each agent.
         title = format!("{title} (id {})", record.target);
     }
@@ -138,7 +138,7 @@ fn redacted_state(json: &str) -> Value {
 
 /// Returns the event of a record, unless the record only holds the comment that the others of its change carry too.
 pub(super) fn of_record(record: &AuditRecord, is_for_team: bool) -> Option<TimelineEvent> {
-    let action = AuditAction::named(&record.action);
+    let action = AuditAction::named(record.current_action());
     if action == Some(AuditAction::ChangeComment) {
         return None;
     }
@@ -164,7 +164,7 @@ pub(super) fn of_record(record: &AuditRecord, is_for_team: bool) -> Option<Timel
         rollout: subject.rollout.map(|id| id.to_string()),
         change_request: subject.change_request.map(|id| id.to_string()),
         version: subject.version.clone().map(|(name, version)| SavedVersion { name, version }),
-        ..new_event(record.seq.to_string(), rfc3339(record.at), kind, Arc::clone(&record.action), wording)
+        ..new_event(record.seq.to_string(), rfc3339(record.at), kind, Arc::clone(record.current_action()), wording)
     })
 }
 

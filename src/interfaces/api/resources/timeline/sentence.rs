@@ -39,7 +39,7 @@ pub(super) fn of(facts: &RecordFacts<'_>) -> String {
         None => Some(format!("{} {target}", facts.action.replace(['.', '_'], " "))),
         Some(AuditAction::GroupPut) => group_change(before, after, target),
         Some(AuditAction::GroupRevert) => assigned_version(after).map(|to| format!("rolled {target} back to {to}")),
-        Some(AuditAction::GroupQuarantine) => {
+        Some(AuditAction::GroupBlock) => {
             assigned_version(before).map(|version| format!("{version} was blocked in {target}"))
         }
         Some(AuditAction::RolloutStart) => {
@@ -114,7 +114,7 @@ mod tests {
             ("group.put", json!({}), json!({"plan": {}}), "changed the rollout plan of prod"),
             ("group.put", json!({}), json!({"temporary_parts": [{}]}), "changed the temporary parts of prod"),
             ("group.put", Value::Null, runs(2), "created group prod"),
-            ("group.quarantine", runs(2), Value::Null, "edge@2 was blocked in prod"),
+            ("group.block", runs(2), Value::Null, "edge@2 was blocked in prod"),
             ("token.delete", json!({"name": "ci"}), Value::Null, "revoked API token ci"),
             ("dispatch.create", Value::Null, restart, "sent a restart to 2 agents"),
         ] {

@@ -80,7 +80,7 @@ pub(super) fn config_state_text(config: &AgentConfig) -> String {
         return format!("{}: {}", spaced(config.state), spaced(&config.why));
     };
     // A blocked revision that is not withheld is one that the agent has.
-    let is_stranded = why == ConfigCondition::Quarantined && config.withheld.is_none();
+    let is_stranded = why == ConfigCondition::RevisionBlocked && config.withheld.is_none();
     let state = config.state;
     let reason = match why {
         _ if is_stranded => "cannot leave a blocked revision",
@@ -93,7 +93,7 @@ pub(super) fn config_state_text(config: &AgentConfig) -> String {
         ConfigCondition::Applying => "has not answered yet",
         ConfigCondition::Downloading => "downloading a collector",
         ConfigCondition::Offline => "offline",
-        ConfigCondition::Quarantined => "a gate has stopped the new revision",
+        ConfigCondition::RevisionBlocked => "a gate has stopped the new revision",
         ConfigCondition::Held => "waits for a rollout",
         ConfigCondition::CannotRender => "lacks something that its revision needs",
         ConfigCondition::WrongKind => "the files are for another kind of agent",
@@ -168,8 +168,13 @@ pub(super) mod tests {
             (ConfigState::UpToDate, ConfigCondition::Unknown, false, "up to date: cannot confirm"),
             (ConfigState::Unmanaged, ConfigCondition::NoCapability, false, "unmanaged: accepts no configuration"),
             (ConfigState::Updating, ConfigCondition::Waiting, true, "updating: waits for its stage"),
-            (ConfigState::Blocked, ConfigCondition::Quarantined, true, "blocked: a gate has stopped the new revision"),
-            (ConfigState::Failed, ConfigCondition::Quarantined, false, "failed: cannot leave a blocked revision"),
+            (
+                ConfigState::Blocked,
+                ConfigCondition::RevisionBlocked,
+                true,
+                "blocked: a gate has stopped the new revision",
+            ),
+            (ConfigState::Failed, ConfigCondition::RevisionBlocked, false, "failed: cannot leave a blocked revision"),
             (ConfigState::Failed, ConfigCondition::Held, true, "failed: keeps files that were withdrawn"),
         ] {
             let withheld = withheld.clone().filter(|_| is_withheld);

@@ -181,8 +181,8 @@ fn group() -> Group {
         plan: None,
         previous: None,
         priority: 10,
-        quarantined: None,
-        quarantined_hashes: Vec::new(),
+        blocked: None,
+        blocked_hashes: Vec::new(),
         revision: 1,
         revision_number: Some(6),
         revision_summary: None,
@@ -243,10 +243,10 @@ fn details_show_both_versions_during_a_rollout() {
     assert_snapshot!(rendered(DETAILS, &rolling_out()));
 }
 
-/// The output must not suggest that agents run a quarantined version, or count offline agents as connected.
+/// The output must not suggest that agents run a blocked version, or count offline agents as connected.
 #[test]
-fn quarantined_versions_and_offline_agents_are_marked() {
-    let quarantine = Quarantine {
+fn blocked_versions_and_offline_agents_are_marked() {
+    let blocked = BlockedRevision {
         agents: 1,
         hash: "hash3".to_owned(),
         message: "Agent exited unexpectedly\ninvalid keys: timeuot\n".to_owned(),
@@ -258,12 +258,8 @@ fn quarantined_versions_and_offline_agents_are_marked() {
         revision_number: Some(7),
         version: 3,
     };
-    let group = Group {
-        quarantined_hashes: vec![quarantine.hash.clone()],
-        quarantined: Some(quarantine),
-        disconnected: 2,
-        ..rolling_out()
-    };
+    let group =
+        Group { blocked_hashes: vec![blocked.hash.clone()], blocked: Some(blocked), disconnected: 2, ..rolling_out() };
     let list = GroupList { applied_index: 1, r#continue: None, items: vec![group.clone()], incomplete: None };
     assert_snapshot!([rendered(LIST, &list), rendered(DETAILS, &group)].join("\n\n"));
 }

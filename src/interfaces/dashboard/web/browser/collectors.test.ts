@@ -17,7 +17,7 @@ let node: AmporaNode
 beforeAll(async () => {
   node = await AmporaNode.serve([
     'opamp.auth=token',
-    'rollout.quarantine_failures=1',
+    'rollout.block_after_failures=1',
     'rollout.confirm_timeout_seconds=600',
   ])
 })

@@ -10,7 +10,7 @@ const NEXT_WEEK = new Date(Date.now() + 7 * 86_400_000).toISOString()
 
 let node: AmporaNode
 beforeAll(async () => {
-  node = await AmporaNode.serve(['rollout.quarantine_failures=2', 'rollout.confirm_timeout_seconds=86400'])
+  node = await AmporaNode.serve(['rollout.block_after_failures=2', 'rollout.confirm_timeout_seconds=86400'])
   await node.simulate('canary', 1, '--label=ring=0')
   await node.simulate('early', 2, '--label=ring=1', '--profile=refusing')
   await node.simulate('web', 4)

@@ -232,7 +232,7 @@ fn during_an_outage_of_kafka_no_queue_is_discarded_unasked_and_no_version_is_bla
     thread::sleep(SHORT.apply_timeout + Duration::from_secs(60));
     let rollout = node.rollout(&id);
     assert_eq!((&rollout.state, rollout.counts.failed), (&RolloutState::Running, 0), "{rollout:#?}");
-    assert!(node.group(GROUP).quarantined.is_none());
+    assert!(node.group(GROUP).blocked.is_none());
 
     let _broker = start_service(Pipeline::Kafka, site);
     trials.assert_passes(&id, "Kafka is back", &[DataVerdict::Ok]);

@@ -190,7 +190,7 @@ fn an_agent_that_takes_an_earlier_failure_back_has_time_to_become_healthy() {
         log.report_health(1, false);
         log.fail_offer(1, 2);
         log.step(STOP);
-        log.change(lift()).unwrap();
+        log.change(retry()).unwrap();
         log.step(OPEN);
         log.record_offer(1, 2);
         let health = Health::new(false, "", error);

@@ -40,7 +40,7 @@ fn an_invited_cluster_can_only_start_and_steer_its_own_rollouts() {
     let mut log = invited(Grant::Rollouts);
     let widened = PutGroup { selector: Some(selector("*")), ..start(2, None) };
     for edit in
-        [Edit::PutGroup(put(2)), Edit::PutGroup(widened), delete_group("g"), revert(None), lift(), Edit::PauseAll]
+        [Edit::PutGroup(put(2)), Edit::PutGroup(widened), delete_group("g"), revert(None), retry(), Edit::PauseAll]
     {
         assert_eq!(log.change(by_us(edit)), not_granted);
     }

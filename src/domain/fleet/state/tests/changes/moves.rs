@@ -51,12 +51,12 @@ fn arrivals_restart_a_rollout_but_end_neither_its_pause_nor_its_slow_start() {
 }
 
 #[test]
-fn agents_cannot_be_moved_into_a_rollout_of_their_quarantined_release() {
+fn agents_cannot_be_moved_into_a_rollout_of_their_blocked_release() {
     let mut log = with_second_group();
     log.assign(2, Pace::SlowStart);
     log.step(STOP);
     log.put(create("h", "team=h", 2)).unwrap();
-    assert_eq!(widen(&mut log, 2), Err(Rejection::VersionQuarantined("h".into())));
+    assert_eq!(widen(&mut log, 2), Err(Rejection::RevisionBlocked("h".into())));
     log.step(Step::Settle);
     log.step(Step::End);
     widen(&mut log, 2).unwrap();

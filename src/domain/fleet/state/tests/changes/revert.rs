@@ -27,9 +27,9 @@ fn going_further_back_keeps_the_first_release_withdrawn() {
         log.change(revert(Some(1))).unwrap();
         assert_eq!((log.desired(), log.group().withdrawn), ([1; 4], Some(declared)));
         assert_nothing_to_revert(&mut log, Some(1));
-        let mut lifted = log.clone();
-        lifted.change(lift()).unwrap();
-        assert_eq!((lifted.desired(), lifted.group().withdrawn), ([1; 4], None));
+        let mut retried = log.clone();
+        retried.change(retry()).unwrap();
+        assert_eq!((retried.desired(), retried.group().withdrawn), ([1; 4], None));
         log.change(revert(Some(3))).unwrap();
         assert_ne!(log.group().withdrawn, Some(declared));
         log.assign(2, Pace::SlowStart);

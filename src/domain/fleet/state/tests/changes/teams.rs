@@ -267,13 +267,13 @@ fn an_agent_has_foreign_files_until_it_runs_a_release_of_its_new_team() {
 }
 
 #[test]
-fn a_group_inherits_no_quarantine_from_a_group_of_another_team() {
+fn a_group_inherits_no_blocked_revision_from_a_group_of_another_team() {
     let mut log = Log::with_teams();
     log.as_team("web", Edit::PutGroup(PutGroup { pace: Some(Pace::SlowStart), ..own_group("web", 3) })).unwrap();
     let open = Step::Open { threshold: u64::MAX, named: Vec::new(), size: 1 };
     assert!(log.step(open) && log.step(Step::Stop { gate: Gate::Failed, agents: 1 }) && log.step(Step::End));
     log.as_team("web", delete_group("web")).unwrap();
-    assert_eq!(log.fleet.quarantines("web").len(), 1);
+    assert_eq!(log.fleet.blocked_revisions("web").len(), 1);
     log.as_team("pay", Edit::PutGroup(own_group("web", 3))).unwrap();
-    assert!(log.fleet.quarantines("web").is_empty());
+    assert!(log.fleet.blocked_revisions("web").is_empty());
 }

@@ -50,26 +50,26 @@ fn a_revert_switches_telemetry_back() {
 }
 
 #[test]
-fn a_switch_does_not_offer_quarantined_files_again() {
+fn a_switch_does_not_offer_blocked_files_again() {
     let mut log = Log::in_canary_stage(GateAction::RollBack);
     log.fail_offer(1, 2);
     assert!(log.step(STOP));
-    assert_eq!(log.quarantined("g"), [2]);
+    assert_eq!(log.blocked_versions("g"), [2]);
     log.put(switch_on()).unwrap();
     assert_eq!((log.newest().to.version, log.newest().to.telemetry), (1, true));
     log.put(PutGroup { assign: put(2).assign, ..switch_on() }).unwrap();
-    assert!(log.fleet.assigned_quarantine(log.group()).is_some());
+    assert!(log.fleet.blocked_assignment(log.group()).is_some());
     assert_eq!(log.newest().to.version, 1);
 }
 
 #[test]
-fn a_switch_that_fails_does_not_quarantine_the_files() {
+fn a_switch_that_fails_does_not_block_the_files() {
     let mut log = Log::switching();
     log.report_status(1, 1, ConfigStatus::Failed);
     assert!(log.step(STOP));
     let Rollout { from, to, .. } = log.newest();
-    assert!(log.fleet.quarantine("g", to.id).is_some());
-    assert!(log.fleet.quarantine("g", from.unwrap().id).is_none());
+    assert!(log.fleet.blocked_revision("g", to.id).is_some());
+    assert!(log.fleet.blocked_revision("g", from.unwrap().id).is_none());
 }
 
 #[test]

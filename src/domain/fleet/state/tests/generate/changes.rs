@@ -122,7 +122,7 @@ fn edit() -> impl Strategy<Value = Edit> {
         8 => put_group().prop_map(Edit::PutGroup),
         1 => (name(), revision()).prop_map(|(name, revision)| Edit::DeleteGroup { name, revision }),
         2 => (name(), revision(), option::of(assign())).prop_map(|(name, revision, to)| Edit::Revert { name, revision, to }),
-        2 => (name(), revision()).prop_map(|(name, revision)| Edit::Lift { name, revision }),
+        2 => (name(), revision()).prop_map(|(name, revision)| Edit::RetryGroup { name, revision }),
         3 => (number(), command).prop_map(|(id, command)| Edit::Steer { rollout: RolloutId(id), command }),
         1 => Just(Edit::PauseAll),
         2 => (name(), any::<[Option<bool>; 2]>()).prop_map(|(name, [volume, samples])| {
@@ -227,8 +227,8 @@ pub(in crate::state::tests) fn rollouts() -> impl Strategy<Value = Proposal> {
     prop_oneof![
         8 => vec(one_move, 1..3).prop_map(|moves| MoveRollouts { moves }.into()),
         3 => (vec(ended, 0..2), agents()).prop_map(|(ended, agents)| MoveOverlays { ended, agents }.into()),
-        1 => (0..3_u32, number()).prop_map(|(quarantine_failures, confirm_timeout_ms)| {
-            PutRolloutRules { rules: RolloutRules { quarantine_failures, confirm_timeout_ms } }.into()
+        1 => (0..3_u32, number()).prop_map(|(block_after_failures, confirm_timeout_ms)| {
+            PutRolloutRules { rules: RolloutRules { block_after_failures, confirm_timeout_ms } }.into()
         }),
     ]
     .boxed()

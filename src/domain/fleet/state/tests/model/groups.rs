@@ -24,13 +24,13 @@ pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
             let group = after.group(&rollout.group).unwrap();
             assert_eq!(after.target_release(group).map(|target| target.id), Some(rollout.to.id), "{rollout:?}");
             assert_eq!(group.rollout, Some(rollout.id));
-            assert_eq!(after.quarantine(&group.name, rollout.to.id), None);
+            assert_eq!(after.blocked_revision(&group.name, rollout.to.id), None);
             assert!(rollout.from.iter().all(|from| after.release(from.id).is_some()), "the way back is lost");
         }
     }
 }
 
-/// An agent is offered only releases that can be rendered. A group gives out none that is quarantined, unless it had
+/// An agent is offered only releases that can be rendered. A group gives out none that is blocked, unless it had
 /// settled there before. Any other release comes from a rollout that is under way.
 fn check_offers(fleet: &Fleet) {
     for agent in fleet.agents(None) {
@@ -38,13 +38,13 @@ fn check_offers(fleet: &Fleet) {
         assert!(fleet.release(release.id).is_some() && agent.can_render(&release), "{agent:?}");
         if let Some(group) = group.filter(|_| basis != Basis::Kept) {
             let is_settled = group.settled.as_ref().is_some_and(|settled| settled.id == release.id);
-            assert!(is_settled || fleet.quarantine(&group.name, release.id).is_none(), "{agent:?}");
+            assert!(is_settled || fleet.blocked_revision(&group.name, release.id).is_none(), "{agent:?}");
             assert!(is_settled || matches!(basis, Basis::Rollout(id) if fleet.rollout(id).unwrap().is_under_way()));
         }
     }
 }
 
-/// A group can render the releases that it offers, and one that has not settled is rolled out or quarantined.
+/// A group can render the releases that it offers, and one that has not settled is rolled out or blocked.
 fn check_releases(fleet: &Fleet, group: &Group) {
     for release in group.assigned.iter().chain(&group.settled) {
         assert!(fleet.release(release.id).is_some(), "{group:?}");
@@ -56,7 +56,7 @@ fn check_releases(fleet: &Fleet, group: &Group) {
     assert!(group.previous.iter().all(|previous| fleet.releases.get(&previous.id).is_some()), "{group:?}");
     assert!(group.assigned.is_some() || group.settled.is_none(), "{group:?}");
     let is_rolled_out = fleet.open_rollout(&group.name).is_some_and(|open| open.is_under_way());
-    assert!(group.next().is_none() || is_rolled_out || fleet.assigned_quarantine(group).is_some(), "{group:?}");
+    assert!(group.next().is_none() || is_rolled_out || fleet.blocked_assignment(group).is_some(), "{group:?}");
 }
 
 /// Returns `true` if the group differs only in the fields that its rollouts change.

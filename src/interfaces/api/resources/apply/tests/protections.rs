@@ -89,7 +89,7 @@ async fn losing_a_group_counts_toward_the_limit() {
 }
 
 #[tokio::test]
-async fn a_reverted_release_is_skipped_until_it_is_lifted_even_under_a_new_name() {
+async fn a_reverted_release_is_skipped_until_it_is_retried_even_under_a_new_name() {
     let (app, agents, mut body) = updated_app().await;
     app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
     assert!(skipped_reason(&app, &body, "prod").await.contains("edge@2 was rolled back"));
@@ -97,7 +97,7 @@ async fn a_reverted_release_is_skipped_until_it_is_lifted_even_under_a_new_name(
     assert_eq!(apply(&app, "", &body).await.ok(200)["skipped"][0]["group"], "live");
     skipped_reason(&app, &body, "live").await;
     assert_eq!(app.desired_version(agents[0]).unwrap(), "edge@1");
-    app.write(Method::POST, "/groups/live/quarantine/lift").send().await.ok(200);
+    app.write(Method::POST, "/groups/live/retry").send().await.ok(200);
     assert_eq!(apply(&app, "", &body).await.ok(200)["effect"]["starts"][0]["to"]["version"], 2);
 }
 
@@ -116,7 +116,7 @@ async fn a_switch_of_telemetry_brings_no_withdrawn_files_back() {
 }
 
 #[tokio::test]
-async fn a_quarantine_survives_a_rename_and_ends_with_a_new_release() {
+async fn a_blocked_revision_survives_a_rename_and_ends_with_a_new_release() {
     let (app, agents, mut body) = updated_app().await;
     app.take_step("prod", Step::Stop { gate: Gate::Unhealthy, agents: 2 });
     assert!(skipped_reason(&app, &body, "prod").await.contains("edge@2 is blocked"));

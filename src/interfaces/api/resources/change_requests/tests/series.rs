@@ -54,7 +54,7 @@ const CALLS: [(&str, &str); 24] = [
     ("DELETE /groups/prod", "null"),
     ("POST /groups/prod/revert", "null"),
     ("POST /groups/prod/revert?to=1", "null"),
-    ("POST /groups/prod/quarantine/lift", "null"),
+    ("POST /groups/prod/retry", "null"),
     ("PUT /groups/canary", r#"{"selector": "rack=7"}"#),
     ("PUT /groups/rest", r#"{"priority": 9}"#),
     ("PUT /groups/dev", r#"{"selector": "env=dev, role!=prod", "priority": 9, "configuration": {"name": "evil"}}"#),

@@ -249,13 +249,13 @@ async fn further_hosts_of_a_secret_are_held() {
 }
 
 #[tokio::test]
-async fn pausing_and_going_back_one_release_are_free_but_lifting_is_not() {
+async fn pausing_and_going_back_one_release_are_free_but_retrying_is_not() {
     let site = Site::new("always").await;
     site.make("POST /groups/prod/revert?to=1", Value::Null).await;
     site.settle();
     assert_eq!(site.desired(), "edge@1");
     site.request("POST /groups/prod/revert?to=2", Value::Null).await;
-    site.request("POST /groups/prod/quarantine/lift", Value::Null).await;
+    site.request("POST /groups/prod/retry", Value::Null).await;
 
     let slowly = json!({"configuration": {"name": "edge", "version": 3}, "pace": "slow-start"});
     for undo in ["rollback", "revert"] {
@@ -276,7 +276,7 @@ async fn pausing_and_going_back_one_release_are_free_but_lifting_is_not() {
     site.app.open_to_all("prod", 2);
     site.app.answer_offers(&site.agents, ConfigStatus::Failed, "no");
     site.app.take_step("prod", Step::Stop { gate: Gate::Failed, agents: 2 });
-    let request = site.request("POST /groups/prod/quarantine/lift", Value::Null).await;
+    let request = site.request("POST /groups/prod/retry", Value::Null).await;
     assert_eq!(request["edits"][0]["details"], json!(["edge@3 is no longer blocked"]));
 }
 

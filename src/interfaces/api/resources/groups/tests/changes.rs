@@ -1,4 +1,4 @@
-//! Tests of slow start, quarantine, revert and dry runs.
+//! Tests of slow start, blocked revisions, revert and dry runs.
 
 use ampora_fleet::proposal::Step;
 use ampora_fleet::records::ConfigStatus;
@@ -63,7 +63,7 @@ async fn new_group_defaults_to_slow_start() {
 }
 
 #[tokio::test]
-async fn failing_version_is_quarantined_and_can_be_lifted() {
+async fn failing_version_is_blocked_and_can_be_retried() {
     let (app, agents, hashes) = app_with_rollout().await;
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!((&group["settled"]["version"], &group["next"]["version"]), (&json!(1), &json!(2)));
@@ -84,22 +84,22 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
     app.answer_offers(&agents[1..3], ConfigStatus::Failed, "no");
     app.plan_rollouts();
     let group = app.get("/groups/prod").await.ok(200);
-    assert_eq!(group["quarantined"]["hash"], json!(hashes[1]));
-    assert_eq!((&group["quarantined"]["agents"], &group["failed"]), (&json!(3), &json!(3)));
+    assert_eq!(group["blocked"]["hash"], json!(hashes[1]));
+    assert_eq!((&group["blocked"]["agents"], &group["failed"]), (&json!(3), &json!(3)));
     assert_eq!(group["affected"], 3, "the failed agents must revert");
     let (why, config) = config_reason(&app, agents[5]).await;
-    assert_eq!(why, "quarantined");
+    assert_eq!(why, "revision_blocked");
     assert!(config["hint"].as_str().unwrap().contains("ampora rollouts retry prod"));
     app.answer_offers(&agents, ConfigStatus::Applied, "");
     app.take_step("prod", Step::End);
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!([&group["rollout"], &group["failed"], &group["confirmed"]], [&Value::Null, &json!(3), &json!(6)]);
     let drop = json!({"expected_drop": {"logs": 90}});
-    let lifted = app.write(Method::POST, "/groups/prod/quarantine/lift").json(&drop).send().await.ok(200);
+    let retried = app.write(Method::POST, "/groups/prod/retry").json(&drop).send().await.ok(200);
     assert_eq!(app.get("/rollouts").await.ok(200)["items"][0]["expected_drop"], drop["expected_drop"]);
-    assert_eq!((&lifted["quarantined"], &lifted["next"]["version"]), (&Value::Null, &json!(2)));
+    assert_eq!((&retried["blocked"], &retried["next"]["version"]), (&Value::Null, &json!(2)));
     assert_eq!(config_reason(&app, agents[5]).await.0, "waiting");
-    app.write(Method::POST, "/groups/prod/quarantine/lift").send().await.problem(409, "nothing_quarantined");
+    app.write(Method::POST, "/groups/prod/retry").send().await.problem(409, "nothing_blocked");
 }
 
 #[tokio::test]

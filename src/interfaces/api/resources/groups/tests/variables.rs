@@ -52,7 +52,7 @@ async fn the_hash_covers_the_rendered_files() {
 }
 
 #[tokio::test]
-async fn a_failing_value_is_quarantined_and_can_be_reverted() {
+async fn a_failing_value_is_blocked_and_can_be_reverted() {
     let (app, good) = app().await;
     let agents = [1, 2, 3].map(|n| app.add_agent(n, &[("env", "prod")]));
     app.answer_offers(&agents, ConfigStatus::Applied, "");
@@ -64,8 +64,8 @@ async fn a_failing_value_is_quarantined_and_can_be_reverted() {
     app.open_to_all("prod", 3);
     app.answer_offers(&agents, ConfigStatus::Failed, "no such site");
     app.plan_rollouts();
-    let quarantined = app.get("/groups/prod").await.ok(200);
-    assert_eq!(quarantined["quarantined"]["hash"], hash);
+    let blocked_group = app.get("/groups/prod").await.ok(200);
+    assert_eq!(blocked_group["blocked"]["hash"], hash);
     let retry = json!({"variables": {"site": "bergen", "word": "hunter22"}, "pace": "all-at-once"});
     let retry = app.write(Method::PUT, "/groups/prod?dry_run=true").json(&retry).send().await.ok(200);
     assert_eq!(retry["effect"]["starts"][0]["plan"], "slow-start");

@@ -50,7 +50,7 @@ const CALLS: [(&str, &str); 33] = [
     ("DELETE /groups/GROUP", "null"),
     ("POST /groups/GROUP/revert", "null"),
     ("POST /groups/GROUP/revert?to_revision=1", "null"),
-    ("POST /groups/GROUP/quarantine/lift", "null"),
+    ("POST /groups/GROUP/retry", "null"),
     ("POST /rollouts", r#"{"group": "GROUP", "configuration": {"name": "clear"}}"#),
     ("POST /apply", r#"{"groups": {"GROUP": {"selector": "*", "configuration": {"name": "clear"}}}, "prune": true}"#),
     ("PUT /agents/AGENT/labels", r#"{"rack": "7"}"#),

@@ -51,7 +51,7 @@ async fn a_rollout_names_the_cause_of_its_pause_until_it_is_resumed() {
 }
 
 #[tokio::test]
-async fn a_rollout_names_its_stopped_teams_until_a_lift_offers_them_the_version_again() {
+async fn a_rollout_names_its_stopped_teams_until_a_retry_offers_them_the_version_again() {
     let (app, _) = app().await;
     let id = assign_version(&app, 1, "all-at-once").await["rollout"].as_str().unwrap().to_owned();
     let open = app.memory.view().fleet.open_rollout("prod").cloned().unwrap();
@@ -67,7 +67,7 @@ async fn a_rollout_names_its_stopped_teams_until_a_lift_offers_them_the_version_
         assert_eq!(rollout["stopped_teams"], expected);
         assert_eq!(rollout["reason"], format!("the agents of team pay were rolled back ({reason})"));
     }
-    app.write(Method::POST, "/groups/prod/quarantine/lift").send().await.ok(200);
+    app.write(Method::POST, "/groups/prod/retry").send().await.ok(200);
     let again = &app.get("/rollouts").await.ok(200)["items"][0];
     assert_eq!((&again["plan"], &again["stopped_teams"]), (&json!("slow-start"), &Value::Null));
 }

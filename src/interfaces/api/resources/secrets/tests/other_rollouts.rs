@@ -1,4 +1,4 @@
-//! Tests how secrets meet open rollouts, quarantines, and the rollouts of other clusters.
+//! Tests how secrets meet open rollouts, blocked revisions, and the rollouts of other clusters.
 
 use ampora_changes::{ChangeError, RequestedChange};
 use ampora_fleet::proposal::{Assign, ChangeRegion, Edit, Origin, PutGroup, RegionStep, Start};
@@ -81,7 +81,7 @@ async fn the_only_value_that_works_in_a_group_is_not_revoked() {
     app.answer_offers(&[agent], ConfigStatus::Failed, "refused");
     app.take_step("prod", Step::Stop { gate: Gate::Failed, agents: 1 });
     for body in [json!({"revoke_old": true}), leak()] {
-        put(&app, "", body).await.problem(409, "version_quarantined");
+        put(&app, "", body).await.problem(409, "revision_blocked");
     }
     put(&app, "", json!({"value": "third value", "revoke_old": true})).await.ok(200);
 }

@@ -11,7 +11,7 @@ import { ChangeDialog } from './ChangeDialog'
 import { RollBackDialog } from './RollBackDialog'
 
 /** Explains why a gate has blocked the revision of a group, and offers to edit, retry or roll back. */
-export function BlockedNote({ group, block }: { group: Group; block: NonNullable<Group['quarantined']> }) {
+export function BlockedNote({ group, block }: { group: Group; block: NonNullable<Group['blocked']> }) {
   const [decision, setDecision] = useState<'retry' | 'back'>()
   const close = () => setDecision(undefined)
   // The block is that of the assigned revision, which may have other names by now.

@@ -12,8 +12,10 @@ it('shows the state of a configuration, and then its reason', () => {
 })
 
 it('tells a withheld revision from one that the agent cannot leave', () => {
-  expect(configStatus({ state: 'blocked', why: 'quarantined', withheld: edge(4) }).label).toBe('Blocked: by a gate')
-  expect(configStatus({ state: 'failed', why: 'quarantined', withheld: null }).label).toBe('Failed: stranded')
+  expect(configStatus({ state: 'blocked', why: 'revision_blocked', withheld: edge(4) }).label).toBe(
+    'Blocked: by a gate',
+  )
+  expect(configStatus({ state: 'failed', why: 'revision_blocked', withheld: null }).label).toBe('Failed: stranded')
 })
 
 describe('the summary of an error', () => {

@@ -38,14 +38,14 @@ it('keeps the names of groups, shows local times, and adds the notes', () => {
       said('rollout_starts', `prod rolls out edge@2 in stages, starting at ${at}`),
       said('destination', 'data starts going to a:443'),
     ],
-    notes: ['hidden values were not compared', 'edge@3 is quarantined.', 'prod also gets a value'],
+    notes: ['hidden values were not compared', 'edge@3 is blocked.', 'prod also gets a value'],
   }
   expect(lines(effect)).toEqual([
     'warn: new takes 1 agent from lab.',
     `next: prod rolls out edge@2 in stages, starting ${plannedTime(at)}.`,
     'warn: Data starts going to a:443.',
     'warn: Hidden values were not compared.',
-    'warn: edge@3 is quarantined.',
+    'warn: edge@3 is blocked.',
     'warn: prod also gets a value.',
   ])
 })

@@ -24,7 +24,7 @@ export function Collector({ group }: { group: Group }) {
     <Section title="Collector" aside={<EditLink what="collector" onClick={open} />}>
       <p className={classes.remark}>
         {group.collector ? packageName(group.collector) : 'Each host runs its own.'}
-        {group.quarantined && group.settled?.collector !== group.configuration.collector && ' (blocked)'}
+        {group.blocked && group.settled?.collector !== group.configuration.collector && ' (blocked)'}
       </p>
       {isEditing && <CollectorDialog group={group} files={group.configuration} names={names} onClose={close} />}
     </Section>

@@ -26,7 +26,7 @@ export function Members({ group }: { group: Group }) {
   const counts = useMemberCounts(name)
   const within = [is('group', name)]
   // The members of a group with a blocked revision run the one before it.
-  const collector = (group.quarantined ? group.settled : group.configuration)?.collector
+  const collector = (group.blocked ? group.settled : group.configuration)?.collector
   const taken = takenText(group)
   return (
     <Loaded query={counts} rows={1}>

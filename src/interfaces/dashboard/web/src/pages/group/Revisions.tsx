@@ -35,7 +35,7 @@ type Listed = Partial<Revision> & Pick<Revision, 'configuration'>
 /** Returns the state of a revision in the words of its rollout, so that all pages agree. */
 function stateOf({ configuration: { hash }, blocked, outcome }: Listed, group: Group, open?: Rollout): [string, Tone?] {
   if (open?.to.hash === hash) return [rolloutView(open).label, rolloutView(open).tone]
-  if (blocked || group.quarantined_hashes.includes(hash)) return ['Blocked', 'warn']
+  if (blocked || group.blocked_hashes.includes(hash)) return ['Blocked', 'warn']
   if (group.settled?.hash === hash) return ['In use']
   return [outcome && outcome !== 'succeeded' ? rolloutView({ state: outcome }).label : 'Earlier']
 }

@@ -2,28 +2,28 @@
 
 use super::*;
 use crate::records::RolloutFailure;
-use crate::state::limits::QUARANTINED_MAX;
+use crate::state::limits::BLOCKED_REVISIONS_MAX;
 
 #[test]
-fn a_gate_quarantines_the_release_and_leaves_an_audit_record() {
+fn a_gate_blocks_the_release_and_leaves_an_audit_record() {
     for has_settled in [false, true] {
         let mut log = Log::offering();
         assert!(!has_settled || log.step(Step::Settle));
         let failure = RolloutFailure { message: "no such exporter".into(), agents: 3, examples: vec![uid(1)] };
         let progress = Progress { failures: vec![failure], ..Progress::default() };
         let applied = log.apply(MoveRollouts { moves: vec![RolloutMove { progress, ..log.plan_step(STOP) }] }.into());
-        assert_eq!((log.quarantined("g"), log.desired()), (vec![2], [1; 4]));
+        assert_eq!((log.blocked_versions("g"), log.desired()), (vec![2], [1; 4]));
         let rollout = log.newest();
         assert_eq!((rollout.state, rollout.gate), (RolloutState::RollingBack, Some(Gate::Failed)));
         assert_eq!(&*rollout.reason, "3 agents failed: no such exporter");
         let [record] = audit_records(&applied)[..] else { panic!("{applied:?}") };
-        assert_eq!((&*record.actor, &*record.action, &*record.target), ("rollout", "group.quarantine", "g"));
+        assert_eq!((&*record.actor, &*record.action, &*record.target), ("rollout", "group.block", "g"));
         assert!(record.after.contains("3 agents failed"), "{}", record.after);
     }
 }
 
 #[test]
-fn quarantines_are_limited() {
+fn blocked_revisions_are_limited() {
     let mut log = Log { is_checked: false, ..Log::settled() };
     for n in 4..=40 {
         log.add_version("edge", n);
@@ -31,8 +31,8 @@ fn quarantines_are_limited() {
         log.step(STOP);
         assert_eq!(log.desired(), [1; 4]);
     }
-    assert_eq!(log.quarantined("g").len(), QUARANTINED_MAX);
-    assert_eq!(log.quarantined("g").last(), Some(&40));
+    assert_eq!(log.blocked_versions("g").len(), BLOCKED_REVISIONS_MAX);
+    assert_eq!(log.blocked_versions("g").last(), Some(&40));
 }
 
 #[test]
@@ -50,8 +50,8 @@ fn a_reason_is_one_line_that_names_the_problem() {
         (Gate::Disconnected, "There were 7 departures.", "There were 7 departures."),
     ] {
         let (release, message, since) = (release.clone(), error.into(), WallTime::ZERO);
-        let quarantine = crate::records::Quarantined { release, twin: None, gate, message, failures: 2, since };
-        assert_eq!(quarantine.reason(), expected);
-        assert_eq!(quarantine.is_reason_shortened(), !expected.ends_with(error), "{error}");
+        let blocked = crate::records::BlockedRevision { release, twin: None, gate, message, failures: 2, since };
+        assert_eq!(blocked.reason(), expected);
+        assert_eq!(blocked.is_reason_shortened(), !expected.ends_with(error), "{error}");
     }
 }

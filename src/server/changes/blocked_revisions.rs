@@ -1,9 +1,9 @@
-//! Keeps a change from offering the files of a quarantined release in another form.
+//! Keeps a change from offering the files of a blocked release in another form.
 //!
 //! The fleet compares the identities of releases. A release with a further part, or a temporary part on top of the settled
 //! release, has another identity but can give the members the same files. Only a scan of the members shows that.
 
-use ampora_fleet::records::{AgentRecord, Group, LayerSource, Part, Quarantined, ReleaseRef, TemporaryPart};
+use ampora_fleet::records::{AgentRecord, BlockedRevision, Group, LayerSource, Part, ReleaseRef, TemporaryPart};
 use ampora_fleet::state::Fleet;
 
 use crate::ChangeError;
@@ -11,7 +11,7 @@ use crate::effect::Comparison;
 use crate::groups::group_version;
 use crate::members::visit_members;
 
-/// The members of a group, as far as their files of a new release equal those of a quarantined one.
+/// The members of a group, as far as their files of a new release equal those of a blocked one.
 #[derive(Clone, Copy, Default)]
 struct Repetition {
     /// Whether a member would be sent the same files.
@@ -22,7 +22,7 @@ struct Repetition {
     differs: bool,
 }
 
-/// Refuses a change whose new release or new temporary part repeats a quarantined release.
+/// Refuses a change whose new release or new temporary part repeats a blocked release.
 pub(crate) async fn check(comparison: &Comparison<'_>) -> Result<(), ChangeError> {
     let after = comparison.after;
     for group in comparison.groups.iter().filter_map(|name| after.group(name)) {
@@ -38,20 +38,22 @@ pub(crate) async fn check(comparison: &Comparison<'_>) -> Result<(), ChangeError
         if repeated.is_none() && !added.is_empty() {
             repeated = find_in_temporary_parts(after, group, &added).await;
         }
-        if let Some(quarantine) = repeated {
-            let version = group_version(&quarantine.release).to_string();
-            return Err(ChangeError::RepeatsQuarantine { group: group.name.clone(), version }.in_group(&group.name));
+        if let Some(blocked) = repeated {
+            let version = group_version(&blocked.release).to_string();
+            return Err(
+                ChangeError::RepeatsBlockedRevision { group: group.name.clone(), version }.in_group(&group.name)
+            );
         }
     }
     Ok(())
 }
 
-/// Finds a quarantine whose files `to` repeats for all members, or for one on which they have failed. A corrected part
-/// passes, although the members without it get the same files as before.
-async fn find_in_release<'a>(fleet: &'a Fleet, group: &Group, to: Option<&ReleaseRef>) -> Option<&'a Quarantined> {
+/// Finds a blocked revision whose files `to` repeats for all members, or for one on which they have failed. A
+/// corrected part passes, although the members without it get the same files as before.
+async fn find_in_release<'a>(fleet: &'a Fleet, group: &Group, to: Option<&ReleaseRef>) -> Option<&'a BlockedRevision> {
     let to = to?;
-    let suspects = fleet.quarantines(&group.name).iter().filter(|quarantine| has_base_of(to, quarantine));
-    let mut suspects: Vec<_> = suspects.map(|quarantine| (quarantine, Repetition::default())).collect();
+    let suspects = fleet.blocked_revisions(&group.name).iter().filter(|blocked| has_base_of(to, blocked));
+    let mut suspects: Vec<_> = suspects.map(|blocked| (blocked, Repetition::default())).collect();
     if suspects.is_empty() {
         return None;
     }
@@ -59,14 +61,14 @@ async fn find_in_release<'a>(fleet: &'a Fleet, group: &Group, to: Option<&Releas
         if !agent.takes_part(to) {
             return;
         }
-        for (quarantine, found) in &mut suspects {
-            if !has_parts_of(agent, own_parts(agent, to), quarantine) {
+        for (blocked, found) in &mut suspects {
+            if !has_parts_of(agent, own_parts(agent, to), blocked) {
                 found.differs = true;
             } else if !agent.stays_on(to) {
                 found.is_sent = true;
                 found.has_failed |= agent
                     .attempt()
-                    .is_some_and(|attempt| attempt.release == quarantine.release.id && attempt.failure.is_some());
+                    .is_some_and(|attempt| attempt.release == blocked.release.id && attempt.failure.is_some());
             }
         }
     })
@@ -74,45 +76,44 @@ async fn find_in_release<'a>(fleet: &'a Fleet, group: &Group, to: Option<&Releas
     suspects
         .into_iter()
         .find(|(_, repetition)| repetition.has_failed || repetition.is_sent && !repetition.differs)
-        .map(|(quarantine, _)| quarantine)
+        .map(|(blocked, _)| blocked)
 }
 
-/// Finds a quarantine whose files a member would get through one of the `added` parts.
+/// Finds a blocked revision whose files a member would get through one of the `added` parts.
 async fn find_in_temporary_parts<'a>(
     fleet: &'a Fleet,
     group: &Group,
     added: &[&TemporaryPart],
-) -> Option<&'a Quarantined> {
-    let quarantines = Some(fleet.quarantines(&group.name)).filter(|all| !all.is_empty())?;
+) -> Option<&'a BlockedRevision> {
+    let blocked_revisions = Some(fleet.blocked_revisions(&group.name)).filter(|all| !all.is_empty())?;
     let mut found = None;
     visit_members(fleet, &group.name, |agent| {
         let Some(release) = fleet.desired(agent).version else { return };
         for new in fleet.due_parts(agent).into_iter().filter(|due| added.contains(&due.as_ref())) {
             let parts = || own_parts(agent, &release).chain([&new.part]);
-            let is_repeated = |quarantine: &&Quarantined| {
-                has_base_of(&release, quarantine) && has_parts_of(agent, parts(), quarantine)
-            };
-            found = found.or_else(|| quarantines.iter().find(is_repeated));
+            let is_repeated =
+                |blocked: &&BlockedRevision| has_base_of(&release, blocked) && has_parts_of(agent, parts(), blocked);
+            found = found.or_else(|| blocked_revisions.iter().find(is_repeated));
         }
     })
     .await;
     found
 }
 
-/// Returns `true` if a release has the configuration of a quarantined one, and its telemetry if that is to blame.
-fn has_base_of(release: &ReleaseRef, quarantine: &Quarantined) -> bool {
-    is_same(&release.base(), &quarantine.release.base())
-        && (quarantine.twin.is_some() || release.telemetry == quarantine.release.telemetry)
+/// Returns `true` if a release has the configuration of a blocked one, and its telemetry if that is to blame.
+fn has_base_of(release: &ReleaseRef, blocked: &BlockedRevision) -> bool {
+    is_same(&release.base(), &blocked.release.base())
+        && (blocked.twin.is_some() || release.telemetry == blocked.release.telemetry)
 }
 
-/// Returns `true` if these parts are those that a quarantined release has for the agent.
-fn has_parts_of<'a>(agent: &AgentRecord, mut parts: impl Iterator<Item = &'a Part>, quarantine: &Quarantined) -> bool {
-    let mut quarantined = own_parts(agent, &quarantine.release);
+/// Returns `true` if these parts are those that a blocked release has for the agent.
+fn has_parts_of<'a>(agent: &AgentRecord, mut parts: impl Iterator<Item = &'a Part>, blocked: &BlockedRevision) -> bool {
+    let mut blocked_parts = own_parts(agent, &blocked.release);
     let repeats = |a: &Part, b: &Part| is_same(&a.source, &b.source) && a.overrides == b.overrides;
-    parts.all(|part| quarantined.next().is_some_and(|blocked| repeats(blocked, part))) && quarantined.next().is_none()
+    parts.all(|part| blocked_parts.next().is_some_and(|own| repeats(own, part))) && blocked_parts.next().is_none()
 }
 
-/// Ignores the rules, which usually make no difference. Later rules must not bring quarantined files back.
+/// Ignores the rules, which usually make no difference. Later rules must not bring blocked files back.
 fn is_same(a: &LayerSource, b: &LayerSource) -> bool {
     (a.template, a.hash, &a.secrets, &a.collector) == (b.template, b.hash, &b.secrets, &b.collector)
 }

@@ -1,4 +1,4 @@
-//! Tests that parts do not bring the files of a quarantined release back.
+//! Tests that parts do not bring the files of a blocked release back.
 
 use ampora_fleet::proposal::Step;
 use ampora_fleet::records::{ConfigStatus, Gate};
@@ -12,8 +12,8 @@ use super::put_group;
 use crate::http::backend::Backend;
 use crate::testing::TestApp;
 
-/// Makes a change whose release fails on one agent, and is quarantined.
-async fn quarantine(app: &TestApp, change: Value, failing: InstanceUid) {
+/// Makes a change whose release fails on one agent, and is blocked.
+async fn fail_and_block(app: &TestApp, change: Value, failing: InstanceUid) {
     put_group(app, "prod", change).await.ok(200);
     app.answer_offers(&[failing], ConfigStatus::Failed, "no");
     app.take_step("prod", Step::Stop { gate: Gate::Failed, agents: 1 });
@@ -26,15 +26,15 @@ async fn roll_out_new_version(app: &TestApp, name: &str, text: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_new_version_of_a_part_skips_a_group_whose_configuration_is_quarantined() {
+async fn a_new_version_of_a_part_skips_a_group_whose_configuration_is_blocked() {
     let (app, agents) = app().await;
     put_parts(&app, json!([{"name": "export"}])).await.ok(200);
     app.answer_offers(&agents, ConfigStatus::Applied, "");
     app.plan_rollouts();
     app.upload_version("edge", &format!("{BASE}# bad\n")).await;
-    quarantine(&app, json!({"configuration": {"name": "edge"}}), agents[0]).await;
+    fail_and_block(&app, json!({"configuration": {"name": "edge"}}), agents[0]).await;
     let group = app.get("/groups/prod").await.ok(200);
-    assert_eq!([&group["quarantined"]["parts"], &group["running"][0]["parts"]], [&json!(["export@1"]); 2]);
+    assert_eq!([&group["blocked"]["parts"], &group["running"][0]["parts"]], [&json!(["export@1"]); 2]);
     app.record_incidents();
     let attention = app.get("/summary").await.ok(200)["attention"].to_string();
     assert!(attention.contains("prod could not roll out revision 3"), "{attention}");
@@ -47,13 +47,13 @@ async fn a_new_version_of_a_part_skips_a_group_whose_configuration_is_quarantine
 }
 
 #[tokio::test]
-async fn a_part_that_leaves_the_quarantined_files_as_they_are_is_refused() {
+async fn a_part_that_leaves_the_blocked_files_as_they_are_is_refused() {
     let (app, [nginx, failing, _]) = app().await;
     app.upload_version("edge", &format!("{BASE}# bad\n")).await;
-    quarantine(&app, json!({"configuration": {"name": "edge"}}), failing).await;
+    fail_and_block(&app, json!({"configuration": {"name": "edge"}}), failing).await;
     for selector in ["nobody=1", "app=nginx"] {
         let refused = put_parts(&app, json!([{"name": "export", "selector": selector}])).await;
-        let detail = refused.problem(409, "version_quarantined")["detail"].to_string();
+        let detail = refused.problem(409, "revision_blocked")["detail"].to_string();
         assert!(detail.contains("the same files as with edge@2"), "{detail}");
     }
     assert_eq!(app.desired_version(nginx).unwrap(), "edge@1");
@@ -62,12 +62,12 @@ async fn a_part_that_leaves_the_quarantined_files_as_they_are_is_refused() {
 }
 
 #[tokio::test]
-async fn a_release_that_no_agent_has_refused_stays_quarantined_with_a_part_for_nobody() {
+async fn a_release_that_no_agent_has_refused_stays_blocked_with_a_part_for_nobody() {
     let (app, _) = app().await;
     put_parts(&app, json!([{"name": "export"}])).await.ok(200);
     app.take_step("prod", Step::Stop { gate: Gate::Disconnected, agents: 3 });
     let parts = json!([{"name": "export"}, {"name": "verbose", "selector": "nobody=1", "override": true}]);
-    put_parts(&app, parts).await.problem(409, "version_quarantined");
+    put_parts(&app, parts).await.problem(409, "revision_blocked");
 }
 
 #[tokio::test]
@@ -75,19 +75,19 @@ async fn a_corrected_part_is_offered_although_other_members_get_the_same_files()
     let (app, [nginx, ..]) = app().await;
     app.upload_version("edge", &format!("{BASE}# new\n")).await;
     let parts = json!([{"name": "export", "selector": "app=nginx"}]);
-    quarantine(&app, json!({"configuration": {"name": "edge"}, "parts": parts}), nginx).await;
+    fail_and_block(&app, json!({"configuration": {"name": "edge"}, "parts": parts}), nginx).await;
     app.upload_version("export", "exporters: {nop: }\n").await;
     assert_eq!(put_parts(&app, parts).await.ok(200)["effect"]["changed"], 3);
 }
 
 #[tokio::test]
-async fn a_quarantined_part_cannot_be_added_for_a_while() {
+async fn a_blocked_part_cannot_be_added_for_a_while() {
     let (app, [nginx, ..]) = app().await;
-    quarantine(&app, json!({"parts": [{"name": "export"}]}), nginx).await;
+    fail_and_block(&app, json!({"parts": [{"name": "export"}]}), nginx).await;
     let until = rfc3339(app.memory.now().wall_time + 60_000);
     let temporary = json!({"name": "export", "until": until});
     for parts in [json!([{"name": "export"}, temporary]), json!([temporary])] {
-        put_parts(&app, parts).await.problem(409, "version_quarantined");
+        put_parts(&app, parts).await.problem(409, "revision_blocked");
     }
     put_parts(&app, json!([{"name": "export"}, {"name": "verbose", "override": true, "until": until}])).await.ok(200);
 }
