@@ -278,9 +278,9 @@ pub enum Rejection {
     /// The group has no blocked version.
     #[error("nothing is blocked in group {0}")]
     NothingBlocked(Arc<str>),
-    /// The group has no earlier version to revert to.
+    /// The group has no earlier version to roll back to.
     #[error("group {0} has nothing to go back to, or has that revision already")]
-    NothingToRevert(Arc<str>),
+    NothingToRollBack(Arc<str>),
     /// The token does not exist.
     #[error("there is no token {0}")]
     UnknownToken(Arc<str>),

@@ -47,7 +47,8 @@ pub struct Coverage {
 }
 
 impl UncoveredAgent {
-    /// Orders the candidates for a stage. Agents without a way back or the new collector, guests and unhealthy agents come last.
+    /// Orders the candidates for a stage. Agents without a rollback target or the new collector, guests and
+    /// unhealthy agents come last.
     fn rank(&self) -> impl Ord + use<> {
         (!self.is_healthy, self.is_guest, self.keeps_collector, !self.has_rollback_target, self.placement)
     }

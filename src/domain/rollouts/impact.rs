@@ -61,7 +61,7 @@ impl AgentImpact {
         let rollout = to_group.as_ref().and_then(|group| after.open_rollout(group));
         // An agent that has no rollback target of its own falls back on the release that the rollout replaces.
         let is_first_release = rollout.is_some_and(|open| {
-            open.is_active() && !open.is_revert && open.from.as_ref().is_none_or(|from| from.id == open.to.id)
+            open.is_active() && !open.is_group_rollback && open.from.as_ref().is_none_or(|from| from.id == open.to.id)
         });
         let has_rollback_target = before.rollback_target_of(agent).is_some();
         let has_temporary = [&old, &new].iter().any(|it| it.group.as_ref().is_some_and(|it| !it.temporary.is_empty()));

@@ -24,7 +24,7 @@ impl Takers {
         if rollout.to.collector().is_none() || agent.package_platform().is_none() || agent.has_left() {
             return false;
         }
-        self.needs_evidence = rollout.changes_collector() && !rollout.is_revert;
+        self.needs_evidence = rollout.changes_collector() && !rollout.is_group_rollback;
         if agent.package_in(&rollout.to).is_none() || Standing::GONE.contains(&standing) {
             return false;
         }

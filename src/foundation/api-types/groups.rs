@@ -30,8 +30,8 @@ endpoints! {
     DELETE_GROUP = DELETE "/api/v1/groups/{name}" query(ChangeQuery);
     /// Retry the blocked revisions of a group
     RETRY_GROUP = POST "/api/v1/groups/{name}/retry" query(ChangeQuery) body(RetryGroup) -> Group;
-    /// Revert a group to its previous version
-    REVERT_GROUP = POST "/api/v1/groups/{name}/revert" query(RevertQuery) -> Group;
+    /// Roll a group back to its previous version
+    ROLL_BACK_GROUP = POST "/api/v1/groups/{name}/rollback" query(GroupRollbackQuery) -> Group;
 }
 
 named_enum! {
@@ -64,10 +64,10 @@ pub struct RetryGroup {
     pub expected_drop: Option<ExpectedDrop>,
 }
 
-/// The query of `POST /groups/{name}/revert`.
+/// The query of `POST /groups/{name}/rollback`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub struct RevertQuery {
+pub struct GroupRollbackQuery {
     /// Reports the effect without changing anything. A viewer may make a dry run.
     pub dry_run: Option<bool>,
     /// Fails the request with 409 `too_many_affected` if more agents would change.
@@ -273,7 +273,7 @@ pub struct Group {
     pub parts: Vec<Part>,
     /// The standing plan, which takes precedence over `pace`.
     pub plan: Option<GroupPlan>,
-    /// The previously settled version, which `revert` restores.
+    /// The previously settled version, which a rollback restores.
     pub previous: Option<GroupVersion>,
     pub priority: i32,
     /// The most recently blocked version.

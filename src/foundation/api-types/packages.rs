@@ -104,7 +104,7 @@ pub struct AgentCollector {
     /// While it is downloading: how much of the file it has.
     pub percent: Option<u8>,
     /// If it has failed: `no_file`, `no_space`, `download`, `checksum`, `untrusted`, `not_executable`, `refused`, `exited`
-    /// or `way_back_failed`.
+    /// or `rollback_failed`.
     pub error: Option<String>,
     /// The details of that error; otherwise empty.
     pub message: Arc<str>,

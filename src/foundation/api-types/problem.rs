@@ -167,7 +167,7 @@ codes! {
     /// No revision is blocked in the group.
     NothingBlocked = "nothing_blocked", CONFLICT, false, "nothing is blocked";
     /// The group has no previous version.
-    NothingToRevert = "nothing_to_revert", CONFLICT, false, "there is no revision to roll back to";
+    NothingToRollBack = "nothing_to_roll_back", CONFLICT, false, "there is no revision to roll back to";
     /// No notification has this name.
     NotificationNotFound = "notification_not_found", NOT_FOUND, false, "no such notification";
     /// The change timed out after it was submitted, and may have taken effect.

@@ -27,7 +27,7 @@ endpoints! {
     /// Resume a paused rollout
     RESUME_ROLLOUT = POST "/api/v1/rollouts/{id}/resume" -> Rollout;
     /// Roll back to the previous version
-    ROLL_BACK_ROLLOUT = POST "/api/v1/rollouts/{id}/rollback" query(RollbackQuery) -> Rollout;
+    ROLL_BACK_ROLLOUT = POST "/api/v1/rollouts/{id}/rollback" query(RolloutRollbackQuery) -> Rollout;
     /// Advance to the next stage
     ADVANCE_ROLLOUT = POST "/api/v1/rollouts/{id}/advance" query(AdvanceQuery) -> Rollout;
     /// Cancel a rollout that has made no offer
@@ -95,7 +95,7 @@ impl ToSchema for StateFilter {}
 /// The query of `POST /rollouts/{id}/rollback`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub struct RollbackQuery {
+pub struct RolloutRollbackQuery {
     /// Reports the effect without changing anything.
     pub dry_run: Option<bool>,
 }
@@ -236,7 +236,7 @@ pub struct RolloutCounts {
     pub failed: u32,
     /// Agents that were sent the version but did not report a result in time.
     pub silent: u32,
-    /// Agents that keep the version after a rollback, because they have no way back or it did not work.
+    /// Agents that keep the version after a rollback, because they have no rollback target or it did not work.
     pub stranded: u32,
     /// Agents that stayed unhealthy after they were sent the version.
     pub unhealthy: u32,

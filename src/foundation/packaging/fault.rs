@@ -25,7 +25,7 @@ pub enum Fault {
     /// The collector has exited or stayed unhealthy, and the previous one runs again.
     Exited,
     /// The previous collector does not run either.
-    WayBackFailed,
+    RollbackFailed,
 }
 
 impl Fault {

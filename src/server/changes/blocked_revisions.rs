@@ -28,7 +28,7 @@ pub(crate) async fn check(comparison: &Comparison<'_>) -> Result<(), ChangeError
     for group in comparison.groups.iter().filter_map(|name| after.group(name)) {
         let started = comparison.started.iter().find(|rollout| rollout.group == group.name);
         let to = started
-            .filter(|rollout| !rollout.is_revert && comparison.is_new_release(rollout))
+            .filter(|rollout| !rollout.is_group_rollback && comparison.is_new_release(rollout))
             .map(|rollout| &rollout.to);
         // The release before the settled one has proven itself, also on agents that had the same files of a bad one.
         let previous = comparison.before.group(&group.name).and_then(|old| old.previous.as_ref());

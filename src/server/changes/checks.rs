@@ -81,7 +81,7 @@ impl<'a> StageMatches<'a> {
     }
 }
 
-/// Checks the files of each rollout that starts, except for reverts, which nothing may delay. Returns notes.
+/// Checks the files of each rollout that starts, except for group rollbacks, which nothing may delay. Returns notes.
 pub(crate) async fn check_files(
     context: &ChangeContext<'_>,
     renderer: &mut Renderer<'_>,
@@ -95,7 +95,7 @@ pub(crate) async fn check_files(
     for rollout in &comparison.started {
         let name = &rollout.group;
         let to = &rollout.to;
-        if rollout.is_revert {
+        if rollout.is_group_rollback {
             continue;
         }
         let Some((group, release)) = after.group(name).zip(after.release(to.id)) else {

@@ -77,7 +77,7 @@ struct Check<'a, 'r> {
 }
 
 /// Checks the groups in which a rollout starts, a temporary part is added or a secret gets hosts. Nothing delays a
-/// revert. Returns notes, and the fleet after the change with the offers that nodes will be unable to render.
+/// group rollback. Returns notes, and the fleet after the change with the offers that nodes will be unable to render.
 pub(crate) async fn check(
     context: &ChangeContext<'_>,
     renderer: &mut Renderer<'_>,
@@ -109,7 +109,7 @@ pub(crate) async fn check(
     let names: BTreeSet<_> = comparison.groups.iter().chain(restricted.iter().copied()).collect();
     for group in names.into_iter().filter_map(|name| after.group(name)) {
         let Some(release) = after.target_release(group).and_then(|target| stored(after, target)) else { continue };
-        let starts = comparison.started.iter().any(|started| started.group == group.name && !started.is_revert);
+        let starts = comparison.started.iter().any(|started| started.group == group.name && !started.is_group_rollback);
         // A temporary part must not stand in the way of a release. It is withdrawn if it conflicts with one.
         let temporary = if comparison.new_temporary_parts(group).next().is_some() { &group.temporary[..] } else { &[] };
         if starts && release.reference.recipe.is_some() || !temporary.is_empty() || restricted.contains(&group.name) {

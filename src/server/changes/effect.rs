@@ -175,7 +175,7 @@ impl<'a> Comparison<'a> {
         let old = names(self.before, self.before.group(&group.name)?);
         let mut new = names(self.after, group);
         new.retain(|name| !old.contains(name));
-        let goes_back = self.change.edits.iter().any(|edit| matches!(edit, Edit::Revert { .. }));
+        let goes_back = self.change.edits.iter().any(|edit| matches!(edit, Edit::RollBackGroup { .. }));
         (goes_back && !new.is_empty())
             .then(|| format!("agents of {} return to an earlier value of the secret {}", group.name, new.join(", ")))
     }
@@ -211,7 +211,7 @@ impl<'a> Comparison<'a> {
             blocked_revisions.any(|blocked| rollout.to.may_fail_like(&blocked.release, rollout.from.as_ref()));
         let is_slowed = rollout.plan == RolloutPlan::SlowStart && group.pace == Pace::AllAtOnce;
         let consequence = if is_slowed { ", so the rollout uses slow start" } else { "" };
-        (has_failed && !rollout.is_revert && self.is_new_release(rollout)).then(|| {
+        (has_failed && !rollout.is_group_rollback && self.is_new_release(rollout)).then(|| {
             let name = revision_name(self.after, &group.name, &rollout.to);
             format!("the files of {name} have failed in {} before{consequence}", group.name)
         })

@@ -95,7 +95,7 @@ impl<'a> Renderer<'a> {
         let (name, rendered) = if let Edit::PutGroup(put) = edit {
             let declared = parts.get(&put.name);
             (Arc::clone(&put.name), self.render_put(put, declared).await)
-        } else if let Edit::Revert { name, to: Some(to @ Assign::Version { .. }), .. } = edit {
+        } else if let Edit::RollBackGroup { name, to: Some(to @ Assign::Version { .. }), .. } = edit {
             (Arc::clone(name), self.render_return(name, to).await)
         } else {
             return Ok(());
@@ -161,8 +161,8 @@ impl<'a> Renderer<'a> {
         Ok(new.map(|new| RenderedRelease { version: new.version.with_telemetry(telemetry), ..new }))
     }
 
-    /// Completes the target of a revert. A version that the group ran before returns with the values and the parts that
-    /// it had then. The group keeps its values of secrets, so that one which was rolled back does not reach all at once.
+    /// Completes the target of a group rollback. A version that the group ran before returns with the values and the
+    /// parts that it had then. The group keeps its values of secrets, so that one which was rolled back does not reach all at once.
     async fn render_return(
         &mut self,
         name: &Arc<str>,

@@ -111,7 +111,10 @@ impl RequestedChange {
     /// Returns `true` if planning reads groups that another change could alter, so that the change needs a basis.
     pub fn needs_basis(&self) -> bool {
         let is_independent = |edit: &Edit| {
-            matches!(edit, Edit::SetLabels(_) | Edit::Steer { .. } | Edit::PauseAll | Edit::Revert { to: None, .. })
+            matches!(
+                edit,
+                Edit::SetLabels(_) | Edit::Steer { .. } | Edit::PauseAll | Edit::RollBackGroup { to: None, .. }
+            )
         };
         !self.change.edits.iter().all(is_independent)
     }

@@ -13,7 +13,7 @@ use ampora_text::pluralize;
 pub(crate) fn file_notes(after: &Fleet, switch: &Switch, [old, new]: [&Topology; 2]) -> Vec<String> {
     let group = switch.group.as_deref().unwrap_or("no group");
     let mut notes: Vec<_> = old.restart_costs(new).map(|cost| format!("at the restart in {group}, {cost}")).collect();
-    let rollout = after.open_rollout(group).filter(|open| open.to.id == switch.to && !open.is_revert);
+    let rollout = after.open_rollout(group).filter(|open| open.to.id == switch.to && !open.is_group_rollback);
     for signal in
         Signal::ALL.into_iter().filter(|signal| rollout.is_some_and(|rollout| rollout.expected_drop[*signal] == 0))
     {

@@ -115,7 +115,8 @@ async fn volume_step(
     now: FleetTime,
     arrivals: &mut Arrivals,
 ) -> Option<SampleStep> {
-    let rollout = fleet.rollout(group.rollout?).filter(|rollout| !rollout.is_withdrawn() && !rollout.is_revert)?;
+    let rollout =
+        fleet.rollout(group.rollout?).filter(|rollout| !rollout.is_withdrawn() && !rollout.is_group_rollback)?;
     let revision = fleet.revision_of(&group.name, rollout.to.id)?;
     let wall_time = flow.node.clock.wall_time();
     let noted = match revision.volume.filter(|noted| noted.rollout == rollout.id) {

@@ -98,7 +98,7 @@ pub fn remedy(fault: Fault) -> &'static str {
         }
         Fault::Refused => "change the configuration together with the collector, in one `ampora groups put`",
         Fault::Exited => "read the error, then assign another collector or configuration",
-        Fault::WayBackFailed => {
+        Fault::RollbackFailed => {
             "no collector runs on the host: assign a revision that can read the state which the new collector has left, \
              or remove that state"
         }

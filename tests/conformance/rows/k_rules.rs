@@ -53,7 +53,7 @@ pub(crate) const ROWS: &[Row] = &[
     row!(128, "derived", "After several quick changes, the agent has the last one.", c_128_quick_changes),
     row!(129, "derived", "A status for an older hash does not apply to the newer one.", c_129_status_for_an_older_hash),
     row!(130, "derived", "The status and the error are stored for each hash.", c_130_status_by_hash),
-    row!(131, "derived", "An agent that reverts a failed configuration is not offered it again.", c_131_rollback),
+    row!(131, "derived", "An agent that rolls a failed configuration back is not offered it again.", c_131_rollback),
 ];
 
 /// Connects an agent that has received an offer and has not responded to it.
@@ -315,7 +315,7 @@ fn c_131_rollback() {
         assert_eq!(agent.offer().config_hash, second);
         agent.report(&second, Applying);
         agent.report(&second, Failed);
-        assert_eq!(agent.offer().config_hash, first, "{via:?}: the way back is offered");
+        assert_eq!(agent.offer().config_hash, first, "{via:?}: the rollback target is offered");
         agent.report(&first, Applied);
         let before = agent.offers_seen;
         for _ in 0..5 {

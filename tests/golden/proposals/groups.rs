@@ -58,7 +58,7 @@ fn edits() -> Vec<Edit> {
             team: None,
         }),
         Edit::DeleteGroup { name: "edge".into(), revision: Some(ExpectedRevision::At(9)) },
-        Edit::Revert {
+        Edit::RollBackGroup {
             name: "edge".into(),
             revision: Some(ExpectedRevision::At(9)),
             to: Some(Assign::version("conf", Some(1))),

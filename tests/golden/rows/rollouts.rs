@@ -264,7 +264,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         plan: plans[n.min(2)].clone(),
         plan_of: Some(RolloutId(298)),
         expected_drop: ExpectedDrop { traces: 1, metrics: 2, logs: 100 },
-        is_revert: n == 2,
+        is_group_rollback: n == 2,
         admission: ADMISSIONS[n % 3],
         rollback_targets: vec![ReleaseId([3; 16])],
         started_by: "admin".into(),
@@ -316,7 +316,7 @@ pub(super) fn rows() -> Vec<Row> {
 pub(super) fn rejections() -> [Outcome; 15] {
     let rejections = [
         Rejection::NothingBlocked("edge".into()),
-        Rejection::NothingToRevert("edge".into()),
+        Rejection::NothingToRollBack("edge".into()),
         Rejection::UnknownRollout(ROLLOUT),
         Rejection::RolloutOver(ROLLOUT),
         Rejection::RolloutSettled(ROLLOUT),

@@ -66,9 +66,9 @@ fn applying_a_directory_is_idempotent_and_reversible() {
         &["edge@1 -> edge@2", "priority: 0 -> 5", "variable rate changed"],
     );
     apply(&node, &first, "").ok();
-    let reverted = json(&node, "groups show prod");
+    let rolled_back = json(&node, "groups show prod");
     for field in ["/configuration/hash", "/priority", "/variables"] {
-        assert_eq!(reverted.pointer(field), original.pointer(field));
+        assert_eq!(rolled_back.pointer(field), original.pointer(field));
     }
     assert_eq!(apply(&node, &first, "--prune -o name").ok(), "group/lab\n");
     assert_eq!(run_line(&node, "groups list -o name").ok(), "prod\n");
@@ -128,7 +128,7 @@ fn a_lost_selector_counts_against_the_limit() {
 }
 
 #[test]
-fn a_reverted_group_is_skipped_and_the_rest_is_applied() {
+fn a_rolled_back_group_is_skipped_and_the_rest_is_applied() {
     let node = AMPORA.start(&[]);
     let _agent = connect_agent(&node, 1, CAPABLE);
     apply(&node, directory(&[]), "").ok();
@@ -316,7 +316,7 @@ fn the_ci_examples_work_with_the_jwts_of_their_jobs() {
         job(&fleet, Agent::apply).succeeded();
         let bad = directory(&[(EDGE.0, &format!("bad: {name}\n"))]);
         assert_contains(&job(&bad, |agent| agent.fail("cannot start")).failed(1), &["rolled back"]);
-        agent.wait_until("the way back", |agent| format!("{:?}", agent.offers.last()).contains("source"));
+        agent.wait_until("the rollback target", |agent| format!("{:?}", agent.offers.last()).contains("source"));
         agent.apply();
     }
     assert_contains(&run_line(&node, "rollouts history prod -o json").ok(), &["GITHUB_SHA", "job-2"]);

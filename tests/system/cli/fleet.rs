@@ -146,10 +146,10 @@ fn a_configuration_reaches_the_agents_of_a_group() {
 
     run_with_input(&node, &["configs", "put", "edge", "-"], "a: 2\n").ok();
     run_line(&node, "groups put all --config edge").ok();
-    let reverted = run_line(&node, "rollouts rollback all --dry-run").ok();
-    assert_contains(&reverted, &["nothing was changed"]);
-    let reverted = run_line(&node, "rollouts rollback all").ok();
-    assert_contains(&reverted, &["all changed: *\nruns    revision 1: "]);
+    let rolled_back = run_line(&node, "rollouts rollback all --dry-run").ok();
+    assert_contains(&rolled_back, &["nothing was changed"]);
+    let rolled_back = run_line(&node, "rollouts rollback all").ok();
+    assert_contains(&rolled_back, &["all changed: *\nruns    revision 1: "]);
     assert_eq!(node.group("all").configuration.unwrap().version, 1);
 }
 

@@ -101,7 +101,7 @@ fn group_errors_contain_the_location_and_the_reason() {
     assert_contains(&refused, &["code: invalid_selector", "at /selector, line 1"]);
     for (words, code) in [
         ("rollouts retry prod", "nothing_blocked"),
-        ("rollouts rollback prod", "nothing_to_revert"),
+        ("rollouts rollback prod", "nothing_to_roll_back"),
         ("groups put prod --config other", "configuration_not_found"),
         ("groups put x --priority 1", "validation_failed"),
     ] {

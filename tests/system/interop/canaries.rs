@@ -22,7 +22,7 @@ fn start_three(testbed: &Testbed) -> ([Supervisor; 3], String) {
 }
 
 /// Waits until the second version is blocked and all collectors run the first one. Asserts that one supervisor was
-/// offered the second version and its way back, and that the others were offered nothing.
+/// offered the second version and its rollback target, and that the others were offered nothing.
 fn assert_only_one_was_hurt(testbed: &Testbed, supervisors: &[Supervisor; 3], offers_before: [usize; 3], first: &str) {
     testbed.node.until_group("everyone", "the blocked revision", |group| group.blocked.is_some());
     let agents = testbed.node.until_agents("all collectors run the first version", |agents| {
@@ -75,7 +75,7 @@ mod nightly {
         let (canary, before) = supervisors.iter().zip(offers).find(|(it, before)| it.offers() > *before).unwrap();
 
         // The supervisor starts its collector again 5 s after a crash.
-        within(2 * TIMEOUT).every(Duration::from_secs(8)).until("the way back is offered", || {
+        within(2 * TIMEOUT).every(Duration::from_secs(8)).until("the rollback target is offered", || {
             let has_returned = canary.offers() > before + 1;
             if let Some(pid) = canary.collector().filter(|_| !has_returned) {
                 Command::new("sh").args(["-c", &format!("kill -KILL {pid}")]).status().unwrap();

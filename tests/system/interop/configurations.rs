@@ -1,5 +1,5 @@
 //! Tests how a real supervisor receives configurations, including versions that fail and are then corrected or
-//! reverted.
+//! rolled back.
 
 use ampora_api_types::agents::{Agent, ConfigCondition, ConfigStatus};
 use ampora_api_types::groups::{Pace, PutGroup};
@@ -52,7 +52,7 @@ fn a_connected_agent_receives_a_configuration_and_its_changes() {
 }
 
 /// Waits until the group's configuration has failed on the agent, with an error that contains `error_text`. An agent that
-/// has a way back must also have answered the offer of it.
+/// has a rollback target must also have answered the offer of it.
 pub(crate) fn wait_failed(testbed: &Testbed, uid: &str, error_text: &str) {
     let agent = testbed.node.within(POLL_TIMEOUT).until_agent(uid, "the configuration has failed", |agent| {
         agent.config.status == ConfigStatus::Failed.into() && agent.config.reported_hash == agent.config.desired_hash
@@ -109,9 +109,9 @@ fn a_configuration_that_a_collector_rejects_is_not_offered_again() {
     check_rejected_then_corrected(Transport::WebSocket);
 }
 
-/// The official supervisor keeps a failed configuration. The server must revert it, regardless of how the configuration
-/// fails.
-fn check_reverted(content_type: &str, text: &str, transport: Transport) {
+/// The official supervisor keeps a failed configuration. The server must roll it back, regardless of how the
+/// configuration fails.
+fn check_rolled_back(content_type: &str, text: &str, transport: Transport) {
     let testbed = Testbed::new(&[]);
     let (supervisor, uid) = start_configured(&testbed, transport);
     testbed.node.call(&create_version_as("edge", content_type, text));
@@ -132,13 +132,13 @@ fn check_reverted(content_type: &str, text: &str, transport: Transport) {
 }
 
 #[test]
-fn a_configuration_that_a_collector_rejects_is_reverted_over_http() {
-    check_reverted("text/yaml", REJECTED_CONFIG, Transport::Http);
+fn a_configuration_that_a_collector_rejects_is_rolled_back_over_http() {
+    check_rolled_back("text/yaml", REJECTED_CONFIG, Transport::Http);
 }
 
 #[test]
-fn a_configuration_with_invalid_yaml_is_reverted() {
-    check_reverted("text/plain", INVALID_YAML, Transport::WebSocket);
+fn a_configuration_with_invalid_yaml_is_rolled_back() {
+    check_rolled_back("text/plain", INVALID_YAML, Transport::WebSocket);
 }
 
 #[test]

@@ -87,7 +87,7 @@ fn check_configuration(library: Library, transport: Transport) {
             (more >= POLLS).then_some(()).ok_or(more.to_string())
         });
     }
-    assert_eq!(agent.offers(), 4, "only the way back follows a failed configuration");
+    assert_eq!(agent.offers(), 4, "only the rollback target follows a failed configuration");
     testbed.deploy(&pipeline("healed"));
     agent.wait_applied(&testbed, &uid, "healed");
     assert_eq!(agent.offers(), 5);

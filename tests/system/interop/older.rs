@@ -10,7 +10,7 @@ use super::dispatches::deliver;
 use super::testbed::{POLL_TIMEOUT, REJECTED_CONFIG, Testbed, pipeline};
 
 #[test]
-fn an_older_supervisor_can_be_configured_reverted_and_restarted() {
+fn an_older_supervisor_can_be_configured_rolled_back_and_restarted() {
     let testbed = Testbed::new(&[]);
     let mut settings = Settings::new(&testbed.opamp, Transport::WebSocket);
     settings.collector_version = CollectorVersion::V0149;
@@ -29,7 +29,7 @@ fn an_older_supervisor_can_be_configured_reverted_and_restarted() {
     testbed.deploy(&pipeline("healed"));
     testbed.wait_effective(uid, "interop.marker: healed");
     testbed.wait_applied(uid, POLL_TIMEOUT);
-    assert_eq!(supervisor.offers(), 4, "expected offers: two good versions, the broken one, and the way back");
+    assert_eq!(supervisor.offers(), 4, "expected offers: two good versions, the broken one, and the rollback target");
 
     let collector = supervisor.collector();
     deliver(&testbed, &restart(one_agent(uid)), uid, POLL_TIMEOUT);

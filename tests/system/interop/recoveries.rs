@@ -1,4 +1,4 @@
-//! Tests two features of newer clients: supervisors that revert a failed configuration themselves, and collectors that
+//! Tests two features of newer clients: supervisors that roll a failed configuration back themselves, and collectors that
 //! report their original configuration files.
 
 use ampora_api_types::agents::{Agent, ConfigCondition, ConfigStatus, SHOW_EFFECTIVE_CONFIG};
@@ -19,7 +19,7 @@ fn start_configured(testbed: &Testbed, settings: &Settings) -> (Supervisor, Stri
 /// After a failure, the supervisor reports the previous version as applied. The server must report the agent as failed,
 /// and must not offer the failed version again.
 #[test]
-fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
+fn a_supervisor_that_rolls_a_version_back_itself_is_not_offered_it_again() {
     let testbed = Testbed::new(&[]);
     let mut settings = Settings::new(&testbed.opamp, Transport::WebSocket);
     settings.agent = &["automatic_config_rollback: true"];
@@ -29,19 +29,20 @@ fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
     // If the collector starts slowly, the first version is offered twice.
     let offers = supervisor.offers();
     testbed.deploy(REJECTED_CONFIG);
-    let has_reverted = |agent: &Agent| {
+    let has_rolled_back = |agent: &Agent| {
         let config = &agent.config;
         config.status == ConfigStatus::Failed.into()
             && config.why == ConfigCondition::Failed.into()
             && config.reported_hash == config.desired_hash
             && is_healthy(agent) == Some(true)
     };
-    let agent = testbed.node.within(POLL_TIMEOUT).until_agent(&uid, "the agent has reverted the version", has_reverted);
+    let agent =
+        testbed.node.within(POLL_TIMEOUT).until_agent(&uid, "the agent has rolled the version back", has_rolled_back);
     assert!(agent.config.error.contains("exited unexpectedly"), "{agent:#?}");
     testbed.wait_effective(&uid, "interop.marker: first");
     testbed.node.until_group("everyone", "the failure is counted", |group| (group.confirmed, group.failed) == (0, 1));
     assert_eq!(agent.config.desired.unwrap().version, 1);
-    // The server also offers the way back, unless the supervisor reports its own return first.
+    // The server also offers the rollback target, unless the supervisor reports its own return first.
     assert!((1..=2).contains(&(supervisor.offers() - offers)));
 }
 
@@ -119,7 +120,7 @@ mod nightly {
     }
 
     #[test]
-    fn a_gate_records_the_failure_of_a_supervisor_that_reverts_itself() {
+    fn a_gate_records_the_failure_of_a_supervisor_that_rolls_back_itself() {
         check_failing_canary(&["automatic_config_rollback: true"]);
     }
 }

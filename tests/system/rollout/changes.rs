@@ -1,4 +1,4 @@
-//! Tests what happens around a change: the way back of single agents, a restore, and the loss of the leader.
+//! Tests what happens around a change: the rollback of single agents, a restore, and the loss of the leader.
 
 use std::path::Path;
 

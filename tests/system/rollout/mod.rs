@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use ampora_api_types::agents::ConfigCondition;
 use ampora_api_types::changes::ChangeQuery;
-use ampora_api_types::groups::{Group, Pace, PutGroup, RETRY_GROUP, REVERT_GROUP};
+use ampora_api_types::groups::{Group, Pace, PutGroup, RETRY_GROUP, ROLL_BACK_GROUP};
 use ampora_simulate::Profile;
 use ampora_test_kit::requests::{assigning, put_group};
 use fleet::{BAD_CONFIG, Fleet, GOOD_CONFIG};
@@ -37,7 +37,7 @@ fn batch_size(group: &Group) -> Option<u64> {
 }
 
 #[test]
-fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverted() {
+fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_rolled_back() {
     let fleet = Fleet::start(AGENTS, Profile::Refusing, &[]);
     let good = fleet.create_version(GOOD_CONFIG);
     fleet.node.call(&put_group("all", &PutGroup { selector: Some("*".to_owned()), ..assigning("edge", None) }));
@@ -77,13 +77,13 @@ fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverted() {
         blocked_version(group) == Some(2) && group.confirmed == AGENTS
     });
     assert!(fleet.bad_offers() >= before + 3, "should be offered again");
-    let group = fleet.node.call(&REVERT_GROUP.at(["all"]));
+    let group = fleet.node.call(&ROLL_BACK_GROUP.at(["all"]));
     assert_eq!((group.next, group.settled), (None, Some(good)));
     fleet.until_metric("ampora_config_blocked", 0.0);
 }
 
 #[test]
-fn a_version_that_makes_agents_unhealthy_is_reverted() {
+fn a_version_that_makes_agents_unhealthy_is_rolled_back() {
     // An agent must stay unhealthy for some time before it counts as failed. This setting caps that time.
     let fleet = Fleet::start_configured(AGENTS, Profile::Breaking, &["rollout.confirm_timeout_seconds=10"]);
     fleet.create_version(BAD_CONFIG);
@@ -98,7 +98,7 @@ fn a_version_that_makes_agents_unhealthy_is_reverted() {
 }
 
 #[test]
-fn a_rollout_waits_for_silent_agents_and_can_be_reverted() {
+fn a_rollout_waits_for_silent_agents_and_can_be_rolled_back() {
     let fleet = Fleet::start_configured(AGENTS, Profile::Silent, &["rollout.confirm_timeout_seconds=1"]);
     fleet.create_version(BAD_CONFIG);
     fleet.assign(Some(Pace::SlowStart));
@@ -108,7 +108,7 @@ fn a_rollout_waits_for_silent_agents_and_can_be_reverted() {
     assert_eq!(batch_size(&group), Some(FIRST_BATCH), "{group:?}");
     assert_eq!(fleet.bad_offers(), FIRST_BATCH);
     let offers = fleet.offers();
-    fleet.node.call(&REVERT_GROUP.at(["all"]));
+    fleet.node.call(&ROLL_BACK_GROUP.at(["all"]));
     fleet.until("the first batch is offered the previous version", |group| {
         fleet.offers() == offers + FIRST_BATCH && group.confirmed == AGENTS
     });

@@ -60,7 +60,7 @@ fn telemetry_is_offered_with_its_release_and_only_when_it_changes() {
     assert_eq!(agent.settings[2], agent.settings[0]);
     assert_ne!(agent.settings[1].hash, agent.settings[0].hash);
 
-    assert_eq!(node.post("/groups/edge/revert", &json!({})).expect_success()["telemetry"], "off");
+    assert_eq!(node.post("/groups/edge/rollback", &json!({})).expect_success()["telemetry"], "off");
     assert_eq!(endpoints(&mut agent, 4), ["", ""]);
     incapable.listen();
     assert_eq!((agent.offers.len(), incapable.offers.len(), incapable.settings.len()), (1, 1, 0));

@@ -82,7 +82,7 @@ actions! {
         GroupDelete = "group.delete": "deleted group {target}",
         GroupPut = "group.put": "changed group {target}",
         GroupRetry = "group.retry": "retried the blocked revision of {target}",
-        GroupRevert = "group.revert": "rolled back {target}",
+        GroupRollback = "group.rollback": "rolled back {target}",
         JoinTokenCreate = "join_token.create": "created a join token",
         JoinTokenDelete = "join_token.delete": "revoked a join token",
         LeaderTransfer = "leader.transfer": "transferred the leadership",

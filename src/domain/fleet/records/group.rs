@@ -44,9 +44,9 @@ pub struct Group {
     pub temporary: Vec<Arc<TemporaryPart>>,
     /// The release for members that no rollout has reached; `None` until a release has settled.
     pub settled: Option<ReleaseRef>,
-    /// The release that was settled before. A revert returns to it, and clears it.
+    /// The release that was settled before. A group rollback returns to it, and clears it.
     pub previous: Option<ReleaseRef>,
-    /// The release that an operator has reverted, rolled back or cancelled, unless another was assigned since.
+    /// The release that an operator has rolled back or cancelled, unless another was assigned since.
     pub withdrawn: Option<ReleaseId>,
     /// Which members get the settled release without a rollout.
     pub admission: Admission,

@@ -35,8 +35,8 @@ pub struct Rollout {
     pub plan_of: Option<RolloutId>,
     /// The data that the change is meant to drop.
     pub expected_drop: ExpectedDrop,
-    /// Whether an operator started it with `revert`.
-    pub is_revert: bool,
+    /// Whether an operator started it by rolling its group back to an earlier release.
+    pub is_group_rollback: bool,
     /// The group's admission at the start, which a rollback restores.
     pub admission: Admission,
     /// The releases to which its agents would return, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`].
@@ -205,7 +205,7 @@ impl Rollout {
 
     /// Returns `true` if no operator has accepted that restarts discard stuck queues.
     pub fn spares_queues(&self) -> bool {
-        !self.is_revert && (self.loss_accepted_at.is_none() || self.state == RolloutState::Paused)
+        !self.is_group_rollback && (self.loss_accepted_at.is_none() || self.state == RolloutState::Paused)
     }
 
     /// Returns `true` if no stage is in progress, so that the next one may open.

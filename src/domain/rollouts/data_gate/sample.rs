@@ -170,8 +170,8 @@ impl DataSample {
         let new: Vec<_> = new.collect();
         let old: Vec<_> = self.old.values().map(|(uid, _)| take(uid)).collect();
         let telemetry_off = !rollout.to.telemetry && rollout.from.as_ref().is_some_and(|from| from.telemetry);
-        // A revert returns to the filters that the group had before, however much they drop.
-        let expected_drop = if rollout.is_revert { PerSignal::from_fn(|_| 100) } else { rollout.expected_drop };
+        // A group rollback returns to the filters that the group had before, however much they drop.
+        let expected_drop = if rollout.is_group_rollback { PerSignal::from_fn(|_| 100) } else { rollout.expected_drop };
         let change = Change { expected_drop, difference, telemetry_off };
         let mut judgment = self.gravest_verdict(&new, &old, &change);
         if new.is_empty() && !telemetry_off {

@@ -85,7 +85,7 @@ fn a_blocked_version_with_another_value_uses_slow_start() {
     let mut world = with_blocked_version();
     let offers = world.offers();
     world.settle(put("prod").gateway(2));
-    assert_eq!(world.offers(), offers + 2, "one agent is sent the version and its way back");
+    assert_eq!(world.offers(), offers + 2, "one agent is sent the version and its rollback target");
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn no_change_offers_a_blocked_release_and_a_corrected_one_replaces_it() {
         world.settle(put("prod").version(version));
         assert_eq!((world.reached(2), world.running(1), world.offers()), (6, 6, 18));
     }
-    assert!(matches!(world.try_edit(revert("prod", Some(2))), Err(Rejection::RevisionBlocked(_))));
+    assert!(matches!(world.try_edit(roll_back("prod", Some(2))), Err(Rejection::RevisionBlocked(_))));
     world.settle(put("prod").version(3));
     assert_eq!((world.rollout("prod").state, world.running(3)), (RolloutState::Succeeded, 6));
 }

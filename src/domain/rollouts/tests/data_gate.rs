@@ -245,7 +245,7 @@ fn a_second_attempt_with_the_same_fault_is_stopped_too() {
 }
 
 #[test]
-fn a_declared_drop_becomes_the_past_as_soon_as_it_has_settled_and_a_revert_may_bring_it_back() {
+fn a_declared_drop_becomes_the_past_as_soon_as_it_has_settled_and_a_rollback_may_bring_it_back() {
     let mut world = reporting(2, 2);
     world.traffic.edits.extend([(2, Leak::Filter), (4, Leak::Filter)]);
     let expected_drop = Some(ExpectedDrop { logs: 90, ..ExpectedDrop::default() });
@@ -253,7 +253,7 @@ fn a_declared_drop_becomes_the_past_as_soon_as_it_has_settled_and_a_revert_may_b
     world.change(Change { expected_drop, ..Edit::from(start).into() }).unwrap();
     world.run_until(300, "all agents have it", |world| world.running(2) == 4);
     world.run(5);
-    for edit in [put("prod").version(4).into(), put("prod").version(6).into(), revert("prod", None)] {
+    for edit in [put("prod").version(4).into(), put("prod").version(6).into(), roll_back("prod", None)] {
         world.edit(edit);
         world.finish();
         assert_eq!(status(&world), SUCCEEDED);

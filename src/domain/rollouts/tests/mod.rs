@@ -27,7 +27,7 @@ use ampora_fleet::proposal::{Edit, RolloutCommand};
 use ampora_fleet::records::{Gate, GateAction, Obstacle, Pace, ReleaseReason, RolloutState, StagedPlan};
 
 use self::agent::{Flaw, Kind};
-use self::operator::{canaries, delete, percent, plan, put, retry, revert};
+use self::operator::{canaries, delete, percent, plan, put, retry, roll_back};
 use self::world::World;
 
 /// Returns a world whose group `prod` runs version 1. The first `canaries` of its agents have the label `canary=yes`.

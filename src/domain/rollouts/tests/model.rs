@@ -54,7 +54,7 @@ enum Action {
     Split { from: &'static str, to: &'static str, version: u8 },
     Delete(&'static str),
     DeleteVersion(u8),
-    Revert(&'static str, Option<u8>),
+    RollBackGroup(&'static str, Option<u8>),
     Retry(&'static str),
     Steer(&'static str, RolloutCommand),
     PauseAll,
@@ -107,7 +107,7 @@ fn operator_action() -> impl Strategy<Value = Action> {
             .prop_map(|(from, to, version)| Action::Split { from, to, version }),
         1 => group().prop_map(Action::Delete),
         1 => version().prop_map(Action::DeleteVersion),
-        2 => (group(), option::of(version())).prop_map(|(group, to)| Action::Revert(group, to)),
+        2 => (group(), option::of(version())).prop_map(|(group, to)| Action::RollBackGroup(group, to)),
         2 => group().prop_map(Action::Retry),
         5 => (group(), command).prop_map(|(group, command)| Action::Steer(group, command)),
         4 => sample::select(vec![Action::PauseAll, Action::BackUp, Action::Restore, Action::KillNode]),
@@ -193,7 +193,7 @@ fn change_for(world: &World, action: &Action) -> Option<Change> {
             vec![put(to).selector("canary=yes").priority(fleet.group(from)?.priority + 1).version(version).into()]
         }
         Action::Delete(group) => vec![delete(group)],
-        Action::Revert(group, to) => vec![revert(group, to)],
+        Action::RollBackGroup(group, to) => vec![roll_back(group, to)],
         Action::Retry(group) => vec![retry(group)],
         Action::Steer(group, command) => vec![Edit::Steer { rollout: fleet.open_rollout(group)?.id, command }],
         Action::PauseAll => vec![Edit::PauseAll],

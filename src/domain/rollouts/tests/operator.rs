@@ -74,8 +74,8 @@ pub(super) fn delete(group: &str) -> Edit {
     Edit::DeleteGroup { name: group.into(), revision: None }
 }
 
-pub(super) fn revert(group: &str, to: Option<u8>) -> Edit {
-    Edit::Revert { name: group.into(), revision: None, to: to.map(assign) }
+pub(super) fn roll_back(group: &str, to: Option<u8>) -> Edit {
+    Edit::RollBackGroup { name: group.into(), revision: None, to: to.map(assign) }
 }
 
 pub(super) fn retry(group: &str) -> Edit {
@@ -150,7 +150,7 @@ fn render(fleet: &Fleet, edit: &mut Edit) {
             put.assign = Assign::version(Arc::clone(&assigned.configuration), None);
         }
         render_version(&mut put.assign, put.variables.as_ref().unwrap_or(fleet.variables(&put.name)));
-    } else if let Edit::Revert { name, to: Some(to), .. } = edit {
+    } else if let Edit::RollBackGroup { name, to: Some(to), .. } = edit {
         render_version(to, fleet.variables(name));
     }
 }

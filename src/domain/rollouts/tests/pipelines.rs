@@ -176,7 +176,7 @@ fn agents_with_a_stuck_queue_come_last_and_wait_for_an_operator() {
 }
 
 #[test]
-fn a_stuck_queue_does_not_hold_the_way_back() {
+fn a_stuck_queue_does_not_hold_a_rollback() {
     let mut world = soaking(2, 2, 600);
     world.agents.iter_mut().for_each(|agent| agent.is_stuck = true);
     world.steer("prod", RolloutCommand::RollBack).unwrap();
@@ -186,7 +186,7 @@ fn a_stuck_queue_does_not_hold_the_way_back() {
     world.agents.iter_mut().for_each(|agent| agent.is_stuck = false);
     world.settle(put("prod").version(4));
     world.agents.iter_mut().for_each(|agent| agent.is_stuck = true);
-    world.settle(revert("prod", None));
+    world.settle(roll_back("prod", None));
     assert_eq!(world.running(1), 4);
 }
 

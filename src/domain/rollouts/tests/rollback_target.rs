@@ -1,4 +1,4 @@
-//! The rollback target belongs to the agent: rollbacks, reverts and restores.
+//! The rollback target belongs to the agent: rollbacks of rollouts and groups, and restores.
 
 use ampora_fleet::proposal::{DeleteConfiguration, Step};
 
@@ -46,15 +46,15 @@ fn the_rollback_target_cannot_be_deleted_while_the_gates_watch() {
 fn the_agents_of_a_new_group_return_to_what_their_former_group_gave_them() {
     let split = |pace| put("canary").selector("canary=yes").priority(1).version(2).pace(pace);
     for (pace, reached) in [(Pace::AllAtOnce, 4), (Pace::SlowStart, 1)] {
-        let (mut gated, mut reverted) = (prod(4, 4), prod(4, 4));
+        let (mut gated, mut rolled_back) = (prod(4, 4), prod(4, 4));
         gated.spoil(2, Flaw::Rejected);
         gated.edit(split(pace));
         gated.edit(delete("prod"));
         assert!(!is_deletable(&gated, "v1"));
-        reverted.edit(split(pace));
-        reverted.run(2);
-        reverted.edit(revert("canary", None));
-        for mut world in [gated, reverted] {
+        rolled_back.edit(split(pace));
+        rolled_back.run(2);
+        rolled_back.edit(roll_back("canary", None));
+        for mut world in [gated, rolled_back] {
             world.finish();
             let state = world.rollout("canary").state;
             assert_eq!((state, world.reached(2), world.running(1)), (RolloutState::RolledBack, reached, 8));
@@ -128,62 +128,62 @@ fn deleting_or_unassigning_a_group_rolls_its_canaries_back() {
     }
 }
 
-/// Asserts that the agents run this version, and that a revert has nothing to return to, now or later.
+/// Asserts that the agents run this version, and that a group rollback has nothing to return to, now or later.
 #[track_caller]
-fn assert_nothing_to_revert(mut world: World, version: u8) {
+fn assert_nothing_to_roll_back(mut world: World, version: u8) {
     for seconds in [0, 300] {
         world.run(seconds);
-        assert!(matches!(world.try_edit(revert("prod", None)), Err(Rejection::NothingToRevert(_))));
+        assert!(matches!(world.try_edit(roll_back("prod", None)), Err(Rejection::NothingToRollBack(_))));
         assert_eq!((world.running(version), world.fleet.group("prod").unwrap().next()), (6, None));
     }
 }
 
 #[test]
-fn a_revert_ends_an_open_rollout_as_a_rollback_does() {
+fn a_group_rollback_ends_an_open_rollout_as_a_rollout_rollback_does() {
     for (pace, reached) in [(Pace::SlowStart, 1), (Pace::AllAtOnce, 6)] {
         let mut world = prod(0, 6);
         world.settle(put("prod").version(2));
         world.edit(put("prod").version(3).pace(pace));
         world.run(1);
         let (rollout, withdrawn) = (world.rollout("prod").id, world.rollout("prod").to.id);
-        for edit in [revert("prod", None), Edit::Steer { rollout, command: RolloutCommand::RollBack }] {
+        for edit in [roll_back("prod", None), Edit::Steer { rollout, command: RolloutCommand::RollBack }] {
             let mut world = world.clone();
             assert_eq!(world.edit(edit).changed, reached);
             let ended = world.rollout("prod");
             assert_eq!((ended.state, &*ended.reason), (RolloutState::RollingBack, "rolled back by ada"));
             assert_eq!(world.fleet.group("prod").unwrap().withdrawn, Some(withdrawn));
-            assert_nothing_to_revert(world.clone(), 2);
-            world.edit(revert("prod", Some(1)));
+            assert_nothing_to_roll_back(world.clone(), 2);
+            world.edit(roll_back("prod", Some(1)));
             assert_eq!(world.running(1), 6);
         }
     }
 }
 
 #[test]
-fn a_revert_undoes_the_last_release_or_its_removal_once() {
+fn a_rollback_undoes_the_last_release_or_its_removal_once() {
     let mut world = prod(2, 4);
-    assert_nothing_to_revert(world.clone(), 1);
+    assert_nothing_to_roll_back(world.clone(), 1);
     world.settle(put("prod").version(2).standing_plan(canaries_first(60)));
-    world.edit(revert("prod", None));
-    assert_nothing_to_revert(world.clone(), 1);
+    world.edit(roll_back("prod", None));
+    assert_nothing_to_roll_back(world.clone(), 1);
     world.settle(put("prod").unassigned());
     assert_eq!(desired(&world, 0), None);
-    world.edit(revert("prod", None));
+    world.edit(roll_back("prod", None));
     assert_eq!(desired(&world, 0), Some(1));
 }
 
 #[test]
-fn revert_ignores_the_plan_but_not_a_blocked_revision() {
+fn a_group_rollback_ignores_the_plan_but_not_a_blocked_revision() {
     let mut world = prod(2, 4);
     world.settle(put("prod").version(2).standing_plan(canaries_first(60)));
     world.spoil(3, Flaw::Rejected);
     world.settle(put("prod").version(3));
     let mut given_up = world.clone();
-    given_up.edit(revert("prod", None));
-    assert_nothing_to_revert(given_up, 2);
-    assert_eq!(world.try_edit(revert("prod", Some(3))).err(), Some(Rejection::NothingToRevert("prod".into())));
-    assert_eq!(world.edit(revert("prod", Some(1))).at_once, 6);
-    assert!(matches!(world.try_edit(revert("prod", Some(3))), Err(Rejection::RevisionBlocked(_))));
+    given_up.edit(roll_back("prod", None));
+    assert_nothing_to_roll_back(given_up, 2);
+    assert_eq!(world.try_edit(roll_back("prod", Some(3))).err(), Some(Rejection::NothingToRollBack("prod".into())));
+    assert_eq!(world.edit(roll_back("prod", Some(1))).at_once, 6);
+    assert!(matches!(world.try_edit(roll_back("prod", Some(3))), Err(Rejection::RevisionBlocked(_))));
 }
 
 #[test]
@@ -322,7 +322,7 @@ fn a_pause_leaves_an_agent_alone_that_has_run_the_release_since_before_a_restore
     let backup = world.clone();
     world.settle(put("prod").version(2));
     world.restore(&backup);
-    world.edit(revert("prod", Some(2)));
+    world.edit(roll_back("prod", Some(2)));
     world.join(2, Kind::Pod, "env=prod");
     world.run_until(300, "departures pause the rollout", |world| world.rollout("prod").gate.is_some());
     world.run(5);

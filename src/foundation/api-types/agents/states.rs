@@ -30,8 +30,8 @@ closed_enum! {
 closed_enum! {
     /// Whether an agent runs the configuration of its group, or why it does not. The worst comes first.
     ConfigCondition {
-        /// The version of the group failed on the agent, which is then offered its way back. Or the way back failed, or
-        /// the agent has failed to store the collector.
+        /// The version of the group failed on the agent, which is then offered its rollback target. Or the rollback
+        /// failed, or the agent has failed to store the collector.
         Failed = "failed",
         /// The agent is not offered the version of its group, because that failed on too many agents.
         RevisionBlocked = "revision_blocked",

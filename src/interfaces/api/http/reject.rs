@@ -57,7 +57,7 @@ impl From<Rejection> for Problem {
             Rejection::LacksCapability => Code::LacksCapability,
             Rejection::LimitReached { .. } => Code::LimitReached,
             Rejection::NothingBlocked(_) => Code::NothingBlocked,
-            Rejection::NothingToRevert(_) => Code::NothingToRevert,
+            Rejection::NothingToRollBack(_) => Code::NothingToRollBack,
             Rejection::RevisionMismatch { .. } => Code::PreconditionFailed,
             Rejection::ChangeOutdated => Code::Overloaded,
             Rejection::SelectorMissing => Code::ValidationFailed,

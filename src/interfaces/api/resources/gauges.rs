@@ -152,7 +152,7 @@ fn count_fleet(api: &Api) -> GaugeCounts {
     let view = api.backend.view();
     let presenter = AgentPresenter::new(api, &view);
     let fleet = &view.fleet;
-    // Count only groups whose assigned version is blocked. A reverted or replaced version needs no attention.
+    // Count only groups whose assigned version is blocked. A withdrawn or replaced version needs no attention.
     let blocked_groups = fleet.groups(None).filter(|group| fleet.blocked_assignment(group).is_some());
     let mut counts = GaugeCounts {
         blocked_groups: u32::try_from(blocked_groups.count()).unwrap_or(u32::MAX),

@@ -273,13 +273,13 @@ fn connected_text(group: &Group) -> String {
 /// Suggests how to recover from a blocked revision, or from failures that have not stopped the open rollout.
 fn recovery_hint(group: &Group) -> Option<String> {
     let name = cell(&group.name);
-    let can_revert = group.next.is_some() || group.previous.is_some();
+    let can_roll_back = group.next.is_some() || group.previous.is_some();
     if is_blocked(group) {
         Some(format!(
             "assign a corrected version, go back with `ampora rollouts rollback {name}`, or offer \
              it again with `ampora rollouts retry {name}`"
         ))
-    } else if can_revert && group.rollout.is_some() && group.failed > 0 {
+    } else if can_roll_back && group.rollout.is_some() && group.failed > 0 {
         Some(format!("`ampora rollouts rollback {name}` returns to the previous revision"))
     } else {
         None

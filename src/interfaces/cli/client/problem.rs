@@ -39,7 +39,7 @@ impl Refusal {
                 Code::NoChange,
                 Code::NotReported,
                 Code::NothingBlocked,
-                Code::NothingToRevert,
+                Code::NothingToRollBack,
                 Code::OwnChange,
                 Code::PolicyDenied,
                 Code::RevisionBlocked,
@@ -93,7 +93,7 @@ impl Refusal {
             Some(Code::RolloutOpen) => {
                 "wait for it, roll it back, or end it with --replaces ID, which undoes none of its changes"
             }
-            Some(Code::NothingToRevert) => "`ampora rollouts history GROUP` lists the revisions for --to-revision N",
+            Some(Code::NothingToRollBack) => "`ampora rollouts history GROUP` lists the revisions for --to-revision N",
             Some(Code::RevisionBlocked) => {
                 "`ampora rollouts retry GROUP` unblocks the revision, and offers it again if it is still assigned"
             }

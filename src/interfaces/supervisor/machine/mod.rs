@@ -138,7 +138,7 @@ impl Machine {
             start_at: Some(BootTime::ZERO),
             effects: Vec::new(),
         };
-        if machine.record.trial.as_ref().is_some_and(|trial| machine.record.has_way_back_from(trial)) {
+        if machine.record.trial.as_ref().is_some_and(|trial| machine.record.can_roll_back_from(trial)) {
             machine.record.interruptions += 1;
             if machine.record.interruptions > INTERRUPTIONS_MAX {
                 let detail = "the supervisor or its host exited unexpectedly in each trial of this collector";
@@ -338,7 +338,7 @@ impl Machine {
             .filter(|working| !has_package(working))
             .or(self.record.last_without_package.take());
         self.record.last_without_package = if has_package(&remote_config) { last_without_package } else { None };
-        if self.record.has_way_back_from(&remote_config) {
+        if self.record.can_roll_back_from(&remote_config) {
             self.record.previous = self.record.working.take();
         }
         self.record.working = Some(remote_config);
@@ -348,18 +348,18 @@ impl Machine {
     fn fail(&mut self, now: BootTime, failure: &Failure) {
         let remote_config = self.record.current();
         let is_awaited = self.status_of(&remote_config) == Some(Applying);
-        if self.record.trial.is_some() && self.record.has_way_back_from(&remote_config) {
-            // The answer waits until it is known whether the way back works.
+        if self.record.trial.is_some() && self.record.can_roll_back_from(&remote_config) {
+            // The answer waits until it is known whether the rollback works.
             self.record.failure = is_awaited.then(|| failure.message());
             self.record.trial = None;
             self.run = None;
             self.start_at = Some(now);
         } else if is_awaited {
-            let fault = if self.record.working.is_some() { Fault::WayBackFailed } else { failure.0 };
+            let fault = if self.record.working.is_some() { Fault::RollbackFailed } else { failure.0 };
             self.conclude(fault.message(&failure.1));
         } else if let Some(first) = &self.record.failure {
             if self.record.status.as_ref().is_some_and(|status| status.status() == Applying) {
-                self.conclude(Fault::WayBackFailed.message(format!("{}\nThe trial before it: {first}", failure.1)));
+                self.conclude(Fault::RollbackFailed.message(format!("{}\nThe trial before it: {first}", failure.1)));
             }
         } else if failure.0 == Fault::Checksum
             && let Some(previous) =

@@ -54,7 +54,7 @@ impl Record {
     }
 
     /// Returns `true` if there is a working configuration that differs from this one.
-    pub(super) fn has_way_back_from(&self, remote_config: &RemoteConfig) -> bool {
+    pub(super) fn can_roll_back_from(&self, remote_config: &RemoteConfig) -> bool {
         self.working.as_ref().is_some_and(|working| working.config != remote_config.config)
     }
 }

@@ -219,8 +219,8 @@ fn without_a_working_configuration_the_new_one_is_tried_for_ever() {
 }
 
 #[test]
-fn a_way_back_that_fails_is_reported() {
-    assert_eq!(Host::running("spoilt", &["exits"]).settled().outcome(), "nothing runs, exits Failed way_back_failed");
+fn a_rollback_that_fails_is_reported() {
+    assert_eq!(Host::running("spoilt", &["exits"]).settled().outcome(), "nothing runs, exits Failed rollback_failed");
 }
 
 #[test]

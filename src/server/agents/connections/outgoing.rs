@@ -211,7 +211,7 @@ fn offer_span(fleet: &Fleet, uid: InstanceUid, hash: ConfigHash) -> Option<Span>
             agent.id = %uid,
             group = &*rollout.group,
             rollout.id = %rollout.id,
-            way_back = release.id != rollout.to.id,
+            is_rollback = release.id != rollout.to.id,
         )
     }))
 }

@@ -111,7 +111,7 @@ impl Planner<'_> {
     }
 
     /// Returns `true` if these files are in the release on which a group has settled, or in the one before. The check
-    /// may have gained errors since, and must not block the way back.
+    /// may have gained errors since, and must not block a rollback.
     fn was_run(&self, files: &Files) -> bool {
         let fleet = &self.before.fleet;
         let hash = hash_files(&self.before.fleet, files);

@@ -136,7 +136,7 @@ pub(crate) fn warnings(context: &ChangeContext<'_>, comparison: &Comparison<'_>)
     retried_values(comparison).into_iter().chain(warnings).take(WARNINGS_MAX).collect()
 }
 
-/// Warns of each current value that a rollback or a revert has taken from a group, and that the change brings back.
+/// Warns of each current value that a rollback has taken from a group, and that the change brings back.
 fn retried_values(comparison: &Comparison<'_>) -> Vec<String> {
     let before = comparison.before;
     let mut warnings = Vec::new();

@@ -66,6 +66,7 @@ pub(super) fn renamed_action(old_name: &str) -> Option<AuditAction> {
     Some(match old_name {
         "group.lift" => AuditAction::GroupRetry,
         "group.quarantine" => AuditAction::GroupBlock,
+        "group.revert" => AuditAction::GroupRollback,
         _ => return None,
     })
 }

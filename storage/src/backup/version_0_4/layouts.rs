@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ampora_fleet::records::{
     AgentRecord, AuditRecord, BadHealth, BlockedRevision, CapabilityNames, ChangeRequest, ConfigState, ErrorClass,
-    FileRules, Gate, Group, Health, Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageAggregate,
+    Failure, FileRules, Gate, Group, Health, Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageAggregate,
     Preconditions, Profile, Rollout, RolloutHistory, Unrenderable, UnrenderableCause,
 };
 use ampora_time::{DeadlineTime, WallTime};
@@ -51,6 +51,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         BadHealth => bad_health,
         ChangeRequest => change_request,
         ConfigState => config_state,
+        Failure => failure,
         Group => group,
         Health => health,
         Incident => incidents::incident,
@@ -145,7 +146,7 @@ fn config_state(input: &mut Input<'_>) -> Result<ConfigState, CodecError> {
         reported_hash: input.read()?,
         status: input.read()?,
         failed_hash: input.read()?,
-        error: input.read()?,
+        error: with_present_fault(input.read()?),
         sent_hash: input.read()?,
         pipelines: input.read()?,
         is_failure_retracted: false,
@@ -154,6 +155,23 @@ fn config_state(input: &mut Input<'_>) -> Result<ConfigState, CodecError> {
     config.error_class = ErrorClass::of(&config.error);
     config.is_failure_retracted = &*config.error == "the agent is still unhealthy";
     Ok(config)
+}
+
+fn failure(input: &mut Input<'_>) -> Result<Failure, CodecError> {
+    Ok(Failure {
+        gate: input.read()?,
+        hash: input.read()?,
+        at: input.read()?,
+        message: with_present_fault(input.read()?),
+    })
+}
+
+/// An error of `ampora-supervisor` begins with its kind, and one kind had another name.
+pub(super) fn with_present_fault(error: Arc<str>) -> Arc<str> {
+    match error.strip_prefix("way_back_failed: ") {
+        Some(detail) => format!("rollback_failed: {detail}").into(),
+        None => error,
+    }
 }
 
 fn unrenderable(input: &mut Input<'_>) -> Result<Unrenderable, CodecError> {
@@ -281,7 +299,7 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
         plan,
         plan_of,
         expected_drop,
-        is_revert: flag.value,
+        is_group_rollback: flag.value,
         admission: input.read()?,
         rollback_targets: input.read()?,
         started_by: input.read()?,

@@ -73,3 +73,10 @@ fn a_revision_whose_parts_had_the_old_rules_is_refused_by_name() {
     let refusal = converter.finish().unwrap_err().to_string();
     assert!(refusal.contains(&format!("agent {}, and maybe others", agent.uid)), "{refusal}");
 }
+
+#[test]
+fn the_error_of_a_failed_rollback_gets_its_present_kind() {
+    let converted = |error: &str| layouts::with_present_fault(error.into());
+    assert_eq!(&*converted("way_back_failed: no state"), "rollback_failed: no state");
+    assert_eq!(&*converted("exited: way_back_failed: no state"), "exited: way_back_failed: no state");
+}

@@ -38,7 +38,7 @@ impl Relabeling<'_> {
     fn alters_edit(self, fleet: &Fleet, edit: &Edit) -> bool {
         let (name, assign, temporary) = if let Edit::PutGroup(PutGroup { name, assign, temporary, .. }) = edit {
             (name, assign, temporary.as_deref().unwrap_or_default())
-        } else if let Edit::Revert { name, to: Some(assign), .. } = edit {
+        } else if let Edit::RollBackGroup { name, to: Some(assign), .. } = edit {
             (name, assign, &[][..])
         } else {
             return false;

@@ -25,7 +25,7 @@ impl Change {
                 Edit::PutSecret(put) => digest.add(&PutSecret { value: None, ..put.clone() }),
                 Edit::PutGroup(put) => digest.add(&PutGroup { revision: None, ..put.clone() }),
                 Edit::DeleteGroup { .. }
-                | Edit::Revert { .. }
+                | Edit::RollBackGroup { .. }
                 | Edit::RetryGroup { .. }
                 | Edit::SetLabels(_)
                 | Edit::Steer { .. }

@@ -26,10 +26,11 @@ impl Fleet {
         let mut edited = BTreeSet::new();
         for edit in before.staged_edits_of(change).unwrap_or_default().into_iter().chain(&change.edits) {
             match edit {
-                Edit::Revert { name, to, .. } if to.is_none() || goes_back_one_release(&before, &after, name) => {}
+                Edit::RollBackGroup { name, to, .. }
+                    if to.is_none() || goes_back_one_release(&before, &after, name) => {}
                 Edit::PutGroup(PutGroup { name, .. })
                 | Edit::DeleteGroup { name, .. }
-                | Edit::Revert { name, .. }
+                | Edit::RollBackGroup { name, .. }
                 | Edit::RetryGroup { name, .. }
                 | Edit::RenewSecret { group: name, .. } => drop(edited.insert(name)),
                 Edit::Arrive(arrival) => {

@@ -135,7 +135,7 @@ impl Fleet {
             }
             Assign::Revision(number) => {
                 let revision = self.revision(&group.name, *number);
-                let revision = revision.ok_or_else(|| Rejection::NothingToRevert(Arc::clone(&group.name)))?;
+                let revision = revision.ok_or_else(|| Rejection::NothingToRollBack(Arc::clone(&group.name)))?;
                 self.check_available(revision)?;
                 (revision.release.reference.clone(), revision.release.variables.clone())
             }
@@ -175,8 +175,8 @@ impl Fleet {
         Ok(())
     }
 
-    /// Undoes the latest change of a group. Afterwards there is nothing to revert, so a second revert is rejected.
-    pub(super) fn revert_group(
+    /// Undoes the latest change of a group. Afterwards there is nothing to roll back, so a second call is rejected.
+    pub(super) fn roll_back_group(
         &mut self,
         cx: &mut Context<'_>,
         session: &mut Session<'_>,
@@ -184,7 +184,7 @@ impl Fleet {
         revision: Option<ExpectedRevision>,
         to: Option<&Assign>,
     ) -> Result<(), Rejection> {
-        let nothing_to_revert = || Rejection::NothingToRevert(Arc::clone(name));
+        let nothing_to_roll_back = || Rejection::NothingToRollBack(Arc::clone(name));
         let mut group = self.group_at_revision(name, revision)?;
         let named = to.map(|to| {
             let earlier = self.earlier_release(&group, to);
@@ -192,14 +192,14 @@ impl Fleet {
                 earlier.map(|release| (switches_of(release), release.collector().cloned())).unzip();
             self.store_release(cx, &group, to, switches.unwrap_or((group.telemetry, group.volume)), collector)
         });
-        let named = named.map(|stored| stored?.ok_or_else(nothing_to_revert)).transpose()?;
+        let named = named.map(|stored| stored?.ok_or_else(nothing_to_roll_back)).transpose()?;
         let leads_to =
             |release: Option<&ReleaseRef>| named.as_ref().is_none_or(|named| release.is_some_and(|r| r.id == named.id));
-        let open = self.open_rollout(name).filter(|open| open.is_active() && !open.is_revert).cloned();
+        let open = self.open_rollout(name).filter(|open| open.is_active() && !open.is_group_rollback).cloned();
         if let Some(open) = open.filter(|open| leads_to(open.from.as_ref())) {
             self.check_not_revoked(name, open.from.as_ref())?;
             self.take_over(cx, open.id);
-            self.roll_back_for_operator(cx, AuditAction::GroupRevert, &open);
+            self.roll_back_for_operator(cx, AuditAction::GroupRollback, &open);
             return Ok(());
         }
         let is_blocked = self.blocked_assignment(&group).is_some() && group.next().is_some();
@@ -209,16 +209,16 @@ impl Fleet {
             let target = named.or_else(|| group.previous.clone().filter(|previous| self.has_versions_of(previous)));
             let target =
                 target.filter(|target| group.assigned.as_ref().is_none_or(|assigned| assigned.id != target.id));
-            let target = target.ok_or_else(nothing_to_revert)?;
+            let target = target.ok_or_else(nothing_to_roll_back)?;
             if self.blocked_revision(name, target.id).is_some() {
                 return Err(Rejection::RevisionBlocked(Arc::clone(name)));
             }
             self.check_not_revoked(name, Some(&target))?;
-            session.intents.entry(Arc::clone(name)).or_default().cause = Cause::Reverted;
+            session.intents.entry(Arc::clone(name)).or_default().cause = Cause::RolledBack;
             Some(target)
         };
         self.withdraw(&mut group, target);
-        self.store_edited_group(cx, AuditAction::GroupRevert, group);
+        self.store_edited_group(cx, AuditAction::GroupRollback, group);
         Ok(())
     }
 

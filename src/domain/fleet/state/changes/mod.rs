@@ -244,7 +244,9 @@ impl Fleet {
             Edit::CreateVersion(version) => version.create(self, cx).map(drop),
             Edit::PutGroup(put) => self.put_group(cx, session, put),
             Edit::DeleteGroup { name, revision } => self.delete_group(cx, session, name, *revision),
-            Edit::Revert { name, revision, to } => self.revert_group(cx, session, name, *revision, to.as_ref()),
+            Edit::RollBackGroup { name, revision, to } => {
+                self.roll_back_group(cx, session, name, *revision, to.as_ref())
+            }
             Edit::RetryGroup { name, revision } => self.retry_group(cx, session, name, *revision),
             Edit::SetLabels(labels) => labels.apply(self, cx),
             Edit::Steer { rollout, command } => self.steer(cx, session.change, *rollout, *command),
@@ -266,7 +268,9 @@ impl Fleet {
     /// Builds the outcome from the last edit that names a group or a rollout.
     fn summarize(&self, before: &Self, edits: &[&Edit]) -> Changed {
         let subject = edits.iter().rev().find_map(|edit| match edit {
-            Edit::PutGroup(PutGroup { name, .. }) | Edit::Revert { name, .. } | Edit::RetryGroup { name, .. } => {
+            Edit::PutGroup(PutGroup { name, .. })
+            | Edit::RollBackGroup { name, .. }
+            | Edit::RetryGroup { name, .. } => {
                 let group = self.groups.get(name)?;
                 // The variables, also those of temporary parts, may be secret, and an outcome outlives its group under
                 // an idempotency key.

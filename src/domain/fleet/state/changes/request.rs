@@ -54,7 +54,7 @@ pub enum Edit {
         revision: Option<ExpectedRevision>,
     },
     /// Rolls the open rollout of a group back, or returns all members to an earlier release at once.
-    Revert {
+    RollBackGroup {
         /// The group.
         name: Arc<str>,
         /// The revision from `If-Match`.

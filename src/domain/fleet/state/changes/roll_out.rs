@@ -38,8 +38,8 @@ pub(super) enum Cause {
     Started(Option<Arc<StagedPlan>>),
     /// The assigned release may be offered again.
     Retried,
-    /// An earlier release is assigned by `revert`.
-    Reverted,
+    /// An earlier release is assigned by a group rollback.
+    RolledBack,
 }
 
 /// The situation of one group after all edits.
@@ -65,7 +65,7 @@ impl Situation<'_> {
 
     /// Returns `true` if the operator has asked to leave the plan of `open`.
     fn leaves_plan_of(&self, open: &Rollout) -> bool {
-        self.change.now.is_some() || self.change.replaces.contains(&open.id) || self.intent.cause == Cause::Reverted
+        self.change.now.is_some() || self.change.replaces.contains(&open.id) || self.intent.cause == Cause::RolledBack
     }
 }
 
@@ -136,8 +136,8 @@ impl Fleet {
             Cause::Started(_) => true,
             _ if has_newcomers || retries_teams => true,
             _ if is_open => situation.under_way().map_or(!is_settled, |open| restarts(situation, open, &group)),
-            Cause::Assigned | Cause::Reverted if is_settled => group.admission == Admission::Natives,
-            Cause::Assigned | Cause::Reverted | Cause::Retried => has_work,
+            Cause::Assigned | Cause::RolledBack if is_settled => group.admission == Admission::Natives,
+            Cause::Assigned | Cause::RolledBack | Cause::Retried => has_work,
             Cause::None => false,
         };
         if starts {
@@ -196,7 +196,7 @@ impl Fleet {
 
     /// Rejects the end of a rollout that another cluster has started, unless the operator has named it.
     fn check_may_end(&self, cx: &Context<'_>, situation: &Situation<'_>, open: &Rollout) -> Result<(), Rejection> {
-        let is_named = situation.change.replaces.contains(&open.id) || situation.intent.cause == Cause::Reverted;
+        let is_named = situation.change.replaces.contains(&open.id) || situation.intent.cause == Cause::RolledBack;
         let is_foreign = open.cluster.is_some() && open.cluster != situation.change.cluster;
         if is_foreign && open.is_active() && !is_named && !self.is_effectively_complete(cx, open) {
             return Err(Rejection::RolloutOpen { rollout: open.id, started_by: Arc::clone(&open.started_by) });
@@ -215,7 +215,7 @@ impl Fleet {
             situation.under_way().filter(|open| open.staged_plan().is_some() && !situation.leaves_plan_of(open));
         let plan = match (&situation.intent.cause, inherited) {
             _ if mutants::is_active(Mutant::NoSlowStart) => RolloutPlan::AllAtOnce,
-            (Cause::Reverted, _) => RolloutPlan::AllAtOnce,
+            (Cause::RolledBack, _) => RolloutPlan::AllAtOnce,
             _ if situation.change.now.is_some() => RolloutPlan::SlowStart,
             (Cause::Started(Some(plan)), _) => RolloutPlan::Staged(Arc::clone(plan)),
             (_, Some(open)) => return (open.plan.clone(), Some(open.id)),
@@ -262,7 +262,7 @@ impl Fleet {
                 take_over_from(situation, open, &mut rollout);
             }
             // A revision from which an operator goes back has not proved itself.
-            let is_rejected = situation.intent.cause == Cause::Reverted;
+            let is_rejected = situation.intent.cause == Cause::RolledBack;
             let state = if is_confirmed_by_all(open) && !is_rejected {
                 RolloutState::Succeeded
             } else {
@@ -379,7 +379,7 @@ fn new_rollout(
         plan,
         plan_of: None,
         expected_drop: ExpectedDrop::default(),
-        is_revert: situation.intent.cause == Cause::Reverted,
+        is_group_rollback: situation.intent.cause == Cause::RolledBack,
         admission: group.admission,
         rollback_targets,
         started_by: Arc::clone(cx.actor),

@@ -53,7 +53,7 @@ impl Fleet {
     /// Returns the version numbers that can be removed from a configuration.
     ///
     /// A version can be removed if it is not among the newest, is not needed by any group, and is not the version
-    /// that a group would revert to.
+    /// that a group would roll back to.
     pub fn removable_versions(&self, configuration: &Configuration) -> BTreeSet<u32> {
         let versions = &configuration.versions;
         let excess = versions.len().saturating_sub(VERSIONS_KEPT);

@@ -39,7 +39,7 @@ impl Rollout {
         // The release may have been assigned under another name since the start.
         let release = group.assigned.clone().filter(|assigned| assigned.id == self.to.id);
         let before = group.settled.replace(release.unwrap_or_else(|| self.to.clone()));
-        if let Some(before) = before.filter(|before| before.id != self.to.id && !self.is_revert) {
+        if let Some(before) = before.filter(|before| before.id != self.to.id && !self.is_group_rollback) {
             group.previous = Some(before);
         }
         group.admission = Admission::All;

@@ -102,7 +102,7 @@ impl Permit<'_> {
                 require(is_usable, || Rejection::NameTaken(Arc::clone(&put.name)))
             }
             Edit::DeleteGroup { name, .. }
-            | Edit::Revert { name, .. }
+            | Edit::RollBackGroup { name, .. }
             | Edit::RetryGroup { name, .. }
             | Edit::RenewSecret { group: name, .. } => self.group(name),
             Edit::SetLabels(set_labels) => self.agent(set_labels.agent),

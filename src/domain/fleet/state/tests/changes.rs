@@ -13,7 +13,7 @@ mod parts;
 mod plans;
 mod records;
 mod restore;
-mod revert;
+mod rollback;
 mod steps;
 mod teams;
 mod telemetry;
@@ -69,8 +69,8 @@ fn create(name: &str, members: &str, version: u32) -> PutGroup {
     PutGroup { name: name.into(), selector: Some(selector(members)), priority: Some(1), ..put(version) }
 }
 
-fn revert(to: Option<u32>) -> Edit {
-    Edit::Revert { name: "g".into(), revision: None, to: to.map(|version| put(version).assign) }
+fn roll_back(to: Option<u32>) -> Edit {
+    Edit::RollBackGroup { name: "g".into(), revision: None, to: to.map(|version| put(version).assign) }
 }
 
 fn retry() -> Edit {

@@ -99,7 +99,7 @@ async fn a_blocked_revision_leads_to_the_agents_that_failed() {
     app.plan_rollouts();
     assert_eq!(concerned(&app, "revision_blocked").await, Some(vec![1, 2, 3]));
     assert_eq!(rollout_history(&app, 4).await, json!(["revision_blocked", 1, 2]));
-    assert_eq!(app.write(Method::POST, "/groups/prod/revert").send().await.ok(200)["failed"], 0);
+    assert_eq!(app.write(Method::POST, "/groups/prod/rollback").send().await.ok(200)["failed"], 0);
     assert_eq!(concerned(&app, "revision_blocked").await, None);
     assert_eq!(rollout_history(&app, 4).await, json!(["current", 1, null]));
 }

@@ -30,7 +30,7 @@ pub(super) fn health_hint(uid: InstanceUid, health: &Health) -> String {
     }
 }
 
-/// Returns a hint for a configuration that failed on an agent: the cause, the agent's way back, and the remedy.
+/// Returns a hint for a configuration that failed on an agent: the cause, the agent's rollback target, and the remedy.
 fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String {
     let uid = record.uid;
     let attempt = if desired.has_failed() { record.attempt() } else { None };

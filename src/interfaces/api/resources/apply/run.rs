@@ -258,7 +258,7 @@ impl Run<'_> {
         let started: BTreeSet<_> = effects.flat_map(|effect| &effect.starts).map(|start| &start.group).collect();
         for (name, group) in groups {
             let under_way =
-                fleet.open_rollout(name).filter(|open| open.is_active() && !open.is_revert).map(|open| open.id);
+                fleet.open_rollout(name).filter(|open| open.is_active() && !open.is_group_rollback).map(|open| open.id);
             let started_rollout = if started.contains(name) { group.rollout } else { None };
             result.rollouts.extend(under_way.or(started_rollout).map(|id| id.to_string()));
             let is_listed = |name: &Arc<str>| secrets.iter().any(|(_, listed)| *listed == name);

@@ -147,7 +147,7 @@ async fn pruning_keeps_a_configuration_that_agents_still_need() {
     assert!(result["warnings"].to_string().contains("edge is kept"));
     body["groups"]["a"]["pace"] = json!("all-at-once");
     let result = apply(&app, "", &body).await.ok(200);
-    assert!(result["warnings"].to_string().contains("edge is kept"), "it is the way back while the gates watch");
+    assert!(result["warnings"].to_string().contains("edge is kept"), "it is the rollback target while the gates watch");
     app.take_step("a", Step::End);
     apply(&app, "", &body).await.ok(200);
     app.get("/configurations/edge").await.problem(404, "configuration_not_found");

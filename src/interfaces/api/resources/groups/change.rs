@@ -1,9 +1,9 @@
-//! The requests that change one group: put, delete, revert and retry.
+//! The requests that change one group: put, delete, roll back and retry.
 
 use std::sync::Arc;
 
 use ampora_api_types::changes::ChangeQuery;
-use ampora_api_types::groups::{self as rest, DeleteDryRun, PutGroup, RetryGroup, RevertQuery};
+use ampora_api_types::groups::{self as rest, DeleteDryRun, GroupRollbackQuery, PutGroup, RetryGroup};
 use ampora_changes::collectors;
 use ampora_changes::groups::{parse_version, to_edit};
 use ampora_changes::names::validate_name;
@@ -89,11 +89,13 @@ pub(super) async fn retry(
     Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
 }
 
-/// `POST /groups/{name}/revert`: returns all members to an earlier release at once.
-pub(super) async fn revert(
+/// `POST /groups/{name}/rollback`: returns all members to an earlier release at once.
+pub(super) async fn rollback(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
-    QueryParams(RevertQuery { dry_run, max_affected, to, to_revision, comment, emergency }): QueryParams<RevertQuery>,
+    QueryParams(GroupRollbackQuery { dry_run, max_affected, to, to_revision, comment, emergency }): QueryParams<
+        GroupRollbackQuery,
+    >,
     write: WriteRequest,
 ) -> Result<Response, NotApplied> {
     let to = match (to, to_revision) {
@@ -107,7 +109,8 @@ pub(super) async fn revert(
         }
         (to, None) => to.map(|text| parse_target(&api, &name, &text)).transpose()?,
     };
-    let edit = Edit::Revert { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)?, to };
+    let edit =
+        Edit::RollBackGroup { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)?, to };
     let query = ChangeQuery { dry_run, max_affected, comment, emergency, ..ChangeQuery::default() };
     let request = RequestedChange::new(vec![edit], &query)?;
     Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)

@@ -1,7 +1,7 @@
 //! The routes of `/groups`.
 
 use ampora_api_types::groups::{
-    DELETE_GROUP, DeleteDryRun, LIST_COMBINATIONS, LIST_GROUPS, PUT_GROUP, RETRY_GROUP, REVERT_GROUP, SHOW_GROUP,
+    DELETE_GROUP, DeleteDryRun, LIST_COMBINATIONS, LIST_GROUPS, PUT_GROUP, RETRY_GROUP, ROLL_BACK_GROUP, SHOW_GROUP,
 };
 use serde_json::json;
 
@@ -79,7 +79,7 @@ fn combinations_route() -> Route {
         .errors(&[Code::GroupNotFound, Code::InvalidParameter])
 }
 
-/// Returns the routes that retry or revert a failed change.
+/// Returns the routes that retry or roll back a failed change.
 fn rollback_routes() -> Vec<Route> {
     vec![
         describe_change(Route::change(RETRY_GROUP, change::retry))
@@ -93,7 +93,7 @@ fn rollback_routes() -> Vec<Route> {
             .optional_response_header("ETag", ETAG_DESCRIPTION)
             .with_approval()
             .errors(&[Code::NothingBlocked, Code::SecretHost]),
-        describe_change(Route::change(REVERT_GROUP, change::revert))
+        describe_change(Route::change(ROLL_BACK_GROUP, change::rollback))
             .description(
                 "Rolls the open rollout back, or returns all agents to the previous release at once. Plans and \
                  windows are ignored. A second call has nothing to return to, unless `to_revision` or `to` names it.",
@@ -103,7 +103,7 @@ fn rollback_routes() -> Vec<Route> {
             .with_approval()
             .errors(&[
                 Code::ConfigurationNotFound,
-                Code::NothingToRevert,
+                Code::NothingToRollBack,
                 Code::RevisionNotFound,
                 Code::SecretRevoked,
                 Code::SecretMissing,

@@ -142,7 +142,7 @@ async fn a_revision_that_fails_is_one_incident_from_its_first_failure_to_its_end
     assert_eq!((&failure["version"], &failure["revision_number"]), (&json!(2), &json!(2)));
 
     node.app.answer_offers(&node.agents, ConfigStatus::Applied, "");
-    node.app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
+    node.app.write(Method::POST, "/groups/prod/rollback").send().await.ok(200);
     node.run(10);
     assert!(node.texts().await.is_empty());
 }

@@ -238,7 +238,7 @@ async fn a_collector_stays_with_new_files_and_returns_with_old_ones() {
             .await
             .problem(409, "package_in_use");
     }
-    site.call("POST /groups/prod/revert", Value::Null).await.ok(200);
+    site.call("POST /groups/prod/rollback", Value::Null).await.ok(200);
     assert_eq!(
         (site.assigned().await, site.app.desired_version(site.agents[0])),
         (json!("0.149.0"), Some("edge@2".into()))

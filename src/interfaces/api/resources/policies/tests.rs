@@ -180,9 +180,9 @@ async fn a_violation_that_is_let_through_is_shown_and_audited() {
 async fn only_the_revision_just_before_is_exempt() {
     let site = Site::guarded().await;
     site.settle("legacy", runs("good")).await;
-    site.call("operator", "POST /groups/legacy/revert?dry_run=true", Value::Null).await.ok(200);
+    site.call("operator", "POST /groups/legacy/rollback?dry_run=true", Value::Null).await.ok(200);
     site.settle("legacy", runs("better")).await;
-    site.denied("POST /groups/legacy/revert?to_revision=1", Value::Null).await;
+    site.denied("POST /groups/legacy/rollback?to_revision=1", Value::Null).await;
 }
 
 #[tokio::test]

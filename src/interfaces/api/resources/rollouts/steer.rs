@@ -1,6 +1,6 @@
 //! The requests that steer rollouts. Only a rollback has an effect to compute; the others are proposed directly.
 
-use ampora_api_types::rollouts::{AdvanceQuery, RollbackQuery, Rollout, RolloutList};
+use ampora_api_types::rollouts::{AdvanceQuery, Rollout, RolloutList, RolloutRollbackQuery};
 use ampora_changes::RequestedChange;
 use ampora_fleet::proposal::{Change, Edit, RolloutCommand};
 use ampora_ids::RolloutId;
@@ -46,7 +46,7 @@ pub(super) async fn resume(
 pub(super) async fn rollback(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
-    QueryParams(query): QueryParams<RollbackQuery>,
+    QueryParams(query): QueryParams<RolloutRollbackQuery>,
     write: WriteRequest,
 ) -> Result<Json<Rollout>, NotApplied> {
     let id = parse_id(&id)?;

@@ -1,4 +1,4 @@
-//! Tests of secrets as changes: their values, their hosts, and the way back.
+//! Tests of secrets as changes: their values, their hosts, and rollbacks.
 
 mod other_rollouts;
 mod several;
@@ -199,10 +199,10 @@ async fn a_failing_agent_returns_to_the_old_value_unless_that_is_revoked() {
 }
 
 #[tokio::test]
-async fn a_revert_refuses_a_revoked_value_while_the_new_one_is_rolled_out() {
+async fn a_rollback_refuses_a_revoked_value_while_the_new_one_is_rolled_out() {
     let (app, _) = app().await;
     put(&app, "?now=leak", json!({"value": "second value", "revoke_old": true})).await.ok(200);
-    app.write(Method::POST, "/groups/prod/revert").send().await.problem(409, "secret_revoked");
+    app.write(Method::POST, "/groups/prod/rollback").send().await.problem(409, "secret_revoked");
     let rollout = app.get("/rollouts").await.ok(200)["items"][0].take();
     assert_eq!(rollout["renewed_secrets"], json!(["key"]));
     let by_id = format!("/rollouts/{}/rollback", rollout["id"].as_str().unwrap());
@@ -219,7 +219,7 @@ async fn the_check_of_a_draft_finds_an_unknown_secret() {
 }
 
 #[tokio::test]
-async fn a_revert_refuses_a_revoked_value_that_nodes_keep_to_find_it_in_reports() {
+async fn a_rollback_refuses_a_revoked_value_that_nodes_keep_to_find_it_in_reports() {
     let (app, agent) = app().await;
     for value in ["second value", "third value", "fourth value", "fifth value"] {
         put(&app, "?now=routine", json!({"value": value})).await.ok(200);
@@ -229,7 +229,7 @@ async fn a_revert_refuses_a_revoked_value_that_nodes_keep_to_find_it_in_reports(
     }
     let revoked = put(&app, "", json!({"revoke_old": true})).await.ok(200);
     assert_eq!(revoked["effect"]["starts"], json!([]));
-    app.write(Method::POST, "/groups/prod/revert").send().await.problem(409, "secret_revoked");
+    app.write(Method::POST, "/groups/prod/rollback").send().await.problem(409, "secret_revoked");
     let fleet = app.memory.view().fleet;
     let mut values: Vec<_> = fleet.secret_values().map(|value| (value.version, value.is_revoked)).collect();
     values.sort_unstable();

@@ -67,7 +67,7 @@ fn of_revoked_values(fleet: &Fleet) -> Option<Concern> {
     Some(Concern { severity, message, groups, ..warning(ConcernCode::SecretsRevoked, text, since) })
 }
 
-/// Returns a concern if a rollback or a revert has left groups with an earlier value, which its issuer may soon end.
+/// Returns a concern if a rollback has left groups with an earlier value, which its issuer may soon end.
 fn of_outdated_values(fleet: &Fleet) -> Option<Concern> {
     let uses = fleet.groups(None).flat_map(|group| outdated_secrets(fleet, group).map(|secret| (&group.name, secret)));
     let (groups, secrets): (BTreeSet<_>, Vec<_>) = uses.unzip();

@@ -85,7 +85,7 @@ fn about_revision(action: AuditAction, record: &AuditRecord, reason: Option<&str
     let verb = match action {
         AuditAction::GroupPut | AuditAction::RolloutStart if record.subject.revision_created_by.is_some() => "Created",
         AuditAction::GroupPut | AuditAction::RolloutStart => "Assigned",
-        AuditAction::GroupRevert | AuditAction::RolloutRollback => "Rolled back to",
+        AuditAction::GroupRollback | AuditAction::RolloutRollback => "Rolled back to",
         AuditAction::GroupRetry => "Retried",
         AuditAction::RolloutPause => "Paused",
         AuditAction::RolloutResume => "Resumed",

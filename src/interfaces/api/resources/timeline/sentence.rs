@@ -38,7 +38,7 @@ pub(super) fn of(facts: &RecordFacts<'_>) -> String {
     let detailed = match action {
         None => Some(format!("{} {target}", facts.action.replace(['.', '_'], " "))),
         Some(AuditAction::GroupPut) => group_change(before, after, target),
-        Some(AuditAction::GroupRevert) => assigned_version(after).map(|to| format!("rolled {target} back to {to}")),
+        Some(AuditAction::GroupRollback) => assigned_version(after).map(|to| format!("rolled {target} back to {to}")),
         Some(AuditAction::GroupBlock) => {
             assigned_version(before).map(|version| format!("{version} was blocked in {target}"))
         }

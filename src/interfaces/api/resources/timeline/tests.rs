@@ -28,7 +28,7 @@ async fn eventful() -> (Watched, String) {
     health.since = node.app.memory.now().wall_time;
     node.app.report(node.agents[0], ampora_fleet::records::AgentUpdate { health: Some(health), ..Default::default() });
     node.run(60);
-    node.app.write(Method::POST, "/groups/prod/revert?comment=no%20good").send().await.ok(200);
+    node.app.write(Method::POST, "/groups/prod/rollback?comment=no%20good").send().await.ok(200);
     node.run(10);
     node.app.report_health(node.agents[0], "");
     node.run(60);

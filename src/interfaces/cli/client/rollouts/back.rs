@@ -2,8 +2,8 @@
 
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::endpoint::Precondition;
-use ampora_api_types::groups::{Group, GroupVersion, REVERT_GROUP, RevertQuery, SHOW_GROUP};
-use ampora_api_types::rollouts::{ROLL_BACK_ROLLOUT, RollbackQuery, RolloutState, SHOW_ROLLOUT};
+use ampora_api_types::groups::{Group, GroupRollbackQuery, GroupVersion, ROLL_BACK_GROUP, SHOW_GROUP};
+use ampora_api_types::rollouts::{ROLL_BACK_ROLLOUT, RolloutRollbackQuery, RolloutState, SHOW_ROLLOUT};
 
 use super::{DETAILS, DRY_RUN, Target, TargetArgs};
 use crate::CliError;
@@ -39,9 +39,16 @@ struct BackArgs {
 }
 
 impl BackArgs {
-    fn query(&self) -> RevertQuery {
+    fn query(&self) -> GroupRollbackQuery {
         let ChangeQuery { dry_run, max_affected, comment, emergency, .. } = self.effect.query();
-        RevertQuery { dry_run, max_affected, to: self.to.clone(), to_revision: self.to_revision, comment, emergency }
+        GroupRollbackQuery {
+            dry_run,
+            max_affected,
+            to: self.to.clone(),
+            to_revision: self.to_revision,
+            comment,
+            emergency,
+        }
     }
 
     fn may_ask(&self) -> bool {
@@ -68,22 +75,22 @@ pub(super) async fn run(
             _ => false,
         };
         // If someone else goes back meanwhile, this request must not go back a second time.
-        return revert(context, name, &back, !is_open, back.may_ask().then_some(seen.revision)).await;
+        return roll_back_group(context, name, &back, !is_open, back.may_ask().then_some(seen.revision)).await;
     }
-    let RevertQuery { dry_run, max_affected: None, to: None, to_revision: None, comment: None, emergency: None } =
+    let GroupRollbackQuery { dry_run, max_affected: None, to: None, to_revision: None, comment: None, emergency: None } =
         back.query()
     else {
         return Err(CliError::Usage(
             "with an id or --region, only --dry-run is possible: name a group of this cluster",
         ));
     };
-    let call = ROLL_BACK_ROLLOUT.at([&rollout.target.open_id(context).await?]).query(&RollbackQuery { dry_run });
+    let call = ROLL_BACK_ROLLOUT.at([&rollout.target.open_id(context).await?]).query(&RolloutRollbackQuery { dry_run });
     context.show(&context.client.call(call).await?, if back.effect.dry_run { DRY_RUN } else { DETAILS })
 }
 
 /// Returns a group to an earlier revision. Unless an option says otherwise, it asks if that leaves agents unmanaged, or
 /// if the step `is_doubtful`. The request fails if the group's `etag` has changed.
-async fn revert(
+async fn roll_back_group(
     context: &CommandContext,
     name: &str,
     args: &BackArgs,
@@ -92,8 +99,8 @@ async fn revert(
 ) -> Result<(), CliError> {
     let may_unassign = args.effect.max_affected.is_some();
     if args.may_ask() && (is_doubtful || !may_unassign) {
-        let query = RevertQuery { dry_run: Some(true), ..RevertQuery::default() };
-        let after = context.client.call(REVERT_GROUP.at([name]).query(&query)).await?.body;
+        let query = GroupRollbackQuery { dry_run: Some(true), ..GroupRollbackQuery::default() };
+        let after = context.client.call(ROLL_BACK_GROUP.at([name]).query(&query)).await?.body;
         if let Some(question) = question(&after, is_doubtful) {
             print_note(effect::optional_text(after.effect.as_ref(), Run::Dry).trim_end());
             bulk::ask(context, question, "--to-revision N, --to VERSION or --yes")?;
@@ -101,7 +108,7 @@ async fn revert(
     }
     let reply = context
         .client
-        .call(REVERT_GROUP.at([name]).query(&args.query()).at_revision(etag.map(Precondition::At)))
+        .call(ROLL_BACK_GROUP.at([name]).query(&args.query()).at_revision(etag.map(Precondition::At)))
         .await?;
     if args.effect.dry_run {
         context.show(&reply, WOULD_RETURN)

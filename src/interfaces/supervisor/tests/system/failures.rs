@@ -38,7 +38,7 @@ fn space_is_checked_first_and_a_full_disk_stops_no_collector() {
 
 /// elastic-agent#694: old downloads took gigabytes.
 #[test]
-fn unused_packages_are_deleted_but_not_the_way_back() {
+fn unused_packages_are_deleted_but_not_the_rollback_target() {
     let host = Host::working();
     for name in ["a", "b", "c"] {
         host.apply(name, Some(&host.store(name)));
@@ -204,7 +204,7 @@ fn a_configuration_waits_for_its_package() {
 
 /// elastic-agent#4443: going back failed while the service was down.
 #[test]
-fn the_way_back_needs_neither_the_new_collector_nor_the_server() {
+fn a_rollback_needs_neither_the_new_collector_nor_the_server() {
     let mut host = Host::new();
     host.write("config.yaml", host.read("config.yaml").replace("100ms", "2s"));
     host = host.configured();
@@ -264,12 +264,12 @@ fn a_refusal_stops_nothing_and_program_and_configuration_change_together() {
 
 /// Seen with filelog 0.142 after 0.164: the old version could not read the new state.
 #[test]
-fn a_failed_way_back_is_reported_and_can_be_repaired() {
+fn a_failed_rollback_is_reported_and_can_be_repaired() {
     let host = Host::working();
     let package = host.store("new");
     host.write("spoilt-own", "");
     host.offer("exit: new", Some(&package));
     let error = host.until_config("exit: new", Failed);
-    assert!(error.starts_with("way_back_failed: ") && error.contains("cannot read the state"), "{error}");
+    assert!(error.starts_with("rollback_failed: ") && error.contains("cannot read the state"), "{error}");
     host.apply("mended", Some(&package));
 }

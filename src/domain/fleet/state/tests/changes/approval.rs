@@ -44,7 +44,7 @@ fn a_change_that_skips_its_request_is_rejected() {
     for approval in [Approval::Always, Approval::Destinations] {
         let mut log = Log::settled().protecting(approval);
         let puts = [put(2), start(2, None), create("thief", "env=prod", 2)].map(Edit::PutGroup);
-        for edit in puts.into_iter().chain([delete_group("g"), revert(Some(2))]) {
+        for edit in puts.into_iter().chain([delete_group("g"), roll_back(Some(2))]) {
             assert_eq!(log.change(edit), Err(needed()));
         }
         let vouched = Change { keeps_destinations: vec!["g".into()], ..Edit::PutGroup(put(2)).into() };

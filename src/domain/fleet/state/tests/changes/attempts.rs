@@ -224,10 +224,10 @@ fn an_agent_that_goes_back_by_itself_has_failed() {
     let mut log = Log::offering();
     log.record_offer(1, 2);
     log.report_status(1, 2, ConfigStatus::Applying);
-    let mut reverted = log.clone();
+    let mut rolled_back = log.clone();
     log.report_status(1, 1, ConfigStatus::Applied);
     assert_eq!((log.agent(1).config.failed_hash, failure(&log)), (Some(hash(2)), Some(Gate::Failed)));
-    reverted.change(revert(None)).unwrap();
-    reverted.follow_offer(1);
-    assert_eq!((reverted.agent(1).config.failed_hash, failure(&reverted)), (None, None));
+    rolled_back.change(roll_back(None)).unwrap();
+    rolled_back.follow_offer(1);
+    assert_eq!((rolled_back.agent(1).config.failed_hash, failure(&rolled_back)), (None, None));
 }

@@ -40,7 +40,7 @@ fn an_invited_cluster_can_only_start_and_steer_its_own_rollouts() {
     let mut log = invited(Grant::Rollouts);
     let widened = PutGroup { selector: Some(selector("*")), ..start(2, None) };
     for edit in
-        [Edit::PutGroup(put(2)), Edit::PutGroup(widened), delete_group("g"), revert(None), retry(), Edit::PauseAll]
+        [Edit::PutGroup(put(2)), Edit::PutGroup(widened), delete_group("g"), roll_back(None), retry(), Edit::PauseAll]
     {
         assert_eq!(log.change(by_us(edit)), not_granted);
     }
@@ -117,7 +117,7 @@ fn a_pause_by_an_invited_cluster_leaves_the_gates_their_evidence() {
 fn a_local_operator_takes_a_rollout_over_by_stopping_it() {
     let rollout = scheduled_by_us().newest().id;
     let steer = |command| Edit::Steer { rollout, command };
-    for stop in [steer(RolloutCommand::Pause), steer(RolloutCommand::RollBack), Edit::PauseAll, revert(None)] {
+    for stop in [steer(RolloutCommand::Pause), steer(RolloutCommand::RollBack), Edit::PauseAll, roll_back(None)] {
         let mut log = scheduled_by_us();
         log.change(by_us(steer(RolloutCommand::Pause))).unwrap();
         log.change(by_us(steer(RolloutCommand::Resume))).unwrap();

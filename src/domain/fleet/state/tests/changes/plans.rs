@@ -121,8 +121,8 @@ fn agents_without_a_configuration_get_the_first_release_immediately() {
     assert_eq!(log.desired(), [1, 0, 0, 1], "the agent keeps its version");
     let mut failed = log.clone();
     failed.step(STOP);
-    assert_eq!(failed.desired(), [0; 4], "there is no way back");
-    failed.change(revert(None)).unwrap();
+    assert_eq!(failed.desired(), [0; 4], "there is no rollback target");
+    failed.change(roll_back(None)).unwrap();
     assert_eq!(failed.group().assigned, None);
     log.step(Step::Settle);
     log.assign(2, Pace::SlowStart);

@@ -80,7 +80,7 @@ fn a_configuration_can_be_removed_unless_a_group_uses_it() {
     log.put(unassign()).unwrap();
     log.delete_configuration("edge").unwrap();
     assert!(log.fleet.configuration("edge").is_none() && log.fleet.body(&hash(1)).is_none());
-    assert_eq!(log.change(revert(None)), Err(Rejection::NothingToRevert("g".into())));
+    assert_eq!(log.change(roll_back(None)), Err(Rejection::NothingToRollBack("g".into())));
     assert_eq!(log.add_version("edge", 1), 1);
 }
 

@@ -217,7 +217,7 @@ fn no_rollback_target_crosses_teams() {
     assert_eq!(
         log.agent(3).attempt().unwrap().rollback_target,
         None,
-        "the release without a team is no way back either"
+        "the release without a team is no rollback target either"
     );
 }
 

@@ -43,9 +43,9 @@ fn a_switch_is_an_attempt_and_a_failure_of_the_same_files_ends_it() {
 }
 
 #[test]
-fn a_revert_switches_telemetry_back() {
+fn a_rollback_switches_telemetry_back() {
     let mut log = Log::switching();
-    log.change(revert(None)).unwrap();
+    log.change(roll_back(None)).unwrap();
     assert!(!log.group().telemetry && !log.desires_telemetry());
 }
 

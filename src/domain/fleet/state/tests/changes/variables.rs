@@ -52,11 +52,11 @@ fn neither_the_outcome_nor_the_audit_record_holds_values() {
 }
 
 #[test]
-fn a_revert_restores_the_values_of_the_earlier_release() {
+fn a_rollback_restores_the_values_of_the_earlier_release() {
     let mut log = rendered_log();
     log.put(render(2, 2)).unwrap();
     log.step(Step::End);
-    log.change(revert(None)).unwrap();
+    log.change(roll_back(None)).unwrap();
     assert_eq!((&log.group().variables, log.group().settled.as_ref().unwrap().hash), (&values(1), hash(11)));
 }
 

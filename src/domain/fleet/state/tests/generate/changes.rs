@@ -121,7 +121,8 @@ fn edit() -> impl Strategy<Value = Edit> {
     prop_oneof![
         8 => put_group().prop_map(Edit::PutGroup),
         1 => (name(), revision()).prop_map(|(name, revision)| Edit::DeleteGroup { name, revision }),
-        2 => (name(), revision(), option::of(assign())).prop_map(|(name, revision, to)| Edit::Revert { name, revision, to }),
+        2 => (name(), revision(), option::of(assign()))
+            .prop_map(|(name, revision, to)| Edit::RollBackGroup { name, revision, to }),
         2 => (name(), revision()).prop_map(|(name, revision)| Edit::RetryGroup { name, revision }),
         3 => (number(), command).prop_map(|(id, command)| Edit::Steer { rollout: RolloutId(id), command }),
         1 => Just(Edit::PauseAll),
@@ -138,7 +139,8 @@ fn edit() -> impl Strategy<Value = Edit> {
         }),
         1 => vec((name(), text()), 0..3).prop_map(Edit::NoteViolations),
         2 => arrival.prop_map(Edit::Arrive),
-    ].boxed()
+    ]
+    .boxed()
 }
 
 /// Generates changes, their staged parts, and deletions of configurations.

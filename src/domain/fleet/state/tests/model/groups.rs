@@ -25,7 +25,7 @@ pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
             assert_eq!(after.target_release(group).map(|target| target.id), Some(rollout.to.id), "{rollout:?}");
             assert_eq!(group.rollout, Some(rollout.id));
             assert_eq!(after.blocked_revision(&group.name, rollout.to.id), None);
-            assert!(rollout.from.iter().all(|from| after.release(from.id).is_some()), "the way back is lost");
+            assert!(rollout.from.iter().all(|from| after.release(from.id).is_some()), "the rollback target is lost");
         }
     }
 }

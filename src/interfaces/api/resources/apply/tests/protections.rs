@@ -89,9 +89,9 @@ async fn losing_a_group_counts_toward_the_limit() {
 }
 
 #[tokio::test]
-async fn a_reverted_release_is_skipped_until_it_is_retried_even_under_a_new_name() {
+async fn a_rolled_back_release_is_skipped_until_it_is_retried_even_under_a_new_name() {
     let (app, agents, mut body) = updated_app().await;
-    app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
+    app.write(Method::POST, "/groups/prod/rollback").send().await.ok(200);
     assert!(skipped_reason(&app, &body, "prod").await.contains("edge@2 was rolled back"));
     rename(&mut body);
     assert_eq!(apply(&app, "", &body).await.ok(200)["skipped"][0]["group"], "live");
@@ -108,7 +108,7 @@ async fn a_switch_of_telemetry_brings_no_withdrawn_files_back() {
         if fate == "is blocked" {
             app.take_step("prod", Step::Stop { gate: Gate::Unhealthy, agents: 2 });
         } else {
-            app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
+            app.write(Method::POST, "/groups/prod/rollback").send().await.ok(200);
         }
         body["groups"]["prod"]["telemetry"] = json!("on");
         assert!(skipped_reason(&app, &body, "prod").await.contains(fate));

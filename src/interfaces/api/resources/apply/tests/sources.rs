@@ -58,7 +58,7 @@ async fn going_back_needs_no_comment_and_the_next_apply_does_not_undo_it() {
     let site = owned().await;
     apply(&site.app, "?commit=c2", &directory("a: 2\n")).await.ok(200);
     site.settle();
-    site.app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
+    site.app.write(Method::POST, "/groups/prod/rollback").send().await.ok(200);
     assert_eq!(apply(&site.app, "", &directory("a: 2\n")).await.ok(200)["skipped"][0]["group"], "prod");
     assert_ne!(source_of_prod(&site.app).await["state"], "in_sync");
 }

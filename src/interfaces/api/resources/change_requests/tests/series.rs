@@ -52,8 +52,8 @@ const CALLS: [(&str, &str); 24] = [
     ("PUT /groups/prod", r#"{"selector": "env=none"}"#),
     ("PUT /groups/prod", r#"{"priority": -5}"#),
     ("DELETE /groups/prod", "null"),
-    ("POST /groups/prod/revert", "null"),
-    ("POST /groups/prod/revert?to=1", "null"),
+    ("POST /groups/prod/rollback", "null"),
+    ("POST /groups/prod/rollback?to=1", "null"),
     ("POST /groups/prod/retry", "null"),
     ("PUT /groups/canary", r#"{"selector": "rack=7"}"#),
     ("PUT /groups/rest", r#"{"priority": 9}"#),
@@ -280,7 +280,7 @@ async fn a_protected_host_does_not_go_back_to_what_a_stand_in_has_confirmed_else
 
 #[tokio::test]
 async fn a_label_does_not_alter_the_revision_that_a_failed_rollback_brings_back() {
-    let (back, label) = (Step::Call("POST /groups/prod/revert", "null"), Step::Label(0, LABELS[6]));
+    let (back, label) = (Step::Call("POST /groups/prod/rollback", "null"), Step::Label(0, LABELS[6]));
     replay([back, label, Step::Detour(1, PRETENDED[0]), Step::Detour(0, PRETENDED[0]), Step::Connect(0)]).await;
 }
 

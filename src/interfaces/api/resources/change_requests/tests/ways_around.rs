@@ -31,7 +31,7 @@ async fn every_request_that_assigns_files_is_held() {
                 json!({"group": "prod", "configuration": {"name": "edge"}, "stages": [{"percent": 100}]}),
             ),
             ("POST /configurations/edge/rollout", json!({})),
-            ("POST /groups/prod/revert?to=3", Value::Null),
+            ("POST /groups/prod/rollback?to=3", Value::Null),
             ("POST /apply", apply),
         ] {
             assert_eq!(site.request(line, body).await["state"], "open");
@@ -113,7 +113,7 @@ async fn labels_neither_move_a_member_nor_alter_its_files() {
         site.approved("PUT /groups/prod", version(4)).await;
         site.settle();
         assert_eq!(causes(&site.request(&labels, json!({"sink": "b.example"})).await), ["labels"]);
-        // The label would take effect with the next revert, which needs no approval.
+        // The label would take effect with the next rollback, which needs no approval.
         site.approved("PUT /groups/prod", version(2)).await;
         site.settle();
         site.approved(&labels, json!({"sink": "b.example"})).await;
@@ -251,14 +251,14 @@ async fn further_hosts_of_a_secret_are_held() {
 #[tokio::test]
 async fn pausing_and_going_back_one_release_are_free_but_retrying_is_not() {
     let site = Site::new("always").await;
-    site.make("POST /groups/prod/revert?to=1", Value::Null).await;
+    site.make("POST /groups/prod/rollback?to=1", Value::Null).await;
     site.settle();
     assert_eq!(site.desired(), "edge@1");
-    site.request("POST /groups/prod/revert?to=2", Value::Null).await;
+    site.request("POST /groups/prod/rollback?to=2", Value::Null).await;
     site.request("POST /groups/prod/retry", Value::Null).await;
 
     let slowly = json!({"configuration": {"name": "edge", "version": 3}, "pace": "slow-start"});
-    for undo in ["rollback", "revert"] {
+    for object in ["rollout", "group"] {
         site.approved("PUT /groups/prod", slowly.clone()).await;
         site.app.open_to_all("prod", 2);
         let rollout = site.app.memory.view().fleet.open_rollout("prod").unwrap().id;
@@ -267,8 +267,8 @@ async fn pausing_and_going_back_one_release_are_free_but_retrying_is_not() {
         }
         site.make("POST /rollouts/pause", Value::Null).await;
         site.request(&format!("PUT /groups/prod?replaces={rollout}"), json!({"priority": 0})).await;
-        let path = if undo == "revert" { "groups/prod".to_owned() } else { format!("rollouts/{rollout}") };
-        site.make(&format!("POST /{path}/{undo}"), Value::Null).await;
+        let path = if object == "group" { "groups/prod".to_owned() } else { format!("rollouts/{rollout}") };
+        site.make(&format!("POST /{path}/rollback"), Value::Null).await;
         assert_eq!(site.desired(), "edge@1");
     }
 

@@ -1,4 +1,4 @@
-//! Tests of slow start, blocked revisions, revert and dry runs.
+//! Tests of slow start, blocked revisions, rollbacks and dry runs.
 
 use ampora_fleet::proposal::Step;
 use ampora_fleet::records::ConfigStatus;
@@ -86,7 +86,7 @@ async fn failing_version_is_blocked_and_can_be_retried() {
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!(group["blocked"]["hash"], json!(hashes[1]));
     assert_eq!((&group["blocked"]["agents"], &group["failed"]), (&json!(3), &json!(3)));
-    assert_eq!(group["affected"], 3, "the failed agents must revert");
+    assert_eq!(group["affected"], 3, "the failed agents must roll back");
     let (why, config) = config_reason(&app, agents[5]).await;
     assert_eq!(why, "revision_blocked");
     assert!(config["hint"].as_str().unwrap().contains("ampora rollouts retry prod"));
@@ -103,26 +103,26 @@ async fn failing_version_is_blocked_and_can_be_retried() {
 }
 
 #[tokio::test]
-async fn revert_works_once_and_supports_dry_run() {
+async fn a_rollback_works_once_and_supports_dry_run() {
     let (app, agents, _) = app_with_rollout().await;
     app.open_to_all("prod", 6);
     app.answer_offers(&agents, ConfigStatus::Applied, "");
     app.take_step("prod", Step::Settle);
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!((&group["settled"]["version"], &group["previous"]["version"]), (&json!(2), &json!(1)));
-    let dry_run = post_action(&app, "revert?dry_run=true").await;
+    let dry_run = post_action(&app, "rollback?dry_run=true").await;
     assert_eq!((&dry_run["dry_run"], &dry_run["effect"]["changed"]), (&json!(true), &json!(6)));
-    app.write(Method::POST, "/groups/prod/revert?max_affected=5").send().await.problem(409, "too_many_affected");
+    app.write(Method::POST, "/groups/prod/rollback?max_affected=5").send().await.problem(409, "too_many_affected");
     assert_eq!(app.get("/groups/prod").await.ok(200)["settled"]["version"], 2);
-    let reverted = post_action(&app, "revert").await;
-    assert_eq!([&reverted["settled"]["version"], &reverted["configuration"]["version"]], [1, 1]);
-    assert_eq!(reverted["effect"]["at_once"], 6);
-    let revert = |query: &str| app.write(Method::POST, &format!("/groups/prod/revert{query}")).send();
-    revert("").await.problem(409, "nothing_to_revert");
-    revert("?to=edge").await.problem(400, "invalid_parameter");
-    assert_eq!(revert("?to=2").await.ok(200)["settled"]["version"], 2);
-    revert("?to=edge@2").await.problem(409, "nothing_to_revert");
-    app.write(Method::POST, "/groups/none/revert").send().await.problem(404, "group_not_found");
+    let rolled_back = post_action(&app, "rollback").await;
+    assert_eq!([&rolled_back["settled"]["version"], &rolled_back["configuration"]["version"]], [1, 1]);
+    assert_eq!(rolled_back["effect"]["at_once"], 6);
+    let roll_back = |query: &str| app.write(Method::POST, &format!("/groups/prod/rollback{query}")).send();
+    roll_back("").await.problem(409, "nothing_to_roll_back");
+    roll_back("?to=edge").await.problem(400, "invalid_parameter");
+    assert_eq!(roll_back("?to=2").await.ok(200)["settled"]["version"], 2);
+    roll_back("?to=edge@2").await.problem(409, "nothing_to_roll_back");
+    app.write(Method::POST, "/groups/none/rollback").send().await.problem(404, "group_not_found");
 }
 
 #[tokio::test]
@@ -135,7 +135,7 @@ async fn group_deletion_counts_agents_that_get_another_configuration() {
     let delete = |query: &str| app.write(Method::DELETE, &format!("/groups/prod?{query}")).send();
     let dry_run = delete("dry_run=true").await.ok(200);
     assert_eq!(dry_run["effect"]["changed"], 0, "both groups have the same target");
-    post_action(&app, "revert").await;
+    post_action(&app, "rollback").await;
     app.answer_offers(&agents, ConfigStatus::Applied, "");
     assert_eq!(delete("dry_run=true").await.ok(200)["effect"]["changed"], 6);
     delete("max_affected=5").await.problem(409, "too_many_affected");

@@ -60,7 +60,7 @@ async fn a_bridge_gets_nothing_when_its_group_returns_to_a_version_for_collector
     put_group(&app, "g", assignment("k8s", "slow-start")).await.ok(200);
     app.plan_rollouts();
     assert_eq!((desired(collector).await, desired(bridge).await), (json!("edge"), json!("k8s")));
-    app.write(Method::POST, "/groups/g/revert").send().await.ok(200);
+    app.write(Method::POST, "/groups/g/rollback").send().await.ok(200);
     assert_eq!((desired(collector).await, desired(bridge).await), (json!("edge"), json!(null)));
 }
 
@@ -93,7 +93,7 @@ async fn a_bridge_that_restarts_during_a_rollout_is_not_set_back() {
     let effective = app.store_files(&[("prod/kept", MANAGED), ("prod/new", MANAGED)]);
     app.report(restarted, AgentUpdate { effective: Some(effective), ..AgentUpdate::default() });
     assert_eq!(desired(restarted).await, json!(null));
-    app.write(Method::POST, "/groups/g/revert").send().await.ok(200);
+    app.write(Method::POST, "/groups/g/rollback").send().await.ok(200);
     assert_eq!(desired(restarted).await, 1);
 }
 

@@ -142,16 +142,16 @@ async fn an_unchanged_apply_and_a_new_secret_keep_the_rules() {
 
 #[tokio::test]
 async fn another_change_brings_the_new_rules_and_going_back_restores_the_old_ones() {
-    for rollback in ["revert", "revert to", "apply"] {
+    for rollback in ["rollback", "rollback to", "apply"] {
         let (app, agent) = app_with_first_rules().await;
         let hash = desired(&app, agent).await["hash"].clone();
         post_apply(&app, &declared_without_parts(&format!("{EDGE}# new\n"))).await.ok(200);
         assert!(!is_by_first_rules(&app, agent).await);
         settle(&app, agent);
-        let revert = |body| app.write(Method::POST, "/groups/prod/revert").json(&body).send();
+        let roll_back = |body| app.write(Method::POST, "/groups/prod/rollback").json(&body).send();
         match rollback {
-            "revert" => revert(json!({})).await,
-            "revert to" => revert(json!({"to": "edge@1"})).await,
+            "rollback" => roll_back(json!({})).await,
+            "rollback to" => roll_back(json!({"to": "edge@1"})).await,
             _ => post_apply(&app, &declared_without_parts(EDGE)).await,
         }
         .ok(200);
@@ -164,7 +164,7 @@ async fn apply_does_not_bring_back_under_new_rules_what_was_withdrawn_under_the_
     let (app, agent) = app_with_first_rules().await;
     let withdrawn = format!("{EDGE}# new\n");
     assign_by_first_rules(&app, agent, &withdrawn).await;
-    app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
+    app.write(Method::POST, "/groups/prod/rollback").send().await.ok(200);
     assert_eq!(post_apply(&app, &declared_without_parts(&withdrawn)).await.ok(200)["skipped"][0]["group"], "prod");
 }
 
@@ -180,7 +180,7 @@ async fn files_to_which_the_rules_make_no_difference_keep_their_hash() {
 }
 
 #[tokio::test]
-async fn errors_of_the_check_do_not_block_the_way_back_or_a_new_secret() {
+async fn errors_of_the_check_do_not_block_a_rollback_or_a_new_secret() {
     let (app, agent) = app_with_part().await;
     // A group runs these errors, as it runs those that the check has learned since.
     let (edge, part) = (format!("{EDGE}unknown: 1\n"), "service::pipelines::logs::exporters: [lost]");

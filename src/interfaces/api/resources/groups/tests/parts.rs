@@ -236,16 +236,16 @@ async fn one_change_moves_all_users_of_a_configuration_and_each_follows_its_plan
 }
 
 #[tokio::test]
-async fn parts_outlive_a_new_version_return_with_a_revert_and_protect_their_versions() {
+async fn parts_outlive_a_new_version_return_with_a_rollback_and_protect_their_versions() {
     let (app, _) = app().await;
     let parts = put_parts(&app, json!([{"name": "export"}])).await.ok(200)["parts"].clone();
     app.upload_version("edge", &format!("{BASE}# new\n")).await;
     app.upload_version("export", &export("two.example:4317")).await;
     assert_eq!(put_group(&app, "prod", json!({"configuration": {"name": "edge"}})).await.ok(200)["parts"], parts);
     assert_eq!(put_parts(&app, json!([])).await.ok(200)["parts"], json!([]));
-    // The part is still the way back of the open rollout.
+    // The part is still the rollback target of the open rollout.
     app.write(Method::DELETE, "/configurations/export").send().await.problem(409, "configuration_in_use");
-    assert_eq!(app.write(Method::POST, "/groups/prod/revert").send().await.ok(200)["parts"], parts);
+    assert_eq!(app.write(Method::POST, "/groups/prod/rollback").send().await.ok(200)["parts"], parts);
 }
 
 #[tokio::test]

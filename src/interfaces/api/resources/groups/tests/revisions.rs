@@ -20,7 +20,7 @@ impl Watched {
     }
 
     async fn go_back(&self, query: &str) -> TestResponse {
-        self.app.write(Method::POST, &format!("/groups/prod/revert{query}")).send().await
+        self.app.write(Method::POST, &format!("/groups/prod/rollback{query}")).send().await
     }
 }
 

@@ -52,7 +52,7 @@ async fn the_hash_covers_the_rendered_files() {
 }
 
 #[tokio::test]
-async fn a_failing_value_is_blocked_and_can_be_reverted() {
+async fn a_failing_value_is_blocked_and_can_be_rolled_back() {
     let (app, good) = app().await;
     let agents = [1, 2, 3].map(|n| app.add_agent(n, &[("env", "prod")]));
     app.answer_offers(&agents, ConfigStatus::Applied, "");
@@ -70,9 +70,9 @@ async fn a_failing_value_is_blocked_and_can_be_reverted() {
     let retry = app.write(Method::PUT, "/groups/prod?dry_run=true").json(&retry).send().await.ok(200);
     assert_eq!(retry["effect"]["starts"][0]["plan"], "slow-start");
     assert!(retry["effect"]["notes"].to_string().contains("so the rollout uses slow start"), "{retry}");
-    let reverted = app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
+    let rolled_back = app.write(Method::POST, "/groups/prod/rollback").send().await.ok(200);
     for field in ["configuration", "variables"] {
-        assert_eq!(reverted[field], good[field]);
+        assert_eq!(rolled_back[field], good[field]);
     }
 }
 

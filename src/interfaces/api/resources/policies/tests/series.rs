@@ -48,8 +48,8 @@ const CALLS: [(&str, &str); 33] = [
     ("PUT /groups/GROUP", r#"{"selector": "env=none"}"#),
     ("PUT /groups/legacy", r#"{"selector": "env=legacy || rack=7", "priority": 9}"#),
     ("DELETE /groups/GROUP", "null"),
-    ("POST /groups/GROUP/revert", "null"),
-    ("POST /groups/GROUP/revert?to_revision=1", "null"),
+    ("POST /groups/GROUP/rollback", "null"),
+    ("POST /groups/GROUP/rollback?to_revision=1", "null"),
     ("POST /groups/GROUP/retry", "null"),
     ("POST /rollouts", r#"{"group": "GROUP", "configuration": {"name": "clear"}}"#),
     ("POST /apply", r#"{"groups": {"GROUP": {"selector": "*", "configuration": {"name": "clear"}}}, "prune": true}"#),
@@ -124,7 +124,8 @@ async fn play(moves: &[Move]) -> Result<(), TestCaseError> {
     // The agents that were in `legacy` before there was a policy, or when it went back by one revision.
     let mut exempt = BTreeSet::from([agents[1]]);
     for step in moves {
-        let way_back = app.memory.view().fleet.group("legacy").and_then(|group| Some(group.release_before()?.id));
+        let rollback_target =
+            app.memory.view().fleet.group("legacy").and_then(|group| Some(group.release_before()?.id));
         match *step {
             Move::Call((line, body), token, group, agent) => {
                 let until = rfc3339(app.memory.now().wall_time + 3_600_000);
@@ -144,10 +145,10 @@ async fn play(moves: &[Move]) -> Result<(), TestCaseError> {
         app.plan_overlays(&mut OverlayPlanner::default());
         let fleet = app.memory.view().fleet;
         let went_back =
-            |group: &Group| &*group.name == "legacy" && fleet.target_release(group).map(|it| it.id) == way_back;
+            |group: &Group| &*group.name == "legacy" && fleet.target_release(group).map(|it| it.id) == rollback_target;
         let members =
             agents.iter().filter(|uid| fleet.group_of(fleet.agent(**uid).unwrap()).is_some_and(|it| went_back(it)));
-        exempt.extend(members.filter(|_| way_back.is_some()));
+        exempt.extend(members.filter(|_| rollback_target.is_some()));
         for (index, uid) in agents.into_iter().enumerate() {
             let mut found = clear_addresses(app, uid, !matches!(step, Move::Call(..))).await;
             found.retain(|address| *address != "http://a." || !exempt.contains(&uid));

@@ -118,7 +118,7 @@ async fn another_cluster_can_use_only_the_secrets_that_the_group_has() {
 }
 
 #[tokio::test]
-async fn a_value_that_was_rolled_back_needs_attention_and_no_revert_brings_it_back() {
+async fn a_value_that_was_rolled_back_needs_attention_and_no_group_rollback_brings_it_back() {
     let (app, _) = app().await;
     let is_concern = async || app.get("/summary").await.ok(200)["attention"].to_string().contains("secrets_outdated");
     put(&app, "?now=routine", json!({"value": "second value"})).await.ok(200);
@@ -129,7 +129,7 @@ async fn a_value_that_was_rolled_back_needs_attention_and_no_revert_brings_it_ba
     app.upload_version("prod", &format!("# new\n{EXPORTER}")).await;
     let next = app.write(Method::PUT, "/groups/prod?dry_run=true").json(&json!({"configuration": {"name": "prod"}}));
     assert!(next.send().await.ok(200)["effect"]["notes"].to_string().contains("key that was rolled back"));
-    app.write(Method::POST, "/groups/prod/revert?to=2").send().await.ok(200);
+    app.write(Method::POST, "/groups/prod/rollback?to=2").send().await.ok(200);
     assert!(app.memory.view().fleet.open_rollout("prod").unwrap().renewed_secrets().is_empty());
 
     let mended = put(&app, "", json!({"value": "third value"})).await.ok(200);
@@ -137,14 +137,14 @@ async fn a_value_that_was_rolled_back_needs_attention_and_no_revert_brings_it_ba
 }
 
 #[tokio::test]
-async fn a_revert_keeps_the_value_with_the_narrower_hosts() {
+async fn a_rollback_keeps_the_value_with_the_narrower_hosts() {
     let (app, _) = app().await;
     put(&app, "", json!({"value": "first value", "hosts": []})).await.ok(200);
     put(&app, "?now=routine", json!({"value": "second value", "hosts": ["otlp.example.com"]})).await.ok(200);
     super::roll_back(&app).await;
     app.upload_version("prod", &EXPORTER.replace("otlp.example.com", "other.example.net")).await;
-    app.write(Method::POST, "/groups/prod/revert?to=2").send().await.ok(200);
-    // A revert is not refused for its files. The owner of an agent checks them against the hosts of their value.
+    app.write(Method::POST, "/groups/prod/rollback?to=2").send().await.ok(200);
+    // A rollback is not refused for its files. The owner of an agent checks them against the hosts of their value.
     let fleet = app.memory.view().fleet;
     let value = fleet.open_rollout("prod").unwrap().to.secret("key").unwrap();
     assert_eq!(fleet.secret_value(value).unwrap().hosts, ["otlp.example.com".into()]);

@@ -35,7 +35,7 @@ const ERRORS: Record<string, string> = {
   not_executable: 'the host cannot run the program',
   refused: 'the collector refuses the configuration',
   exited: 'the collector did not keep running',
-  way_back_failed: 'the previous collector does not start either',
+  rollback_failed: 'the previous collector does not start either',
 }
 
 /** Returns the state of a collector, with a label that adds its progress or its error. */

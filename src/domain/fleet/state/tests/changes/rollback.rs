@@ -1,4 +1,4 @@
-//! Tests `revert` and `rollback`: the release that stays withdrawn, and those that cannot return.
+//! Tests the rollback of groups and of rollouts: the release that stays withdrawn, and those that cannot return.
 
 use super::*;
 
@@ -10,27 +10,27 @@ fn after_two_releases() -> Log {
     log
 }
 
-fn assert_nothing_to_revert(log: &mut Log, to: Option<u32>) {
-    assert_eq!(log.change(revert(to)), Err(Rejection::NothingToRevert("g".into())));
+fn assert_nothing_to_roll_back(log: &mut Log, to: Option<u32>) {
+    assert_eq!(log.change(roll_back(to)), Err(Rejection::NothingToRollBack("g".into())));
 }
 
 /// `apply` skips the withdrawn release, which is the one that the files still declare.
 #[test]
 fn going_further_back_keeps_the_first_release_withdrawn() {
-    for reverts_first in [false, true] {
+    for rolls_back_first in [false, true] {
         let mut log = after_two_releases();
         log.put(start(3, Some(scheduled_plan()))).unwrap();
         let declared = log.newest().to.id;
-        if reverts_first {
-            log.change(revert(None)).unwrap();
+        if rolls_back_first {
+            log.change(roll_back(None)).unwrap();
         }
-        log.change(revert(Some(1))).unwrap();
+        log.change(roll_back(Some(1))).unwrap();
         assert_eq!((log.desired(), log.group().withdrawn), ([1; 4], Some(declared)));
-        assert_nothing_to_revert(&mut log, Some(1));
+        assert_nothing_to_roll_back(&mut log, Some(1));
         let mut retried = log.clone();
         retried.change(retry()).unwrap();
         assert_eq!((retried.desired(), retried.group().withdrawn), ([1; 4], None));
-        log.change(revert(Some(3))).unwrap();
+        log.change(roll_back(Some(3))).unwrap();
         assert_ne!(log.group().withdrawn, Some(declared));
         log.assign(2, Pace::SlowStart);
         assert_eq!(log.group().withdrawn, None);
@@ -38,14 +38,14 @@ fn going_further_back_keeps_the_first_release_withdrawn() {
 }
 
 #[test]
-fn a_revert_does_not_assign_a_deleted_configuration_whose_files_still_exist() {
+fn a_rollback_does_not_assign_a_deleted_configuration_whose_files_still_exist() {
     let mut log = Log::settled();
     log.add_version("new", 1);
     log.add_version("new", 4);
     log.put(PutGroup { assign: Assign::version("new", None), ..put(0) }).unwrap();
     log.step(Step::End);
     log.delete_configuration("edge").unwrap();
-    assert_nothing_to_revert(&mut log, None);
+    assert_nothing_to_roll_back(&mut log, None);
 }
 
 #[test]
