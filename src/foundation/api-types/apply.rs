@@ -66,15 +66,15 @@ pub struct ApplyRequest {
     /// The data that the change is meant to drop, so that the data gate does not count it as lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_drop: Option<ExpectedDrop>,
-    /// The reason for an emergency. The change follows slow start instead of any plan, and the reason is audited.
+    /// The reason to skip the plan. The change follows slow start instead of any plan, and the reason is audited.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub now: Option<String>,
+    pub skip_plan: Option<String>,
     /// The ids of open rollouts that the change may end together with their plans, separated by commas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
     /// An administrator's reason to make the change without approval. It is audited and notified.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub emergency: Option<String>,
+    pub skip_approval: Option<String>,
 }
 
 /// The changes that a request makes.

@@ -21,8 +21,8 @@ pub struct ChangeQuery {
     pub dry_run: Option<bool>,
     /// Fails the request with 409 `too_many_affected` if `changed` and `unmanaged` of its effect add up to more.
     pub max_affected: Option<usize>,
-    /// The reason for an emergency. The change follows slow start instead of any plan, and the reason is audited.
-    pub now: Option<String>,
+    /// The reason to skip the plan. The change follows slow start instead of any plan, and the reason is audited.
+    pub skip_plan: Option<String>,
     /// The ids of open rollouts that the change may end together with their plans, separated by commas.
     pub replaces: Option<String>,
     /// The reason for the change, for approvers and the timeline.
@@ -33,7 +33,7 @@ pub struct ChangeQuery {
     pub commit: Option<String>,
     /// An administrator's reason to make the change without approval. It is audited and notified.
     #[param(max_length = 512)]
-    pub emergency: Option<String>,
+    pub skip_approval: Option<String>,
 }
 
 impl ChangeQuery {
@@ -48,16 +48,16 @@ impl ChangeQuery {
         Self { max_affected: self.max_affected.into_iter().chain(max_affected).min(), ..self }
     }
 
-    /// Sets `now` and `replaces` to the values from the request body, unless the query has its own.
+    /// Sets `skip_plan` and `replaces` to the values from the request body, unless the query has its own.
     #[must_use]
-    pub fn with_plan_overrides(self, now: Option<String>, replaces: Option<String>) -> Self {
-        Self { now: self.now.or(now), replaces: self.replaces.or(replaces), ..self }
+    pub fn with_plan_overrides(self, skip_plan: Option<String>, replaces: Option<String>) -> Self {
+        Self { skip_plan: self.skip_plan.or(skip_plan), replaces: self.replaces.or(replaces), ..self }
     }
 
-    /// Sets `emergency` to the value from the request body, unless the query has its own.
+    /// Sets `skip_approval` to the value from the request body, unless the query has its own.
     #[must_use]
-    pub fn with_emergency(self, emergency: Option<String>) -> Self {
-        Self { emergency: self.emergency.or(emergency), ..self }
+    pub fn with_skip_approval(self, skip_approval: Option<String>) -> Self {
+        Self { skip_approval: self.skip_approval.or(skip_approval), ..self }
     }
 }
 

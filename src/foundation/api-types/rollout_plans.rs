@@ -47,12 +47,12 @@ pub struct NewRollout {
     /// The data that the change is meant to drop, so that the data gate does not count it as lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_drop: Option<ExpectedDrop>,
-    /// The reason for an emergency. The change follows slow start instead of any plan, and the reason is audited.
+    /// The reason to skip the plan. The change follows slow start instead of any plan, and the reason is audited.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub now: Option<String>,
+    pub skip_plan: Option<String>,
     /// An administrator's reason to make the change without approval. It is audited and notified.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub emergency: Option<String>,
+    pub skip_approval: Option<String>,
     /// Starts even if connected agents lack some components of the version.
     #[serde(default)]
     pub allow_missing: bool,
@@ -77,8 +77,8 @@ impl NewRollout {
             window: None,
             replaces: None,
             expected_drop: None,
-            now: None,
-            emergency: None,
+            skip_plan: None,
+            skip_approval: None,
             allow_missing: false,
             region: None,
             max_affected: None,

@@ -122,7 +122,7 @@ impl<'a> Comparison<'a> {
         let Self { before, after, change, .. } = *self;
         let is_idle =
             impact.changed + impact.offline + impact.unmanaged == 0 && after.changed_rollouts(before).is_empty();
-        let options = [("--skip-plan", change.now.is_some()), ("--expect-drop", change.expected_drop.is_some())];
+        let options = [("--skip-plan", change.skip_plan.is_some()), ("--expect-drop", change.expected_drop.is_some())];
         let options = options.into_iter().filter(|(_, is_given)| *is_given && is_idle);
         let mut notes: Vec<_> =
             options.map(|(name, _)| format!("{name} has no effect, because no rollout starts or changes")).collect();

@@ -162,7 +162,8 @@ impl<'a> Renderer<'a> {
     }
 
     /// Completes the target of a group rollback. A version that the group ran before returns with the values and the
-    /// parts that it had then. The group keeps its values of secrets, so that one which was rolled back does not reach all at once.
+    /// parts that it had then. The group keeps its values of secrets, so that one which was rolled back does not reach
+    /// all at once.
     async fn render_return(
         &mut self,
         name: &Arc<str>,

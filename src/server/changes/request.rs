@@ -63,13 +63,13 @@ impl OnMissing {
 }
 
 impl RequestedChange {
-    /// Creates a request for some edits, with the limit, the emergency and the replaced rollouts of `query`.
+    /// Creates a request for some edits, with the options of `query`.
     ///
     /// # Errors
-    /// Fails if `now`, `replaces`, `emergency`, `comment` or `commit` is not valid.
+    /// Fails if `skip_plan`, `replaces`, `skip_approval`, `comment` or `commit` is not valid.
     pub fn new(edits: Vec<Edit>, query: &ChangeQuery) -> Result<Self, ChangeError> {
-        let now = reason(query.now.as_deref(), "/now")?;
-        let emergency = reason(query.emergency.as_deref(), "/emergency")?;
+        let skip_plan = reason(query.skip_plan.as_deref(), "/skip_plan")?;
+        let skip_approval = reason(query.skip_approval.as_deref(), "/skip_approval")?;
         let ids = query.replaces.iter().flat_map(|ids| ids.split(','));
         let replaces: Vec<_> = ids
             .map(|id| id.trim().parse().map(RolloutId))
@@ -83,7 +83,7 @@ impl RequestedChange {
             return Err(ChangeError::invalid("/commit", format!("a commit can have {KEY_BYTES_MAX} bytes")));
         }
         Ok(Self {
-            change: Change { edits, now, replaces, emergency, ..Change::default() },
+            change: Change { edits, skip_plan, replaces, skip_approval, ..Change::default() },
             explanation: Explanation { comment: parse_comment(query.comment.as_deref())?, commit },
             safeguards: Safeguards { max_affected: query.max_affected, ..Safeguards::default() },
             ..Self::default()
@@ -126,11 +126,11 @@ impl From<Edit> for RequestedChange {
     }
 }
 
-/// Checks the reason for an emergency.
+/// Checks the reason for skipping a plan or an approval.
 fn reason(text: Option<&str>, pointer: &str) -> Result<Option<Arc<str>>, ChangeError> {
     let text = text.map(str::trim);
     if text.is_some_and(|text| !(1..=DETAIL_BYTES_MAX).contains(&text.len())) {
-        let detail = format!("an emergency needs a reason of at most {DETAIL_BYTES_MAX} bytes");
+        let detail = format!("skipping needs a reason of at most {DETAIL_BYTES_MAX} bytes");
         return Err(ChangeError::invalid(pointer, detail));
     }
     Ok(text.map(Arc::from))

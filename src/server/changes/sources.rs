@@ -106,7 +106,8 @@ pub(crate) fn note_hand_edits(comparison: &Comparison<'_>, request: &RequestedCh
     });
     let notes: Vec<_> = edited.iter().filter_map(|object| warning(before, object)).take(NOTES_MAX).collect();
     // The operator of another cluster cannot know of this one's sources.
-    let has_reason = has_comment || change.now.is_some() || change.emergency.is_some() || change.cluster.is_some();
+    let has_reason =
+        has_comment || change.skip_plan.is_some() || change.skip_approval.is_some() || change.cluster.is_some();
     effect.needs_comment = !notes.is_empty() && !has_reason;
     effect.notes.splice(..0, notes);
 }

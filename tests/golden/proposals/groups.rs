@@ -110,12 +110,12 @@ pub(super) fn proposals() -> Vec<Proposal> {
         basis: Some(300),
         staged: Some((u128::MAX - 1, 2)),
         edits: Vec::new(),
-        now: Some("outage".into()),
+        skip_plan: Some("outage".into()),
         replaces: vec![ROLLOUT],
         expected_drop: Some(ExpectedDrop { traces: 1, metrics: 2, logs: 100 }),
         cluster: Some("us".into()),
         keeps_destinations: vec!["edge".into()],
-        emergency: Some("fire".into()),
+        skip_approval: Some("fire".into()),
     };
     let rules = RolloutRules { block_after_failures: 1_000, confirm_timeout_ms: u64::MAX };
     let mut samples = vec![change.into(), staged_edits().into(), PutRolloutRules { rules }.into()];

@@ -73,8 +73,8 @@ fn a_standing_plan_holds_until_an_option_sets_it_aside() {
     assert_contains(&run_line(&node, start).failed(1), &["code: rollout_open", "--replaces"]);
     assert_contains(&run_line(&node, &format!("{start} --replaces {id}")).ok(), &[&ends]);
 
-    let emergency = run_line(&node, "groups put prod --config edge@3 --skip-plan outage").ok();
-    assert_contains(&emergency, &["prod rolls out revision 3 (", ") by slow start"]);
+    let skipped = run_line(&node, "groups put prod --config edge@3 --skip-plan outage").ok();
+    assert_contains(&skipped, &["prod rolls out revision 3 (", ") by slow start"]);
     run_line(&node, "groups put prod --unset plan").ok();
     assert!(node.group("prod").plan.is_none());
 }

@@ -176,6 +176,8 @@ fn an_invalid_file_is_reported_and_changes_nothing() {
         ("configurations/z/b.json", "{\n,", "b.json:2:1"),
         ("configurations/edge/a.yaml", "a: 1", "also defined by"),
         (group, "selector: a=b\npriorty: 1\n", "z.yaml:2:1: unknown field"),
+        (group, "selector: a=b\nnow: outage\n", "z.yaml:2:1: unknown field"),
+        (group, "selector: a=b\nemergency: outage\n", "z.yaml:2:1: unknown field"),
         (group, "priority: 1\nselector: a in (\n", "z.yaml:2:1"),
         (group, "selector: a=b\nconfiguration: {name: no}", "z.yaml:2:1"),
         (group, "selector: a=b\nconfiguration: {name: edge}", "variable rate"),

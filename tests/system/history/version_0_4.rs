@@ -136,6 +136,7 @@ fn operators_find_their_tokens_revisions_rules_and_audit() {
 
     // A record keeps the old name of its action, but is found and shown under the new one.
     assert_eq!(&*node.audit_of("group.block")[0].action, "group.quarantine");
+    assert_eq!(&*node.audit_of("change.skip_approval")[0].action, "change.emergency");
     let timeline = node.run(&["timeline", "--group", "blocked", "--since", "36500d"]);
     assert!(timeline.contains("A gate has blocked blocked revision 2"), "{timeline}");
 

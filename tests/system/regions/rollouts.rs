@@ -160,7 +160,7 @@ fn check_refusals_store_nothing(eu: &Cluster, us: &Cluster, local_rollout: &str)
             "not started by",
         ),
         (NewRollout { allow_missing: true, ..plan("dev") }, Code::RegionForbidden, "components"),
-        (NewRollout { now: Some("outage".to_owned()), ..plan("dev") }, Code::RegionForbidden, "emergency"),
+        (NewRollout { skip_plan: Some("outage".to_owned()), ..plan("dev") }, Code::RegionForbidden, "cannot skip"),
         (NewRollout { on_gate: Some(OnGate::Pause), ..staged("dev") }, Code::RegionForbidden, "by itself"),
         (NewRollout { gates: Some(loose), ..staged("dev") }, Code::RegionForbidden, "not loosen"),
         (NewRollout { max_affected: None, ..plan("dev") }, Code::ValidationFailed, "needs max_affected"),

@@ -125,7 +125,7 @@ kinds! {
     /// A change request has expired without a decision.
     RequestExpired = "change_request.expired",
     /// An administrator has made a change without the approval that it needs.
-    Emergency = "change_request.emergency",
+    SkipApproval = "change_request.skip_approval",
     /// An incident has opened, or has returned.
     IncidentOpened = "incident.opened",
     /// The cause of an incident has ended.
@@ -173,7 +173,7 @@ pub enum Subject {
     },
     /// A change that needs approval.
     Approval {
-        /// The id and the title of its request; `None` in an emergency.
+        /// The id and the title of its request; `None` if the approval was skipped.
         request: Option<(ChangeRequestId, Arc<str>)>,
         /// The first [`crate::state::limits::NOTICE_GROUPS_MAX`] groups that demand approval, and each further one that
         /// a notification asks for.

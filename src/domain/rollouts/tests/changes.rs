@@ -46,7 +46,7 @@ fn a_small_edit_keeps_the_approval_and_begins_at_the_first_stage() {
 }
 
 #[test]
-fn only_replaces_or_an_emergency_ends_a_plan() {
+fn only_replaces_or_skip_plan_ends_a_plan() {
     let mut world = prod(3, 9);
     world.edit(put("prod").version(2).start(next_week(&world)));
     let refused = world.try_edit(put("prod").version(3).start(None));
@@ -56,7 +56,7 @@ fn only_replaces_or_an_emergency_ends_a_plan() {
         let (old, change) = (world.rollout("prod").id, Change::from(Edit::from(put("prod").version(version))));
         for (change, plan) in [
             (Change { replaces: vec![old], ..change.clone() }, RolloutPlan::AllAtOnce),
-            (Change { now: Some("an incident".into()), ..change }, RolloutPlan::SlowStart),
+            (Change { skip_plan: Some("an incident".into()), ..change }, RolloutPlan::SlowStart),
         ] {
             let mut world = world.clone();
             world.change(change).unwrap();

@@ -162,7 +162,7 @@ fn change_for(world: &World, action: &Action) -> Option<Change> {
         Action::Assign(group, version) => vec![put(group).version(version).into()],
         Action::Unassign(group) => vec![put(group).unassigned().into()],
         Action::Hurry(group, version) => {
-            change.now = Some("an incident".into());
+            change.skip_plan = Some("an incident".into());
             vec![put(group).version(version).into()]
         }
         Action::Start { group, version, plan, replaces } => {

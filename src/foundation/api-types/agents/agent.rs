@@ -175,7 +175,7 @@ pub struct LabelsQuery {
     pub comment: Option<String>,
     /// An administrator's reason to make the change without approval. It is audited and notified.
     #[param(max_length = 512)]
-    pub emergency: Option<String>,
+    pub skip_approval: Option<String>,
 }
 
 /// The labels that operators set for an agent, by key.

@@ -214,8 +214,8 @@ async fn propose(api: &Api, write: &WriteRequest, view: &View, mut planned: Plan
     if write.caller.role < Role::Admin && !planned.after.fleet.starts_samples(&view.fleet).is_empty() {
         return Err(Problem::at(Code::Forbidden, "/samples", "only an administrator can switch samples on"));
     }
-    if planned.change.emergency.is_some() && write.caller.role < Role::Admin {
-        return Err(Problem::at(Code::Forbidden, "/emergency", "only an administrator can declare an emergency"));
+    if planned.change.skip_approval.is_some() && write.caller.role < Role::Admin {
+        return Err(Problem::at(Code::Forbidden, "/skip_approval", "only an administrator can skip the approval"));
     }
     if planned.effect.needs_comment {
         return Err(comment_required("/query/comment", planned.effect.notes.first().map_or("", String::as_str)));

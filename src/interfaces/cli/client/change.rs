@@ -18,9 +18,9 @@ pub(super) struct EffectArgs {
     #[arg(long, value_name = "TEXT")]
     pub(super) comment: Option<String>,
     /// As an administrator, make the change without approval; the reason is audited and notified
-    #[arg(long = "skip-approval", value_name = "REASON")]
+    #[arg(long, value_name = "REASON")]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
-    emergency: Option<String>,
+    skip_approval: Option<String>,
 }
 
 impl EffectArgs {
@@ -29,7 +29,7 @@ impl EffectArgs {
             dry_run: self.dry_run.then_some(true),
             max_affected: self.max_affected,
             comment: self.comment.clone(),
-            emergency: self.emergency.clone(),
+            skip_approval: self.skip_approval.clone(),
             ..ChangeQuery::default()
         }
     }
@@ -62,8 +62,8 @@ fn parse_drop(text: &str) -> Result<(Signal, u32), &'static str> {
 #[derive(Debug, clap::Args)]
 pub(super) struct OverrideArgs {
     /// Roll out by slow start instead of any plan; the reason is audited
-    #[arg(long = "skip-plan", value_name = "REASON", value_parser = NonEmptyStringValueParser::new())]
-    pub(super) now: Option<String>,
+    #[arg(long, value_name = "REASON", value_parser = NonEmptyStringValueParser::new())]
+    pub(super) skip_plan: Option<String>,
     /// End this open rollout together with its plan
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     replaces: Vec<u64>,
@@ -82,6 +82,6 @@ impl OverrideArgs {
 
     /// Returns the query of a change that has no body.
     pub(super) fn query(&self, effect: &EffectArgs) -> ChangeQuery {
-        ChangeQuery { now: self.now.clone(), replaces: self.replaces(), ..effect.query() }
+        ChangeQuery { skip_plan: self.skip_plan.clone(), replaces: self.replaces(), ..effect.query() }
     }
 }

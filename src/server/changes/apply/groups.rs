@@ -80,8 +80,10 @@ impl Planner<'_> {
             {
                 self.result.skipped.push(SkippedGroup { group, reason });
             } else if !is_replaced && stored.is_some_and(|stored| is_unchanged(stored, &put, release.as_ref())) {
-                // An emergency in one group must not hurry the scheduled rollouts of all others.
-                match under_way.filter(|open| change.now.is_some() && open.staged_plan().is_some()).map(|open| open.id)
+                // Skipping the plan of one group must not hurry the scheduled rollouts of all others.
+                match under_way
+                    .filter(|open| change.skip_plan.is_some() && open.staged_plan().is_some())
+                    .map(|open| open.id)
                 {
                     Some(id) => {
                         let reason = format!(
@@ -233,8 +235,8 @@ fn declared_parts(parts: Vec<rest::Part>) -> Result<DeclaredParts, ChangeError> 
 /// Converts a declared group. Omitted fields are reset, so that removing a setting from a file restores its default.
 fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutGroup, ChangeError> {
     let of_request = [
-        ("now", form.now.is_some()),
-        ("emergency", form.emergency.is_some()),
+        ("skip_plan", form.skip_plan.is_some()),
+        ("skip_approval", form.skip_approval.is_some()),
         ("replaces", form.replaces.is_some()),
         ("expected_drop", form.expected_drop.is_some()),
     ];

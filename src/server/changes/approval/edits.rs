@@ -119,7 +119,7 @@ fn group_details(comparison: &Comparison<'_>, old: Option<&Group>, new: &Group) 
         {
             lines.push(format!("plan of this rollout: {}", plan_text(plan)));
         }
-        let reason = comparison.change.now.as_deref().map(ampora_redact::text);
+        let reason = comparison.change.skip_plan.as_deref().map(ampora_redact::text);
         lines.extend(reason.map(|reason| format!("by slow start instead of any plan: {reason}")));
         let drop = comparison.change.expected_drop;
         lines.extend(drop.map(|percent| {

@@ -97,7 +97,7 @@ impl Planned {
     /// Returns the fingerprint of [`Self::summary`], without the cost of encoding the description.
     pub fn request_fingerprint(&self) -> Option<[u8; 32]> {
         let draft = self.draft.as_ref()?;
-        self.change.emergency.is_none().then(|| self.change.fingerprint(draft.secret))
+        self.change.skip_approval.is_none().then(|| self.change.fingerprint(draft.secret))
     }
 
     /// Returns the summary with which the change has to be requested; `None` if it may be made at once. `named` are

@@ -62,8 +62,10 @@ fn subject_of(record: &AuditRecord) -> AuditSubject {
 }
 
 /// Returns the action that had this name, if it has another one now.
-pub(super) fn renamed_action(old_name: &str) -> Option<AuditAction> {
+fn renamed_action(old_name: &str) -> Option<AuditAction> {
     Some(match old_name {
+        "change.emergency" => AuditAction::ChangeSkipApproval,
+        "change.now" => AuditAction::ChangeSkipPlan,
         "group.lift" => AuditAction::GroupRetry,
         "group.quarantine" => AuditAction::GroupBlock,
         "group.revert" => AuditAction::GroupRollback,

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use ampora_fleet::records::{AuditRecord, FileRules, Part};
+use ampora_fleet::records::{AuditRecord, FileRules, NoticeKind, Notification, Part};
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_fleet::state::{Feature, Fleet};
 use ampora_ids::{InstanceUid, ReleaseId};
@@ -95,6 +95,9 @@ impl Converter {
         if let Row::Meta(meta) = &mut row {
             Arc::make_mut(meta).feature_level = Feature::Base.level();
         }
+        if let Row::Notification(notification) = &mut row {
+            rename_notice_kinds(Arc::make_mut(notification));
+        }
         self.check(&row);
         converted.push((key, row));
         Ok(())
@@ -159,6 +162,15 @@ fn decode_row(envelope: &[u8]) -> io::Result<Row> {
         *tag -= 1;
     }
     decode_body(&body)
+}
+
+/// Rewrites the filter of a notification. Patterns with `*` still match the same notices.
+fn rename_notice_kinds(notification: &mut Notification) {
+    for pattern in &mut notification.settings.kinds {
+        if &**pattern == "change_request.emergency" {
+            *pattern = NoticeKind::SkipApproval.as_str().into();
+        }
+    }
 }
 
 /// Version 0.3.0 merged parts by rules that this version lacks. Agents could get other files under the same hash.

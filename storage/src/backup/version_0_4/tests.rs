@@ -80,3 +80,13 @@ fn the_error_of_a_failed_rollback_gets_its_present_kind() {
     assert_eq!(&*converted("way_back_failed: no state"), "rollback_failed: no state");
     assert_eq!(&*converted("exited: way_back_failed: no state"), "exited: way_back_failed: no state");
 }
+
+#[test]
+fn a_notification_keeps_wanting_a_renamed_kind() {
+    let Row::Notification(notification) = sample("notifications.0") else { panic!() };
+    let mut notification = Arc::unwrap_or_clone(notification);
+    notification.settings.kinds = vec!["change_request.emergency".into(), "change_request.*".into()];
+    rename_notice_kinds(&mut notification);
+    let kinds: Vec<&str> = notification.settings.kinds.iter().map(|pattern| &**pattern).collect();
+    assert_eq!(kinds, ["change_request.skip_approval", "change_request.*"]);
+}

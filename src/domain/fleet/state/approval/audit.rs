@@ -1,4 +1,4 @@
-//! Audits and announces emergencies and the steps of change requests.
+//! Audits and announces skipped approvals and the steps of change requests.
 //!
 //! A change that concerns several owners belongs to no team. Each team whose groups demand its approval then gets an
 //! *excerpt*, which names only those groups. It has neither the title nor the comments of a request, which may describe
@@ -53,7 +53,7 @@ impl Fleet {
     }
 
     /// Audits and announces that a change of `team` has bypassed the approval of `groups`.
-    pub(super) fn publish_emergency(
+    pub(super) fn publish_skipped_approval(
         &mut self,
         cx: &mut Context<'_>,
         reason: &Arc<str>,
@@ -63,13 +63,13 @@ impl Fleet {
     ) {
         for share in Share::all(team, groups, other_teams) {
             let after = Json::object([("reason", Json::from(reason))]);
-            self.audit_groups(cx, share.team, AuditAction::ChangeEmergency, share.groups, &after);
+            self.audit_groups(cx, share.team, AuditAction::ChangeSkipApproval, share.groups, &after);
             let actor = Some(Arc::clone(cx.actor));
             let comment = Arc::clone(reason);
             let (groups, omitted) = self.groups_to_name(share.groups);
             let subject =
                 Subject::Approval { request: None, groups, omitted, actor, comment, is_excerpt: share.is_excerpt };
-            self.announce(cx, NoticeKind::Emergency, share.team.cloned(), share.groups.first().cloned(), subject);
+            self.announce(cx, NoticeKind::SkipApproval, share.team.cloned(), share.groups.first().cloned(), subject);
         }
     }
 

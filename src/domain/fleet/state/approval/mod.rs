@@ -98,7 +98,7 @@ impl Fleet {
         self.lapsed_requests(now).next().is_some() || self.old_request(now).is_some()
     }
 
-    /// Rejects a change that has made this fleet from `before`, if it needs approval and is no emergency.
+    /// Rejects a change that has made this fleet from `before`, if it needs approval and does not skip it.
     pub(super) fn enforce_approval(
         &mut self,
         cx: &mut Context<'_>,
@@ -109,7 +109,7 @@ impl Fleet {
         let Some(first) = groups.first() else {
             return Ok(());
         };
-        let reason = change.emergency.as_ref().ok_or_else(|| ApprovalRejection::Needed(Arc::clone(first)))?;
+        let reason = change.skip_approval.as_ref().ok_or_else(|| ApprovalRejection::Needed(Arc::clone(first)))?;
         check_length(reason, DETAIL_BYTES_MAX, "reason")?;
         // A team's administrator overrides only the groups of that team.
         if cx.team.is_some()
@@ -118,7 +118,7 @@ impl Fleet {
             return Err(Rejection::OutsideTeam);
         }
         let team = cx.team.cloned().or_else(|| self.sole_owner(before, &groups));
-        self.publish_emergency(cx, reason, team.as_ref(), &groups, &before.other_teams(team.as_ref(), &groups));
+        self.publish_skipped_approval(cx, reason, team.as_ref(), &groups, &before.other_teams(team.as_ref(), &groups));
         Ok(())
     }
 

@@ -78,7 +78,7 @@ impl RequestChange {
         check_length(description, DESCRIPTION_BYTES_MAX, "description of a change request")?;
         check_length(&self.token, TEXT_BYTES_MAX, "id of a token")?;
         let edits = fleet.staged_edits_of(&self.change)?.into_iter().chain(&self.change.edits).cloned().collect();
-        let change = Change { basis: None, staged: None, edits, emergency: None, ..self.change.clone() };
+        let change = Change { basis: None, staged: None, edits, skip_approval: None, ..self.change.clone() };
         let is_of_team =
             |request: &&Arc<ChangeRequest>| cx.team.is_some() && request.requester.team.as_ref() == cx.team;
         if encoded_bytes(&change) > REQUEST_EDITS_BYTES_MAX {

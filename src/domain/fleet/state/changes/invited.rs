@@ -22,7 +22,7 @@ impl Fleet {
         let not_granted = || RegionRejection::UnknownInvitation(Arc::clone(name));
         let invitation = self.regions.invitations.get(name).filter(|invitation| invitation.grant == Grant::Rollouts);
         let invitation = invitation.ok_or_else(not_granted)?;
-        if change.now.is_some() || change.emergency.is_some() {
+        if change.skip_plan.is_some() || change.skip_approval.is_some() {
             return Err(not_granted().into());
         }
         let mut touched = change.replaces.clone();

@@ -201,10 +201,10 @@ impl Fleet {
             let percentages = Signal::ALL.map(|signal| (signal.name(), Json::from(u32::from(drop[signal]))));
             self.audit_groups(cx, team.as_ref(), AuditAction::ChangeExpectedDrop, &groups, &Json::object(percentages));
         }
-        if let Some(reason) = &change.now {
+        if let Some(reason) = &change.skip_plan {
             check_length(reason, DETAIL_BYTES_MAX, "reason")?;
             let after = Json::object([("reason", Json::from(reason))]);
-            self.audit_groups(cx, team.as_ref(), AuditAction::ChangeNow, &groups, &after);
+            self.audit_groups(cx, team.as_ref(), AuditAction::ChangeSkipPlan, &groups, &after);
         } else if self.audit() == before.audit() {
             // No edit has changed a record, but the change ends a plan.
             let after = Json::object([("replaces", Json::List(change.replaces.iter().map(Json::text).collect()))]);

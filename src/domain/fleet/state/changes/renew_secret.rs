@@ -74,7 +74,8 @@ impl Fleet {
             return self.rely_on_open_rollout(session, &group, secrets, renew);
         }
         if let Some(open) = self.unrelated_rollout(session, &group, renew)
-            && (open.state == RolloutState::Paused || session.change.now.is_some() && open.staged_plan().is_some())
+            && (open.state == RolloutState::Paused
+                || session.change.skip_plan.is_some() && open.staged_plan().is_some())
         {
             return Err(blocked_by(open));
         }
@@ -129,7 +130,7 @@ impl Fleet {
             return Ok(());
         };
         if let Some(open) = self.unrelated_rollout(session, group, renew)
-            && (session.change.now.is_some() || self.revokes(session, settled, secrets))
+            && (session.change.skip_plan.is_some() || self.revokes(session, settled, secrets))
         {
             return Err(blocked_by(open));
         }

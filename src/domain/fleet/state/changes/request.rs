@@ -23,8 +23,8 @@ pub struct Change {
     pub staged: Option<(u128, u16)>,
     /// The edits. Together with the staged ones, there are at most [`crate::state::limits::EDITS_MAX`].
     pub edits: Vec<Edit>,
-    /// The reason for an emergency, at most 512 bytes. Rollouts then use slow start instead of any plan.
-    pub now: Option<Arc<str>>,
+    /// The reason to skip the plans, at most 512 bytes. Rollouts then use slow start instead.
+    pub skip_plan: Option<Arc<str>>,
     /// The open rollouts that may end together with their plans.
     pub replaces: Vec<RolloutId>,
     /// The data that the releases of the change are meant to drop. With `None`, a rollout inherits the declaration of the
@@ -36,7 +36,7 @@ pub struct Change {
     /// [`Approval::Destinations`] needs approval for new files.
     pub keeps_destinations: Vec<Arc<str>>,
     /// An administrator's reason to make the change without approval, at most 512 bytes. The proposer checks the role.
-    pub emergency: Option<Arc<str>>,
+    pub skip_approval: Option<Arc<str>>,
 }
 
 /// One part of a change. New variants must be added at the end.

@@ -65,7 +65,9 @@ impl Situation<'_> {
 
     /// Returns `true` if the operator has asked to leave the plan of `open`.
     fn leaves_plan_of(&self, open: &Rollout) -> bool {
-        self.change.now.is_some() || self.change.replaces.contains(&open.id) || self.intent.cause == Cause::RolledBack
+        self.change.skip_plan.is_some()
+            || self.change.replaces.contains(&open.id)
+            || self.intent.cause == Cause::RolledBack
     }
 }
 
@@ -216,7 +218,7 @@ impl Fleet {
         let plan = match (&situation.intent.cause, inherited) {
             _ if mutants::is_active(Mutant::NoSlowStart) => RolloutPlan::AllAtOnce,
             (Cause::RolledBack, _) => RolloutPlan::AllAtOnce,
-            _ if situation.change.now.is_some() => RolloutPlan::SlowStart,
+            _ if situation.change.skip_plan.is_some() => RolloutPlan::SlowStart,
             (Cause::Started(Some(plan)), _) => RolloutPlan::Staged(Arc::clone(plan)),
             (_, Some(open)) => return (open.plan.clone(), Some(open.id)),
             (cause, None) => {
@@ -273,7 +275,7 @@ impl Fleet {
                 first.continued_by = Some(id);
             }
         }
-        if situation.change.now.is_some() {
+        if situation.change.skip_plan.is_some() {
             rollout.loss_accepted_at.get_or_insert(FleetTime::ZERO);
         }
         if let Some(cluster) = &situation.change.cluster {
@@ -323,7 +325,7 @@ fn take_over_from(situation: &Situation<'_>, open: &Rollout, new: &mut Rollout) 
 /// Returns `true` if a rollout must start again although its release stays: its group is a new one, the operator
 /// leaves its plan or declares another drop of data, or it follows a pace that the group no longer has.
 fn restarts(situation: &Situation<'_>, open: &Rollout, group: &Group) -> bool {
-    let is_hurried = situation.change.now.is_some() && open.plan != RolloutPlan::SlowStart;
+    let is_hurried = situation.change.skip_plan.is_some() && open.plan != RolloutPlan::SlowStart;
     let has_new_plan =
         situation.intent.has_new_plan && open.staged_plan().is_none() && open.plan != standing_plan(group);
     let has_new_drop = situation.change.expected_drop.is_some_and(|drop| drop != open.expected_drop);

@@ -172,7 +172,7 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     let expected = usize::from(by_operator && (normalized != *before || writes_audit_only) || joined) + system_count;
     // A change leaves one record for each edit that changes something, even if a later edit undoes that.
     let may_leave_more = matches!(entry.proposal.inner(), Proposal::Change(change)
-        if change.now.is_some() || change.expected_drop.is_some() || change.emergency.is_some()
+        if change.skip_plan.is_some() || change.expected_drop.is_some() || change.skip_approval.is_some()
             || change.staged.is_some() || change.edits.len() > 1 || change.edits == [Edit::PauseAll]);
     // An approval leaves its own record before those of its change.
     let is_approval = matches!(applied.outcome, Outcome::Decided(crate::records::Ending::Applied));

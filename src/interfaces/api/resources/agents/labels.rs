@@ -63,8 +63,8 @@ async fn set_labels(
         keep_team(&api.backend.view(), uid, &mut labels)?;
     }
     let edit = Edit::SetLabels(SetLabels { agent: uid, labels: labels.into_iter().collect() });
-    let LabelsQuery { dry_run, max_affected, comment, emergency } = query;
-    let query = ChangeQuery { dry_run, max_affected, comment, emergency, ..ChangeQuery::default() };
+    let LabelsQuery { dry_run, max_affected, comment, skip_approval } = query;
+    let query = ChangeQuery { dry_run, max_affected, comment, skip_approval, ..ChangeQuery::default() };
     let request = RequestedChange::new(vec![edit], &query)?;
     Ok(Json(match run_change(api, write, &request, query.is_dry_run()).await? {
         ChangeOutcome::DryRun(planned, ()) => Agent {

@@ -138,8 +138,8 @@ struct Declared {
 
 impl Declared {
     fn new(fleet: &Fleet, state: ApplyRequest, query: ChangeQuery, role: Role) -> Result<Self, ChangeError> {
-        let query = query.with_emergency(state.emergency.clone());
-        let query = query.with_plan_overrides(state.now.clone(), state.replaces.clone());
+        let query = query.with_skip_approval(state.skip_approval.clone());
+        let query = query.with_plan_overrides(state.skip_plan.clone(), state.replaces.clone());
         let name = state.source.as_deref().map(|name| validate_name(name, "/source")).transpose()?;
         let body = (!state.secrets.is_empty()).then(|| PutSecrets { secrets: state.secrets.clone() });
         let mut secrets = body.map(|body| SecretRequest::several(body, query.clone())).transpose()?;

@@ -339,22 +339,22 @@ async fn a_request_expires_and_is_later_removed() {
 }
 
 #[tokio::test]
-async fn only_an_administrator_passes_in_an_emergency_and_everyone_is_told() {
+async fn only_an_administrator_skips_the_approval_and_everyone_is_told() {
     let site = Site::new("always").await;
     let receiver = json!({"url": "https://chat.example/hook", "kinds": ["change_request.*"], "group": "prod"});
     site.call("admin", "PUT /notifications/chat", receiver).await.ok(201);
     let mut body = version(3);
     let request = site.request("PUT /groups/prod", body.clone()).await;
-    body["emergency"] = json!("outage");
+    body["skip_approval"] = json!("outage");
     site.call("mara", "PUT /groups/prod", body.clone()).await.problem(403, "forbidden");
-    site.call("mara", "DELETE /groups/prod?emergency=outage", Value::Null).await.problem(403, "forbidden");
+    site.call("mara", "DELETE /groups/prod?skip_approval=outage", Value::Null).await.problem(403, "forbidden");
     site.call("admin", "PUT /groups/prod", version(3)).await.ok(202);
     site.call("admin", "PUT /groups/prod", body).await.ok(200);
     assert_eq!((site.desired(), site.state(&request).await), ("edge@3".to_owned(), json!("outdated")));
-    assert_eq!(site.audit(2).await, ["admin group.put", "admin change.emergency"]);
+    assert_eq!(site.audit(2).await, ["admin group.put", "admin change.skip_approval"]);
     let fleet = site.app.memory.view().fleet;
     let kinds: Vec<_> = fleet.notices(0).map(|notice| notice.kind.as_str()).collect();
-    assert_eq!(kinds, ["change_request.opened", "change_request.emergency", "change_request.outdated"]);
+    assert_eq!(kinds, ["change_request.opened", "change_request.skip_approval", "change_request.outdated"]);
 }
 
 #[tokio::test]

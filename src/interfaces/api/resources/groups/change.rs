@@ -36,8 +36,9 @@ pub(super) async fn put(
     let name = validate_name(&name, "/path/name")?;
     let mut body: PutGroup = write.json()?;
     authorize_change(&api, group_selectors(&body, ""), write.caller.role).await?;
-    let query = query.with_max_affected(body.max_affected).with_plan_overrides(body.now.take(), body.replaces.take());
-    let query = query.with_emergency(body.emergency.take());
+    let query =
+        query.with_max_affected(body.max_affected).with_plan_overrides(body.skip_plan.take(), body.replaces.take());
+    let query = query.with_skip_approval(body.skip_approval.take());
     let on_missing = OnMissing::of(body.allow_missing);
     let expected_drop = body.expected_drop;
     let parts = body.parts.take().map(DeclaredParts::of).transpose()?;
@@ -93,11 +94,10 @@ pub(super) async fn retry(
 pub(super) async fn rollback(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
-    QueryParams(GroupRollbackQuery { dry_run, max_affected, to, to_revision, comment, emergency }): QueryParams<
-        GroupRollbackQuery,
-    >,
+    QueryParams(query): QueryParams<GroupRollbackQuery>,
     write: WriteRequest,
 ) -> Result<Response, NotApplied> {
+    let GroupRollbackQuery { dry_run, max_affected, to, to_revision, comment, skip_approval } = query;
     let to = match (to, to_revision) {
         (Some(_), Some(_)) => return Err(invalid_parameter("to_revision", "cannot be combined with to").into()),
         (None, Some(number)) => {
@@ -111,7 +111,7 @@ pub(super) async fn rollback(
     };
     let edit =
         Edit::RollBackGroup { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)?, to };
-    let query = ChangeQuery { dry_run, max_affected, comment, emergency, ..ChangeQuery::default() };
+    let query = ChangeQuery { dry_run, max_affected, comment, skip_approval, ..ChangeQuery::default() };
     let request = RequestedChange::new(vec![edit], &query)?;
     Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
 }

@@ -263,3 +263,23 @@ async fn addresses_are_hosts_with_or_without_a_port() {
         assert_eq!(problem["errors"][0]["pointer"], "/addresses/1", "{bad}");
     }
 }
+
+#[tokio::test]
+async fn the_names_of_version_0_4_are_errors() {
+    let app = TestApp::new();
+    put_group(&app, "prod", json!({"selector": "env=prod"})).await.ok(201);
+    let with_body = [(Method::PUT, "/groups/prod"), (Method::POST, "/apply"), (Method::POST, "/rollouts")];
+    for old in ["now", "emergency"] {
+        for (method, path) in with_body.clone() {
+            let refused = app.write(method, path).json(&json!({old: "outage"})).send().await;
+            let detail = refused.problem(422, "validation_failed")["detail"].to_string();
+            assert!(detail.contains(&format!("unknown field `{old}`")), "{path}: {detail}");
+        }
+        for path in ["/groups/prod/retry", "/groups/prod/rollback"] {
+            app.write(Method::POST, &format!("{path}?{old}=outage")).send().await.problem(400, "invalid_parameter");
+        }
+    }
+    for path in ["/groups/prod/quarantine/lift", "/groups/prod/revert"] {
+        assert_eq!(app.write(Method::POST, path).send().await.status, 404, "{path}");
+    }
+}

@@ -142,7 +142,7 @@ async fn every_way_to_change_a_group_is_denied_with_the_line_to_blame() {
     for (line, body, source) in [
         ("PUT /groups/prod", runs("clear"), "clear@1"),
         ("PUT /groups/prod?dry_run=true", runs("clear"), "clear@1"),
-        ("PUT /groups/prod?emergency=outage", runs("clear"), "clear@1"),
+        ("PUT /groups/prod?skip_approval=outage", runs("clear"), "clear@1"),
         ("PUT /groups/prod", by_variable, "by-variable@1"),
         ("PUT /groups/prod", json!({"parts": [{"name": "clear-part"}]}), "clear-part@1"),
         ("PUT /groups/prod", json!({"parts": [{"name": "clear-part", "selector": "rack=none"}]}), "clear-part@1"),

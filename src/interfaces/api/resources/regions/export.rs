@@ -107,9 +107,9 @@ pub(crate) async fn start_rollout(
     let number = version.number;
     rollout.configuration.version = Some(number);
     rollout.max_affected = query.max_affected;
-    rollout.now = query.now.clone();
+    rollout.skip_plan = query.skip_plan.clone();
     rollout.replaces = query.replaces.clone();
-    rollout.emergency.clone_from(&query.emergency);
+    rollout.skip_approval.clone_from(&query.skip_approval);
     let files = read_files(api, version.hash).await?;
     let hash = hex::encode(config::hash(&files));
     let send = |files| {

@@ -47,8 +47,8 @@ pub(crate) async fn import(
 ) -> Result<Response, NotApplied> {
     let ExportedRollout { rollout, team, hash, files } = write.json()?;
     let query = query.with_max_affected(rollout.max_affected);
-    let query = query.with_plan_overrides(rollout.now.clone(), rollout.replaces.clone());
-    let query = query.with_emergency(rollout.emergency.clone());
+    let query = query.with_plan_overrides(rollout.skip_plan.clone(), rollout.replaces.clone());
+    let query = query.with_skip_approval(rollout.skip_approval.clone());
     if query.max_affected.is_none() && !query.is_dry_run() {
         let detail = "a rollout in another region needs max_affected";
         return Err(Problem::at(Code::ValidationFailed, "/max_affected", detail).into());
@@ -165,8 +165,9 @@ impl Plannable for Import {
 
 /// Refuses a plan that weakens the checks of this cluster, and selectors that would reveal redacted labels.
 fn check_plan(start: &PutGroup, query: &ChangeQuery, allow_missing: bool) -> Result<(), Problem> {
-    if query.now.is_some() || query.emergency.is_some() {
-        return Err(Problem::at(Code::RegionForbidden, "/now", "another cluster cannot declare an emergency"));
+    if query.skip_plan.is_some() || query.skip_approval.is_some() {
+        let detail = "another cluster cannot skip a plan or an approval";
+        return Err(Problem::at(Code::RegionForbidden, "/skip_plan", detail));
     }
     if allow_missing {
         return Err(Problem::at(

@@ -27,8 +27,9 @@ pub(super) async fn start(
     write: WriteRequest,
 ) -> Result<Response, NotApplied> {
     let form: NewRollout = write.json()?;
-    let query = query.with_max_affected(form.max_affected).with_plan_overrides(form.now.clone(), form.replaces.clone());
-    let query = query.with_emergency(form.emergency.clone());
+    let query =
+        query.with_max_affected(form.max_affected).with_plan_overrides(form.skip_plan.clone(), form.replaces.clone());
+    let query = query.with_skip_approval(form.skip_approval.clone());
     let start = plan::to_edit(&form, api.backend.now().wall_time)?;
     let mut request = RequestedChange::new(vec![Edit::PutGroup(start)], &query)?.expecting(form.expected_drop)?;
     if let Some(region) = form.region.clone().filter(|region| **region != *api.own_region()) {

@@ -182,7 +182,7 @@ async fn only_agents_whose_parts_use_the_secret_change() {
 async fn a_failing_agent_returns_to_the_old_value_unless_that_is_revoked() {
     for (revoke_old, rollback_target) in [(false, 1), (true, 2)] {
         let (app, agent) = app().await;
-        put(&app, "?now=leak", json!({"value": "second value", "revoke_old": revoke_old})).await.ok(200);
+        put(&app, "?skip_plan=leak", json!({"value": "second value", "revoke_old": revoke_old})).await.ok(200);
         let newcomer = app.add_agent(2, &[("env", "prod")]);
         assert_eq!(desired_values(&app, agent), [1]);
         assert_eq!(desired_values(&app, newcomer).is_empty(), revoke_old);
@@ -201,7 +201,7 @@ async fn a_failing_agent_returns_to_the_old_value_unless_that_is_revoked() {
 #[tokio::test]
 async fn a_rollback_refuses_a_revoked_value_while_the_new_one_is_rolled_out() {
     let (app, _) = app().await;
-    put(&app, "?now=leak", json!({"value": "second value", "revoke_old": true})).await.ok(200);
+    put(&app, "?skip_plan=leak", json!({"value": "second value", "revoke_old": true})).await.ok(200);
     app.write(Method::POST, "/groups/prod/rollback").send().await.problem(409, "secret_revoked");
     let rollout = app.get("/rollouts").await.ok(200)["items"][0].take();
     assert_eq!(rollout["renewed_secrets"], json!(["key"]));
@@ -222,7 +222,7 @@ async fn the_check_of_a_draft_finds_an_unknown_secret() {
 async fn a_rollback_refuses_a_revoked_value_that_nodes_keep_to_find_it_in_reports() {
     let (app, agent) = app().await;
     for value in ["second value", "third value", "fourth value", "fifth value"] {
-        put(&app, "?now=routine", json!({"value": value})).await.ok(200);
+        put(&app, "?skip_plan=routine", json!({"value": value})).await.ok(200);
         app.open_to_all("prod", 1);
         app.answer_offers(&[agent], ConfigStatus::Applied, "");
         [Step::Settle, Step::End].into_iter().for_each(|step| app.take_step("prod", step));
@@ -391,7 +391,7 @@ async fn a_value_that_does_not_fit_its_setting_is_named_whichever_of_them_change
 async fn nodes_still_find_a_value_that_only_a_host_has() {
     let (app, agent) = app().await;
     for value in ["second value", "third value", "fourth value", "fifth value"] {
-        put(&app, "?now=routine", json!({"value": value})).await.ok(200);
+        put(&app, "?skip_plan=routine", json!({"value": value})).await.ok(200);
         app.open_to_all("prod", 1);
         app.answer_offers(&[agent], ConfigStatus::Applied, "");
         [Step::Settle, Step::End].into_iter().for_each(|step| app.take_step("prod", step));

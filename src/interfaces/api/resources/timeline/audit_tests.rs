@@ -110,16 +110,20 @@ async fn skipping_the_approval_of_many_groups_is_recorded_for_each() {
         app.set_group(name, group).await;
     }
     app.upload_version("edge", "a: 2\n").await;
-    app.as_admin(Method::POST, "/configurations/edge/rollout?emergency=outage").json(&json!({})).send().await.ok(200);
+    app.as_admin(Method::POST, "/configurations/edge/rollout?skip_approval=outage")
+        .json(&json!({}))
+        .send()
+        .await
+        .ok(200);
 
     for name in &names {
         let events = items(&app, "viewer", &format!("/timeline?group={name}")).await;
-        let skips: Vec<_> = events.iter().filter(|event| event["action"] == "change.emergency").collect();
+        let skips: Vec<_> = events.iter().filter(|event| event["action"] == "change.skip_approval").collect();
         assert_eq!(skips.len(), 1, "{name}: {events:?}");
         assert_eq!([&skips[0]["by"], &skips[0]["comment"]], ["admin", "outage"]);
         assert!(skips[0]["text"].as_str().unwrap().contains(name.as_str()), "{name}: {events:?}");
     }
-    let records = items(&app, "admin", "/audit?action=change.emergency").await;
+    let records = items(&app, "admin", "/audit?action=change.skip_approval").await;
     let mut audited: Vec<&str> =
         records.iter().flat_map(|record| record["target"].as_str().unwrap().split(", ")).collect();
     audited.sort_unstable();

@@ -173,7 +173,7 @@ async fn plant(app: &TestApp, name: &'static str, agent: u128) -> Objects {
     let enrollment_token = post("/enrollment-tokens", json!({"name": name})).await;
     put(&path, json!({"approval": "always"})).await;
     let request = put(&format!("{path}?comment={name}"), json!({"configuration": first})).await;
-    put(&path, json!({"approval": "none", "emergency": name})).await;
+    put(&path, json!({"approval": "none", "skip_approval": name})).await;
     let [dispatch, rollout, token, enrollment_token, change_request] =
         [&dispatch["id"], &rollout, &token["id"], &enrollment_token["id"], &request["id"]]
             .map(|id| id.as_str().map_or_else(|| id.to_string(), str::to_owned));

@@ -78,8 +78,8 @@ pub(super) async fn label(context: &CommandContext, args: LabelArgs) -> Result<(
     let uid = args.agent.uid(context).await?;
     let agent = context.client.call(SHOW_AGENT.at([&uid])).await?.body;
     let labels = apply_changes(&agent, args.changes)?;
-    let ChangeQuery { dry_run, max_affected, comment, emergency, .. } = args.effect.query();
-    let query = LabelsQuery { dry_run, max_affected, comment, emergency };
+    let ChangeQuery { dry_run, max_affected, comment, skip_approval, .. } = args.effect.query();
+    let query = LabelsQuery { dry_run, max_affected, comment, skip_approval };
     context.show(&context.client.call(PUT_LABELS.at([&uid]).query(&query).body(&labels)).await?, LABEL_RESULT)
 }
 

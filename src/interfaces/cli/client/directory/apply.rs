@@ -58,7 +58,7 @@ pub struct ApplyArgs {
     exit_code: bool,
     /// Keep applying the directory at this interval, such as 60s
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
-    #[arg(conflicts_with_all = ["watch", "wait", "exit_code", "now", "replaces", "emergency"])]
+    #[arg(conflicts_with_all = ["watch", "wait", "exit_code", "skip_plan", "replaces", "skip_approval"])]
     pub(in crate::client) every: Option<u64>,
     #[command(flatten)]
     effect: EffectArgs,
@@ -102,7 +102,7 @@ impl ApplyArgs {
             prune: self.prune,
             allow_errors: self.allow_errors,
             expected_drop: self.drop.expected_drop(),
-            now: self.overrides.now.clone(),
+            skip_plan: self.overrides.skip_plan.clone(),
             replaces: self.overrides.replaces(),
             ..reading.request
         };

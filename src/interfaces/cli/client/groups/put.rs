@@ -199,7 +199,7 @@ impl PutArgs {
             ..PutGroup::default()
         };
         // These options alone change the group's open rollout.
-        let steers = self.overrides.now.is_some() || self.overrides.replaces().is_some();
+        let steers = self.overrides.skip_plan.is_some() || self.overrides.replaces().is_some();
         let has_setting = serde_json::json!(body) != serde_json::json!(PutGroup::default());
         if !has_setting && !steers && self.variables.is_empty() && self.parts.is_empty() {
             let text = "nothing to change: name an option such as --selector, --config, --part, --plan or --unset";
@@ -217,7 +217,7 @@ pub(super) async fn run(context: &CommandContext, mut args: PutArgs) -> Result<(
         let request = NewRollout {
             replaces: args.overrides.replaces(),
             expected_drop: args.drop.expected_drop(),
-            now: args.overrides.now,
+            skip_plan: args.overrides.skip_plan,
             allow_missing: args.allow_missing,
             ..NewRollout::new(args.name, assign.into())
         };

@@ -84,8 +84,8 @@ fn options_of_the_change_are_sent_in_the_query() {
         panic!("expected `groups put`");
     };
     let query = json!({
-        "dry_run": true, "max_affected": 0, "now": "outage", "replaces": "7,8,9",
-        "comment": null, "commit": null, "emergency": null,
+        "dry_run": true, "max_affected": 0, "skip_plan": "outage", "replaces": "7,8,9",
+        "comment": null, "commit": null, "skip_approval": null,
     });
     assert_eq!(json!(args.overrides.query(&args.effect)), query);
 }

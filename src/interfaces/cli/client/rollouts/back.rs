@@ -40,14 +40,14 @@ struct BackArgs {
 
 impl BackArgs {
     fn query(&self) -> GroupRollbackQuery {
-        let ChangeQuery { dry_run, max_affected, comment, emergency, .. } = self.effect.query();
+        let ChangeQuery { dry_run, max_affected, comment, skip_approval, .. } = self.effect.query();
         GroupRollbackQuery {
             dry_run,
             max_affected,
             to: self.to.clone(),
             to_revision: self.to_revision,
             comment,
-            emergency,
+            skip_approval,
         }
     }
 
@@ -77,8 +77,14 @@ pub(super) async fn run(
         // If someone else goes back meanwhile, this request must not go back a second time.
         return roll_back_group(context, name, &back, !is_open, back.may_ask().then_some(seen.revision)).await;
     }
-    let GroupRollbackQuery { dry_run, max_affected: None, to: None, to_revision: None, comment: None, emergency: None } =
-        back.query()
+    let GroupRollbackQuery {
+        dry_run,
+        max_affected: None,
+        to: None,
+        to_revision: None,
+        comment: None,
+        skip_approval: None,
+    } = back.query()
     else {
         return Err(CliError::Usage(
             "with an id or --region, only --dry-run is possible: name a group of this cluster",

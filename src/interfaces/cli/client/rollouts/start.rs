@@ -39,7 +39,9 @@ pub(in crate::client) async fn run(
     request.region.clone_from(&context.client.region);
     let call = START_ROLLOUT.call().query(&effect.query());
     let call = match plan {
-        Some(_) if request.now.is_some() => return Err(CliError::Usage("--skip-plan excludes --plan with --once")),
+        Some(_) if request.skip_plan.is_some() => {
+            return Err(CliError::Usage("--skip-plan excludes --plan with --once"));
+        }
         Some(Plan::File(path)) => call.raw_body("application/json", with_plan(&request, &path)?.into()),
         Some(Plan::Stages(stages)) => call.body(&NewRollout { stages: Some(stages), ..request }),
         Some(Plan::Preset(Pace::AllAtOnce)) => {

@@ -76,13 +76,13 @@ fn an_approval_is_announced_before_its_rollout() {
 }
 
 #[test]
-fn another_cluster_can_neither_pass_nor_request_nor_declare_an_emergency() {
+fn another_cluster_can_neither_pass_nor_request_nor_skip_approval() {
     let mut log = scheduled_by_us().protecting(Approval::Always);
     let replaces = vec![log.newest().id];
     let change = Change { cluster: Some("us".into()), replaces, ..Edit::PutGroup(start(3, None)).into() };
     assert_eq!(log.change(change.clone()), Err(needed()));
     assert_eq!(log.request(change.clone()), Err(needed()));
-    assert!(matches!(log.change(Change { emergency: Some("why".into()), ..change }), Err(Rejection::Region(_))));
+    assert!(matches!(log.change(Change { skip_approval: Some("why".into()), ..change }), Err(Rejection::Region(_))));
 }
 
 #[test]

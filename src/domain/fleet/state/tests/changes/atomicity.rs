@@ -18,13 +18,13 @@ fn a_rejected_edit_undoes_the_edits_before_it() {
 }
 
 #[test]
-fn each_edit_leaves_an_audit_record_and_so_does_an_emergency() {
+fn each_edit_leaves_an_audit_record_and_so_does_a_skipped_plan() {
     let mut log = Log::settled();
     let edits = [put(2), put(2), create("h", "env=dev", 2)].map(Edit::PutGroup);
-    let applied = log.apply_change(Change { now: Some("outage".into()), ..change_of(edits) });
+    let applied = log.apply_change(Change { skip_plan: Some("outage".into()), ..change_of(edits) });
     let records = audit_records(&applied);
     let actions: Vec<_> = records.iter().map(|record| (&*record.action, &*record.target)).collect();
-    assert_eq!(actions, [("group.put", "g"), ("group.put", "h"), ("change.now", "g, h")]);
+    assert_eq!(actions, [("group.put", "g"), ("group.put", "h"), ("change.skip_plan", "g, h")]);
     assert!(records[2].after.contains("outage"));
 }
 

@@ -37,11 +37,11 @@ fn assert_targets_name_all_groups(applied: &Applied, action: &str) {
 }
 
 #[test]
-fn an_emergency_names_every_group() {
-    let change = Change { now: Some("outage".into()), emergency: Some("fire".into()), ..wide_change() };
+fn a_skipped_plan_or_approval_names_every_group() {
+    let change = Change { skip_plan: Some("outage".into()), skip_approval: Some("fire".into()), ..wide_change() };
     let applied = many_groups(Approval::Always).apply_change(change);
-    assert_targets_name_all_groups(&applied, "change.now");
-    assert_targets_name_all_groups(&applied, "change.emergency");
+    assert_targets_name_all_groups(&applied, "change.skip_plan");
+    assert_targets_name_all_groups(&applied, "change.skip_approval");
 }
 
 #[test]

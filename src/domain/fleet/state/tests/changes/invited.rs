@@ -44,7 +44,7 @@ fn an_invited_cluster_can_only_start_and_steer_its_own_rollouts() {
     {
         assert_eq!(log.change(by_us(edit)), not_granted);
     }
-    assert_eq!(log.change(Change { now: Some("why".into()), ..request.clone() }), not_granted);
+    assert_eq!(log.change(Change { skip_plan: Some("why".into()), ..request.clone() }), not_granted);
     log.assign(3, Pace::SlowStart);
     let rollout = log.newest().id;
     let foreign = Err(RegionRejection::ForeignRollout(rollout).into());
@@ -58,8 +58,8 @@ fn only_a_change_that_names_the_rollout_of_another_cluster_ends_it() {
     for edit in [Edit::PutGroup(put(3)), Edit::PutGroup(put(1)), Edit::PutGroup(unassign()), delete_group("g")] {
         let mut log = scheduled_by_us();
         let id = log.newest().id;
-        for now in [None, Some("outage".into())] {
-            let rejected = log.change(Change { now, ..edit.clone().into() });
+        for skip_plan in [None, Some("outage".into())] {
+            let rejected = log.change(Change { skip_plan, ..edit.clone().into() });
             assert!(matches!(rejected, Err(Rejection::RolloutOpen { .. })), "{edit:?}");
         }
         log.change(Change { replaces: vec![id], ..edit.into() }).unwrap();

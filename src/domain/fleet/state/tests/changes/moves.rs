@@ -40,7 +40,7 @@ fn agents_that_have_the_release_of_their_new_group_start_no_rollout() {
 fn arrivals_restart_a_rollout_but_end_neither_its_pause_nor_its_slow_start() {
     let mut log = Log::settled();
     log.put(PutGroup { assign: Assign::Nothing, ..create("other", "env=dev", 0) }).unwrap();
-    log.change(Change { now: Some("outage".into()), ..Edit::PutGroup(put(2)).into() }).unwrap();
+    log.change(Change { skip_plan: Some("outage".into()), ..Edit::PutGroup(put(2)).into() }).unwrap();
     log.step(OPEN);
     log.follow_offer(1);
     log.steer(RolloutCommand::Pause).unwrap();

@@ -5,7 +5,7 @@ use ampora_ids::BodyHash;
 use super::*;
 
 #[test]
-fn a_standing_plan_overrides_the_pace_and_an_emergency_overrides_both() {
+fn a_standing_plan_overrides_the_pace_and_skip_plan_overrides_both() {
     let (standing, requested) = (canary_plan(GateAction::RollBack), canary_plan(GateAction::Pause));
     let cases = [
         (put(2), None, RolloutPlan::Staged(Arc::clone(&standing))),
@@ -14,10 +14,10 @@ fn a_standing_plan_overrides_the_pace_and_an_emergency_overrides_both() {
         (PutGroup { plan: Some(None), ..put(2) }, None, RolloutPlan::AllAtOnce),
         (put(2), Some("outage".into()), RolloutPlan::SlowStart),
     ];
-    for (edit, now, expected) in cases {
+    for (edit, skip_plan, expected) in cases {
         let mut log = Log::settled();
         log.put(PutGroup { plan: Some(Some(Arc::clone(&standing))), ..put(1) }).unwrap();
-        log.change(Change { now, ..Edit::PutGroup(edit).into() }).unwrap();
+        log.change(Change { skip_plan, ..Edit::PutGroup(edit).into() }).unwrap();
         assert_eq!(log.newest().plan, expected);
     }
 }
@@ -26,8 +26,9 @@ fn a_standing_plan_overrides_the_pace_and_an_emergency_overrides_both() {
 fn the_end_of_a_plan_is_audited_even_if_the_release_stays() {
     let log = Log::in_canary_stage(GateAction::RollBack);
     for version in [2, 3] {
-        for (replaces, now) in [(vec![log.newest().id], None), (Vec::new(), Some("outage".into()))] {
-            let applied = log.clone().apply_change(Change { replaces, now, ..Edit::PutGroup(put(version)).into() });
+        for (replaces, skip_plan) in [(vec![log.newest().id], None), (Vec::new(), Some("outage".into()))] {
+            let applied =
+                log.clone().apply_change(Change { replaces, skip_plan, ..Edit::PutGroup(put(version)).into() });
             assert!(!audit_records(&applied).is_empty());
         }
     }

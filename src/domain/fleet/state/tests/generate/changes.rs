@@ -149,11 +149,11 @@ pub(in crate::state::tests) fn changes() -> impl Strategy<Value = Proposal> {
     let staged = option::weighted(0.1, (0..2_u128, 0..3_u16));
     let replaces = vec(number().prop_map(RolloutId), 0..2);
     let drop = option::weighted(0.1, any::<u8>().prop_map(|logs| ExpectedDrop { logs, ..ExpectedDrop::default() }));
-    let (now, cluster) = (option::weighted(0.1, text()), option::weighted(0.02, text()));
+    let (skip_plan, cluster) = (option::weighted(0.1, text()), option::weighted(0.02, text()));
     prop_oneof![
-        12 => (option::weighted(0.1, number()), staged, edits(), now, replaces, drop, cluster).prop_map(
-            |(basis, staged, edits, now, replaces, expected_drop, cluster)| {
-                Change { basis, staged, edits, now, replaces, expected_drop, cluster, ..Change::default() }.into()
+        12 => (option::weighted(0.1, number()), staged, edits(), skip_plan, replaces, drop, cluster).prop_map(
+            |(basis, staged, edits, skip_plan, replaces, expected_drop, cluster)| {
+                Change { basis, staged, edits, skip_plan, replaces, expected_drop, cluster, ..Change::default() }.into()
             }
         ),
         1 => (0..2_u128, 0..2_u16, edits()).prop_map(|(change, part, edits)| StageEdits { change, part, edits }.into()),
@@ -162,7 +162,7 @@ pub(in crate::state::tests) fn changes() -> impl Strategy<Value = Proposal> {
     .boxed()
 }
 
-/// Generates changes that set a group's approval, also as an emergency, and requests of changes with their answers.
+/// Generates changes that set a group's approval, also with `skip_approval`, and requests of changes with their answers.
 pub(in crate::state::tests) fn approvals() -> impl Strategy<Value = Proposal> {
     let set_approval = || {
         let approval = prop::sample::select(vec![Approval::None, Approval::Destinations, Approval::Always]);
@@ -176,7 +176,7 @@ pub(in crate::state::tests) fn approvals() -> impl Strategy<Value = Proposal> {
     let edits = vec(prop_oneof![3 => edit(), 1 => set_approval()], 1..3);
     prop_oneof![
         2 => (set_approval(), option::weighted(0.2, text()))
-            .prop_map(|(edit, emergency)| Change { emergency, ..edit.into() }.into()),
+            .prop_map(|(edit, skip_approval)| Change { skip_approval, ..edit.into() }.into()),
         4 => (edits, option::of(person()), text()).prop_map(|(edits, person, comment)| {
             let change = Change { edits, ..Change::default() };
             let summary = ChangeSummary { fingerprint: change.fingerprint(None), comment, ..ChangeSummary::default() };

@@ -5,9 +5,9 @@ use crate::proposal::{Answer, DecideRequest};
 use crate::records::{Approval, ChangeRequest, Ending};
 
 pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) {
-    let is_emergency = matches!(entry.proposal.inner(), Proposal::Change(change) if change.emergency.is_some());
+    let skips_approval = matches!(entry.proposal.inner(), Proposal::Change(change) if change.skip_approval.is_some());
     let is_approval = matches!(applied.outcome, Outcome::Decided(Ending::Applied));
-    for old in before.groups(None).filter(|old| old.approval != Approval::None && !is_emergency && !is_approval) {
+    for old in before.groups(None).filter(|old| old.approval != Approval::None && !skips_approval && !is_approval) {
         let new = after.group(&old.name).unwrap();
         assert!(new.approval >= old.approval && new.selector == old.selector, "one person has changed {old:?}");
     }

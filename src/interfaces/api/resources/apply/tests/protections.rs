@@ -190,13 +190,13 @@ async fn an_omitted_plan_is_removed() {
 }
 
 #[tokio::test]
-async fn an_emergency_hurries_the_rollout_of_an_unchanged_group_only_if_it_is_named() {
+async fn skip_plan_hurries_the_rollout_of_an_unchanged_group_only_if_it_is_named() {
     let (app, _, mut body) = running_app().await;
     body["configurations"]["edge"] = version("a: 2");
     body["groups"]["prod"]["plan"] = json!({"stages": [{"percent": 100}]});
     apply(&app, "", &body).await.ok(200);
     let id = app.get("/groups/prod").await.ok(200)["latest_rollout"].as_str().unwrap().to_owned();
-    body["now"] = json!("outage");
+    body["skip_plan"] = json!("outage");
     assert!(skipped_reason(&app, &body, "prod").await.contains(&format!("--replaces {id}")));
     body["replaces"] = json!(id);
     let effect = &apply(&app, "", &body).await.ok(200)["effect"];

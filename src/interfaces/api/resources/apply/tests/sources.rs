@@ -166,8 +166,8 @@ async fn a_secret_is_stored_with_its_file_and_rotated_but_a_revoked_value_never_
         assert_eq!(field_of_changes(&apply(&site.app, "", &with_value(value)).await.ok(200), "kind"), kinds);
     }
     assert_eq!(site.app.get("/secrets/key").await.ok(200)["version"], 2);
-    let emergency = json!({"value": "third value", "revoke_old": true});
-    site.app.write(Method::PUT, "/secrets/key").json(&emergency).send().await.ok(200);
+    let revocation = json!({"value": "third value", "revoke_old": true});
+    site.app.write(Method::PUT, "/secrets/key").json(&revocation).send().await.ok(200);
     apply(&site.app, "", &with_value("second value")).await.problem(422, "validation_failed");
     apply(&site.app, "", &with_value("third value")).await.ok(200);
 }

@@ -57,7 +57,7 @@ async fn the_administrator_of_a_team_names_no_other_owner() {
 }
 
 #[tokio::test]
-async fn a_team_is_told_its_share_of_a_wider_request_or_emergency() {
+async fn a_team_is_told_its_share_of_a_wider_request_or_skipped_approval() {
     let site = site().await;
     site.add_person("ada", "ada", Role::Admin, Some("pay"));
     site.answer("paul", "approve", &site.call("pia", "PUT /groups/pay", version(1)).await.ok(202)).await.ok(200);
@@ -68,16 +68,16 @@ async fn a_team_is_told_its_share_of_a_wider_request_or_emergency() {
     }
     let request = site.request("POST /configurations/edge/rollout?comment=for+prod", json!({})).await;
     assert_eq!(request["team"], Value::Null);
-    site.call("admin", "POST /configurations/edge/rollout?emergency=outage", json!({})).await.ok(200);
+    site.call("admin", "POST /configurations/edge/rollout?skip_approval=outage", json!({})).await.ok(200);
 
     let fleet = site.app.memory.view().fleet;
     let [share, whole] = ["ada", "admin"].map(|name| Vec::from_iter(fleet.backlog(fleet.notification(name).unwrap())));
     for notices in [&share, &whole] {
         let kinds: Vec<_> = notices.iter().map(|notice| notice.kind.as_str()).collect();
-        assert_eq!(kinds, ["change_request.opened", "change_request.emergency", "change_request.outdated"]);
+        assert_eq!(kinds, ["change_request.opened", "change_request.skip_approval", "change_request.outdated"]);
     }
     let mut told = format!("{share:?}");
-    for action in ["change_request.open", "change.emergency"] {
+    for action in ["change_request.open", "change.skip_approval"] {
         let records = site.call("ada", &format!("GET /audit?action={action}"), Value::Null).await.ok(200);
         assert!(["mara", "admin"].contains(&records["items"][0]["actor"].as_str().unwrap()), "{records}");
         told += &records["items"][0].to_string();
@@ -86,20 +86,20 @@ async fn a_team_is_told_its_share_of_a_wider_request_or_emergency() {
 }
 
 #[tokio::test]
-async fn the_emergency_of_a_team_covers_only_its_own_groups() {
+async fn a_team_skips_the_approval_of_its_own_groups_only() {
     let site = site().await;
     site.add_person("ada", "ada", Role::Admin, Some("pay"));
     let base = json!({"selector": "*", "priority": -1, "teams": ["pay"], "approval": "always"});
     site.make("PUT /groups/base", base).await;
-    site.call("ada", "PUT /groups/pay?emergency=outage", version(1)).await.ok(200);
+    site.call("ada", "PUT /groups/pay?skip_approval=outage", version(1)).await.ok(200);
     // The agent would enter `base`.
-    site.call("ada", "DELETE /groups/pay?emergency=outage", Value::Null).await.problem(403, "forbidden");
+    site.call("ada", "DELETE /groups/pay?skip_approval=outage", Value::Null).await.problem(403, "forbidden");
 }
 
 #[tokio::test]
 async fn a_team_does_not_approve_that_its_agents_leave_the_group_of_another_owner() {
     let site = site().await;
-    let deleted = site.call("admin", "DELETE /groups/pay?emergency=test", Value::Null).await;
+    let deleted = site.call("admin", "DELETE /groups/pay?skip_approval=test", Value::Null).await;
     assert_eq!(deleted.status, 204);
     site.make("PUT /groups/base", json!({"selector": "*", "priority": -1, "teams": ["pay"], "approval": "always"}))
         .await;

@@ -25,7 +25,7 @@ async fn every_request_that_assigns_files_is_held() {
         apply["groups"]["prod"]["approval"] = json!(approval);
         for (line, body) in [
             ("PUT /groups/prod", version(3)),
-            ("PUT /groups/prod?now=outage", version(3)),
+            ("PUT /groups/prod?skip_plan=outage", version(3)),
             (
                 "POST /rollouts",
                 json!({"group": "prod", "configuration": {"name": "edge"}, "stages": [{"percent": 100}]}),

@@ -75,14 +75,14 @@ async fn the_effect_notes_a_value_that_the_open_rollout_does_not_use() {
 }
 
 #[tokio::test]
-async fn a_standing_plan_must_have_agents_in_its_stages_except_in_an_emergency() {
+async fn a_standing_plan_must_have_agents_in_its_stages_unless_it_is_skipped() {
     let (app, _) = app().await;
     put_group(&app, "prod", json!({"plan": {"stages": stages("canary=maybe")}})).await.ok(200);
     let mut body = assignment(2);
     let refused = put_group(&app, "prod", body.clone()).await.problem(422, "stage_empty");
     assert_eq!(refused["errors"][0]["pointer"], "/plan/stages/0/selector");
-    let emergency = app.write(Method::PUT, "/groups/prod?dry_run=true&now=outage").json(&body).send().await.ok(200);
-    assert_eq!(emergency["effect"]["starts"][0]["plan"], "slow-start");
+    let skipped = app.write(Method::PUT, "/groups/prod?dry_run=true&skip_plan=outage").json(&body).send().await.ok(200);
+    assert_eq!(skipped["effect"]["starts"][0]["plan"], "slow-start");
     body["plan"] = json!({"stages": stages("canary=yes")});
     assert_eq!(put_group(&app, "prod", body).await.ok(200)["effect"]["starts"][0]["plan"], "staged");
 

@@ -32,13 +32,13 @@ fn leak() -> Value {
 async fn a_new_value_neither_hurries_nor_resumes_another_version_unless_its_rollout_is_named() {
     let (app, _) = app().await;
     let id = start_canary(&app, &format!("# new\n{EXPORTER}")).await;
-    put(&app, "?now=leak", leak()).await.problem(409, "rollout_open");
+    put(&app, "?skip_plan=leak", leak()).await.problem(409, "rollout_open");
     let following = put(&app, "?dry_run=true", leak()).await.ok(200);
     assert_eq!(following["effect"]["starts"][0]["plan_of"], id);
 
     app.write(Method::POST, &format!("/rollouts/{id}/pause")).send().await.ok(200);
     put(&app, "", leak()).await.problem(409, "rollout_open");
-    let named = put(&app, &format!("?now=leak&replaces={id}"), leak()).await.ok(200);
+    let named = put(&app, &format!("?skip_plan=leak&replaces={id}"), leak()).await.ok(200);
     assert_eq!(named["effect"]["starts"][0]["to"]["version"], 2);
 }
 
@@ -48,7 +48,7 @@ async fn the_rollout_of_a_value_can_be_hurried_when_the_old_one_leaks() {
     let plan = json!({"plan": {"stages": [{"percent": 25}, {"percent": 100}]}});
     app.write(Method::PUT, "/groups/prod").json(&plan).send().await.ok(200);
     put(&app, "", json!({"value": "second value"})).await.ok(200);
-    let hurried = put(&app, "?now=leak", json!({"revoke_old": true})).await.ok(200);
+    let hurried = put(&app, "?skip_plan=leak", json!({"revoke_old": true})).await.ok(200);
     assert_eq!(hurried["effect"]["starts"][0]["group"], "prod");
 }
 
@@ -56,17 +56,17 @@ async fn the_rollout_of_a_value_can_be_hurried_when_the_old_one_leaks() {
 async fn revoking_a_value_that_an_open_rollout_drops_needs_that_rollout_and_a_rollback_can_be_mended() {
     let (app, agent) = app().await;
     let id = start_canary(&app, "receivers: {nop: }\n").await;
-    for query in ["", "?now=leak"] {
+    for query in ["", "?skip_plan=leak"] {
         put(&app, query, leak()).await.problem(409, "rollout_open");
     }
     assert_eq!(revoked_concern(&app).await, None);
-    let named = put(&app, &format!("?now=leak&replaces={id}"), leak()).await.ok(200);
+    let named = put(&app, &format!("?skip_plan=leak&replaces={id}"), leak()).await.ok(200);
     assert_eq!(named["effect"]["changed"], 1);
     assert_eq!(revoked_concern(&app).await.unwrap(), "warning");
 
     stop_after_revocation(&app).await;
     assert_eq!(revoked_concern(&app).await.unwrap(), "error");
-    put(&app, "?now=leak", json!({"value": "second value"})).await.ok(200);
+    put(&app, "?skip_plan=leak", json!({"value": "second value"})).await.ok(200);
     app.open_to_all("prod", 1);
     assert_eq!(desired_values(&app, agent), [2]);
     app.take_step("prod", Step::Settle);
@@ -76,7 +76,7 @@ async fn revoking_a_value_that_an_open_rollout_drops_needs_that_rollout_and_a_ro
 #[tokio::test]
 async fn the_only_value_that_works_in_a_group_is_not_revoked() {
     let (app, agent) = app().await;
-    put(&app, "?now=routine", json!({"value": "second value"})).await.ok(200);
+    put(&app, "?skip_plan=routine", json!({"value": "second value"})).await.ok(200);
     app.open_to_all("prod", 1);
     app.answer_offers(&[agent], ConfigStatus::Failed, "refused");
     app.take_step("prod", Step::Stop { gate: Gate::Failed, agents: 1 });
@@ -121,7 +121,7 @@ async fn another_cluster_can_use_only_the_secrets_that_the_group_has() {
 async fn a_value_that_was_rolled_back_needs_attention_and_no_group_rollback_brings_it_back() {
     let (app, _) = app().await;
     let is_concern = async || app.get("/summary").await.ok(200)["attention"].to_string().contains("secrets_outdated");
-    put(&app, "?now=routine", json!({"value": "second value"})).await.ok(200);
+    put(&app, "?skip_plan=routine", json!({"value": "second value"})).await.ok(200);
     assert!(!is_concern().await);
     super::roll_back(&app).await;
     assert!(is_concern().await);
@@ -140,7 +140,7 @@ async fn a_value_that_was_rolled_back_needs_attention_and_no_group_rollback_brin
 async fn a_rollback_keeps_the_value_with_the_narrower_hosts() {
     let (app, _) = app().await;
     put(&app, "", json!({"value": "first value", "hosts": []})).await.ok(200);
-    put(&app, "?now=routine", json!({"value": "second value", "hosts": ["otlp.example.com"]})).await.ok(200);
+    put(&app, "?skip_plan=routine", json!({"value": "second value", "hosts": ["otlp.example.com"]})).await.ok(200);
     super::roll_back(&app).await;
     app.upload_version("prod", &EXPORTER.replace("otlp.example.com", "other.example.net")).await;
     app.write(Method::POST, "/groups/prod/rollback?to=2").send().await.ok(200);

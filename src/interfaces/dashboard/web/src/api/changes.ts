@@ -6,14 +6,14 @@ export interface ApprovalOptions {
   /** The reason for the change, for its approver and the timeline. */
   comment?: string
   /** The reason why an administrator skips the approval. */
-  emergency?: string
+  skip_approval?: string
 }
 
 export interface ChangeOptions extends ApprovalOptions {
   dry_run?: boolean
   max_affected?: number
-  /** The reason for an emergency, which skips the plan. */
-  now?: string
+  /** The reason to skip the plan. */
+  skip_plan?: string
   /** The ids of the open rollouts whose plans end, separated by commas. */
   replaces?: string
   allow_missing?: boolean

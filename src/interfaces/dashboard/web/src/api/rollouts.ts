@@ -55,10 +55,10 @@ export const rolloutPreviewQuery = (body: NewRollout) =>
 /** A dry run answers with a preview, and the real request with the rollout. */
 export const startRollout = (rollout: NewRollout): Change<Rollout | RolloutPreview> => ({
   key: ['start', rollout],
-  send: ({ dry_run, comment, emergency, ...options }) =>
+  send: ({ dry_run, comment, skip_approval, ...options }) =>
     unwrapWrite(
       api.POST('/api/v1/rollouts', {
-        params: { query: { dry_run, comment, emergency } },
+        params: { query: { dry_run, comment, skip_approval } },
         body: { ...rollout, ...options },
       }),
     ),

@@ -18,20 +18,20 @@ interface Props {
 export function SkipApproval({ effect, options, onChange }: Props) {
   const isAdmin = useIsAtLeast('admin')
   if (!effect?.approval?.length || !isAdmin) return null
-  const skips = options.emergency !== undefined
+  const skips = options.skip_approval !== undefined
   return (
     <>
       <Checkbox
         label="Skip the approval in an emergency"
         checked={skips}
-        onChange={(event) => onChange({ ...options, emergency: event.currentTarget.checked ? '' : undefined })}
+        onChange={(event) => onChange({ ...options, skip_approval: event.currentTarget.checked ? '' : undefined })}
       />
       {skips && (
         <TextInput
           label="Reason for skipping it"
           description="The audit log records it, and notifications announce it."
-          value={options.emergency}
-          onChange={(event) => onChange({ ...options, emergency: event.currentTarget.value })}
+          value={options.skip_approval}
+          onChange={(event) => onChange({ ...options, skip_approval: event.currentTarget.value })}
         />
       )}
     </>

@@ -56,7 +56,7 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
   const [allowsMissingFor, allowMissingFor] = useState<string>()
   const [typed, setTyped] = useState('')
   const refresh = useRefresh()
-  const lacks = typeof change === 'string' ? change : options.now?.trim() === '' ? 'Give a reason.' : undefined
+  const lacks = typeof change === 'string' ? change : options.skip_plan?.trim() === '' ? 'Give a reason.' : undefined
   const request = typeof change === 'string' || lacks ? undefined : change
   // Missing components are accepted only for the request that lacked them.
   const key = JSON.stringify(request?.key)

@@ -17,7 +17,7 @@ interface Props {
 export function PlanOptions({ effect, blockedBy, options, onChange }: Props) {
   const inherited = effect?.starts.flatMap(({ plan_of }) => plan_of ?? []).join()
   const replaceable = options.replaces || blockedBy || inherited
-  const isUrgent = options.now !== undefined
+  const isUrgent = options.skip_plan !== undefined
   return (
     <>
       {replaceable && (
@@ -36,15 +36,15 @@ export function PlanOptions({ effect, blockedBy, options, onChange }: Props) {
           label="Skip the plan in an emergency"
           description="The change follows slow start, and its gates still apply."
           checked={isUrgent}
-          onChange={(event) => onChange({ ...options, now: event.currentTarget.checked ? '' : undefined })}
+          onChange={(event) => onChange({ ...options, skip_plan: event.currentTarget.checked ? '' : undefined })}
         />
       )}
       {isUrgent && (
         <TextInput
           label="Reason"
           description="The audit log records it."
-          value={options.now}
-          onChange={(event) => onChange({ ...options, now: event.currentTarget.value })}
+          value={options.skip_plan}
+          onChange={(event) => onChange({ ...options, skip_plan: event.currentTarget.value })}
         />
       )}
     </>
@@ -64,7 +64,7 @@ export function optionsText(effect: Effect | undefined, options: ChangeOptions, 
   const approval = isRequest ? 'needs approval' : effect.approval?.length ? 'skips the approval' : 'no approval needed'
   const words = [
     ...new Set(plans),
-    options.now !== undefined && 'skips the plan',
+    options.skip_plan !== undefined && 'skips the plan',
     options.expected_drop && 'drops data',
     approval,
   ]

@@ -21,9 +21,9 @@ export function useSend<T extends { effect?: Effect }>(
   const client = useQueryClient()
   const navigate = useNavigate()
   const needsApproval = Boolean(effect?.approval?.length)
-  const emergency = needsApproval ? chosen.emergency?.trim() : undefined
-  const isRequest = needsApproval && emergency === undefined
-  const approval = { comment: chosen.comment?.trim() || undefined, emergency }
+  const skip_approval = needsApproval ? chosen.skip_approval?.trim() : undefined
+  const isRequest = needsApproval && skip_approval === undefined
+  const approval = { comment: chosen.comment?.trim() || undefined, skip_approval }
   const mutation = useMutation({
     mutationFn: ({ change, options }: { change: Change<T>; options: ChangeOptions }) =>
       change.send({ ...options, ...approval }),
@@ -45,7 +45,7 @@ export function useSend<T extends { effect?: Effect }>(
     /** The label of the button, given its usual one. */
     verbOr: (verb: string) => (isRequest ? 'Request approval' : verb),
     /** A sentence that says what the fields still need. */
-    lacks: emergency === '' ? 'Give a reason for skipping the approval.' : lacksComment,
+    lacks: skip_approval === '' ? 'Give a reason for skipping the approval.' : lacksComment,
     commentField: <CommentField effect={effect} options={chosen} isNeeded={needsComment} onChange={choose} />,
     skipFields: <SkipApproval effect={effect} options={chosen} onChange={choose} />,
   }
