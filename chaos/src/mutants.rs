@@ -16,7 +16,7 @@ pub fn expected(mutant: Mutant) -> &'static [&'static str] {
         Mutant::FenceIgnored => &["one_owner", "one_holder"],
         Mutant::RestartBeforeMark => &["terminal_once"],
         Mutant::ReportsOutOfOrder => &["reports_in_order"],
-        Mutant::LocalReads | Mutant::RevisionIgnored => &["reads_linearizable"],
+        Mutant::LocalReads | Mutant::ResourceVersionIgnored => &["reads_linearizable"],
         Mutant::NoSlowStart => &["bad_change_contained"],
         Mutant::ReplaySkips => &["replicas_agree"],
         Mutant::ActsPastLease | Mutant::FenceSurvivesEpoch => &["one_owner"],

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_fleet::outcome::{Outcome, Rejection};
-use ampora_fleet::proposal::{Assign, Edit, ExpectedRevision, Initialize, Proposal, PutGroup, RegisterNode, StageBody};
+use ampora_fleet::proposal::{
+    Assign, Edit, ExpectedResourceVersion, Initialize, Proposal, PutGroup, RegisterNode, StageBody,
+};
 use ampora_fleet::selector::Selector;
 use ampora_ids::{ConfigHash, Epoch, NodeId};
 use ampora_raft::{BootstrapMode, Consensus, MemberStep, MembershipBasis, ProposeError};
@@ -18,7 +20,7 @@ use network::{Cluster, DEADLINE, Member, eventually};
 fn create_group(name: &str) -> Proposal {
     Proposal::from(Edit::PutGroup(PutGroup {
         name: name.into(),
-        revision: Some(ExpectedRevision::Absent),
+        resource_version: Some(ExpectedResourceVersion::Absent),
         selector: Some(Selector::everyone()),
         assign: Assign::Nothing,
         ..PutGroup::default()
@@ -98,7 +100,7 @@ async fn any_node_accepts_writes_and_can_read_them() {
         eventually("there is a quorum", || member.consensus().status().quorum).await;
     }
     let duplicate = members[2].submit(create_group("g0")).await.unwrap();
-    assert!(matches!(duplicate.outcome, Outcome::Rejected(Rejection::RevisionMismatch { .. })), "{duplicate:?}");
+    assert!(matches!(duplicate.outcome, Outcome::Rejected(Rejection::ResourceVersionMismatch { .. })), "{duplicate:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -31,14 +31,19 @@ fn rules() -> [EnrollmentRule; 2] {
         identity: "node".into(),
         keys: Some("{}".into()),
     };
-    let rule =
-        |attestation| EnrollmentRule { name: "pods".into(), attestation, labels: labels(), created: 2, revision: 3 };
+    let rule = |attestation| EnrollmentRule {
+        name: "pods".into(),
+        attestation,
+        labels: labels(),
+        created: 2,
+        resource_version: 3,
+    };
     [certificate, jwt].map(rule)
 }
 
 pub(crate) fn proposals() -> Vec<Proposal> {
     let (agent, expires_at) = (uid(1), WallTime::from_ms(9));
-    let grant = RuleGrant { rule: "pods".into(), revision: 3, labels: labels() };
+    let grant = RuleGrant { rule: "pods".into(), resource_version: 3, labels: labels() };
     let issue = |grant| IssueCredential {
         agent,
         proof: Proof::Key([1; 32]),

@@ -22,7 +22,7 @@ pub(crate) fn proposals() -> [Proposal; 4] {
     [
         PutNotification { name: "chat".into(), replaces: Some(6), settings: settings(MessageFormat::Json) }.into(),
         DeleteNotification { name: "chat".into() }.into(),
-        NoteAttempt { notification: "chat".into(), revision: 6, seq: 7, error: Some("refused".into()) }.into(),
+        NoteAttempt { notification: "chat".into(), resource_version: 6, seq: 7, error: Some("refused".into()) }.into(),
         DropNotices { notices: vec![7, 300] }.into(),
     ]
 }
@@ -32,7 +32,7 @@ pub(crate) fn rows() -> Vec<Row> {
     let notification = Notification {
         name: "chat".into(),
         settings: settings(MessageFormat::Slack),
-        revision: 6,
+        resource_version: 6,
         changed_at,
         changed_by: "admin".into(),
         cursor: 7,

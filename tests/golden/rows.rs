@@ -116,7 +116,7 @@ pub(crate) fn group(pace: Pace, admission: Admission) -> Arc<Group> {
         admission,
         rollout: Some(rollouts::ROLLOUT),
         created_at: WallTime::from_ms(11),
-        revision: 12,
+        resource_version: 12,
         changed_at: WallTime::from_ms(13),
         changed_by: "admin".into(),
         team: None,

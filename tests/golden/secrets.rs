@@ -58,7 +58,7 @@ pub(crate) fn rows() -> Vec<Row> {
         team: None,
     };
     let data_keys = vec![(DATA_KEY, sealed(KEY))];
-    let keyring = Keyring { key: Some(KEY), data_keys, since: created_at, is_exported: true, revision: 10 };
+    let keyring = Keyring { key: Some(KEY), data_keys, since: created_at, is_exported: true, resource_version: 10 };
     let rejections = [
         Rejection::UnknownSecret(Arc::clone(&name)),
         Rejection::SecretInUse { secret: name, group: "edge".into() },

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use ampora_fleet::outcome::{Outcome, Rejection};
 use ampora_fleet::proposal::{
-    Assign, Change, CreateDispatch, CreateVersion, Edit, ExpectedRevision, Idempotency, Origin, Proposal, ProposerKind,
-    PutGroup, StageBody, StageEdits,
+    Assign, Change, CreateDispatch, CreateVersion, Edit, ExpectedResourceVersion, Idempotency, Origin, Proposal,
+    ProposerKind, PutGroup, StageBody, StageEdits,
 };
 use ampora_fleet::records::{Action, FileMeta, Pace, Synopsis, Target};
 use ampora_fleet::selector::Selector;
@@ -166,7 +166,7 @@ impl Operator {
 
     async fn change_group(&mut self, proposal: Proposal) {
         if let Some(Outcome::Changed { group: Some(group), .. }) = self.request(proposal).await {
-            self.clients.oracle.record_acked(Acked::Group(group.name.clone(), group.revision));
+            self.clients.oracle.record_acked(Acked::Group(group.name.clone(), group.resource_version));
         }
     }
 
@@ -250,14 +250,14 @@ impl Operator {
         agents.get(at).map(|agent| agent.uid).unwrap_or_default()
     }
 
-    /// Reads a register, and sets it if its revision has not changed.
+    /// Reads a register, and sets it if its resource version has not changed.
     async fn compare_and_set(&mut self) {
         let register = self.rng.below(REGISTERS);
-        let Some((revision, _)) = self.read(register).await else {
+        let Some((resource_version, _)) = self.read(register).await else {
             return;
         };
         if self.rng.chance(500) {
-            self.write(register, revision).await;
+            self.write(register, resource_version).await;
         }
     }
 
@@ -268,17 +268,17 @@ impl Operator {
         let read = tokio::time::timeout(TIMEOUT, reply_rx).await;
         let view: Arc<View> = read.ok()?.ok()?.ok()?;
         let group = view.fleet.group(&register_name(register));
-        let (revision, value) = group.map_or((0, 0), |group| (group.revision, group.priority));
-        self.note(format_args!("reads {register}: {value} at {revision}"));
+        let (resource_version, value) = group.map_or((0, 0), |group| (group.resource_version, group.priority));
+        self.note(format_args!("reads {register}: {value} at {resource_version}"));
         self.clients.oracle.record_call(Call {
             register,
             op: Op::Read,
             began_us,
             ended_us: self.clients.trace.now_us(),
-            revision,
+            resource_version,
             value: Some(value),
         });
-        Some((revision, value))
+        Some((resource_version, value))
     }
 
     async fn write(&mut self, register: u64, expected: u64) {
@@ -286,18 +286,18 @@ impl Operator {
         let began_us = self.clients.trace.now_us();
         let outcome = self.request(put_priority(&register_name(register), value, Some(expected)).into()).await;
         let ended_us = self.clients.trace.now_us();
-        let (op, revision, value) = match outcome {
+        let (op, resource_version, value) = match outcome {
             Some(Outcome::Changed { group: Some(group), .. }) => {
-                let acked = Acked::Group(group.name.clone(), group.revision);
+                let acked = Acked::Group(group.name.clone(), group.resource_version);
                 self.clients.oracle.record_acked(acked);
-                (Op::Write { expected }, group.revision, Some(group.priority))
+                (Op::Write { expected }, group.resource_version, Some(group.priority))
             }
-            Some(Outcome::Rejected(Rejection::RevisionMismatch { current, .. })) => (Op::Refused, current, None),
+            Some(Outcome::Rejected(Rejection::ResourceVersionMismatch { current, .. })) => (Op::Refused, current, None),
             // the write may still take effect at any time, but it was not acknowledged
             Some(_) | None => return,
         };
-        self.note(format_args!("writes {register}: {op:?} at {revision}"));
-        self.clients.oracle.record_call(Call { register, op, began_us, ended_us, revision, value });
+        self.note(format_args!("writes {register}: {op:?} at {resource_version}"));
+        self.clients.oracle.record_call(Call { register, op, began_us, ended_us, resource_version, value });
     }
 }
 
@@ -314,11 +314,18 @@ fn assign(version: u32, pace: Pace) -> Proposal {
 }
 
 /// Sets the priority of a group without members.
-fn put_priority(name: &str, priority: i32, revision: Option<u64>) -> Edit {
+fn put_priority(name: &str, priority: i32, resource_version: Option<u64>) -> Edit {
     let selector = Selector::parse("nobody=here").ok();
-    // A register that was never written is read as revision 0.
-    let revision = revision.map(|read| if read == 0 { ExpectedRevision::Absent } else { ExpectedRevision::At(read) });
-    Edit::PutGroup(PutGroup { name: name.into(), revision, selector, priority: Some(priority), ..PutGroup::default() })
+    // A register that was never written is read as resource version 0.
+    let resource_version = resource_version
+        .map(|read| if read == 0 { ExpectedResourceVersion::Absent } else { ExpectedResourceVersion::At(read) });
+    Edit::PutGroup(PutGroup {
+        name: name.into(),
+        resource_version,
+        selector,
+        priority: Some(priority),
+        ..PutGroup::default()
+    })
 }
 
 fn register_name(register: u64) -> String {

@@ -30,7 +30,7 @@ pub enum Acked {
     Version(Arc<str>, u32, ConfigHash),
     /// A dispatch was accepted.
     Dispatch(DispatchId),
-    /// A group has this revision or a later one.
+    /// A group has this resource version or a later one.
     Group(Arc<str>, u64),
     /// A policy exists.
     Policy(Arc<str>),
@@ -44,7 +44,9 @@ impl Acked {
                 found.is_some_and(|version| version.hash == *hash)
             }),
             Self::Dispatch(id) => fleet.dispatch(*id).is_some(),
-            Self::Group(name, revision) => fleet.group(name).is_some_and(|group| group.revision >= *revision),
+            Self::Group(name, resource_version) => {
+                fleet.group(name).is_some_and(|group| group.resource_version >= *resource_version)
+            }
             Self::Policy(name) => fleet.policy(name).is_some(),
         }
     }

@@ -1,12 +1,13 @@
 //! The invariant `reads_linearizable`: consistent reads and compare-and-set writes behave as if there were only one
 //! copy of the data.
 //!
-//! Agent groups serve as registers, with the priority as the value. The revision of a group is the index of the entry
-//! that changed it, so every response contains its position in the total order. A general checker would have to search
-//! for such an order. Here, a history is linearizable exactly if all responses match the given order:
-//! 1. A revision has only one value.
-//! 2. A successful write directly follows the revision that it expected.
-//! 3. If call B starts after call A ends, B's revision is at least A's. If B is a successful write, it is greater.
+//! Agent groups serve as registers, with the priority as the value. The resource version of a group is the index of the
+//! entry that changed it, so every response contains its position in the total order. A general checker would have to
+//! search for such an order. Here, a history is linearizable exactly if all responses match the given order:
+//! 1. A resource version has only one value.
+//! 2. A successful write directly follows the resource version that it expected.
+//! 3. If call B starts after call A ends, B's resource version is at least A's. If B is a successful write, it is
+//!    greater.
 //!
 //! A write without a response counts only if another call observes its value. It does not constrain the order.
 
@@ -19,12 +20,12 @@ use crate::trace::Trace;
 pub enum Op {
     /// Reads the value.
     Read,
-    /// Sets a new value if the register is still at the expected revision.
+    /// Sets a new value if the register is still at the expected resource version.
     Write {
-        /// The expected revision.
+        /// The expected resource version.
         expected: u64,
     },
-    /// A rejected write. It returns the current revision like a read, but no value.
+    /// A rejected write. It returns the current resource version like a read, but no value.
     Refused,
 }
 
@@ -39,9 +40,9 @@ pub struct Call {
     pub began_us: u64,
     /// When the call ended, on the simulator's global clock.
     pub ended_us: u64,
-    /// The revision that was read or written, or 0 if there was none.
-    pub revision: u64,
-    /// The value of that revision, if the response contains it.
+    /// The resource version that was read or written, or 0 if there was none.
+    pub resource_version: u64,
+    /// The value of that resource version, if the response contains it.
     pub value: Option<i32>,
 }
 
@@ -76,21 +77,21 @@ fn report_violation(trace: &Trace, reason: &str, call: &Call, other: &Call) {
 fn check_values(trace: &Trace, calls: &[Call]) {
     let mut values: BTreeMap<u64, &Call> = BTreeMap::new();
     for call in calls.iter().filter(|call| call.value.is_some()) {
-        let first = *values.entry(call.revision).or_insert(call);
+        let first = *values.entry(call.resource_version).or_insert(call);
         if first.value != call.value {
-            report_violation(trace, "a revision with two values", first, call);
+            report_violation(trace, "a resource version with two values", first, call);
         }
     }
 }
 
-/// Checks that no revision exists between the one that a write expected and the one that it created.
+/// Checks that no resource version exists between the one that a write expected and the one that it created.
 fn check_predecessors(trace: &Trace, calls: &[Call]) {
-    let by_revision: BTreeMap<u64, &Call> = calls.iter().map(|c| (c.revision, c)).collect();
+    let by_resource_version: BTreeMap<u64, &Call> = calls.iter().map(|c| (c.resource_version, c)).collect();
     for call in calls {
         let Op::Write { expected } = call.op else {
             continue;
         };
-        if let Some((_, other)) = by_revision.range(expected + 1..call.revision).next_back() {
+        if let Some((_, other)) = by_resource_version.range(expected + 1..call.resource_version).next_back() {
             report_violation(trace, "a lost write", call, other);
         }
     }
@@ -104,7 +105,7 @@ fn check_real_time_order(trace: &Trace, calls: &mut [Call]) {
     let mut newest: Option<&Call> = None;
     for call in calls.iter() {
         while let Some(before) = ended.next_if(|before| before.ended_us < call.began_us) {
-            if newest.is_none_or(|newest| newest.revision < before.revision) {
+            if newest.is_none_or(|newest| newest.resource_version < before.resource_version) {
                 newest = Some(before);
             }
         }
@@ -112,7 +113,9 @@ fn check_real_time_order(trace: &Trace, calls: &mut [Call]) {
             continue;
         };
         let is_write = matches!(call.op, Op::Write { .. });
-        if call.revision < before.revision || is_write && call.revision == before.revision {
+        if call.resource_version < before.resource_version
+            || is_write && call.resource_version == before.resource_version
+        {
             report_violation(trace, "an outdated result", call, before);
         }
     }
@@ -122,8 +125,8 @@ fn check_real_time_order(trace: &Trace, calls: &mut [Call]) {
 mod tests {
     use super::*;
 
-    fn call(op: Op, began_us: u64, ended_us: u64, revision: u64, value: i32) -> Call {
-        Call { register: 1, op, began_us, ended_us, revision, value: Some(value) }
+    fn call(op: Op, began_us: u64, ended_us: u64, resource_version: u64, value: i32) -> Call {
+        Call { register: 1, op, began_us, ended_us, resource_version, value: Some(value) }
     }
 
     fn violations(calls: &[Call]) -> usize {
@@ -157,7 +160,7 @@ mod tests {
         // a lost write
         let lost = [call(write, 0, 10, 5, 1), call(write, 1, 10, 7, 2)];
         assert_eq!(violations(&lost), 1);
-        // a revision with two values
+        // a resource version with two values
         assert_eq!(violations(&[call(write, 0, 10, 5, 1), call(Op::Read, 1, 12, 5, 3)]), 1);
     }
 }

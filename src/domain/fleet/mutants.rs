@@ -30,8 +30,8 @@ pub enum Mutant {
     NoSlowStart,
     /// When the log is replayed at startup, changes to the state of deliveries are skipped.
     ReplaySkips,
-    /// Writes take effect regardless of the revision they expect.
-    RevisionIgnored,
+    /// Writes take effect regardless of the resource version they expect.
+    ResourceVersionIgnored,
     /// A node writes to sockets without checking its lease.
     ActsPastLease,
     /// The holder of a named lease assumes that the lease is valid until the holder is told otherwise.

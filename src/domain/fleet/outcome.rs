@@ -238,12 +238,12 @@ pub enum Rejection {
     /// A new group needs a selector.
     #[error("a new group needs a selector")]
     SelectorMissing,
-    /// The operator expected another revision.
-    #[error("the revision is {current}, not {expected}")]
-    RevisionMismatch {
-        /// The current revision; 0 if there is none.
+    /// The operator expected another resource version.
+    #[error("the resource version is {current}, not {expected}")]
+    ResourceVersionMismatch {
+        /// The current resource version; 0 if there is none.
         current: u64,
-        /// The expected revision.
+        /// The expected resource version.
         expected: u64,
     },
     /// The agent does not exist.

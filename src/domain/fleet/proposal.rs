@@ -21,7 +21,7 @@ pub use crate::state::agents::note_silence::SilenceNote;
 pub use crate::state::approval::decide_request::Answer;
 pub use crate::state::backups::note_snapshot::SnapshotStep;
 pub use crate::state::changes::{
-    Arrival, Assign, Edit, ExpectedRevision, PutGroup, PutSecret, Rendered, RolloutCommand, SetLabels, Start,
+    Arrival, Assign, Edit, ExpectedResourceVersion, PutGroup, PutSecret, Rendered, RolloutCommand, SetLabels, Start,
 };
 pub use crate::state::credentials::issue_credential::EnrollmentGrant;
 pub use crate::state::dispatches::mark_deliveries::{Mark, MarkTo};

@@ -120,7 +120,7 @@ pub struct PlannedChange {
     pub details: Vec<String>,
     /// For a configuration, the result of its check.
     pub findings: Vec<Finding>,
-    /// Identifies the object and its revision before the change.
+    /// Identifies the object and its resource version before the change.
     pub id: String,
     pub kind: PlannedKind,
     pub name: Arc<str>,

@@ -12,6 +12,9 @@ use crate::groups::GroupVersion;
 /// Length of an abbreviated hash.
 const HASH_CHARS: usize = 12;
 
+/// The settings of a group that are numbers.
+const NUMERIC_GROUP_SETTINGS: [&str; 2] = ["priority", "silence_seconds"];
+
 /// Reads the version that a group has or gets from its state in an audit record.
 pub fn assigned_version(group: &Value) -> Option<GroupVersion> {
     version_in(&group["assignment"])
@@ -43,7 +46,8 @@ pub fn summarize(old_state: &Value, new_state: &Value) -> String {
     }
     let formatted_fields = |state: &Value| -> BTreeMap<String, String> {
         let fields = state.as_object().into_iter().flatten();
-        fields.filter_map(|(name, value)| format_field(name, value)).collect()
+        let shown = fields.filter(|(name, _)| !is_internal(state, name));
+        shown.filter_map(|(name, value)| format_field(name, value)).collect()
     };
     let before = formatted_fields(old_state);
     let after = formatted_fields(new_state);
@@ -86,12 +90,15 @@ fn format_differences(before: &BTreeMap<String, String>, after: &BTreeMap<String
     changed.collect::<Vec<_>>().join(", ")
 }
 
-/// Formats the name and value of a field. Returns `None` for empty and internal fields.
+/// Returns `true` for a field that means nothing to the user: a time in milliseconds, or a number of a group that is no
+/// setting, such as its resource version.
+fn is_internal(state: &Value, name: &str) -> bool {
+    let is_group = state.get("assignment").is_some();
+    name.ends_with("_ms") || (is_group && state[name].is_number() && !NUMERIC_GROUP_SETTINGS.contains(&name))
+}
+
+/// Formats the name and value of a field. Returns `None` for an empty field.
 fn format_field(name: &str, value: &Value) -> Option<(String, String)> {
-    // Revisions and times in milliseconds are internal values, which mean nothing to the user.
-    if name == "revision" || name.ends_with("_ms") {
-        return None;
-    }
     if name == "assignment" {
         let GroupVersion { name, version, .. } = version_in(value)?;
         return Some(("configuration".to_owned(), format!("{name}@{version}")));
@@ -122,7 +129,7 @@ mod tests {
     fn group_json(version: u32, priority: i32) -> Value {
         json!({
             "assignment": {"next": {"configuration": "edge", "hash": "ab", "version": version}, "settled": null},
-            "pace": "slow-start", "priority": priority, "revision": version * 100, "selector": "env=prod",
+            "pace": "slow-start", "priority": priority, "resource_version": version * 100, "selector": "env=prod",
         })
     }
 
@@ -145,6 +152,13 @@ mod tests {
         assert_eq!(change(json!([]), json!(["a=b", "c=d"])), "none -> a=b, c=d");
         assert_eq!(change(Value::Null, Value::Null), "-");
         assert_eq!(change(group_json(1, 0), group_json(1, 0)), "-");
+    }
+
+    #[test]
+    fn the_only_numbers_of_a_group_that_show_are_its_settings() {
+        let group = |number: u32| json!({"assignment": null, "index": number, "silence_seconds": number});
+        assert_eq!(summarize(&group(1), &group(2)), "silence seconds 1 -> 2");
+        assert_eq!(summarize(&json!({"uses": 1}), &json!({"uses": 2})), "uses 1 -> 2");
     }
 
     #[test]

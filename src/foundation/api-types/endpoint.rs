@@ -167,8 +167,8 @@ impl<R, Q, B> Call<R, Q, B> {
 
     /// Makes the call fail unless the resource meets a precondition.
     #[must_use]
-    pub fn at_revision(mut self, revision: Option<Precondition>) -> Self {
-        self.request.revision = revision;
+    pub fn at_resource_version(mut self, resource_version: Option<Precondition>) -> Self {
+        self.request.resource_version = resource_version;
         self
     }
 
@@ -217,8 +217,8 @@ pub struct Request {
     pub query: Vec<(String, String)>,
     /// The media type and the content of the body.
     pub body: Option<(&'static str, Bytes)>,
-    /// See [`Call::at_revision`].
-    pub revision: Option<Precondition>,
+    /// See [`Call::at_resource_version`].
+    pub resource_version: Option<Precondition>,
 }
 
 /// The state that a resource must have for a request to succeed.
@@ -226,14 +226,14 @@ pub struct Request {
 pub enum Precondition {
     /// It must not exist.
     Absent,
-    /// It must have this revision.
+    /// It must have this resource version.
     At(u64),
 }
 
 impl Request {
     /// Creates a request without a query or a body.
     pub fn new(method: Method, path: String) -> Self {
-        Self { method, path, query: Vec::new(), body: None, revision: None }
+        Self { method, path, query: Vec::new(), body: None, resource_version: None }
     }
 
     /// Sets a query parameter, or removes it if `value` is `None`.
@@ -271,13 +271,13 @@ impl Request {
         }
     }
 
-    /// Returns the headers that describe the body and the expected revision.
+    /// Returns the headers that describe the body and the expected resource version.
     pub fn headers(&self) -> http::HeaderMap {
         let media_type = self.body.as_ref().map(|(media, _)| (header::CONTENT_TYPE, HeaderValue::from_static(media)));
-        let condition = self.revision.and_then(|precondition| match precondition {
+        let condition = self.resource_version.and_then(|precondition| match precondition {
             Precondition::Absent => Some((header::IF_NONE_MATCH, HeaderValue::from_static("*"))),
-            Precondition::At(revision) => {
-                Some((header::IF_MATCH, HeaderValue::try_from(format!("\"{revision}\"")).ok()?))
+            Precondition::At(resource_version) => {
+                Some((header::IF_MATCH, HeaderValue::try_from(format!("\"{resource_version}\"")).ok()?))
             }
         });
         media_type.into_iter().chain(condition).collect()
@@ -299,7 +299,7 @@ mod tests {
 
     #[test]
     fn a_precondition_becomes_a_header() {
-        let headers = |revision| DELETE_TOKEN.at(["a"]).at_revision(revision).request.headers();
+        let headers = |resource_version| DELETE_TOKEN.at(["a"]).at_resource_version(resource_version).request.headers();
         assert_eq!(headers(Some(Precondition::Absent))[header::IF_NONE_MATCH], "*");
         assert_eq!(headers(Some(Precondition::At(7)))[header::IF_MATCH], "\"7\"");
         assert!(headers(None).is_empty());

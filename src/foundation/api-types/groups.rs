@@ -280,8 +280,8 @@ pub struct Group {
     pub blocked: Option<BlockedRevision>,
     /// The hashes of all versions blocked in this group.
     pub blocked_hashes: Vec<String>,
-    /// The `ETag`, which changes with every edit of the group.
-    pub revision: u64,
+    /// The `ETag`, for use in `If-Match`. It changes with every edit of the group.
+    pub resource_version: u64,
     /// The revision that the group runs or is rolling out. Null without one.
     pub revision_number: Option<u32>,
     /// The summary of that revision, such as `added part cut`.

@@ -9,7 +9,7 @@ use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::{self as rest, GroupVersion};
 use ampora_api_types::rollouts;
 use ampora_collector::variables;
-use ampora_fleet::proposal::{Assign, ExpectedRevision, PutGroup};
+use ampora_fleet::proposal::{Assign, ExpectedResourceVersion, PutGroup};
 use ampora_fleet::records::{Pace, ReleaseRef, RolloutPlan, Variables};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::SILENCE_SECONDS_MAX;
@@ -20,7 +20,7 @@ use crate::approval::parse_approval;
 use crate::names::parse_group_selector;
 use crate::rollouts::plan::to_plan;
 
-/// Converts a request into an edit of the group `name`, which must have `revision` if that is given.
+/// Converts a request into an edit of the group `name`, which must have `resource_version` if that is given.
 ///
 /// The parts are left to [`DeclaredParts`](crate::parts::DeclaredParts), and the collector to [`crate::collectors::set`].
 ///
@@ -29,7 +29,7 @@ use crate::rollouts::plan::to_plan;
 pub fn to_edit(
     request: rest::PutGroup,
     name: Arc<str>,
-    revision: Option<ExpectedRevision>,
+    resource_version: Option<ExpectedResourceVersion>,
 ) -> Result<PutGroup, ChangeError> {
     request.variables.as_ref().map_or(Ok(()), validate_variables)?;
     let selector = request.selector.map(|text| parse_group_selector(&text, "/selector")).transpose()?;
@@ -68,7 +68,7 @@ pub fn to_edit(
         name,
         team: request.team,
         teams: request.teams.map(|teams| Vec::from_iter(BTreeSet::from_iter(teams))),
-        revision,
+        resource_version,
         selector,
         priority,
         pace,

@@ -84,7 +84,7 @@ pub fn grant<'a>(rule: &EnrollmentRule, value_of: impl Fn(&str) -> Option<&'a st
     let bytes: usize = labels.iter().map(|(key, value)| key.len() + value.len()).sum();
     (bytes <= SERVER_LABELS_BYTES_MAX).then(|| RuleGrant {
         rule: Arc::clone(&rule.name),
-        revision: rule.revision,
+        resource_version: rule.resource_version,
         labels,
     })
 }

@@ -28,7 +28,7 @@ pub struct Vault {
 
 /// The values that a node can read in one state of the fleet.
 pub struct Contents {
-    revision: u64,
+    resource_version: u64,
     data_keys: BTreeMap<KeyId, Key>,
     values: BTreeMap<ValueId, Arc<str>>,
     is_complete: bool,
@@ -145,7 +145,8 @@ impl Vault {
     pub fn contents(&self, fleet: &Fleet) -> Arc<Contents> {
         let keyring = fleet.keyring();
         let mut cached = self.contents.lock();
-        if let Some(contents) = cached.as_ref().filter(|contents| contents.revision >= keyring.revision) {
+        if let Some(contents) = cached.as_ref().filter(|contents| contents.resource_version >= keyring.resource_version)
+        {
             return Arc::clone(contents);
         }
         let mut data_keys = self.data_keys(keyring);
@@ -177,7 +178,7 @@ impl Contents {
         let readable: Vec<_> = readable.collect();
         let values = readable.iter().map(|(stored, text)| (stored.id, &*stored.secret, &**text));
         Self {
-            revision: fleet.keyring().revision,
+            resource_version: fleet.keyring().resource_version,
             is_complete: readable.len() == fleet.secret_values().count(),
             scrubber: match earlier {
                 Some(earlier) => earlier.scrubber.with_values(values),
@@ -247,7 +248,7 @@ impl Contents {
 
 impl fmt::Debug for Contents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Contents").field("revision", &self.revision).finish_non_exhaustive()
+        f.debug_struct("Contents").field("resource_version", &self.resource_version).finish_non_exhaustive()
     }
 }
 

@@ -24,7 +24,7 @@ pub(super) fn agents_and_retention() -> Vec<Proposal> {
         files: Vec::new(),
         synopsis: Synopsis::default(),
         comment: "why".into(),
-        after: Some(ExpectedRevision::At(7)),
+        after: Some(ExpectedResourceVersion::At(7)),
         team: None,
     }));
     proposals

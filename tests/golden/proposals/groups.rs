@@ -32,7 +32,7 @@ fn puts() -> [PutGroup; 6] {
             ..put(Assign::Revision(7))
         },
         PutGroup {
-            revision: Some(ExpectedRevision::At(u64::MAX)),
+            resource_version: Some(ExpectedResourceVersion::At(u64::MAX)),
             selector: Some(selector()),
             priority: Some(-5),
             pace: Some(Pace::AllAtOnce),
@@ -54,16 +54,16 @@ fn edits() -> Vec<Edit> {
             files: Vec::new(),
             synopsis: synopsis(),
             comment: "why".into(),
-            after: Some(ExpectedRevision::Absent),
+            after: Some(ExpectedResourceVersion::Absent),
             team: None,
         }),
-        Edit::DeleteGroup { name: "edge".into(), revision: Some(ExpectedRevision::At(9)) },
+        Edit::DeleteGroup { name: "edge".into(), resource_version: Some(ExpectedResourceVersion::At(9)) },
         Edit::RollBackGroup {
             name: "edge".into(),
-            revision: Some(ExpectedRevision::At(9)),
+            resource_version: Some(ExpectedResourceVersion::At(9)),
             to: Some(Assign::version("conf", Some(1))),
         },
-        Edit::RetryGroup { name: "edge".into(), revision: Some(ExpectedRevision::At(9)) },
+        Edit::RetryGroup { name: "edge".into(), resource_version: Some(ExpectedResourceVersion::At(9)) },
         Edit::SetLabels(SetLabels {
             agent: uid(1),
             labels: vec![("team".into(), "core".into()), ("zone".into(), "".into())],
@@ -102,8 +102,13 @@ pub(super) fn proposals() -> Vec<Proposal> {
         Step::AskToRestart("stuck".into()),
         Step::StopTeam(stopped_team()),
     ];
-    let idle =
-        RolloutMove { rollout: ROLLOUT, revision: 301, failures_seen: 302, progress: Progress::default(), step: None };
+    let idle = RolloutMove {
+        rollout: ROLLOUT,
+        resource_version: 301,
+        failures_seen: 302,
+        progress: Progress::default(),
+        step: None,
+    };
     let moves = steps.map(|step| RolloutMove { step: Some(step), ..idle.clone() });
     let census = RolloutMove { progress: progress(Some(Obstacle::NoAgent)), ..idle };
     let change = Change {

@@ -274,7 +274,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         gate: Gate::ALL.get(n).copied(),
         changed_at: WallTime::from_ms(6),
         changed_at_fleet: FleetTime::from_ms(7),
-        revision: 8,
+        resource_version: 8,
         failures_seen: 9,
         counted_since: FleetTime::from_ms(10),
         cluster: Some("us".into()),

@@ -91,7 +91,7 @@ fn a_repeated_key_returns_the_same_response_after_restarts() {
         let again = node.keyed(Method::POST, "/dispatches", &dispatch_request, "order").expect_status(202);
         assert_eq!(again["id"], first["id"]);
         let again = node.keyed(Method::PUT, "/groups/g", &group, "group").expect_status(201);
-        assert_eq!(again["revision"], created["revision"]);
+        assert_eq!(again["resource_version"], created["resource_version"]);
         node.keyed(Method::PUT, "/groups/g", &other, "group").expect_problem(409, "idempotency_key_reused");
         let dispatches = json!(node.call(&LIST_DISPATCHES.call()));
         assert_eq!(dispatches["items"].as_array().map(Vec::len), Some(1), "{dispatches}");

@@ -98,8 +98,8 @@ pub struct AgentIdentity {
 pub struct RuleGrant {
     /// The name of the rule.
     pub rule: Arc<str>,
-    /// The revision of the rule. The verdict is void once the rule has another one.
-    pub revision: u64,
+    /// The resource version of the rule. The verdict is void once the rule has another one.
+    pub resource_version: u64,
     /// The server labels for the agent, sorted by key.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
 }

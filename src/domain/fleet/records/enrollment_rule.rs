@@ -18,7 +18,7 @@ pub struct EnrollmentRule {
     /// The index of the log entry that created the rule; set by `apply`.
     pub created: u64,
     /// The index of the log entry that changed it last; set by `apply`.
-    pub revision: u64,
+    pub resource_version: u64,
 }
 
 /// The evidence that an enrollment rule accepts.

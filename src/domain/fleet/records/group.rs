@@ -57,7 +57,7 @@ pub struct Group {
     /// The log index of the last change by an operator, used as the HTTP `ETag`.
     ///
     /// It always grows, even if the group is deleted and created again. The progress of a rollout does not change it.
-    pub revision: u64,
+    pub resource_version: u64,
     /// Wall time of that change, for display.
     pub changed_at: WallTime,
     /// The actor that made the change.

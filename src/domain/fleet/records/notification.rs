@@ -15,7 +15,7 @@ pub struct Notification {
     /// The values that an administrator has chosen.
     pub settings: NotificationSettings,
     /// The log index of the last change of `settings`.
-    pub revision: u64,
+    pub resource_version: u64,
     /// Wall time of that change, for display.
     pub changed_at: WallTime,
     /// The actor that made that change.

@@ -57,7 +57,7 @@ pub struct Rollout {
     /// Fleet time of the last change of state.
     pub changed_at_fleet: FleetTime,
     /// The log index of the last change other than of `progress`, `failures_seen` and `rollback_targets`.
-    pub revision: u64,
+    pub resource_version: u64,
     /// The number of failures that agents have had. A step forward must have been planned with all of them in view.
     pub failures_seen: u32,
     /// Fleet time of the start or of the last resume. The gates ignore earlier failures.

@@ -114,7 +114,7 @@ pub struct Keyring {
     /// Whether an administrator has exported the secrets key.
     pub is_exported: bool,
     /// Grows whenever a key or a value is added or removed.
-    pub revision: u64,
+    pub resource_version: u64,
 }
 
 impl Keyring {

@@ -94,7 +94,7 @@ impl Fleet {
         let mut names = self.blocked_revisions.changed_since(&old.blocked_revisions);
         names.retain(|name| self.scope().is_none() || old.group(name).or(self.group(name)).is_some());
         for rollout in self.changed_rollouts(old).into_iter().filter_map(|id| self.rollout(id)) {
-            if old.rollout(rollout.id).is_none_or(|before| before.revision != rollout.revision) {
+            if old.rollout(rollout.id).is_none_or(|before| before.resource_version != rollout.resource_version) {
                 names.push(Arc::clone(&rollout.group));
             }
         }

@@ -44,8 +44,8 @@ pub type Readings = BTreeMap<Subject, DataReading>;
 /// The result of judging a sample. It lives in the memory of the task, and a new holder of the lease takes another.
 #[derive(Clone, Debug)]
 pub struct DataReading {
-    /// The revision of the rollout from which the sample was drawn. Every step makes the reading void.
-    revision: u64,
+    /// The resource version of the rollout from which the sample was drawn. Every step makes the reading void.
+    resource_version: u64,
     at: FleetTime,
     /// `None` if an operator has accepted a loss, and no agent has been offered the release since.
     check: Option<Arc<DataCheck>>,
@@ -56,7 +56,11 @@ pub struct DataReading {
 impl DataReading {
     /// Returns the fleet time at which the rollout needs its next reading.
     pub fn next_at(&self, rollout: &Rollout) -> FleetTime {
-        let quiet_ms = if self.revision == rollout.revision { self.at.ms_since(rollout.offering_since) } else { 0 };
+        let quiet_ms = if self.resource_version == rollout.resource_version {
+            self.at.ms_since(rollout.offering_since)
+        } else {
+            0
+        };
         self.at + (quiet_ms / 10).clamp(PERIOD_MIN_MS, PERIOD_MAX_MS)
     }
 }
@@ -90,8 +94,9 @@ impl<'a> DataGate<'a> {
     pub(crate) fn of(census: &'a Census, now: FleetTime) -> Self {
         let rollout = &*census.rollout;
         let applies = census.data_sample().is_some();
-        let is_current =
-            |it: &&DataReading| it.revision == rollout.revision && now.ms_since(it.at) < READING_AGE_MAX_MS;
+        let is_current = |it: &&DataReading| {
+            it.resource_version == rollout.resource_version && now.ms_since(it.at) < READING_AGE_MAX_MS
+        };
         let reading = census.data_reading.as_ref().filter(is_current).filter(|_| applies);
         let upgraded_at = census.last_offer_at.filter(|_| rollout.changes_collector());
         Self { rollout, reading, applies, upgraded_at, now }

@@ -197,7 +197,7 @@ impl DataSample {
         let mut passed = new.iter().filter(|canary| canary.has_passed).peekable();
         let follows_idle_stages = passed.peek().is_some() && passed.all(Canary::was_idle);
         DataReading {
-            revision: rollout.revision,
+            resource_version: rollout.resource_version,
             at: now,
             check: (!is_moot).then(|| Arc::new(check)),
             follows_idle_stages,

@@ -124,8 +124,8 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
     progress.data = teams.as_ref().map_or(&planner, Teams::gravest).data_gate.to_store(step.as_ref());
     let checks =
         [until, schedule_check].into_iter().chain(planner.checks()).chain(teams.iter().flat_map(Teams::checks));
-    let Rollout { id, revision, failures_seen, .. } = *rollout;
-    let next_move = RolloutMove { rollout: id, revision, failures_seen, progress, step };
+    let Rollout { id, resource_version, failures_seen, .. } = *rollout;
+    let next_move = RolloutMove { rollout: id, resource_version, failures_seen, progress, step };
     Decision {
         rollout_move: Some(next_move).filter(|it| it.step.is_some() || it.progress != rollout.progress),
         check_at: checks.flatten().filter(|at| *at > now.fleet_time).min(),

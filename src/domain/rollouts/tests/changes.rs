@@ -110,11 +110,11 @@ fn a_retry_offers_again_by_slow_start_even_on_the_agents_that_failed() {
     let mut unrepaired = world.clone();
     unrepaired.settle(retry("prod"));
     assert_eq!((unrepaired.rollout("prod").failures_seen, unrepaired.running(1)), (1, 6));
-    let revision = world.fleet.group("prod").unwrap().revision;
+    let resource_version = world.fleet.group("prod").unwrap().resource_version;
     world.agents.iter_mut().for_each(|agent| agent.flaws.clear());
     let impact = world.edit(retry("prod"));
     assert_eq!((impact.changed, impact.at_once), (6, 0));
-    assert!(world.fleet.group("prod").unwrap().revision > revision);
+    assert!(world.fleet.group("prod").unwrap().resource_version > resource_version);
     world.run(1);
     assert_eq!(world.running(3), 1);
     world.finish();

@@ -71,15 +71,15 @@ fn assign(version: u8) -> Assign {
 }
 
 pub(super) fn delete(group: &str) -> Edit {
-    Edit::DeleteGroup { name: group.into(), revision: None }
+    Edit::DeleteGroup { name: group.into(), resource_version: None }
 }
 
 pub(super) fn roll_back(group: &str, to: Option<u8>) -> Edit {
-    Edit::RollBackGroup { name: group.into(), revision: None, to: to.map(assign) }
+    Edit::RollBackGroup { name: group.into(), resource_version: None, to: to.map(assign) }
 }
 
 pub(super) fn retry(group: &str) -> Edit {
-    Edit::RetryGroup { name: group.into(), revision: None }
+    Edit::RetryGroup { name: group.into(), resource_version: None }
 }
 
 pub(super) fn plan(stages: impl Into<Vec<Stage>>) -> StagedPlan {

@@ -58,7 +58,7 @@ impl From<Rejection> for Problem {
             Rejection::LimitReached { .. } => Code::LimitReached,
             Rejection::NothingBlocked(_) => Code::NothingBlocked,
             Rejection::NothingToRollBack(_) => Code::NothingToRollBack,
-            Rejection::RevisionMismatch { .. } => Code::PreconditionFailed,
+            Rejection::ResourceVersionMismatch { .. } => Code::PreconditionFailed,
             Rejection::ChangeOutdated => Code::Overloaded,
             Rejection::SelectorMissing => Code::ValidationFailed,
             Rejection::TooLarge(_) => Code::PayloadTooLarge,

@@ -39,8 +39,9 @@ impl TestApp {
     pub(crate) fn take_step(&self, group: &str, step: Step) {
         let fleet = self.memory.view().fleet;
         let open = fleet.open_rollout(group).unwrap();
-        let (rollout, revision, failures_seen) = (open.id, open.revision, open.failures_seen);
-        let step = RolloutMove { rollout, revision, failures_seen, progress: open.progress.clone(), step: Some(step) };
+        let (rollout, resource_version, failures_seen) = (open.id, open.resource_version, open.failures_seen);
+        let step =
+            RolloutMove { rollout, resource_version, failures_seen, progress: open.progress.clone(), step: Some(step) };
         self.apply(MoveRollouts { moves: vec![step] }.into());
     }
 

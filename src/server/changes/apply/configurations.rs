@@ -7,7 +7,7 @@ use ampora_api_types::checks::{Finding, Severity};
 use ampora_api_types::configurations::NewVersion;
 use ampora_api_types::problem::ProblemDetail;
 use ampora_collector::files::holds_for_part;
-use ampora_fleet::proposal::{CreateVersion, Edit, ExpectedRevision};
+use ampora_fleet::proposal::{CreateVersion, Edit, ExpectedResourceVersion};
 use ampora_fleet::records::ReleaseRef;
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::STAGED_BODIES_MAX;
@@ -48,7 +48,7 @@ impl Planner<'_> {
         let files = self.visible(files).await?;
         let existing = self.with_versions.fleet.configuration(&name).cloned();
         let newest = existing.as_ref().map_or(0, |existing| existing.newest);
-        let expected = ExpectedRevision::of(existing.as_ref().map(|existing| u64::from(existing.newest)));
+        let expected = ExpectedResourceVersion::of(existing.as_ref().map(|existing| u64::from(existing.newest)));
         let mut change = planned_put(PlannedKind::Configuration, &name, newest.into());
         if let Some(version) = existing.as_ref().and_then(|existing| existing.versions.last()) {
             change.details = file_differences(&self.visible_version(version.hash).await?, &files);

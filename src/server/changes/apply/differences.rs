@@ -10,22 +10,22 @@ use ampora_proto::config::Files;
 use crate::approval::approval_name;
 use crate::groups::{pace_name, telemetry_name};
 
-/// Describes the creation or update of an object. `revision` is its current revision, or 0 for a new object.
-pub fn planned_put(kind: PlannedKind, name: &Arc<str>, revision: u64) -> PlannedChange {
+/// Describes the creation or update of an object. `resource_version` is its current one, or 0 for a new object.
+pub fn planned_put(kind: PlannedKind, name: &Arc<str>, resource_version: u64) -> PlannedChange {
     PlannedChange {
-        action: if revision == 0 { PlannedAction::Create } else { PlannedAction::Update },
+        action: if resource_version == 0 { PlannedAction::Create } else { PlannedAction::Update },
         affected: 0,
         details: Vec::new(),
         findings: Vec::new(),
-        id: format!("{kind}/{name}/{revision}"),
+        id: format!("{kind}/{name}/{resource_version}"),
         kind,
         name: Arc::clone(name),
     }
 }
 
 /// Describes the deletion of an object.
-pub fn planned_deletion(kind: PlannedKind, name: &Arc<str>, revision: u64) -> PlannedChange {
-    PlannedChange { action: PlannedAction::Delete, ..planned_put(kind, name, revision) }
+pub fn planned_deletion(kind: PlannedKind, name: &Arc<str>, resource_version: u64) -> PlannedChange {
+    PlannedChange { action: PlannedAction::Delete, ..planned_put(kind, name, resource_version) }
 }
 
 /// Lists the files whose name, type or content differs.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ampora_api_types::apply::{PlannedKind, SkippedGroup};
 use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups as rest;
-use ampora_fleet::proposal::{Assign, Claim, Declaration, Edit, ExpectedRevision, PutGroup};
+use ampora_fleet::proposal::{Assign, Claim, Declaration, Edit, ExpectedResourceVersion, PutGroup};
 use ampora_fleet::records::{Group, ObjectKind, Pace, ReleaseRef, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_ids::RolloutId;
@@ -149,7 +149,7 @@ impl Planner<'_> {
         for DeclaredGroup { put, release, .. } in &groups {
             let Some(group) = after.group(&put.name) else { continue };
             let old = self.before.fleet.group(&put.name).map(|old| &**old);
-            let mut change = planned_put(PlannedKind::Group, &put.name, old.map_or(0, |old| old.revision));
+            let mut change = planned_put(PlannedKind::Group, &put.name, old.map_or(0, |old| old.resource_version));
             // If the request does not list the configuration, its newest version can change after a dry run.
             change.id.extend(release.as_ref().map(|release| format!("/{}", release.version)));
             change.details = group_differences(old, group, self.context.hides_secrets);
@@ -158,7 +158,8 @@ impl Planner<'_> {
             let reason = release.as_ref().and_then(|release| withheld(after, group, release));
             self.result.skipped.extend(reason.map(|reason| SkippedGroup { group: Arc::clone(&put.name), reason }));
         }
-        let deletions = deleted.iter().map(|group| planned_deletion(PlannedKind::Group, &group.name, group.revision));
+        let deletions =
+            deleted.iter().map(|group| planned_deletion(PlannedKind::Group, &group.name, group.resource_version));
         self.result.changes.extend(deletions);
         Ok(planned)
     }
@@ -186,8 +187,8 @@ impl Planner<'_> {
         }
         for group in deleted {
             let name = Arc::clone(&group.name);
-            let revision = Some(ExpectedRevision::At(group.revision));
-            request.change.edits.push(Edit::DeleteGroup { name, revision });
+            let resource_version = Some(ExpectedResourceVersion::At(group.resource_version));
+            request.change.edits.push(Edit::DeleteGroup { name, resource_version });
         }
         request.change.edits.extend(self.declaration(groups, deleted, renames).map(Edit::Declare));
         self.context.plan(self.before, request).await
@@ -246,8 +247,8 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
             format!("`{field}` belongs to the request, not a group"),
         ));
     }
-    let revision = ExpectedRevision::of(fleet.group(name).map(|group| group.revision));
-    let mut put = to_edit(form, validate_name(name, "")?, Some(revision))?;
+    let resource_version = ExpectedResourceVersion::of(fleet.group(name).map(|group| group.resource_version));
+    let mut put = to_edit(form, validate_name(name, "")?, Some(resource_version))?;
     if put.selector.is_none() {
         return Err(ChangeError::invalid("/selector", "a group needs a selector"));
     }
@@ -315,7 +316,7 @@ fn has_withdrawn(group: &Group, release: &ReleaseRef) -> bool {
 
 /// Returns the name of a new group, and a deleted group from which its declared release was withdrawn.
 fn possible_rename(new: &DeclaredGroup, deleted: &[Arc<Group>]) -> Option<(Arc<str>, Arc<Group>)> {
-    if new.put.revision != Some(ExpectedRevision::Absent) {
+    if new.put.resource_version != Some(ExpectedResourceVersion::Absent) {
         return None;
     }
     let release = new.release.as_ref()?;

@@ -77,7 +77,12 @@ async fn attempt(
         (None, Some(_)) => tracing::info!(notification = %name, "the receiver accepts messages again"),
         (None, None) => {}
     }
-    let note = NoteAttempt { notification: Arc::clone(name), revision: notification.revision, seq: notice.seq, error };
+    let note = NoteAttempt {
+        notification: Arc::clone(name),
+        resource_version: notification.resource_version,
+        seq: notice.seq,
+        error,
+    };
     // Without a quorum, the courier waits here instead of sending the same message again and again.
     while let Err(error) = lease.propose(note.clone()).await {
         tracing::debug!(%error, "cannot record an attempt to deliver a message");
@@ -98,9 +103,10 @@ fn pause(failures: u32, error: &SendError) -> Duration {
 
 /// Waits until an administrator has changed or deleted the notification.
 async fn until_changed(lease: &LeaseGuard, seen: &Notification) {
-    let revision =
-        || lease.node().consensus.view().fleet.notification(&seen.name).map(|notification| notification.revision);
-    while revision() == Some(seen.revision) {
+    let resource_version = || {
+        lease.node().consensus.view().fleet.notification(&seen.name).map(|notification| notification.resource_version)
+    };
+    while resource_version() == Some(seen.resource_version) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

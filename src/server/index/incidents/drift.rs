@@ -22,7 +22,7 @@ fn of_source(fleet: &Fleet, source: &ApplySource, now: WallTime) -> Option<Alert
         _ => format!("{} objects differ from their", drifted.len()),
     };
     let groups = drifted.iter().filter(|object| object.kind == ObjectKind::Group).map(|object| &object.name);
-    let last_edited = groups.clone().filter_map(|name| fleet.group(name)).max_by_key(|group| group.revision);
+    let last_edited = groups.clone().filter_map(|name| fleet.group(name)).max_by_key(|group| group.resource_version);
     Some(Alert {
         team: source.team.clone(),
         causes: vec![Cause::Drift(Arc::clone(&source.name))],

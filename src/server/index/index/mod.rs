@@ -88,7 +88,7 @@ impl GroupChanges {
         }
         for id in new.changed_rollouts(old) {
             let [before, after] = [old.rollout(id), new.rollout(id)];
-            if before.map(|rollout| rollout.revision) != after.map(|rollout| rollout.revision) {
+            if before.map(|rollout| rollout.resource_version) != after.map(|rollout| rollout.resource_version) {
                 changes.releases.extend(after.or(before).map(|rollout| rollout.to.id));
             }
         }

@@ -23,7 +23,7 @@ impl Change {
                 Edit::Declare(declare) => digest.add(&declare.source),
                 Edit::CreateVersion(create) => digest.add(&CreateVersion { comment: "".into(), ..create.clone() }),
                 Edit::PutSecret(put) => digest.add(&PutSecret { value: None, ..put.clone() }),
-                Edit::PutGroup(put) => digest.add(&PutGroup { revision: None, ..put.clone() }),
+                Edit::PutGroup(put) => digest.add(&PutGroup { resource_version: None, ..put.clone() }),
                 Edit::DeleteGroup { .. }
                 | Edit::RollBackGroup { .. }
                 | Edit::RetryGroup { .. }
@@ -122,7 +122,11 @@ impl Fleet {
             // A new rollout takes over the plan of one that is under way.
             let planned = self.open_rollout(name).filter(|open| open.is_under_way() && open.staged_plan().is_some());
             let blocked_ids: Vec<_> = self.blocked_revisions(name).iter().map(|blocked| blocked.release.id).collect();
-            digest.add(&(self.group(name).map(|group| group.revision), planned.map(|rollout| rollout.id), blocked_ids));
+            digest.add(&(
+                self.group(name).map(|group| group.resource_version),
+                planned.map(|rollout| rollout.id),
+                blocked_ids,
+            ));
         }
         for name in &preconditions.configurations {
             digest.add(&self.configuration(name).map(|configuration| {

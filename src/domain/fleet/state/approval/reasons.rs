@@ -128,12 +128,19 @@ fn goes_back_one_release(before: &Fleet, after: &Fleet, name: &str) -> bool {
 
 /// Returns `true` if two states of a group differ at most in temporary parts that end earlier, and in taps that end.
 fn at_most_ends_parts(old: &Group, new: &Group) -> bool {
-    let Group { revision, changed_at, .. } = *new;
+    let Group { resource_version, changed_at, .. } = *new;
     let temporary = new.temporary.clone();
     let changed_by = Arc::clone(&new.changed_by);
     new.temporary.iter().all(|temporary| old.has_granted(temporary))
         && *new
-            == Group { temporary, revision, changed_at, changed_by, samples: old.samples && new.samples, ..old.clone() }
+            == Group {
+                temporary,
+                resource_version,
+                changed_at,
+                changed_by,
+                samples: old.samples && new.samples,
+                ..old.clone()
+            }
 }
 
 impl TemporaryPart {

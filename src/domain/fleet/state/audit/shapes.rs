@@ -22,7 +22,7 @@ impl From<&Group> for Json {
             ("plan", Self::or_null(group.plan.as_deref())),
             ("pace", Self::from(pace_name(group.pace))),
             ("priority", Self::from(group.priority)),
-            ("revision", Self::from(group.revision)),
+            ("resource_version", Self::from(group.resource_version)),
             ("selector", Self::from(&group.selector.source)),
             ("telemetry", Self::from(group.telemetry)),
         ]);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::roll_out::Cause;
-use super::{Assign, Edit, ExpectedRevision, PutGroup, Session};
+use super::{Assign, Edit, ExpectedResourceVersion, PutGroup, Session};
 use crate::effect::Effect;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
@@ -40,7 +40,7 @@ impl Fleet {
     ) -> Result<(), Rejection> {
         check_limits(put)?;
         let stored = self.groups.get(&put.name).cloned();
-        check_revision(stored.as_deref(), put.revision)?;
+        check_resource_version(stored.as_deref(), put.resource_version)?;
         let intent = session.intents.entry(Arc::clone(&put.name)).or_default();
         let mut group = match (&stored, &put.selector) {
             (Some(stored), _) => {
@@ -165,9 +165,9 @@ impl Fleet {
         cx: &mut Context<'_>,
         session: &mut Session<'_>,
         name: &Arc<str>,
-        revision: Option<ExpectedRevision>,
+        resource_version: Option<ExpectedResourceVersion>,
     ) -> Result<(), Rejection> {
-        let group = self.group_at_revision(name, revision)?;
+        let group = self.group_at_resource_version(name, resource_version)?;
         cx.audit_in(group.team.as_ref(), AuditAction::GroupDelete, name, Json::from(&group), Json::Null);
         cx.audit_subject(AuditSubject::group(name));
         self.remove_group(cx, name);
@@ -181,11 +181,11 @@ impl Fleet {
         cx: &mut Context<'_>,
         session: &mut Session<'_>,
         name: &Arc<str>,
-        revision: Option<ExpectedRevision>,
+        resource_version: Option<ExpectedResourceVersion>,
         to: Option<&Assign>,
     ) -> Result<(), Rejection> {
         let nothing_to_roll_back = || Rejection::NothingToRollBack(Arc::clone(name));
-        let mut group = self.group_at_revision(name, revision)?;
+        let mut group = self.group_at_resource_version(name, resource_version)?;
         let named = to.map(|to| {
             let earlier = self.earlier_release(&group, to);
             let (switches, collector) =
@@ -259,9 +259,9 @@ impl Fleet {
         cx: &mut Context<'_>,
         session: &mut Session<'_>,
         name: &Arc<str>,
-        revision: Option<ExpectedRevision>,
+        resource_version: Option<ExpectedResourceVersion>,
     ) -> Result<(), Rejection> {
-        let mut group = self.group_at_revision(name, revision)?;
+        let mut group = self.group_at_resource_version(name, resource_version)?;
         let withdrawn = group.withdrawn.take();
         let leaves_teams_out = self.teams_left_out(&group).next().is_some();
         let is_retried = self.blocked_assignment(&group).is_some()
@@ -278,9 +278,10 @@ impl Fleet {
         Ok(())
     }
 
-    /// Stores a group that an operator changed, gives it a new revision, and reports the change for the audit.
+    /// Stores a group that an operator changed, gives it a new resource version, and reports the change for the audit.
     pub(super) fn store_edited_group(&mut self, cx: &mut Context<'_>, action: AuditAction, group: Group) {
-        let group = Group { revision: cx.index, changed_at: cx.wall_time, changed_by: Arc::clone(cx.actor), ..group };
+        let group =
+            Group { resource_version: cx.index, changed_at: cx.wall_time, changed_by: Arc::clone(cx.actor), ..group };
         // Values may be secret, so only the names of the variables are recorded.
         let old = self.variables(&group.name);
         let new = &group.variables;
@@ -304,14 +305,14 @@ impl Fleet {
         self.put_group_record(cx, group);
     }
 
-    /// Returns a copy of a group if it has the revision that the operator expects.
-    pub(super) fn group_at_revision(
+    /// Returns a copy of a group if it has the resource version that the operator expects.
+    pub(super) fn group_at_resource_version(
         &self,
         name: &Arc<str>,
-        expected: Option<ExpectedRevision>,
+        expected: Option<ExpectedResourceVersion>,
     ) -> Result<Group, Rejection> {
         let stored = self.groups.get(name).ok_or_else(|| Rejection::UnknownGroup(Arc::clone(name)))?;
-        check_revision(Some(stored), expected)?;
+        check_resource_version(Some(stored), expected)?;
         Ok((**stored).clone())
     }
 }
@@ -338,7 +339,7 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
         admission: renamed.map_or(Admission::All, |old| old.admission),
         rollout: None,
         created_at: cx.wall_time,
-        revision: cx.index,
+        resource_version: cx.index,
         changed_at: cx.wall_time,
         changed_by: Arc::clone(cx.actor),
         own_silence_seconds: None,
@@ -384,11 +385,11 @@ fn check_limits(put: &PutGroup) -> Result<(), Rejection> {
         .try_for_each(StagedPlan::check)
 }
 
-/// Rejects the change if the group's revision differs from the expected one.
-fn check_revision(stored: Option<&Group>, expected_revision: Option<ExpectedRevision>) -> Result<(), Rejection> {
-    match expected_revision {
-        Some(expected) if !mutants::is_active(Mutant::RevisionIgnored) => {
-            expected.check(stored.map(|group| group.revision))
+/// Rejects the change if the group's resource version differs from the expected one.
+fn check_resource_version(stored: Option<&Group>, expected: Option<ExpectedResourceVersion>) -> Result<(), Rejection> {
+    match expected {
+        Some(expected) if !mutants::is_active(Mutant::ResourceVersionIgnored) => {
+            expected.check(stored.map(|group| group.resource_version))
         }
         Some(_) | None => Ok(()),
     }

@@ -45,7 +45,7 @@ impl Fleet {
                 if Some(sealed.key) != self.keyring.newest_data_key() || self.secret_value(id).is_some() {
                     return Err(Rejection::ChangeOutdated);
                 }
-                self.revise_keyring(cx, Keyring::clone(&self.keyring));
+                self.store_keyring(cx, Keyring::clone(&self.keyring));
                 let last = self
                     .secret_values()
                     .filter(|value| value.is_of(team.as_ref(), &put.name))

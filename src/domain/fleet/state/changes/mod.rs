@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use ampora_flow::Signal;
 pub use edit_secret::PutSecret;
-pub use request::{Arrival, Assign, Change, Edit, ExpectedRevision, PutGroup, Rendered, Start};
+pub use request::{Arrival, Assign, Change, Edit, ExpectedResourceVersion, PutGroup, Rendered, Start};
 pub use set_labels::SetLabels;
 pub use steer::RolloutCommand;
 
@@ -243,11 +243,11 @@ impl Fleet {
         match edit {
             Edit::CreateVersion(version) => version.create(self, cx).map(drop),
             Edit::PutGroup(put) => self.put_group(cx, session, put),
-            Edit::DeleteGroup { name, revision } => self.delete_group(cx, session, name, *revision),
-            Edit::RollBackGroup { name, revision, to } => {
-                self.roll_back_group(cx, session, name, *revision, to.as_ref())
+            Edit::DeleteGroup { name, resource_version } => self.delete_group(cx, session, name, *resource_version),
+            Edit::RollBackGroup { name, resource_version, to } => {
+                self.roll_back_group(cx, session, name, *resource_version, to.as_ref())
             }
-            Edit::RetryGroup { name, revision } => self.retry_group(cx, session, name, *revision),
+            Edit::RetryGroup { name, resource_version } => self.retry_group(cx, session, name, *resource_version),
             Edit::SetLabels(labels) => labels.apply(self, cx),
             Edit::Steer { rollout, command } => self.steer(cx, session.change, *rollout, *command),
             Edit::PutSecret(put) => self.put_secret(cx, put),

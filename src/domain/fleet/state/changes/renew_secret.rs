@@ -47,7 +47,7 @@ impl Fleet {
         name: &Arc<str>,
         secrets: &[&Arc<str>],
     ) -> Result<(), Rejection> {
-        let mut group = self.group_at_revision(name, None)?;
+        let mut group = self.group_at_resource_version(name, None)?;
         let current = secrets.iter().map(|secret| match self.secret(group.team.as_ref(), secret) {
             Some(stored) => Ok((*secret, stored.value)),
             None => Err(Rejection::UnknownSecret(Arc::clone(secret))),

@@ -50,15 +50,15 @@ pub enum Edit {
     DeleteGroup {
         /// The group.
         name: Arc<str>,
-        /// The revision from `If-Match`.
-        revision: Option<ExpectedRevision>,
+        /// The resource version from `If-Match`.
+        resource_version: Option<ExpectedResourceVersion>,
     },
     /// Rolls the open rollout of a group back, or returns all members to an earlier release at once.
     RollBackGroup {
         /// The group.
         name: Arc<str>,
-        /// The revision from `If-Match`.
-        revision: Option<ExpectedRevision>,
+        /// The resource version from `If-Match`.
+        resource_version: Option<ExpectedResourceVersion>,
         /// The version to return to; `None` for the release before the current one.
         to: Option<Assign>,
     },
@@ -66,8 +66,8 @@ pub enum Edit {
     RetryGroup {
         /// The group.
         name: Arc<str>,
-        /// The revision from `If-Match`.
-        revision: Option<ExpectedRevision>,
+        /// The resource version from `If-Match`.
+        resource_version: Option<ExpectedResourceVersion>,
     },
     /// Replaces the labels that operators gave an agent.
     SetLabels(SetLabels),
@@ -104,39 +104,41 @@ pub enum Edit {
 
 /// The state in which a proposer expects to find a group or a configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ExpectedRevision {
+pub enum ExpectedResourceVersion {
     /// It must not exist.
     Absent,
-    /// It must exist, and have this revision. That of a configuration is the number of its newest version.
+    /// It must exist, and have this resource version. That of a configuration is the number of its newest version.
     At(u64),
 }
 
-impl ExpectedRevision {
-    /// Returns the expectation that an object stays as it is. `current` is its revision, if it exists.
+impl ExpectedResourceVersion {
+    /// Returns the expectation that an object stays as it is. `current` is its resource version, if it exists.
     pub fn of(current: Option<u64>) -> Self {
         current.map_or(Self::Absent, Self::At)
     }
 
-    /// Rejects a change unless the object is as expected. The rejection calls the revision of a missing object 0.
+    /// Rejects a change unless the object is as expected. The rejection calls the resource version of a missing object
+    /// 0.
     pub(crate) fn check(self, current: Option<u64>) -> Result<(), Rejection> {
         if self == Self::of(current) {
             return Ok(());
         }
         let expected = match self {
             Self::Absent => 0,
-            Self::At(revision) => revision,
+            Self::At(resource_version) => resource_version,
         };
-        Err(Rejection::RevisionMismatch { current: current.unwrap_or(0), expected })
+        Err(Rejection::ResourceVersionMismatch { current: current.unwrap_or(0), expected })
     }
 }
 
-/// Creates or changes a group. Omitted fields keep their values. If nothing changes, the revision stays the same.
+/// Creates or changes a group. Omitted fields keep their values. If nothing changes, the resource version stays the
+/// same.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutGroup {
     /// The group.
     pub name: Arc<str>,
-    /// The revision that the group must have.
-    pub revision: Option<ExpectedRevision>,
+    /// The resource version that the group must have.
+    pub resource_version: Option<ExpectedResourceVersion>,
     /// The team; `None` for that of the proposer. An existing group must have it, unless `start` is set.
     pub team: Option<Arc<str>>,
     /// All teams that a group without a team admits, sorted. At most [`crate::state::limits::GROUP_TEAMS_MAX`].

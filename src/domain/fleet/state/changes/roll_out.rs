@@ -392,7 +392,7 @@ fn new_rollout(
         gate: None,
         changed_at: cx.wall_time,
         changed_at_fleet: cx.fleet_time,
-        revision: cx.index,
+        resource_version: cx.index,
         failures_seen: 0,
         counted_since: cx.fleet_time,
         loss_accepted_at: None,

@@ -9,7 +9,7 @@ use ampora_ids::ConfigHash;
 use serde::{Deserialize, Serialize};
 
 use crate::outcome::{Rejection, StoredVersion};
-use crate::proposal::{Command, ExpectedRevision, ProposerKind};
+use crate::proposal::{Command, ExpectedResourceVersion, ProposerKind};
 use crate::records::{
     AuditAction, AuditSubject, BodyMeta, Configuration, DEBUG_PART, FileMeta, Synopsis, Version, debug_part,
 };
@@ -39,7 +39,7 @@ pub struct CreateVersion {
     /// The operator's comment, at most 512 bytes.
     pub comment: Arc<str>,
     /// The newest version that the proposer expects.
-    pub after: Option<ExpectedRevision>,
+    pub after: Option<ExpectedResourceVersion>,
 }
 
 impl Command for CreateVersion {

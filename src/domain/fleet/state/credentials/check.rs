@@ -95,7 +95,7 @@ impl Fleet {
 
     /// Checks that a rule may give an agent a credential.
     pub(super) fn check_grant(&self, agent: InstanceUid, grant: &RuleGrant) -> Result<(), EnrollmentRefusal> {
-        if self.enrollment_rule(&grant.rule).is_none_or(|rule| rule.revision != grant.revision) {
+        if self.enrollment_rule(&grant.rule).is_none_or(|rule| rule.resource_version != grant.resource_version) {
             return Err(EnrollmentRefusal::Ended);
         }
         let is_foreign = match self.credentials.get(&agent) {

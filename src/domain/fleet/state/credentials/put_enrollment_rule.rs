@@ -43,7 +43,7 @@ impl Command for PutEnrollmentRule {
         }
         let rule = EnrollmentRule {
             created: stored.map_or(cx.index, |stored| stored.created),
-            revision: cx.index,
+            resource_version: cx.index,
             ..new.clone()
         };
         cx.audit_in(rule.team(), AuditAction::EnrollmentRulePut, &rule.name, Json::or_null(stored), Json::from(&rule));

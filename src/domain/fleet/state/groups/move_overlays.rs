@@ -103,8 +103,8 @@ impl Fleet {
         let Some(stored) = self.groups.get(group).filter(|stored| stored.temporary.contains(part)) else {
             return;
         };
-        // The revision changes, so that a request which was based on the old list does not bring the part back.
-        let mut remaining = Group { revision: cx.index, ..Group::clone(stored) };
+        // The resource version changes, so that a request which was based on the old list does not bring the part back.
+        let mut remaining = Group { resource_version: cx.index, ..Group::clone(stored) };
         remaining.temporary.retain(|temporary| temporary != part);
         let team = remaining.team.clone();
         self.put_group_record(cx, remaining);

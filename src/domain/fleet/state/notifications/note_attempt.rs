@@ -18,8 +18,8 @@ use crate::state::limits::TEXT_BYTES_MAX;
 pub struct NoteAttempt {
     /// The name of the notification.
     pub notification: Arc<str>,
-    /// The [`revision`](crate::records::Notification::revision) of the settings that were used.
-    pub revision: u64,
+    /// The [resource version](crate::records::Notification::resource_version) of the settings that were used.
+    pub resource_version: u64,
     /// The position of the notice.
     pub seq: u64,
     /// The error, which is cut to [`TEXT_BYTES_MAX`] bytes; `None` if the receiver has accepted the message.
@@ -32,7 +32,9 @@ impl Command for NoteAttempt {
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let is_current = fleet.notification(&self.notification).is_some_and(|stored| {
-            stored.revision == self.revision && stored.cursor < self.seq && self.seq <= fleet.outbox.last
+            stored.resource_version == self.resource_version
+                && stored.cursor < self.seq
+                && self.seq <= fleet.outbox.last
         });
         if is_current && let Some(notification) = fleet.notifications.get_mut(cx, &self.notification) {
             let since = notification.failure.as_ref().map_or(cx.wall_time, |failure| failure.since);

@@ -18,7 +18,8 @@ use crate::state::{Fleet, limit_reached};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutNotification {
     pub name: Arc<str>,
-    /// The [`Notification::revision`] that the proposer has seen. The proposal is rejected if there is another one.
+    /// The [`Notification::resource_version`] that the proposer has seen. The proposal is rejected if there is another
+    /// one.
     pub replaces: Option<u64>,
     /// The settings, at most [`NOTIFICATION_BYTES_MAX`] bytes. Without a team, they get that of the proposer. An
     /// existing notification must have that team.
@@ -44,7 +45,7 @@ impl Command for PutNotification {
         let new_group = if keeps_group { None } else { settings.group.as_ref() };
         if encoded_bytes(settings) > NOTIFICATION_BYTES_MAX {
             return Err(Rejection::TooLarge("notification".into()));
-        } else if stored.as_ref().map(|stored| stored.revision) != *replaces
+        } else if stored.as_ref().map(|stored| stored.resource_version) != *replaces
             || settings.sealed().any(|sealed| fleet.keyring.has_lost(sealed))
         {
             return Err(Rejection::ChangeOutdated);
@@ -60,7 +61,7 @@ impl Command for PutNotification {
         let notification = Notification {
             name: Arc::clone(name),
             settings: settings.clone(),
-            revision: cx.index,
+            resource_version: cx.index,
             changed_at: cx.wall_time,
             changed_by: Arc::clone(cx.actor),
             cursor: oldest_waiting.map_or(fleet.outbox.last, |notice| notice.seq.saturating_sub(1)),

@@ -121,14 +121,14 @@ impl Fleet {
         self.set_rollout_state(cx, rollout, RolloutState::Paused, reason);
     }
 
-    /// Stores a rollout under a new revision. That invalidates the steps which were planned before, and makes every
-    /// node check the desired configurations of its agents. A new state is announced.
+    /// Stores a rollout under a new resource version. That invalidates the steps which were planned before, and makes
+    /// every node check the desired configurations of its agents. A new state is announced.
     pub(super) fn put_rollout(&mut self, cx: &mut Context<'_>, rollout: Rollout) {
         cx.effect(Effect::RolloutChanged { rollout: rollout.id });
         cx.effect(Effect::GroupChanged { name: Arc::clone(&rollout.group) });
         self.announce_rollout(cx, &rollout);
         self.derived.index_rollout(&rollout);
-        self.rollouts.put(cx, rollout.id, Rollout { revision: cx.index, ..rollout });
+        self.rollouts.put(cx, rollout.id, Rollout { resource_version: cx.index, ..rollout });
     }
 
     /// Removes rollouts at the end of their retention, and the oldest ended ones if there are too many.

@@ -38,8 +38,8 @@ pub struct MoveRollouts {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutMove {
     pub rollout: RolloutId,
-    /// The [`Rollout::revision`] that the planner saw.
-    pub revision: u64,
+    /// The [`Rollout::resource_version`] that the planner saw.
+    pub resource_version: u64,
     /// The [`Rollout::failures_seen`] that the planner saw.
     pub failures_seen: u32,
     /// The census, at most [`PROGRESS_BYTES_MAX`] bytes.
@@ -131,7 +131,7 @@ impl Command for MoveRollouts {
         for rollout_move in &self.moves {
             let stored = fleet
                 .rollout(rollout_move.rollout)
-                .filter(|stored| stored.is_open() && stored.revision == rollout_move.revision);
+                .filter(|stored| stored.is_open() && stored.resource_version == rollout_move.resource_version);
             let agent_rows = if let Some(Step::MarkFailed(agents)) = &rollout_move.step { agents.len() } else { 0 };
             let Some(stored) = stored.cloned() else { continue };
             if cx.rows_left() < ROWS_PER_STEP + agent_rows {

@@ -155,7 +155,7 @@ impl Fleet {
         let dropped: Vec<_> = self.spare_values(&unused).into_iter().take(RELEASES_STEP + added).collect();
         for id in dropped {
             self.secret_values.remove(cx, &id);
-            self.revise_keyring(cx, Keyring::clone(&self.keyring));
+            self.store_keyring(cx, Keyring::clone(&self.keyring));
         }
     }
 
@@ -171,10 +171,10 @@ impl Fleet {
         lost.into_iter().chain(kept.into_iter().rev().take(excess)).map(|value| value.id).collect()
     }
 
-    /// Stores the keyring with a new revision, from which nodes learn that they have to read the values again.
-    pub(in crate::state) fn revise_keyring(&mut self, cx: &mut Context<'_>, keyring: Keyring) {
-        let revision = self.keyring.revision.saturating_add(1);
-        self.keyring.set(cx, Keyring { revision, ..keyring });
+    /// Stores the keyring with a new resource version, from which nodes learn that they have to read the values again.
+    pub(in crate::state) fn store_keyring(&mut self, cx: &mut Context<'_>, keyring: Keyring) {
+        let resource_version = self.keyring.resource_version.saturating_add(1);
+        self.keyring.set(cx, Keyring { resource_version, ..keyring });
     }
 }
 

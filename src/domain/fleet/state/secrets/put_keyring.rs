@@ -50,7 +50,7 @@ impl Command for PutKeyring {
             return Err(Rejection::TooLarge("data key".into()));
         }
         let keyring = Keyring { key: Some(self.key), data_keys, since: cx.wall_time, ..Keyring::default() };
-        fleet.revise_keyring(cx, keyring);
+        fleet.store_keyring(cx, keyring);
         for group in
             fleet.groups.values().filter(|group| group.assigned.iter().any(|release| fleet.is_revoked(release)))
         {

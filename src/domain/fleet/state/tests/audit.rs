@@ -41,10 +41,10 @@ fn a_record_contains_actor_address_action_and_both_states() {
     let mut log = Log { fleet_time: FleetTime::from_ms(9), ..Log::default() };
     let created = written_record(&apply_as_operator(&mut log, put_group(5))).unwrap();
     let changed = written_record(&apply_as_operator(&mut log, put_group(6))).unwrap();
-    let group_json = |priority: i32, revision: u64| {
+    let group_json = |priority: i32, resource_version: u64| {
         format!(
             "{{\"addresses\":[],\"assignment\":null,\"pace\":\"slow-start\",\"plan\":null,\"priority\":{priority},\
-             \"revision\":{revision},\"selector\":\"env=prod\",\"telemetry\":false}}"
+             \"resource_version\":{resource_version},\"selector\":\"env=prod\",\"telemetry\":false}}"
         )
     };
     let mut expected = AuditRecord {

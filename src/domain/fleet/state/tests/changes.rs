@@ -70,11 +70,11 @@ fn create(name: &str, members: &str, version: u32) -> PutGroup {
 }
 
 fn roll_back(to: Option<u32>) -> Edit {
-    Edit::RollBackGroup { name: "g".into(), revision: None, to: to.map(|version| put(version).assign) }
+    Edit::RollBackGroup { name: "g".into(), resource_version: None, to: to.map(|version| put(version).assign) }
 }
 
 fn retry() -> Edit {
-    Edit::RetryGroup { name: "g".into(), revision: None }
+    Edit::RetryGroup { name: "g".into(), resource_version: None }
 }
 
 fn change_of(edits: impl IntoIterator<Item = Edit>) -> Change {
@@ -160,15 +160,15 @@ impl Log {
 
     /// Plans a step of the newest rollout from its current state.
     fn plan_step(&self, step: Step) -> RolloutMove {
-        let Rollout { id, revision, failures_seen, progress, .. } = self.newest();
-        RolloutMove { rollout: id, revision, failures_seen, progress, step: Some(step) }
+        let Rollout { id, resource_version, failures_seen, progress, .. } = self.newest();
+        RolloutMove { rollout: id, resource_version, failures_seen, progress, step: Some(step) }
     }
 
     /// Returns `true` if the step of the move was taken.
     fn make_move(&mut self, planned: RolloutMove) -> bool {
         let id = planned.rollout;
         assert_eq!(self.outcome(MoveRollouts { moves: vec![planned] }.into()), Outcome::Done);
-        self.fleet.rollout(id).unwrap().revision == self.index
+        self.fleet.rollout(id).unwrap().resource_version == self.index
     }
 
     /// Proposes a step of the newest rollout. Returns `true` if it was taken.

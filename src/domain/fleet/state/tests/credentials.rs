@@ -42,12 +42,16 @@ fn holder(agent: u64, proof: u8) -> Principal {
 fn put_rule(env: &str) -> Proposal {
     let attestation = Attestation::Certificate { authorities: Vec::new(), pattern: "{host}".into() };
     let labels = labels(&[("env", env)]);
-    PutEnrollmentRule { rule: EnrollmentRule { name: "r".into(), attestation, labels, created: 0, revision: 0 } }.into()
+    PutEnrollmentRule {
+        rule: EnrollmentRule { name: "r".into(), attestation, labels, created: 0, resource_version: 0 },
+    }
+    .into()
 }
 
 fn grant(fleet: &Fleet) -> RuleGrant {
-    let (revision, labels) = fleet.enrollment_rule("r").map(|it| (it.revision, it.labels.clone())).unwrap_or_default();
-    RuleGrant { rule: "r".into(), revision, labels }
+    let (resource_version, labels) =
+        fleet.enrollment_rule("r").map(|it| (it.resource_version, it.labels.clone())).unwrap_or_default();
+    RuleGrant { rule: "r".into(), resource_version, labels }
 }
 
 fn certified(fleet: &Fleet, agent: u64) -> Principal {
@@ -333,7 +337,7 @@ fn with_short_lived_agents(identity: &str) -> Log {
     let (issuer, audience, identity) = ("i".into(), "a".into(), identity.into());
     let attestation = Attestation::Jwt { issuer, audience, claims: Vec::new(), identity, keys: None };
     log.accept(PutEnrollmentRule {
-        rule: EnrollmentRule { name: "r".into(), attestation, labels, created: 0, revision: 0 },
+        rule: EnrollmentRule { name: "r".into(), attestation, labels, created: 0, resource_version: 0 },
     });
     log
 }

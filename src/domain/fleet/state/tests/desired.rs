@@ -4,7 +4,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::proposal::{ExpectedRevision, Step};
+use crate::proposal::{ExpectedResourceVersion, Step};
 
 fn group_and_version(log: &Log, n: u64) -> (Option<String>, Option<(String, u32)>) {
     let desired = log.fleet.desired(log.fleet.agent_record(uid(n)).unwrap());
@@ -69,14 +69,20 @@ fn omitted_fields_of_a_group_keep_their_values() {
     log.add_version("edge", 1);
     log.put_group("g", 7, "env=prod", assign_newest("edge"));
     let original = log.fleet.group("g").unwrap().clone();
-    let no_change =
-        PutGroup { name: "g".into(), revision: Some(ExpectedRevision::At(original.revision)), ..PutGroup::default() };
+    let no_change = PutGroup {
+        name: "g".into(),
+        resource_version: Some(ExpectedResourceVersion::At(original.resource_version)),
+        ..PutGroup::default()
+    };
     let put = log.apply(Edit::PutGroup(no_change.clone()).into());
     assert!(put.effects.is_empty() && log.fleet.group("g") == Some(&original));
-    let stale =
-        PutGroup { revision: Some(ExpectedRevision::At(original.revision - 1)), priority: Some(1), ..no_change };
+    let stale = PutGroup {
+        resource_version: Some(ExpectedResourceVersion::At(original.resource_version - 1)),
+        priority: Some(1),
+        ..no_change
+    };
     let refused = log.outcome(Edit::PutGroup(stale).into());
-    assert!(matches!(refused, Outcome::Rejected(crate::outcome::Rejection::RevisionMismatch { .. })));
+    assert!(matches!(refused, Outcome::Rejected(crate::outcome::Rejection::ResourceVersionMismatch { .. })));
 }
 
 #[test]

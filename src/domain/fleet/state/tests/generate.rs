@@ -19,8 +19,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::proposal::{
     CancelDispatch, ChangeBrowserSessions, CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken,
-    ExpandDispatch, ExpectedRevision, ExpireDeliveries, ForgetAgent, Initialize, MoveDispatch, NoteRead, NoteSnapshot,
-    NoteVersionRead, ProposerKind, PutToken, RawBody, SnapshotStep, SweepTokens, TrimAudit,
+    ExpandDispatch, ExpectedResourceVersion, ExpireDeliveries, ForgetAgent, Initialize, MoveDispatch, NoteRead,
+    NoteSnapshot, NoteVersionRead, ProposerKind, PutToken, RawBody, SnapshotStep, SweepTokens, TrimAudit,
 };
 use crate::records::{
     BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta, Health,
@@ -111,9 +111,9 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
         })
 }
 
-/// Turns a generated number into an expectation. No revision is 0.
-fn expected_revision(number: u64) -> ExpectedRevision {
-    if number == 0 { ExpectedRevision::Absent } else { ExpectedRevision::At(number) }
+/// Turns a generated number into an expectation. No resource version is 0.
+fn expected_resource_version(number: u64) -> ExpectedResourceVersion {
+    if number == 0 { ExpectedResourceVersion::Absent } else { ExpectedResourceVersion::At(number) }
 }
 
 fn op() -> impl Strategy<Value = SessionOp> {
@@ -163,7 +163,7 @@ fn configurations() -> impl Strategy<Value = Proposal> {
                     files: files.into_iter().map(file).collect(),
                     synopsis: Synopsis::default(),
                     comment,
-                    after: after.map(expected_revision),
+                    after: after.map(expected_resource_version),
                     team: None,
                 })
             }

@@ -261,7 +261,7 @@ fn env_update(env: &str) -> AgentUpdate {
 }
 
 fn delete_group(name: &str) -> Edit {
-    Edit::DeleteGroup { name: name.into(), revision: None }
+    Edit::DeleteGroup { name: name.into(), resource_version: None }
 }
 
 /// Builds the proposal to restart `target`.

@@ -15,8 +15,8 @@ use self::aims::{aim_at_changes, aim_batch, aim_expansion, aim_marks};
 use super::*;
 use crate::effect::Effect;
 use crate::proposal::{
-    ByOperator, EndedPart, ExpandDispatch, ExpectedRevision, ForgetAgent, IncidentStep, MoveDispatch, ProposerKind,
-    SetMemberRole, TransferLeader, TrimAudit, UnderLease,
+    ByOperator, EndedPart, ExpandDispatch, ExpectedResourceVersion, ForgetAgent, IncidentStep, MoveDispatch,
+    ProposerKind, SetMemberRole, TransferLeader, TrimAudit, UnderLease,
 };
 use crate::records::{AgentRecord, Delivery};
 use crate::rows::{Row, RowKey};
@@ -297,9 +297,11 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
                 (read.configuration, read.version) = (Arc::clone(&existing.name), existing.newest);
             }
         }
-        Proposal::PutNotification(put) => put.replaces = fleet.notification(&put.name).map(|stored| stored.revision),
+        Proposal::PutNotification(put) => {
+            put.replaces = fleet.notification(&put.name).map(|stored| stored.resource_version);
+        }
         Proposal::NoteAttempt(note) => {
-            note.revision = fleet.notification(&note.notification).map_or(0, |it| it.revision)
+            note.resource_version = fleet.notification(&note.notification).map_or(0, |stored| stored.resource_version);
         }
         Proposal::NoteIncidents(note) => {
             for (step, incident) in note.steps.iter_mut().zip(fleet.incidents()) {
@@ -313,8 +315,9 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
             dispatches.extend(fleet.dispatches(None).map(|dispatch| dispatch.id).take(3));
         }
         Proposal::CreateVersion(CreateVersion { configuration, after: Some(newest), .. }) => {
-            *newest =
-                ExpectedRevision::of(fleet.configuration(configuration).map(|existing| u64::from(existing.newest)));
+            *newest = ExpectedResourceVersion::of(
+                fleet.configuration(configuration).map(|existing| u64::from(existing.newest)),
+            );
         }
         _ => {}
     }

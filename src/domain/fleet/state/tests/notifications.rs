@@ -39,7 +39,7 @@ impl Log {
     }
 
     pub(super) fn subscribe(&mut self, name: &str, kinds: &str, group: Option<&str>) {
-        let replaces = self.fleet.notification(name).map(|stored| stored.revision);
+        let replaces = self.fleet.notification(name).map(|stored| stored.resource_version);
         let put = PutNotification { name: name.into(), replaces, settings: settings(kinds, group) };
         self.outcome(put.into()).check().unwrap();
     }
@@ -51,7 +51,7 @@ impl Log {
     fn next_attempt(&self, name: &str, error: Option<&str>) -> Proposal {
         let stored = self.fleet.notification(name).unwrap();
         let (seq, error) = (self.fleet.backlog(stored).next().unwrap().seq, error.map(Arc::from));
-        NoteAttempt { notification: name.into(), revision: stored.revision, seq, error }.into()
+        NoteAttempt { notification: name.into(), resource_version: stored.resource_version, seq, error }.into()
     }
 
     /// Asks to remove all notices. Returns the number of those that stay.

@@ -5,7 +5,7 @@ use ampora_time::FleetTime;
 use super::labels::set_labels;
 use super::*;
 use crate::outcome::Rejection;
-use crate::proposal::{CancelDispatch, ExpandDispatch, ExpectedRevision, ExpireDeliveries, ForgetAgent};
+use crate::proposal::{CancelDispatch, ExpandDispatch, ExpectedResourceVersion, ExpireDeliveries, ForgetAgent};
 use crate::records::{DeliveryError, DispatchState, ReleaseReason, Synopsis};
 use crate::state::limits::{AGENTS_STEP, DISPATCH_KEPT_MS, KEY_KEPT_MS, ROWS_MAX, VERSIONS_KEPT};
 
@@ -304,11 +304,11 @@ fn a_conditional_version_is_created_only_after_the_expected_predecessor() {
             files: Vec::new(),
             synopsis: Synopsis::default(),
             comment: "".into(),
-            after: Some(ExpectedRevision::of(newest)),
+            after: Some(ExpectedResourceVersion::of(newest)),
             team: None,
         }))
     };
-    let refused = |current, expected| Outcome::Rejected(Rejection::RevisionMismatch { current, expected });
+    let refused = |current, expected| Outcome::Rejected(Rejection::ResourceVersionMismatch { current, expected });
     assert_eq!(create_after(&mut log, Some(1), 1), refused(0, 1));
     assert!(matches!(create_after(&mut log, None, 1), Outcome::Version { created: true, .. }));
     assert_eq!(create_after(&mut log, None, 2), refused(1, 0));

@@ -177,7 +177,7 @@ impl Declared {
 
     /// Returns `true` if the request has no list of planned changes, or the list has this one.
     fn allows(&self, change: &PlannedChange) -> bool {
-        // A new value of a secret gives its groups another `revision`, which no plan can foresee.
+        // A new value of a secret gives its groups another `resource_version`, which no plan can foresee.
         let is_unforeseeable = change.kind == PlannedKind::Group && self.secrets.is_some();
         let is_planned =
             |id: &String| *id == change.id || is_unforeseeable && id.starts_with(&format!("group/{}/", change.name));

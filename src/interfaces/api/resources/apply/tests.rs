@@ -107,7 +107,7 @@ async fn five_hundred_groups_are_staged_and_take_effect_in_one_entry() {
     assert_eq!(apply(&app, "", &body).await.ok(200)["effect"]["starts"].as_array().unwrap().len(), 500);
     let view = app.memory.view();
     assert!(view.applied_index >= index_before + 4, "the files, at least two parts, and the change");
-    assert_eq!(view.fleet.groups(None).filter(|group| group.revision == view.applied_index).count(), 500);
+    assert_eq!(view.fleet.groups(None).filter(|group| group.resource_version == view.applied_index).count(), 500);
     assert_eq!(apply(&app, "", &body).await.ok(200)["unchanged"], 501);
     assert_eq!(app.memory.view().applied_index, view.applied_index);
 }

@@ -37,9 +37,9 @@ async fn record_includes_all_hashed_fields() {
     let [newest, oldest] = &items[..] else {
         panic!("{items:?}");
     };
-    let group = |priority, revision: &Value| {
-        json!({"assignment": null, "pace": "slow-start", "plan": null, "priority": priority, "revision": revision,
-            "selector": "env=prod", "addresses": [], "telemetry": false})
+    let group = |priority, resource_version: &Value| {
+        json!({"assignment": null, "pace": "slow-start", "plan": null, "priority": priority,
+            "resource_version": resource_version, "selector": "env=prod", "addresses": [], "telemetry": false})
     };
     let expected = json!({
         "seq": 2, "index": newest["index"], "at": "2023-11-14T22:13:20.000Z", "at_ms": WALL_TIME,

@@ -231,7 +231,7 @@ async fn create(
     escalate_for_users(&api.backend.view().fleet, &name, None, &mut findings).await;
     reject_redacted(&api, &api.backend.view().fleet, &name, &files).await?;
     let current_newest = api.backend.view().fleet.configuration(&name).map(|existing| existing.newest.into());
-    let expected_newest = precondition::expected_revision(&write.headers, current_newest)?;
+    let expected_newest = precondition::expected_resource_version(&write.headers, current_newest)?;
     let fleet = api.backend.view().fleet;
     let object = ObjectKind::Configuration.named(Arc::clone(&name));
     let hash = hash_files(&fleet, &files);

@@ -10,7 +10,7 @@ use ampora_changes::names::validate_name;
 use ampora_changes::parts::DeclaredParts;
 use ampora_changes::{OnMissing, RequestedChange};
 use ampora_fleet::outcome::Rejection;
-use ampora_fleet::proposal::{Assign, Edit, ExpectedRevision};
+use ampora_fleet::proposal::{Assign, Edit, ExpectedResourceVersion};
 use ampora_fleet::records::Group;
 use axum::Json;
 use axum::extract::State;
@@ -43,7 +43,7 @@ pub(super) async fn put(
     let expected_drop = body.expected_drop;
     let parts = body.parts.take().map(DeclaredParts::of).transpose()?;
     let collector = body.collector.take();
-    let mut put = to_edit(body, Arc::clone(&name), expected_revision(&api, &write, &name)?)?;
+    let mut put = to_edit(body, Arc::clone(&name), expected_resource_version(&api, &write, &name)?)?;
     if let Some(package) = collector {
         if package.is_some() {
             // The package may just have been uploaded through another node.
@@ -67,7 +67,10 @@ pub(super) async fn delete(
     write: WriteRequest,
 ) -> Result<Response, NotApplied> {
     let name: Arc<str> = name.into();
-    let edit = Edit::DeleteGroup { name: Arc::clone(&name), revision: expected_revision(&api, &write, &name)? };
+    let edit = Edit::DeleteGroup {
+        name: Arc::clone(&name),
+        resource_version: expected_resource_version(&api, &write, &name)?,
+    };
     let request = RequestedChange::new(vec![edit], &query)?;
     Ok(match run_change(&api, &write, &request, query.is_dry_run()).await? {
         ChangeOutcome::DryRun(planned, ()) => {
@@ -85,7 +88,10 @@ pub(super) async fn retry(
     write: WriteRequest,
 ) -> Result<Response, NotApplied> {
     let RetryGroup { expected_drop } = if write.body.is_empty() { RetryGroup::default() } else { write.json()? };
-    let edit = Edit::RetryGroup { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)? };
+    let edit = Edit::RetryGroup {
+        name: name.as_str().into(),
+        resource_version: expected_resource_version(&api, &write, &name)?,
+    };
     let request = RequestedChange::new(vec![edit], &query)?.expecting(expected_drop)?;
     Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
 }
@@ -109,8 +115,11 @@ pub(super) async fn rollback(
         }
         (to, None) => to.map(|text| parse_target(&api, &name, &text)).transpose()?,
     };
-    let edit =
-        Edit::RollBackGroup { name: name.as_str().into(), revision: expected_revision(&api, &write, &name)?, to };
+    let edit = Edit::RollBackGroup {
+        name: name.as_str().into(),
+        resource_version: expected_resource_version(&api, &write, &name)?,
+        to,
+    };
     let query = ChangeQuery { dry_run, max_affected, comment, skip_approval, ..ChangeQuery::default() };
     let request = RequestedChange::new(vec![edit], &query)?;
     Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
@@ -130,10 +139,14 @@ fn parse_target(api: &Api, name: &str, text: &str) -> Result<Assign, Problem> {
     Ok(Assign::version(Arc::clone(&own.configuration), Some(number)))
 }
 
-/// Returns the revision that the preconditions of a request demand of a group.
-fn expected_revision(api: &Api, write: &WriteRequest, name: &str) -> Result<Option<ExpectedRevision>, Problem> {
-    let current = api.backend.view().fleet.group(name).map(|group| group.revision);
-    precondition::expected_revision(&write.headers, current)
+/// Returns the resource version that the preconditions of a request demand of a group.
+fn expected_resource_version(
+    api: &Api,
+    write: &WriteRequest,
+    name: &str,
+) -> Result<Option<ExpectedResourceVersion>, Problem> {
+    let current = api.backend.view().fleet.group(name).map(|group| group.resource_version);
+    precondition::expected_resource_version(&write.headers, current)
 }
 
 /// Responds with the changed group and the effect of the change.

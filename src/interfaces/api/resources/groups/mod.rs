@@ -98,8 +98,8 @@ async fn detailed_body(api: &Api, view: &View, group: &Group, known: Option<Grou
     body
 }
 
-/// Builds a response whose `ETag` is the revision of the group.
+/// Builds a response whose `ETag` is the resource version of the group.
 fn with_etag(status: StatusCode, body: rest::Group) -> Response {
-    let tag = precondition::etag(body.revision).map(|tag| [(header::ETAG, tag)]);
+    let tag = precondition::etag(body.resource_version).map(|tag| [(header::ETAG, tag)]);
     (status, tag, Json(body)).into_response()
 }

@@ -51,7 +51,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         priority: group.priority,
         blocked: blocked_revisions.last().map(|blocked| blocked_revision_body(blocked, revision(&blocked.release))),
         blocked_hashes: blocked_revisions.iter().map(|blocked| blocked.release.hash.to_string()).collect(),
-        revision: group.revision,
+        resource_version: group.resource_version,
         revision_number: target.revision_number,
         revision_summary: target.revision_summary,
         rollout: fleet.open_rollout(&group.name).map(|open| open.id.to_string()),

@@ -10,7 +10,7 @@ use crate::http::problem::Code;
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{AcrossRegions, Route, VIEWER};
 
-const ETAG_DESCRIPTION: &str = "The revision, for use in `If-Match`.";
+const ETAG_DESCRIPTION: &str = "The resource version, for use in `If-Match`.";
 
 pub(in crate::resources) const RESOURCE: Resource = Resource {
     tag: "groups",
@@ -26,7 +26,10 @@ fn routes() -> Vec<Route> {
         Route::new(SHOW_GROUP, VIEWER, show)
             .across_regions(AcrossRegions::Object)
             .returns(200, "The group")
-            .optional_response_header("ETag", "The revision, for use in `If-Match`. It is absent with `region`.")
+            .optional_response_header(
+                "ETag",
+                "The resource version, for use in `If-Match`. It is absent with `region`.",
+            )
             .errors(&[Code::GroupNotFound, Code::InvalidParameter]),
         describe_change(Route::change(PUT_GROUP, change::put))
             .description(

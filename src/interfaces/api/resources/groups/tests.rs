@@ -53,7 +53,7 @@ async fn group_has_all_fields_and_current_counts() {
         "parts": [],
         "plan": null,
         "latest_rollout": rollouts["items"][0]["id"],
-        "revision": group["revision"],
+        "resource_version": group["resource_version"],
         "settled": reference,
         "next": null,
         "previous": null,
@@ -84,7 +84,7 @@ async fn group_has_all_fields_and_current_counts() {
         "applied_index": group["applied_index"],
     });
     assert_eq!(group, expected);
-    assert_eq!(response.header("etag"), format!("\"{}\"", group["revision"]));
+    assert_eq!(response.header("etag"), format!("\"{}\"", group["resource_version"]));
     let list = app.get("/groups").await.ok(200);
     assert_eq!(list["items"][0]["matched"], 4);
     assert_eq!(list["continue"], Value::Null);
@@ -216,7 +216,7 @@ async fn replayed_put_returns_the_group_and_changes_nothing() {
     let first = send_put().await.ok(201);
     put_group(&app, "g", json!({"priority": 5})).await.ok(200);
     let second = send_put().await.ok(201);
-    assert_eq!(first["revision"], second["revision"]);
+    assert_eq!(first["resource_version"], second["resource_version"]);
     assert_eq!(app.get("/groups/g").await.ok(200)["priority"], 5);
 }
 

@@ -115,7 +115,7 @@ async fn put(
     })?;
     let mut edit = Edit::parse(&api, body)?;
     let fleet = prepare_to_encrypt(&api, &mut write).await?.fleet;
-    let replaces = fleet.notification(&name).map(|stored| stored.revision);
+    let replaces = fleet.notification(&name).map(|stored| stored.resource_version);
     let mut generated = None;
     if write.earlier_outcome(&fleet)?.is_none() {
         if edit.signing_key.as_ref().map_or(replaces.is_none(), Option::is_none) {
@@ -171,7 +171,7 @@ pub(crate) fn declare(
     body: rest::PutNotification,
 ) -> Result<Option<PutNotification>, Problem> {
     let mut edit = Edit::parse(api, body)?;
-    let replaces = fleet.notification(&name).map(|stored| stored.revision);
+    let replaces = fleet.notification(&name).map(|stored| stored.resource_version);
     edit.format.get_or_insert(MessageFormat::Json);
     edit.kinds.get_or_insert_with(|| vec!["*".into()]);
     edit.group.get_or_insert_default();

@@ -82,10 +82,10 @@ async fn a_lasting_failure_needs_attention() {
     put(&app, json!({"url": URL})).await.ok(201);
     let is_listed =
         async || app.get("/summary").await.ok(200)["attention"].to_string().contains("notification_failing");
-    let revision = app.memory.view().fleet.notification("chat").unwrap().revision;
+    let resource_version = app.memory.view().fleet.notification("chat").unwrap().resource_version;
     let attempt = |error: Option<&str>| NoteAttempt {
         notification: "chat".into(),
-        revision,
+        resource_version,
         seq: 1,
         error: error.map(Into::into),
     };

@@ -84,8 +84,10 @@ pub(super) async fn run(context: &CommandContext, args: AdoptArgs) -> Result<(),
         allow_empty: false,
         team: None,
     };
-    let call =
-        PUT_CONFIGURATION.at([&args.name]).at_revision((!args.force).then_some(Precondition::Absent)).body(&body);
+    let call = PUT_CONFIGURATION
+        .at([&args.name])
+        .at_resource_version((!args.force).then_some(Precondition::Absent))
+        .body(&body);
     match context.client.call(call).await {
         Err(ClientError::Refused(Refusal { problem, .. })) if problem.is(Code::PreconditionFailed) => {
             Err(CliError::Failed(format!("the configuration {} exists: --force adds a version", args.name)))

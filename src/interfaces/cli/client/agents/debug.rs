@@ -70,7 +70,12 @@ pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(),
     };
     let body = PutGroup { parts: Some(parts), team: group.team, ..PutGroup::default() };
     let reply = client
-        .call(PUT_GROUP.at([&*group.name]).at_revision(Some(Precondition::At(group.revision))).body(&body))
+        .call(
+            PUT_GROUP
+                .at([&*group.name])
+                .at_resource_version(Some(Precondition::At(group.resource_version)))
+                .body(&body),
+        )
         .await?;
     if context.output.is_human_readable() {
         return crate::print(&format!("{text}\n{}", effect::optional_text(reply.body.effect.as_ref(), Run::Real)));

@@ -234,7 +234,7 @@ async fn create(
     let call = CREATE_VERSION
         .at([name])
         .query(&query)
-        .at_revision(Some(Precondition::Absent))
+        .at_resource_version(Some(Precondition::Absent))
         .raw_body("text/yaml", yaml.into());
     let created = context.client.call(call).await?;
     let Some(selector) = selector else {
@@ -249,7 +249,8 @@ async fn create(
         ..PutGroup::default()
     };
     say(created_text(&created.body))?;
-    let result = context.client.call(PUT_GROUP.at([name]).at_revision(Some(Precondition::Absent)).body(&group)).await;
+    let result =
+        context.client.call(PUT_GROUP.at([name]).at_resource_version(Some(Precondition::Absent)).body(&group)).await;
     // The approval of a change request creates the group.
     let is_requested = matches!(result, Err(ClientError::Call(CallError::NeedsApproval(_))));
     let finish = if is_requested {

@@ -67,8 +67,9 @@ impl PartArgs {
         self.part.is_empty() && self.unset.is_empty()
     }
 
-    /// Applies the options to the parts of `group`, and stores the resulting list in `body`. Returns the revision that
-    /// the request must require, as [`VariableArgs::merge_into`](super::variables::VariableArgs::merge_into) does.
+    /// Applies the options to the parts of `group`, and stores the resulting list in `body`. Returns the resource
+    /// version that the request must require, as
+    /// [`VariableArgs::merge_into`](super::variables::VariableArgs::merge_into) does.
     pub(super) fn merge_into(
         &self,
         body: &mut PutGroup,
@@ -85,7 +86,7 @@ impl PartArgs {
         let until = self.seconds.map(end_in);
         let added = self.part.iter().map(|part| Part { until: until.clone(), ..part.clone() });
         body.parts = Some(with_parts(parts, added.collect()));
-        Ok(Some(group.map_or(Precondition::Absent, |group| Precondition::At(group.revision))))
+        Ok(Some(group.map_or(Precondition::Absent, |group| Precondition::At(group.resource_version))))
     }
 }
 

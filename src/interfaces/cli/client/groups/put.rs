@@ -229,8 +229,10 @@ pub(super) async fn run(context: &CommandContext, mut args: PutArgs) -> Result<(
     let precondition = args.variables.merge_into(&mut body, before.as_ref());
     let precondition = args.parts.merge_into(&mut body, before.as_ref())?.or(precondition);
     let query = args.overrides.query(&args.effect);
-    let reply =
-        context.client.call(PUT_GROUP.at([&args.name]).query(&query).at_revision(precondition).body(&body)).await?;
+    let reply = context
+        .client
+        .call(PUT_GROUP.at([&args.name]).query(&query).at_resource_version(precondition).body(&body))
+        .await?;
     let renderers = match reply.status {
         _ if args.effect.dry_run => DRY_RUN,
         StatusCode::CREATED => CREATED,

@@ -183,7 +183,7 @@ fn group() -> Group {
         priority: 10,
         blocked: None,
         blocked_hashes: Vec::new(),
-        revision: 1,
+        resource_version: 1,
         revision_number: Some(6),
         revision_summary: None,
         silence_seconds: 300,

@@ -47,7 +47,7 @@ impl VariableArgs {
         values.retain(|name, _| !self.unset.iter().any(|unset| **unset == **name));
         values.extend(self.var.iter().map(|(name, value)| (name.as_str().into(), value.as_str().into())));
         body.variables = Some(values);
-        Some(group.map_or(Precondition::Absent, |group| Precondition::At(group.revision)))
+        Some(group.map_or(Precondition::Absent, |group| Precondition::At(group.resource_version)))
     }
 }
 

@@ -75,7 +75,7 @@ pub(super) async fn run(
             _ => false,
         };
         // If someone else goes back meanwhile, this request must not go back a second time.
-        return roll_back_group(context, name, &back, !is_open, back.may_ask().then_some(seen.revision)).await;
+        return roll_back_group(context, name, &back, !is_open, back.may_ask().then_some(seen.resource_version)).await;
     }
     let GroupRollbackQuery {
         dry_run,
@@ -114,7 +114,7 @@ async fn roll_back_group(
     }
     let reply = context
         .client
-        .call(ROLL_BACK_GROUP.at([name]).query(&args.query()).at_revision(etag.map(Precondition::At)))
+        .call(ROLL_BACK_GROUP.at([name]).query(&args.query()).at_resource_version(etag.map(Precondition::At)))
         .await?;
     if args.effect.dry_run {
         context.show(&reply, WOULD_RETURN)

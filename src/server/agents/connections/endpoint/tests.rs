@@ -8,7 +8,7 @@ use crate::testing::{TestNodes, run};
 
 /// Returns a client that a rule has admitted to a team.
 fn client(team: &str, rule: &str) -> ClientInfo {
-    let grant = RuleGrant { rule: rule.into(), revision: 1, labels: vec![(TEAM_LABEL.into(), team.into())] };
+    let grant = RuleGrant { rule: rule.into(), resource_version: 1, labels: vec![(TEAM_LABEL.into(), team.into())] };
     let identity = AgentIdentity {
         agent: InstanceUid::from_u128(1),
         source: CredentialSource::Rule(rule.into()),

@@ -20,14 +20,14 @@ fn assert_contained(log: &mut Log) {
 fn a_step_is_ignored_if_the_rollout_has_changed_since_it_was_planned() {
     let mut log = Log::settled();
     log.assign(2, Pace::SlowStart);
-    let (revision, outdated) = (log.group().revision, log.plan_step(Step::Settle));
+    let (resource_version, outdated) = (log.group().resource_version, log.plan_step(Step::Settle));
     assert!(log.step(OPEN) && !log.make_move(outdated));
     let [settle, stop] = [Step::Settle, STOP].map(|step| log.plan_step(step));
     log.fail_offer(1, 2);
     assert!(!log.make_move(settle), "the planner has not seen the failure");
     assert!(log.clone().make_move(stop), "a further failure does not delay the gate");
     assert!(log.step(Step::Settle) && !log.step(Step::Settle));
-    assert_eq!((log.group().next(), log.group().revision), (None, revision));
+    assert_eq!((log.group().next(), log.group().resource_version), (None, resource_version));
 }
 
 #[test]

@@ -73,8 +73,8 @@ fn plan() -> impl Strategy<Value = Option<Arc<StagedPlan>>> {
     option::of(prop::sample::select([&plans[..], &[scheduled, Arc::default()]].concat()))
 }
 
-fn revision() -> impl Strategy<Value = Option<ExpectedRevision>> {
-    option::weighted(0.1, number().prop_map(expected_revision))
+fn resource_version() -> impl Strategy<Value = Option<ExpectedResourceVersion>> {
+    option::weighted(0.1, number().prop_map(expected_resource_version))
 }
 
 fn put_group() -> impl Strategy<Value = PutGroup> {
@@ -82,30 +82,32 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
     let start = option::weighted(0.2, plan().prop_map(|plan| Start { plan }));
     let members = (option::weighted(0.8, any_selector()), option::of(any::<i32>()));
     let files = (assign(), option::weighted(0.3, vec(temporary_part(), 0..3)));
-    (name(), revision(), members, pace, option::weighted(0.2, plan()), option::of(variables()), files, start)
-        .prop_map(|(name, revision, (selector, priority), pace, plan, variables, (assign, temporary), start)| {
-            PutGroup {
-                name,
-                revision,
-                selector,
-                priority,
-                pace,
-                plan,
-                variables,
-                assign,
-                start,
-                telemetry: priority.map(|priority| priority % 2 != 0),
-                addresses: None,
-                temporary,
-                team: None,
-                teams: None,
-                approval: None,
-                volume: None,
-                samples: None,
-                silence_seconds: None,
-                collector: None,
-            }
-        })
+    (name(), resource_version(), members, pace, option::weighted(0.2, plan()), option::of(variables()), files, start)
+        .prop_map(
+            |(name, resource_version, (selector, priority), pace, plan, variables, (assign, temporary), start)| {
+                PutGroup {
+                    name,
+                    resource_version,
+                    selector,
+                    priority,
+                    pace,
+                    plan,
+                    variables,
+                    assign,
+                    start,
+                    telemetry: priority.map(|priority| priority % 2 != 0),
+                    addresses: None,
+                    temporary,
+                    team: None,
+                    teams: None,
+                    approval: None,
+                    volume: None,
+                    samples: None,
+                    silence_seconds: None,
+                    collector: None,
+                }
+            },
+        )
         .boxed()
 }
 
@@ -120,10 +122,12 @@ fn edit() -> impl Strategy<Value = Edit> {
     });
     prop_oneof![
         8 => put_group().prop_map(Edit::PutGroup),
-        1 => (name(), revision()).prop_map(|(name, revision)| Edit::DeleteGroup { name, revision }),
-        2 => (name(), revision(), option::of(assign()))
-            .prop_map(|(name, revision, to)| Edit::RollBackGroup { name, revision, to }),
-        2 => (name(), revision()).prop_map(|(name, revision)| Edit::RetryGroup { name, revision }),
+        1 => (name(), resource_version())
+            .prop_map(|(name, resource_version)| Edit::DeleteGroup { name, resource_version }),
+        2 => (name(), resource_version(), option::of(assign()))
+            .prop_map(|(name, resource_version, to)| Edit::RollBackGroup { name, resource_version, to }),
+        2 => (name(), resource_version())
+            .prop_map(|(name, resource_version)| Edit::RetryGroup { name, resource_version }),
         3 => (number(), command).prop_map(|(id, command)| Edit::Steer { rollout: RolloutId(id), command }),
         1 => Just(Edit::PauseAll),
         2 => (name(), any::<[Option<bool>; 2]>()).prop_map(|(name, [volume, samples])| {
@@ -216,10 +220,10 @@ pub(in crate::state::tests) fn rollouts() -> impl Strategy<Value = Proposal> {
         8 => prop::sample::select(vec![Step::Soak, Step::Suspend, Step::Pass, Step::Settle, Step::End]),
     ];
     let one_move =
-        (number(), number(), 0..2_u32, option::weighted(0.9, step)).prop_map(|(id, revision, count, step)| {
+        (number(), number(), 0..2_u32, option::weighted(0.9, step)).prop_map(|(id, resource_version, count, step)| {
             let mut progress = Progress::default();
             (progress.counts.confirmed, progress.counts.stranded) = (count, count);
-            RolloutMove { rollout: RolloutId(id), revision, failures_seen: 0, progress, step }
+            RolloutMove { rollout: RolloutId(id), resource_version, failures_seen: 0, progress, step }
         });
     let ended = (name(), temporary_part(), option::of(text())).prop_map(|(group, part, failure)| EndedPart {
         group,

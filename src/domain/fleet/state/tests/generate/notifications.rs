@@ -12,8 +12,8 @@ pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
             PutNotification { name, replaces, settings: settings(kinds, group.as_deref()) }.into()
         }),
         text().prop_map(|name| DeleteNotification { name }.into()),
-        (text(), number(), number(), option::of(text())).prop_map(|(notification, revision, seq, error)| {
-            NoteAttempt { notification, revision, seq, error }.into()
+        (text(), number(), number(), option::of(text())).prop_map(|(notification, resource_version, seq, error)| {
+            NoteAttempt { notification, resource_version, seq, error }.into()
         }),
         vec(number(), 0..4).prop_map(|notices| DropNotices { notices }.into()),
         vec(incident_step(), 0..4).prop_map(|steps| NoteIncidents { steps }.into()),

@@ -71,7 +71,7 @@ pub(super) fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
     let mut open = fleet.open_rollouts();
     if let Proposal::MoveRollouts(proposal) = proposal {
         for (it, open) in proposal.moves.iter_mut().zip(open) {
-            (it.rollout, it.revision, it.failures_seen) = (open.id, open.revision, open.failures_seen);
+            (it.rollout, it.resource_version, it.failures_seen) = (open.id, open.resource_version, open.failures_seen);
         }
     } else if let Proposal::DecideRequest(decision) = proposal {
         decision.id = fleet.change_requests(None).next().map_or(decision.id, |newest| newest.id);

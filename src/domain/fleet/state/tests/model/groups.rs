@@ -9,7 +9,10 @@ pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
     for group in after.groups(None) {
         let old = before.group(&group.name);
         assert!(old == Some(group) || has_effect(&group.name));
-        assert!(old.is_none_or(|old| only_rollout_advanced(old, group) || group.revision > old.revision), "{group:?}");
+        assert!(
+            old.is_none_or(|old| only_rollout_advanced(old, group) || group.resource_version > old.resource_version),
+            "{group:?}"
+        );
         check_releases(after, group);
     }
     check_offers(after);

@@ -162,10 +162,11 @@ async fn an_edited_rule_neither_relabels_a_member_nor_locks_it_out() {
     let (agent, attestation) = (site.agents[0], Attestation::Certificate { authorities: vec![], pattern: "*".into() });
     for env in ["prod", "dev"] {
         let (name, labels) = ("r".into(), vec![("env".into(), env.into())]);
-        let rule = EnrollmentRule { name, attestation: attestation.clone(), labels, created: 0, revision: 0 };
+        let rule = EnrollmentRule { name, attestation: attestation.clone(), labels, created: 0, resource_version: 0 };
         site.app.apply(PutEnrollmentRule { rule }.into());
         let rule = site.app.memory.view().fleet.enrollment_rule("r").cloned().unwrap();
-        let grant = RuleGrant { rule: rule.name.clone(), revision: rule.revision, labels: rule.labels.clone() };
+        let grant =
+            RuleGrant { rule: rule.name.clone(), resource_version: rule.resource_version, labels: rule.labels.clone() };
         let (source, proof) = (CredentialSource::Rule(rule.name.clone()), Proof::ForeignCertificate);
         let principal = Principal::Agent(AgentIdentity { agent, source, proof, grant: Some(grant.into()) }.into());
         assert_eq!(site.app.batch(SessionOp::Enroll { uid: agent, principal, per_token_max: None }), OpOutcome::Done);

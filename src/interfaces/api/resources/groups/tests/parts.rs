@@ -100,7 +100,7 @@ async fn the_desired_configuration_is_redacted_and_names_the_origin_of_each_line
 #[tokio::test]
 async fn bad_parts_are_refused_with_file_and_line() {
     let (app, _) = app().await;
-    let revision = app.get("/groups/prod").await.ok(200)["revision"].clone();
+    let resource_version = app.get("/groups/prod").await.ok(200)["resource_version"].clone();
     let conflict = put_parts(&app, json!([{"name": "verbose", "selector": "zone=b"}])).await;
     let detail = conflict.problem(422, "parts_conflict")["detail"].to_string();
     assert!(
@@ -115,7 +115,7 @@ async fn bad_parts_are_refused_with_file_and_line() {
     put_parts(&app, json!(vec![json!({"name": "export"}); 33])).await.problem(422, "validation_failed");
     let unassigned = json!({"configuration": null, "parts": [{"name": "export"}]});
     put_group(&app, "prod", unassigned).await.problem(422, "validation_failed");
-    assert_eq!(app.get("/groups/prod").await.ok(200)["revision"], revision);
+    assert_eq!(app.get("/groups/prod").await.ok(200)["resource_version"], resource_version);
 
     let unused = put_parts(&app, json!([{"name": "verbose", "selector": "zone=c"}])).await.ok(200);
     assert!(unused["effect"]["notes"].to_string().contains("no member of prod gets verbose yet"), "{unused}");

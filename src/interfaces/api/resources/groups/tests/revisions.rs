@@ -106,12 +106,12 @@ async fn going_back_to_what_is_gone_is_refused_and_changes_nothing() {
     assert_eq!(node.column(REVISIONS, "summary").await[0], "changed secret key");
     assert_eq!(node.column(REVISIONS, "unavailable").await.iter().filter(|it| it.is_string()).count(), 2);
 
-    let before = node.app.get("/groups/prod").await.ok(200)["revision"].take();
+    let before = node.app.get("/groups/prod").await.ok(200)["resource_version"].take();
     node.go_back("?to_revision=2").await.problem(409, "secret_revoked");
     assert!(node.go_back("?to_revision=1").await.status.is_client_error());
     let unknown = node.go_back("?to_revision=9").await.problem(404, "revision_not_found");
     assert!(unknown.to_string().contains("the nearest is 3"), "{unknown}");
-    assert_eq!(node.app.get("/groups/prod").await.ok(200)["revision"], before);
+    assert_eq!(node.app.get("/groups/prod").await.ok(200)["resource_version"], before);
 }
 
 #[tokio::test]

@@ -38,7 +38,7 @@ async fn the_hash_covers_the_rendered_files() {
     assert_eq!(rendered["files"][0]["body"], "site: oslo\npassword: \"[REDACTED]\"\n");
 
     let same = put_group(&app, "prod", variables_for("oslo")).await.ok(200);
-    assert_eq!(same["revision"], group["revision"]);
+    assert_eq!(same["resource_version"], group["resource_version"]);
     let mut with_unused_variable = variables_for("oslo");
     with_unused_variable["variables"]["other"] = json!("1");
     for body in [with_unused_variable, json!({"priority": 3}), json!({"configuration": {"name": "edge"}})] {
@@ -87,7 +87,7 @@ async fn missing_and_invalid_variables_change_nothing() {
     for value in ["${ampora:site}", "a\nb", "[REDACTED]"] {
         put_group(&app, "prod", variables_for(value)).await.problem(422, "validation_failed");
     }
-    assert_eq!(app.get("/groups/prod").await.ok(200)["revision"], group["revision"]);
+    assert_eq!(app.get("/groups/prod").await.ok(200)["resource_version"], group["resource_version"]);
 
     let check = app.write(Method::POST, "/configurations/check?group=prod");
     let check = check.raw("text/yaml", "a: ${ampora:site}\nb: ${ampora:zone}");

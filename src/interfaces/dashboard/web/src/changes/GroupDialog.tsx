@@ -59,7 +59,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
       verb={original ? 'Save' : 'Create group'}
       change={
         isName(name) && selector.trim()
-          ? putGroup({ name }, fields, original?.revision ?? 'new')
+          ? putGroup({ name }, fields, original?.resource_version ?? 'new')
           : `Enter ${isName(name) ? '' : 'a name and '}a selector to see the effect.`
       }
       openRollout={group?.rollout}

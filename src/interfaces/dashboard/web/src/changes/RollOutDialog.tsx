@@ -69,7 +69,8 @@ function useChoices({ source, group: given }: Props) {
     if (own.length && own.every((use) => use.version === version))
       return `${group.name} already has ${name}@${version}.`
     const plan = { pace: group.plan ? undefined : pace }
-    if (isPart) return putGroup(group, { parts: withVersion(group.parts, name, version), ...plan }, group.revision)
+    if (isPart)
+      return putGroup(group, { parts: withVersion(group.parts, name, version), ...plan }, group.resource_version)
     return putGroup(group, { configuration: { name, version }, ...plan })
   }
   const failures = failuresOf(stored?.failures, version)

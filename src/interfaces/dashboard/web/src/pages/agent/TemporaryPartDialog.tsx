@@ -38,7 +38,7 @@ export function TemporaryPartDialog({ host, group, onClose }: { host: string; gr
   const change = () => {
     if (isMissing) return `Create ${debugLogs}, or choose another part.`
     if (!current || !version) return (error ?? found.error)?.message ?? 'Loading…'
-    return putGroup(current, { parts: withTemporary(current.parts, part) }, current.revision)
+    return putGroup(current, { parts: withTemporary(current.parts, part) }, current.resource_version)
   }
   return (
     <ChangeDialog

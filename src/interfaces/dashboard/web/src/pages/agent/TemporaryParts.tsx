@@ -37,7 +37,7 @@ function PartNote({ group, part, until }: { group: Group; part: Part; until: str
         <ChangeDialog
           title={`End ${part.name} on this host`}
           verb="End part"
-          change={putGroup(group, { parts: group.parts.filter((one) => one !== part) }, group.revision)}
+          change={putGroup(group, { parts: group.parts.filter((one) => one !== part) }, group.resource_version)}
           onClose={close}
         />
       )}

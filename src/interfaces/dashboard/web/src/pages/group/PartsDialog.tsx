@@ -11,7 +11,7 @@ import classes from './PartsDialog.module.css'
 /** Adds, changes, orders and removes the parts of a group, as one change. */
 export function PartsDialog({ group, onClose }: { group: Group; onClose: () => void }) {
   // The request must fail if somebody else changes the group while the dialog is open.
-  const [{ name, revision, configuration, parts: original = [] }] = useState(group)
+  const [{ name, resource_version, configuration, parts: original = [] }] = useState(group)
   const [rows, setRows] = useState(original.map((part, id) => ({ id, part })))
   const parts = rows.map(({ part }) => part)
   const add = () => setRows([...rows, { id: Math.max(-1, ...rows.map(({ id }) => id)) + 1, part: { name: '' } }])
@@ -20,7 +20,7 @@ export function PartsDialog({ group, onClose }: { group: Group; onClose: () => v
   const change = () => {
     if (parts.some((part) => !part.name)) return 'Choose a configuration for each part.'
     if (JSON.stringify(parts) === JSON.stringify(original)) return 'Add or change a part to see the effect.'
-    return putGroup(group, { parts }, revision)
+    return putGroup(group, { parts }, resource_version)
   }
   return (
     <ChangeDialog

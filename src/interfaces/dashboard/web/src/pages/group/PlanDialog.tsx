@@ -18,13 +18,13 @@ const STAGED = {
 
 /** Edits the plan that every change of a group follows. */
 export function PlanDialog({ group, onClose }: { group: Group; onClose: () => void }) {
-  const [revision] = useState(group.revision)
+  const [resourceVersion] = useState(group.resource_version)
   const [kind, setKind] = useState<Group['pace'] | 'staged'>(group.plan ? 'staged' : group.pace)
   const [draft, setDraft] = useState(() => draftOf(group.plan, LOCAL_ZONE))
   const { plan, errors } = parseDraft(draft)
   const change = () => {
-    if (kind !== 'staged') return putGroup(group, { pace: kind, plan: null }, revision)
-    return Object.keys(errors).length ? 'Correct the marked fields.' : putGroup(group, { plan }, revision)
+    if (kind !== 'staged') return putGroup(group, { pace: kind, plan: null }, resourceVersion)
+    return Object.keys(errors).length ? 'Correct the marked fields.' : putGroup(group, { plan }, resourceVersion)
   }
   return (
     <ChangeDialog
