@@ -1,13 +1,13 @@
 //! Measures the cost of agents that export their own metrics, and the time that `GET /flow` takes.
 //!
-//! The same agents first run without telemetry, and the results are the differences. They share few connections, so
+//! The same agents first run without flow, and the results are the differences. They share few connections, so
 //! that the cost of connections is left out. With `--services`, a third phase adds the counts of volume.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_api_types::flow::{SHOW_FLOW, Telemetry};
+use ampora_api_types::flow::{SHOW_FLOW, Switch};
 use ampora_api_types::groups::{Pace, PutGroup};
 use ampora_api_types::volume::SHOW_VOLUME;
 use ampora_base::clock::SystemClock;
@@ -86,9 +86,7 @@ impl Flow {
         tokio::time::sleep(INTERVAL).await;
         let (idle_share, idle_bytes) = ((server.cpu_seconds()? - cpu_before) / INTERVAL.as_secs_f64(), server.memory());
 
-        server
-            .call(requests::put_group("all", &PutGroup { telemetry: Some(Telemetry::On), ..PutGroup::default() }))
-            .await?;
+        server.call(requests::put_group("all", &PutGroup { flow: Some(Switch::On), ..PutGroup::default() })).await?;
         server.wait_until_quiet().await?;
         let credentials: Vec<_> = credentials.lock().await.values().cloned().collect();
         ensure!(credentials.len() == self.agents, "only {} agents were asked for their metrics", credentials.len());
@@ -110,7 +108,7 @@ impl Flow {
         });
         let Some(services) = self.services else { return Ok(results) };
 
-        let volume = PutGroup { volume: Some(Telemetry::On), pace: Some(Pace::AllAtOnce), ..PutGroup::default() };
+        let volume = PutGroup { volume: Some(Switch::On), pace: Some(Pace::AllAtOnce), ..PutGroup::default() };
         server.call(requests::put_group("all", &volume)).await?;
         server.wait_until_quiet().await?;
         let names = Vec::from_iter((0..services).map(|number| format!("service-{number}")));

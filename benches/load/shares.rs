@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
-use ampora_api_types::flow::Telemetry;
+use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::PutGroup;
 use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_api_types::teams::{PUT_TEAM, PutTeam};
@@ -121,8 +121,8 @@ impl Shares {
     async fn attackers(&self, server: &Server) -> anyhow::Result<Vec<Arc<Attacker>>> {
         let (address, tokens) = (server.agents_address()?, add_team(server, "hostile", HOSTILE_TOKENS).await?);
         server.call(requests::create_version("edge", "receivers: {nop: }\n")).await?;
-        let (team, telemetry) = (Some("hostile".into()), Some(Telemetry::On));
-        let group = PutGroup { team, telemetry, ..requests::assigning_at_once("edge", "*") };
+        let (team, flow) = (Some("hostile".into()), Some(Switch::On));
+        let group = PutGroup { team, flow, ..requests::assigning_at_once("edge", "*") };
         server.call(requests::put_group("hostile", &group)).await?;
         let export = std::fs::read(source("src/domain/flow/fixtures/three-pipelines.bin"))?;
         let attackers = (1..=self.attackers).zip(tokens.iter().cycle()).map(async |(number, token)| {

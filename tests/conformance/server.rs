@@ -199,10 +199,10 @@ impl Server {
         self.post(&format!("/agents/{uid}/revoke"), &json!({})).expect_success();
     }
 
-    /// Creates a group with telemetry for the agents whose `conf` label is `label`.
+    /// Creates a group with flow for the agents whose `conf` label is `label`.
     pub(crate) fn ask_for_telemetry(&self, label: &str) {
         self.assign_yaml(label, "a: 1\n");
-        self.put_group_with(label, &json!({"telemetry": "on"}));
+        self.put_group_with(label, &json!({"flow": "on"}));
     }
 
     /// Revokes an enrollment token.

@@ -103,7 +103,7 @@ pub(crate) fn group(pace: Pace, admission: Admission) -> Arc<Group> {
         name: "edge".into(),
         selector: selector(),
         priority: -7,
-        telemetry: true,
+        flow: true,
         addresses: vec!["gateway.example:4317".into()],
         pace,
         plan: (pace == Pace::AllAtOnce).then(|| rollouts::plan(GateAction::RollBack)),

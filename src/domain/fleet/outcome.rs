@@ -390,7 +390,7 @@ pub enum Rejection {
     /// A gate of the rollout has reached its limit.
     #[error("a gate has stopped rollout {0}: resume it or roll it back")]
     GateExceeded(RolloutId),
-    /// The change would deliver the files that the data gate has stopped, only without telemetry.
+    /// The change would deliver the files that the data gate has stopped, only without flow.
     #[error("the data gate has stopped rollout {0}, and would not see its loss without flow: roll it back first")]
     BlindsDataGate(RolloutId),
     /// The link to another cluster cannot be changed in this way.

@@ -127,7 +127,7 @@ impl Standing {
             Some(Condition::Failing | Condition::Starting) => (Suspect, fails_at()),
             Some(Condition::Updating) => (Updating, fails_at()),
             Some(Condition::Healthy) if !agent.runs(&rollout.to) => until(answer_by, Pending, Silent),
-            Some(Condition::Healthy) if switches_only_telemetry(fleet, rollout, agent, attempt) => {
+            Some(Condition::Healthy) if switches_only_flow(fleet, rollout, agent, attempt) => {
                 until(attempt.offered_at + RESTART_MS, Pending, Works)
             }
             // A bridge confirms at once, and its pods are all ready for a moment between two steps of their update.
@@ -151,10 +151,9 @@ const RETURN_MS: u64 = 8_000;
 /// supervisor gives its collector five seconds.
 const RESTART_MS: u64 = 6_000;
 
-fn switches_only_telemetry(fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord, attempt: &Attempt) -> bool {
+fn switches_only_flow(fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord, attempt: &Attempt) -> bool {
     let rollback_target = attempt.rollback_target.and_then(|id| fleet.release(id)).map(|release| &release.reference);
-    rollback_target
-        .is_some_and(|it| it.telemetry != rollout.to.telemetry && agent.hash_of(it) == agent.hash_of(&rollout.to))
+    rollback_target.is_some_and(|it| it.flow != rollout.to.flow && agent.hash_of(it) == agent.hash_of(&rollout.to))
 }
 
 /// The number of agents with each standing, and the counts that operators see.

@@ -33,15 +33,15 @@ closed_enum! {
 }
 
 closed_enum! {
-    /// Whether the collectors of a group send their own metrics to Ampora, or their volume, or samples.
-    Telemetry {
+    /// Whether a group's `flow`, `volume` or `samples` is on.
+    Switch {
         On = "on",
         Off = "off",
     }
 }
 
 #[expect(clippy::derivable_impls, reason = "the macro takes no attribute")]
-impl Default for Telemetry {
+impl Default for Switch {
     fn default() -> Self {
         Self::Off
     }
@@ -304,7 +304,7 @@ pub struct SilentAgents {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GroupFlow {
     pub name: Arc<str>,
-    pub telemetry: Telemetry,
+    pub flow: Switch,
     /// 0 if no other group sends to this one; otherwise one more than the highest tier that does.
     pub tier: u32,
     pub agents: FlowAgents,

@@ -9,7 +9,7 @@ use utoipa::{IntoParams, ToSchema};
 use crate::change_requests::Approval;
 use crate::changes::{ChangeQuery, Effect};
 use crate::data_gate::ExpectedDrop;
-use crate::flow::Telemetry;
+use crate::flow::Switch;
 use crate::packages::PackageVersion;
 use crate::regions::MissingRegion;
 pub use crate::revisions::GroupVersion;
@@ -124,15 +124,15 @@ pub struct PutGroup {
     /// Whether the members send their own metrics. New groups default to `off`. A change restarts the collectors, and is
     /// rolled out like a new version.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub telemetry: Option<Telemetry>,
-    /// Whether the members count their records by service. It needs `telemetry`, which it switches on unless the request
+    pub flow: Option<Switch>,
+    /// Whether the members count their records by service. It needs `flow`, which it switches on unless the request
     /// names that. New groups default to `off`. A change is rolled out like a new version.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub volume: Option<Telemetry>,
+    pub volume: Option<Switch>,
     /// Whether up to three members get taps, through which records can reach Ampora. Only an administrator can switch
     /// it on. New groups default to `off`. A change restarts those collectors, and takes no revision.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub samples: Option<Telemetry>,
+    pub samples: Option<Switch>,
     /// Replaces the hosts by which other collectors reach this group, each as `HOST` or `HOST:PORT`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub addresses: Option<Vec<Arc<str>>>,
@@ -308,11 +308,11 @@ pub struct Group {
     #[schema(nullable = false)]
     pub taken_by: Option<Vec<GroupAgents>>,
     /// Whether the members are asked for their own metrics.
-    pub telemetry: Telemetry,
+    pub flow: Switch,
     /// Whether the members count their records by service.
-    pub volume: Telemetry,
+    pub volume: Switch,
     /// Whether members get taps for samples.
-    pub samples: Telemetry,
+    pub samples: Switch,
     /// The values for `${ampora:NAME}`. Viewers see only the names.
     #[schema(value_type = BTreeMap<String, String>)]
     pub variables: BTreeMap<Arc<str>, Arc<str>>,

@@ -134,7 +134,7 @@ pub struct Rollout {
     #[schema(nullable = false)]
     pub comment: Option<Arc<str>>,
     pub counts: RolloutCounts,
-    /// The verdict of the data gate. Null in a group without telemetry, and before the first offer.
+    /// The verdict of the data gate. Null in a group without flow, and before the first offer.
     pub data: Option<RolloutData>,
     /// The data that the change is meant to drop.
     pub expected_drop: Option<ExpectedDrop>,

@@ -100,10 +100,10 @@ async fn find_in_temporary_parts<'a>(
     found
 }
 
-/// Returns `true` if a release has the configuration of a blocked one, and its telemetry if that is to blame.
+/// Returns `true` if a release has the configuration of a blocked one, and its `flow` if that is to blame.
 fn has_base_of(release: &ReleaseRef, blocked: &BlockedRevision) -> bool {
     is_same(&release.base(), &blocked.release.base())
-        && (blocked.twin.is_some() || release.telemetry == blocked.release.telemetry)
+        && (blocked.twin.is_some() || release.flow == blocked.release.flow)
 }
 
 /// Returns `true` if these parts are those that a blocked release has for the agent.

@@ -87,8 +87,7 @@ impl<'a> Comparison<'a> {
                 self.taps_note(group),
             ]
         });
-        let notes =
-            notes.chain(self.started.iter().flat_map(|rollout| [self.retry_note(rollout), telemetry_note(rollout)]));
+        let notes = notes.chain(self.started.iter().flat_map(|rollout| [self.retry_note(rollout), flow_note(rollout)]));
         let notes =
             notes.chain([rollback_target_note(impact.without_rollback_target), backup_note(impact.ahead_of_backup)]);
         let notes = notes.chain([config_map_note(impact)]);
@@ -246,16 +245,16 @@ fn config_map_note(impact: &Impact) -> Option<String> {
     })
 }
 
-/// Tells what it means for collectors that a rollout switches telemetry.
-fn telemetry_note(rollout: &Rollout) -> Option<String> {
+/// Tells what it means for collectors that a rollout switches flow.
+fn flow_note(rollout: &Rollout) -> Option<String> {
     let group = &rollout.group;
-    let is_on = rollout.to.telemetry;
+    let is_on = rollout.to.flow;
     let (switch, port) = if is_on {
         ("on", "port 8888 closes, unless the configuration has `readers` of its own")
     } else {
         ("off", "port 8888 opens again")
     };
-    (rollout.from.as_ref().is_some_and(|from| from.telemetry) != is_on)
+    (rollout.from.as_ref().is_some_and(|from| from.flow) != is_on)
         .then(|| format!("flow is switched {switch} in {group}: its collectors restart, and {port}"))
 }
 

@@ -5,7 +5,7 @@ use std::net::Ipv6Addr;
 use std::num::NonZeroU16;
 use std::sync::Arc;
 
-use ampora_api_types::flow::Telemetry;
+use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{self as rest, GroupVersion};
 use ampora_api_types::rollouts;
 use ampora_collector::variables;
@@ -54,10 +54,10 @@ pub fn to_edit(
     let approval = request.approval.as_ref().map(parse_approval).transpose()?;
     let priority = request.priority;
     let variables = request.variables;
-    let has_volume = request.volume == Some(Telemetry::On);
-    let telemetry = request.telemetry.map(|switch| switch == Telemetry::On).or(has_volume.then_some(true));
-    if has_volume && telemetry == Some(false) {
-        return Err(ChangeError::invalid("/volume", "volume needs flow, so telemetry must be on too"));
+    let has_volume = request.volume == Some(Switch::On);
+    let flow = request.flow.map(|switch| switch == Switch::On).or(has_volume.then_some(true));
+    if has_volume && flow == Some(false) {
+        return Err(ChangeError::invalid("/volume", "volume needs flow, so that must be on too"));
     }
     if request.silence_seconds.is_some_and(|seconds| seconds > SILENCE_SECONDS_MAX) {
         let detail = format!("the silence is at most {SILENCE_SECONDS_MAX} seconds");
@@ -75,9 +75,9 @@ pub fn to_edit(
         plan,
         approval,
         variables,
-        telemetry,
-        volume: request.volume.map(|switch| switch == Telemetry::On),
-        samples: request.samples.map(|switch| switch == Telemetry::On),
+        flow,
+        volume: request.volume.map(|switch| switch == Switch::On),
+        samples: request.samples.map(|switch| switch == Switch::On),
         silence_seconds: request.silence_seconds,
         collector: None,
         addresses,
@@ -110,9 +110,9 @@ pub(crate) fn normalize_addresses(addresses: Vec<Arc<str>>, pointer: &str) -> Re
     Ok(distinct.into_iter().collect())
 }
 
-/// Returns the name of the switch for telemetry, volume or samples in the API.
-pub fn telemetry_name(is_on: bool) -> Telemetry {
-    if is_on { Telemetry::On } else { Telemetry::Off }
+/// Returns the name of the switch for flow, volume or samples in the API.
+pub fn switch_name(is_on: bool) -> Switch {
+    if is_on { Switch::On } else { Switch::Off }
 }
 
 /// Parses `NAME` or `NAME@NUMBER`.

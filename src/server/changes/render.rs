@@ -155,10 +155,10 @@ impl<'a> Renderer<'a> {
         if let Some(temporary) = temporary {
             put.temporary = Some(self.render_temporary(temporary, values).await?);
         }
-        let telemetry = put.telemetry.unwrap_or_else(|| group.is_some_and(|group| group.telemetry));
+        let flow = put.flow.unwrap_or_else(|| group.is_some_and(|group| group.flow));
         let known = known_releases(fleet, &put.name, put.selector.as_ref());
         let new = self.render(&mut put.assign, &parts, values, &known).await?;
-        Ok(new.map(|new| RenderedRelease { version: new.version.with_telemetry(telemetry), ..new }))
+        Ok(new.map(|new| RenderedRelease { version: new.version.with_flow(flow), ..new }))
     }
 
     /// Completes the target of a group rollback. A version that the group ran before returns with the values and the

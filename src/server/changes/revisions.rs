@@ -28,8 +28,8 @@ pub fn compare<'a>(
                 }
             }
         }
-        let has_flow = to.release.reference.telemetry;
-        if from.is_some_and(|from| from.release.reference.telemetry != has_flow) {
+        let has_flow = to.release.reference.flow;
+        if from.is_some_and(|from| from.release.reference.flow != has_flow) {
             text.insert_str(0, if has_flow { "# flow switched on\n" } else { "# flow switched off\n" });
         }
         RevisionDiff { from: from.map(|revision| revision.number), to: to.number, text, notes }

@@ -216,6 +216,6 @@ fn c_153_a_failure_does_not_block_other_settings() {
     let server = server::shared();
     let (mut agent, hash) = offered(&server);
     report(&mut agent, &hash, ConnectionSettingsStatuses::Failed);
-    server.put_group_with(&agent.label, &json!({"telemetry": "off"}));
+    server.put_group_with(&agent.label, &json!({"flow": "off"}));
     assert_ne!(until("other settings", || report(&mut agent, &hash, ConnectionSettingsStatuses::Failed)).hash, hash);
 }

@@ -101,7 +101,7 @@ pub(crate) const ROWS: &[Row] = &[
         197,
         "SHOULD",
         "If there is a telemetry backend, the first message contains the settings for own telemetry.",
-        "the offer restarts a collector, so it comes with the release of a group that has telemetry"
+        "the offer restarts a collector, so it comes with the release of a group that has flow"
     ),
     elsewhere!(
         198,

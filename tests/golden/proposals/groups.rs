@@ -17,7 +17,7 @@ fn puts() -> [PutGroup; 6] {
         PutGroup { pace: Some(Pace::SlowStart), plan: Some(None), collector: Some(None), ..put(Assign::Nothing) },
         PutGroup { start: Some(Start::default()), ..put(Assign::version("conf", None)) },
         PutGroup {
-            telemetry: Some(true),
+            flow: Some(true),
             addresses: Some(vec!["gateway.example:4317".into()]),
             start: Some(Start { plan: Some(plan(GateAction::Pause)) }),
             ..put(Assign::version("conf", Some(3)))

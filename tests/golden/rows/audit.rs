@@ -23,6 +23,7 @@ fn subject() -> AuditSubject {
         version: Some(("conf".into(), 3)),
         comment: Some(AuditComment { text: "why".into(), is_for_team: true }),
         renamed_action: Some("group.retry".into()),
+        renamed_fields: vec![("old".into(), "new".into())],
     }
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn release(version: u32) -> ReleaseRef {
     let (template, hash) = (hash(1), hash(2));
     ReleaseRef {
         id: ampora_fleet::records::release_id(template, hash, true),
-        telemetry: true,
+        flow: true,
         configuration: "conf".into(),
         version,
         template,

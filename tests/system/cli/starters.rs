@@ -1,6 +1,6 @@
 //! Tests `ampora configs new`.
 
-use ampora_api_types::flow::Telemetry;
+use ampora_api_types::flow::Switch;
 use serde_json::json;
 
 use super::{assert_contains, json, run_line, run_with_input};
@@ -26,7 +26,7 @@ fn one_command_stores_the_key_the_file_of_the_dry_run_and_the_group() {
     assert_eq!(run_line(&node, "configs show pods --raw").ok(), file);
     let secret = json(&node, "secrets show pods-otlp");
     assert_eq!((&secret["hosts"], &secret["used_by"][0]["group"]), (&json!(["otlp.example"]), &json!("pods")));
-    assert_eq!(node.group("pods").telemetry, Telemetry::On);
+    assert_eq!(node.group("pods").flow, Switch::On);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use ampora_api_types::agents::AgentListQuery;
 use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use ampora_api_types::flow::{
     AgentFlow, FleetFlow, FlowQuery, FlowState, NewLogStream, SHOW_AGENT_FLOW, SHOW_AGENT_LOGS, SHOW_FLOW,
-    STREAM_AGENT_LOGS, SilenceCause, Telemetry,
+    STREAM_AGENT_LOGS, SilenceCause, Switch,
 };
 use ampora_api_types::groups::PutGroup;
 use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
@@ -90,7 +90,7 @@ impl Collector {
 
 fn switch_on(node: &Node) {
     node.create_version("edge", CONFIGURATION);
-    let group = PutGroup { telemetry: Some(Telemetry::On), ..requests::assigning_at_once("edge", "conf=edge") };
+    let group = PutGroup { flow: Some(Switch::On), ..requests::assigning_at_once("edge", "conf=edge") };
     node.call(&requests::put_group("edge", &group));
 }
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use ampora_api_types::flow::{NewLogStream, SHOW_AGENT_LOGS, STREAM_AGENT_LOGS, Telemetry};
+use ampora_api_types::flow::{NewLogStream, SHOW_AGENT_LOGS, STREAM_AGENT_LOGS, Switch};
 use ampora_api_types::groups::PutGroup;
 use ampora_api_types::problem::Code;
 use ampora_api_types::secrets::{LIST_SECRETS, PUT_SECRET, PutSecret, ROTATE_SECRETS_KEY, RotateKey, SHOW_SECRETS_KEY};
@@ -145,7 +145,7 @@ fn a_value_is_removed_from_a_collectors_own_log_before_the_line_is_cut() {
     let node = AMPORA.start(&[]);
     put(&node, "first value");
     node.create_version("edge", CONFIG);
-    let group = PutGroup { telemetry: Some(Telemetry::On), ..requests::assigning_at_once("edge", "*") };
+    let group = PutGroup { flow: Some(Switch::On), ..requests::assigning_at_once("edge", "*") };
     node.call(&requests::put_group("edge", &group));
     let mut agent = Agent::new("edge");
     agent.capabilities |= REPORTS_OWN_METRICS | REPORTS_OWN_LOGS;

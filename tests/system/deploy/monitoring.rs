@@ -8,7 +8,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
 
-use ampora_api_types::flow::Telemetry;
+use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::PutGroup;
 use ampora_api_types::notifications::{PUT_NOTIFICATION, PutNotification};
 use ampora_proto::wire::{AgentDescription, AgentToServer};
@@ -197,7 +197,7 @@ fn trigger_data_alert(prometheus: &Prometheus, cluster: &Cluster) {
                 service: {pipelines: {logs: {receivers: [otlp], exporters: [debug]}}}\n";
     prometheus.assert_fires_after(&["DataLost"], || {
         cluster[3].create_version("lossy", yaml);
-        let group = PutGroup { telemetry: Some(Telemetry::On), ..assigning_at_once("lossy", "conf=lossy") };
+        let group = PutGroup { flow: Some(Switch::On), ..assigning_at_once("lossy", "conf=lossy") };
         cluster[3].call(&put_group("lossy", &group));
         cluster[3].simulate_agents("--count 2 --label conf=lossy --own-metrics --export-seconds 1 --seed 5")
     });

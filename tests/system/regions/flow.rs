@@ -1,7 +1,7 @@
 //! Tests the flow of data and the data gate across regions.
 
 use ampora_api_types::data_gate::ExpectedDrop;
-use ampora_api_types::flow::{FlowState, SHOW_AGENT_FLOW, SHOW_FLOW, Telemetry};
+use ampora_api_types::flow::{FlowState, SHOW_AGENT_FLOW, SHOW_FLOW, Switch};
 use ampora_api_types::groups::PutGroup;
 use ampora_api_types::problem::Code;
 use ampora_api_types::regions::{Grant, NewInvitation};
@@ -19,7 +19,7 @@ use crate::AMPORA;
 fn reporting_agent(cluster: &Cluster, records: u64) -> Agent {
     let node = &cluster[1];
     node.create_version("edge", "a: 1");
-    node.call(&put_group("edge", &PutGroup { telemetry: Some(Telemetry::On), ..assigning_at_once("edge", "*") }));
+    node.call(&put_group("edge", &PutGroup { flow: Some(Switch::On), ..assigning_at_once("edge", "*") }));
     let mut agent = Agent::new("edge");
     agent.capabilities |= REPORTS_OWN_METRICS;
     agent.connect(node.opamp_addr);

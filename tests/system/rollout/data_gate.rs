@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::data_gate::DataVerdict;
-use ampora_api_types::flow::{SHOW_FLOW, Signal, Telemetry};
+use ampora_api_types::flow::{SHOW_FLOW, Signal, Switch};
 use ampora_api_types::groups::{Part, PutGroup};
 use ampora_api_types::rollout_plans::{NewRollout, NewStage};
 use ampora_api_types::rollouts::{Gate, RESUME_ROLLOUT, Rollout, RolloutState, START_ROLLOUT};
@@ -86,7 +86,7 @@ impl Site {
         });
         let (collectors, node) = (collectors.collect(), agents[0].1.within(TIMEOUT));
         node.create_version("edge", "good: 1\n");
-        let group = PutGroup { telemetry: Some(Telemetry::On), ..assigning_at_once("edge", "*") };
+        let group = PutGroup { flow: Some(Switch::On), ..assigning_at_once("edge", "*") };
         let id = node.call(&put_group("all", &group)).rollout.unwrap();
         let mut site = Self { collectors, node, clock: Stopwatch::now(), cut_off: 0 };
         site.work_until(&id, "all agents deliver", |it| {

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 
 use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use ampora_api_types::flow::{
-    FleetFlow, FlowState, NewLogStream, SHOW_AGENT_FLOW, SHOW_FLOW, STREAM_AGENT_LOGS, Telemetry,
+    FleetFlow, FlowState, NewLogStream, SHOW_AGENT_FLOW, SHOW_FLOW, STREAM_AGENT_LOGS, Switch,
 };
 use ampora_api_types::groups::PutGroup;
 use ampora_api_types::teams::{PUT_TEAM, PutTeam};
@@ -20,12 +20,12 @@ use crate::AMPORA;
 
 const MIB: usize = 1024 * 1024;
 
-/// Creates a team, and a group with telemetry for all its agents.
+/// Creates a team, and a group with flow for all its agents.
 fn add_team(node: &Node, team: &str) {
     node.call(&PUT_TEAM.at([team]).body(&PutTeam::default()));
     node.create_version(team, "receivers: {nop: }\n");
-    let (group, telemetry) = (requests::assigning_at_once(team, "*"), Some(Telemetry::On));
-    node.call(&requests::put_group(team, &PutGroup { team: Some(team.into()), telemetry, ..group }));
+    let (group, flow) = (requests::assigning_at_once(team, "*"), Some(Switch::On));
+    node.call(&requests::put_group(team, &PutGroup { team: Some(team.into()), flow, ..group }));
 }
 
 /// Returns the value of the header `Authorization` for a new token of a team.

@@ -1,6 +1,6 @@
-//! Tests of switching telemetry on and off, and of streaming a collector's log.
+//! Tests of switching flow on and off, and of streaming a collector's log.
 
-use ampora_api_types::flow::Telemetry;
+use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::PutGroup;
 use ampora_proto::capabilities::agent::{REPORTS_OWN_LOGS, REPORTS_OWN_METRICS};
 use ampora_proto::wire::TelemetryConnectionSettings;
@@ -37,7 +37,7 @@ fn telemetry_is_offered_with_its_release_and_only_when_it_changes() {
     let stream_path = format!("{}/logs", agent.path());
     node.post(&stream_path, &json!({"seconds": 1})).expect_problem(409, "lacks_capability");
 
-    let group = node.call(&put_group("edge", &PutGroup { telemetry: Some(Telemetry::On), ..PutGroup::default() }));
+    let group = node.call(&put_group("edge", &PutGroup { flow: Some(Switch::On), ..PutGroup::default() }));
     let effect = group.effect.unwrap();
     assert!(effect.changed == 1 && effect.notes.concat().contains("port 8888 closes"), "{effect:?}");
     assert_eq!(endpoints(&mut agent, 1), [metrics.as_str(), ""]);
@@ -60,7 +60,7 @@ fn telemetry_is_offered_with_its_release_and_only_when_it_changes() {
     assert_eq!(agent.settings[2], agent.settings[0]);
     assert_ne!(agent.settings[1].hash, agent.settings[0].hash);
 
-    assert_eq!(node.post("/groups/edge/rollback", &json!({})).expect_success()["telemetry"], "off");
+    assert_eq!(node.post("/groups/edge/rollback", &json!({})).expect_success()["flow"], "off");
     assert_eq!(endpoints(&mut agent, 4), ["", ""]);
     incapable.listen();
     assert_eq!((agent.offers.len(), incapable.offers.len(), incapable.settings.len()), (1, 1, 0));
@@ -77,7 +77,7 @@ fn a_reader_in_the_files_is_filled_in_and_travels_with_each_offer_of_telemetry()
     agent.wait_for_offers(1);
     agent.apply();
     node.until_agent(agent.uid, "the confirmation", runs_desired);
-    node.call(&put_group("edge", &PutGroup { telemetry: Some(Telemetry::On), ..PutGroup::default() }));
+    node.call(&put_group("edge", &PutGroup { flow: Some(Switch::On), ..PutGroup::default() }));
     agent.wait_for_offers(2);
     let offered = agent.settings[0].own_metrics.clone().unwrap();
     let filled = format!("a: {} {}\n", offered.destination_endpoint, offered.headers.unwrap().headers[0].value);

@@ -148,7 +148,7 @@ impl AgentRecord {
 
     /// Returns what a release offers this agent. The agent cannot tell two releases apart whose offers are equal.
     pub fn offer_of(&self, release: &ReleaseRef) -> Offer {
-        Offer { hash: self.hash_of(release), telemetry: release.telemetry && self.reports_own_metrics() }
+        Offer { hash: self.hash_of(release), telemetry: release.flow && self.reports_own_metrics() }
     }
 
     /// Returns the files with this hash, together with the telemetry that the agent was offered last.

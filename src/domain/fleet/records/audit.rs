@@ -79,6 +79,9 @@ pub struct AuditSubject {
     pub comment: Option<AuditComment>,
     /// The present name of the action, if an earlier version has recorded it under another one.
     pub renamed_action: Option<Arc<str>>,
+    /// The fields of `before` and `after` that an earlier version has recorded under other names: each recorded name
+    /// with the present one.
+    pub renamed_fields: Vec<(Arc<str>, Arc<str>)>,
 }
 
 impl AuditSubject {

@@ -29,7 +29,7 @@ impl Configuration {
             && self.versions.iter().all(|version| version.created_by.ends_with(&author_suffix))
     }
 
-    /// Returns one of the versions as a release without a team, variables and telemetry.
+    /// Returns one of the versions as a release without a team, variables and flow.
     pub fn reference_to(&self, version: &Version) -> ReleaseRef {
         let Version { number, hash, synopsis, .. } = *version;
         let id = super::release_id(hash, hash, false);
@@ -41,7 +41,7 @@ impl Configuration {
             version: number,
             template: hash,
             hash,
-            telemetry: false,
+            flow: false,
             synopsis,
             recipe: None,
         }

@@ -34,7 +34,7 @@ pub struct Group {
     /// The values for later releases.
     pub variables: Variables,
     /// Whether the assigned release, and later ones, ask agents for their own metrics.
-    pub telemetry: bool,
+    pub flow: bool,
     /// The hosts by which other collectors reach the members, each as `HOST` or `HOST:PORT`.
     pub addresses: Vec<Arc<str>>,
     /// The release that an operator assigned last, even if it is blocked. With `None` the members are offered
@@ -64,7 +64,7 @@ pub struct Group {
     pub changed_by: Arc<str>,
     /// The time for which a steady source may stop, unless it is the default; see [`Self::silence_seconds`].
     pub own_silence_seconds: Option<u32>,
-    /// Whether the assigned release, and later ones, count records by service. It needs `telemetry`.
+    /// Whether the assigned release, and later ones, count records by service. It needs `flow`.
     pub volume: bool,
     /// Whether some members get taps. It belongs to no release, so that going back cannot switch it on.
     pub samples: bool,

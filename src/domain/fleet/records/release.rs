@@ -23,7 +23,7 @@ const QUOTED_BYTES_MAX: usize = 160;
 /// Values by name.
 pub type Variables = BTreeMap<Arc<str>, Arc<str>>;
 
-/// A version with its parts and the values of their variables, and with or without telemetry. Any node can render the
+/// A version with its parts and the values of their variables, and with or without flow. Any node can render the
 /// files from it; they are not stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
@@ -49,7 +49,7 @@ pub struct ReleaseRef {
     /// [`AgentRecord::hash_of`].
     pub hash: ConfigHash,
     /// Whether agents are asked for their own metrics.
-    pub telemetry: bool,
+    pub flow: bool,
     /// The synopsis of the version.
     pub synopsis: Synopsis,
     /// The parts, labels, secrets, later rules and the collector; `None` if the release has none of them.
@@ -64,9 +64,8 @@ impl Hash for ReleaseRef {
 
 /// Returns the identity of the release without a team whose stored files `template` are rendered to the files `hash`.
 /// Both hashes are keyed, so the identity does not allow guessing a value.
-pub fn release_id(template: ConfigHash, hash: ConfigHash, telemetry: bool) -> ReleaseId {
-    let digest =
-        Sha256::new().chain_update(template.0).chain_update(hash.0).chain_update([u8::from(telemetry)]).finalize();
+pub fn release_id(template: ConfigHash, hash: ConfigHash, flow: bool) -> ReleaseId {
+    let digest = Sha256::new().chain_update(template.0).chain_update(hash.0).chain_update([u8::from(flow)]).finalize();
     ReleaseId(digest.first_chunk().copied().unwrap_or_default())
 }
 
@@ -113,10 +112,10 @@ impl ReleaseRef {
         self.versions().map(|(.., template)| template).eq(other.versions().map(|(.., template)| template))
     }
 
-    /// Returns the release that has the same files, with or without telemetry.
+    /// Returns the release that has the same files, with or without flow.
     #[must_use]
-    pub fn with_telemetry(self, telemetry: bool) -> Self {
-        Self { telemetry, ..self }.identified()
+    pub fn with_flow(self, flow: bool) -> Self {
+        Self { flow, ..self }.identified()
     }
 
     /// Returns `true` if the agents of the release count their records by service.
@@ -142,11 +141,11 @@ impl ReleaseRef {
     }
 
     fn identified(self) -> Self {
-        Self { id: self.id_with(self.telemetry), ..self }
+        Self { id: self.id_with(self.flow), ..self }
     }
 
-    fn id_with(&self, telemetry: bool) -> ReleaseId {
-        let id = release_id(self.template, self.hash, telemetry);
+    fn id_with(&self, flow: bool) -> ReleaseId {
+        let id = release_id(self.template, self.hash, flow);
         self.team.as_ref().map_or(id, |team| {
             let digest = Sha256::new().chain_update(id.0).chain_update(team.as_bytes()).finalize();
             ReleaseId(digest.first_chunk().copied().unwrap_or_default())
@@ -158,9 +157,9 @@ impl ReleaseRef {
         self.team.is_none() || self.team.as_ref() == agent.team()
     }
 
-    /// Returns the release that differs from this one only in its telemetry.
+    /// Returns the release that differs from this one only in whether flow is on.
     pub fn twin(&self) -> ReleaseId {
-        self.id_with(!self.telemetry)
+        self.id_with(!self.flow)
     }
 }
 
@@ -178,7 +177,7 @@ pub struct BlockedRevisions {
 pub struct BlockedRevision {
     pub release: ReleaseRef,
     /// The release's [twin](ReleaseRef::twin), which is blocked with it. `None` if the rollout only switched
-    /// telemetry, so that the files are not to blame.
+    /// flow, so that the files are not to blame.
     pub twin: Option<ReleaseId>,
     /// The gate that stopped the release.
     pub gate: Gate,

@@ -99,8 +99,8 @@ impl Release {
             let renewed = new.secrets().filter(|(name, value)| old.uses_secret(name) && old.secret(name) != *value);
             let renewed: BTreeSet<_> = renewed.map(|(name, _)| name).collect();
             found.extend(renewed.into_iter().map(|name| format!("changed secret {name}")));
-            let switch = if new.telemetry { "switched flow on" } else { "switched flow off" };
-            found.extend((old.telemetry != new.telemetry).then(|| switch.to_owned()));
+            let switch = if new.flow { "switched flow on" } else { "switched flow off" };
+            found.extend((old.flow != new.flow).then(|| switch.to_owned()));
             let switch = if new.counts_volume() { "switched volume on" } else { "switched volume off" };
             found.extend((old.counts_volume() != new.counts_volume()).then(|| switch.to_owned()));
         }

@@ -200,8 +200,8 @@ impl Fleet {
 
 /// Adds what the file of a group defines. The values of secrets and temporary parts are left out.
 fn add_group(digest: &mut Digester, group: &Group) {
-    let Group { selector, teams, priority, pace, plan, approval, variables, telemetry, addresses, .. } = group;
-    digest.add(&(&selector.source, teams, priority, pace, plan, approval, variables, telemetry, addresses));
+    let Group { selector, teams, priority, pace, plan, approval, variables, flow, addresses, .. } = group;
+    digest.add(&(&selector.source, teams, priority, pace, plan, approval, variables, flow, addresses));
     digest.add(&(group.silence_seconds(), group.volume, group.samples));
     for release in group.assigned.iter() {
         release.collector().into_iter().for_each(|collector| digest.add(&collector.package.to_string()));

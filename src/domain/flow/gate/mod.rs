@@ -56,7 +56,7 @@ pub struct Change {
     /// The difference between the files.
     pub difference: Difference,
     /// Whether the change switches flow off.
-    pub telemetry_off: bool,
+    pub flow_off: bool,
 }
 
 /// The difference between the files of two releases, as far as it matters to the gate.
@@ -90,8 +90,8 @@ pub fn verdict(new: &[Canary], old: &[Evidence], change: &Change) -> Judgment {
     let votes: Vec<Vote> =
         new.iter().map(|canary| Vote::of(canary, change, control, &usual_shares, usual_past.as_ref())).collect();
     let gate = Gate { new, votes: &votes, control, change };
-    let ruling = if change.telemetry_off {
-        Ruling::plain(Verdict::NoTelemetry, "The change switches telemetry off, so its data cannot be judged.".into())
+    let ruling = if change.flow_off {
+        Ruling::plain(Verdict::NoTelemetry, "The change switches flow off, so its data cannot be judged.".into())
     } else {
         let objections = Signal::ALL.into_iter().filter_map(|signal| gate.on_loss(signal)).chain(gate.on_reporting());
         objections.min_by_key(Ruling::rank).unwrap_or_else(|| gate.without_objection())

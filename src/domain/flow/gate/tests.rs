@@ -152,10 +152,10 @@ fn agents_that_were_idle_or_mute_are_not_waited_for() {
 }
 
 #[test]
-fn agents_that_stop_reporting_pause_unless_telemetry_is_switched_off() {
+fn agents_that_stop_reporting_pause_unless_flow_is_switched_off() {
     let mut rollout = Rollout { new: Release { reports: false, ..Release::default() }, ..Rollout::default() };
     assert_eq!(outcome(&rollout), (Verdict::Losing, false));
-    rollout.change.telemetry_off = true;
+    rollout.change.flow_off = true;
     assert_eq!(outcome(&rollout), (Verdict::NoTelemetry, false));
 }
 

@@ -60,8 +60,8 @@ type Variant = (PartSet, bool);
 impl DataSample {
     /// Returns an empty sample; `None` if the data gate has no part in the rollout.
     pub(crate) fn of(rollout: &Arc<Rollout>) -> Option<Self> {
-        let has_telemetry = rollout.to.telemetry || rollout.from.as_ref().is_some_and(|from| from.telemetry);
-        (rollout.is_active() && (has_telemetry || rollout.gates().requires_data)).then(|| Self {
+        let has_flow = rollout.to.flow || rollout.from.as_ref().is_some_and(|from| from.flow);
+        (rollout.is_active() && (has_flow || rollout.gates().requires_data)).then(|| Self {
             rollout: Arc::clone(rollout),
             subject: (rollout.id, None),
             doubted_since: rollout.progress.data.as_ref().and_then(|stored| stored.doubted_since),
@@ -103,7 +103,7 @@ impl DataSample {
     ) {
         let rollout = &self.rollout;
         self.has_working_agent |= attempt.is_some() && standing == Standing::Works;
-        if is_guest || !rollout.to.telemetry || !agent.sent_telemetry() {
+        if is_guest || !rollout.to.flow || !agent.sent_telemetry() {
             return;
         }
         // Stages take agents by the high bits of their placement, and the sample should span all stages.
@@ -169,12 +169,12 @@ impl DataSample {
         });
         let new: Vec<_> = new.collect();
         let old: Vec<_> = self.old.values().map(|(uid, _)| take(uid)).collect();
-        let telemetry_off = !rollout.to.telemetry && rollout.from.as_ref().is_some_and(|from| from.telemetry);
+        let flow_off = !rollout.to.flow && rollout.from.as_ref().is_some_and(|from| from.flow);
         // A group rollback returns to the filters that the group had before, however much they drop.
         let expected_drop = if rollout.is_group_rollback { PerSignal::from_fn(|_| 100) } else { rollout.expected_drop };
-        let change = Change { expected_drop, difference, telemetry_off };
+        let change = Change { expected_drop, difference, flow_off };
         let mut judgment = self.gravest_verdict(&new, &old, &change);
-        if new.is_empty() && !telemetry_off {
+        if new.is_empty() && !flow_off {
             let text = "The data cannot be judged: no agent on the new revision is asked for its own metrics, or only \
                         guests are.";
             judgment = Judgment { verdict: Verdict::NoTelemetry, text: text.to_owned(), ..judgment };
@@ -233,8 +233,8 @@ impl DataSample {
             return judgment;
         };
         let is_blamed = matches!(judgment.verdict, Verdict::Suspect | Verdict::Losing) && judgment.loss.is_some();
-        if is_blamed && !from.telemetry && judgment.old.reporting == 0 {
-            let text = "The change only switches telemetry on. The agents seem to lose data, but they reported nothing \
+        if is_blamed && !from.flow && judgment.old.reporting == 0 {
+            let text = "The change only switches flow on. The agents seem to lose data, but they reported nothing \
                         before, so the change is not blamed.";
             let (verdict, text) = (Verdict::NoTelemetry, text.to_owned());
             return Judgment { verdict, text, may_roll_back: false, loss: None, ..judgment };

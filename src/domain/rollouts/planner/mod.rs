@@ -233,7 +233,7 @@ impl<'a> Planner<'a> {
         let Rollout { from, to, .. } = self.rollout;
         self.census.coverage.is_empty()
             && self.census.unchanged[Works] > 0
-            && from.as_ref().is_none_or(|it| (it.hash, it.telemetry) == (to.hash, to.telemetry))
+            && from.as_ref().is_none_or(|it| (it.hash, it.flow) == (to.hash, to.flow))
     }
 
     fn open_stage(&self) -> Next {

@@ -148,7 +148,7 @@ pub(super) struct Agent {
     /// Whether its collector has a stuck queue in memory.
     pub(super) is_stuck: bool,
     pub(super) session: Option<Session>,
-    /// Set if it reports its own metrics. Every release that it is offered then has telemetry.
+    /// Set if it reports its own metrics. Every release that it is offered then has flow.
     pub(super) collector: Option<Collector>,
     /// Whether its last offer asked for its own metrics.
     pub(super) has_telemetry: bool,
@@ -387,7 +387,7 @@ impl Agent {
         let mut described = AgentRecord { description: Arc::clone(&self.description), ..record.clone() };
         fleet.note_own_move(record, &mut described);
         let Desired { version, basis, reason, .. } = fleet.desired(&described);
-        let (hash, telemetry) = version.map(|it| (it.hash, it.telemetry && self.collector.is_some()))?;
+        let (hash, telemetry) = version.map(|it| (it.hash, it.flow && self.collector.is_some()))?;
         if std::mem::replace(&mut self.has_telemetry, telemetry) != telemetry {
             return Some(Files::of(hash));
         }

@@ -9,7 +9,7 @@ use super::gates::{enroll, with_tokens};
 use super::traffic::Pattern;
 use super::*;
 
-/// Returns a world whose group `prod` has run version 1 with telemetry for ten minutes.
+/// Returns a world whose group `prod` has run version 1 with flow for ten minutes.
 fn reporting(canaries: usize, others: usize) -> World {
     reporting_with(Pipeline::Otlp, canaries, others)
 }
@@ -23,7 +23,7 @@ pub(super) fn reporting_with(pipeline: Pipeline, canaries: usize, others: usize)
 }
 
 fn with_a_past(mut world: World) -> World {
-    world.settle(put("prod").selector("env=prod").telemetry().version(1));
+    world.settle(put("prod").selector("env=prod").flow().version(1));
     world.run(600);
     world
 }
@@ -198,7 +198,7 @@ fn an_idle_canary_does_not_let_a_loss_reach_the_whole_group() {
 }
 
 #[test]
-fn a_group_without_telemetry_has_no_verdict_unless_its_plan_requires_data() {
+fn a_group_without_flow_has_no_verdict_unless_its_plan_requires_data() {
     let mut world = prod(2, 2);
     assert_eq!(status(&world).2, None);
     let gates = Gates { requires_data: true, ..Gates::default() };
@@ -262,23 +262,23 @@ fn a_declared_drop_becomes_the_past_as_soon_as_it_has_settled_and_a_rollback_may
 }
 
 #[test]
-fn switching_telemetry_off_does_not_release_the_files_that_the_gate_has_stopped() {
+fn switching_flow_off_does_not_release_the_files_that_the_gate_has_stopped() {
     let mut world = rolling(Some(Leak::DrySource), canaries_first(0));
     until_stopped(&mut world);
-    let off = Edit::PutGroup(PutGroup { telemetry: Some(false), ..put("prod").0 });
+    let off = Edit::PutGroup(PutGroup { flow: Some(false), ..put("prod").0 });
     assert_eq!(world.try_edit(off.clone()).err(), Some(Rejection::BlindsDataGate(world.rollout("prod").id)));
     world.steer("prod", RolloutCommand::RollBack).unwrap();
     world.edit(off);
 }
 
 #[test]
-fn switching_telemetry_on_is_not_blamed_for_the_loss_that_it_reveals() {
+fn switching_flow_on_is_not_blamed_for_the_loss_that_it_reveals() {
     let mut world = World::new();
     world.has_collectors = true;
     world.join(4, Kind::Supervisor, "env=prod");
     world.settle(put("prod").selector("env=prod").version(1));
     world.traffic.outage = Some(Outage::Rejecting);
-    world.edit(put("prod").telemetry().start(plan([percent(50, 400), percent(100, 0)])));
+    world.edit(put("prod").flow().start(plan([percent(50, 400), percent(100, 0)])));
     world.finish();
     assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::NoTelemetry)));
 }
@@ -288,7 +288,7 @@ fn agents_that_are_moved_into_a_group_cannot_block_its_settled_release() {
     let mut world = reporting(2, 2);
     world.traffic.edits.insert(2, Leak::Filter);
     world.join(2, Kind::Supervisor, "env=test");
-    world.settle(put("test").selector("env=test").telemetry().version(2));
+    world.settle(put("test").selector("env=test").flow().version(2));
     world.edit(put("test").selector("*").priority(1).standing_plan(canaries_first(0)));
     world.run(600);
     assert_eq!((world.rollout("test").gate, world.fleet.blocked_revisions("test").len()), (Some(Gate::Data), 0));

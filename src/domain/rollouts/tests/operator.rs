@@ -45,8 +45,8 @@ impl Put {
         Self(PutGroup { assign: Assign::Nothing, ..self.0 })
     }
 
-    pub(super) fn telemetry(self) -> Self {
-        Self(PutGroup { telemetry: Some(true), ..self.0 })
+    pub(super) fn flow(self) -> Self {
+        Self(PutGroup { flow: Some(true), ..self.0 })
     }
 
     /// Sets the variable `gateway`, which the odd versions use.

@@ -77,7 +77,7 @@ fn warmed_up((platform, _, lifetime): (Platform, &str, u32), seed: u64) -> World
     world.traffic.pattern = Pattern::Steady;
     world.churn.platform = platform;
     let group = put("prod").selector("env=prod").version(1).pace(Pace::AllAtOnce);
-    world.edit(if is_bridge { group } else { group.telemetry() });
+    world.edit(if is_bridge { group } else { group.flow() });
     // Agents start at different seconds, so they poll and export at different seconds.
     for number in 0..size {
         world.boot(None, platform.kind());

@@ -22,7 +22,7 @@ fn teams_in(mut world: World, sizes: &[usize]) -> World {
         world.commit(CreateEnrollmentToken { token: token(number, &name, &[(TEAM_LABEL, &name)]) }).check().unwrap();
         enroll(&mut world, *size, &name);
     }
-    let group = if world.has_collectors { put("prod").telemetry() } else { put("prod") };
+    let group = if world.has_collectors { put("prod").flow() } else { put("prod") };
     world.settle(admitting(group.selector("env=prod").version(1)));
     world.run(600);
     world

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 use ampora_api_types::change_requests::Approval;
 use ampora_api_types::client::Reply;
-use ampora_api_types::flow::Telemetry;
+use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{BlockedRevision, Group, GroupList, GroupVersion, LIST_GROUPS, SHOW_GROUP};
 use ampora_api_types::rollouts::RolloutPlan;
 use clap::Subcommand;
@@ -149,7 +149,7 @@ fn list_text(list: &GroupList, options: &RenderOptions) -> String {
         .column("CONFIG", configuration_text);
     with_progress(table)
         .wide("PLAN", |group| if group.plan.is_some() { cell(RolloutPlan::Staged) } else { cell(&group.pace) })
-        .wide("FLOW", |group| group.telemetry)
+        .wide("FLOW", |group| group.flow)
         .wide("CHANGED", |group| age(&group.changed_at, options.now))
         .wide("BY", |group| &group.changed_by)
         .render("no groups: create one with `ampora groups put dev --selector env=dev --config CONFIGURATION`")
@@ -196,10 +196,10 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     lines.extend(super::sources::line(group.source.as_ref()));
     lines.extend(group.plan.as_ref().map_or_else(|| vec![("plan", cell(&group.pace))], plan::lines));
     lines.extend((group.approval != Approval::None).then(|| ("approval", cell(&group.approval))));
-    lines.push(("flow", cell(group.telemetry)));
+    lines.push(("flow", cell(group.flow)));
     let switches = [("volume", group.volume), ("samples", group.samples)];
     lines.extend(
-        switches.into_iter().filter(|(_, switch)| *switch == Telemetry::On).map(|(name, switch)| (name, cell(switch))),
+        switches.into_iter().filter(|(_, switch)| *switch == Switch::On).map(|(name, switch)| (name, cell(switch))),
     );
     lines.push((
         "silence",

@@ -51,7 +51,7 @@ pub(super) fn other_nodes(node: &LocalNode, fleet: &Fleet) -> Vec<NodeId> {
     fleet.nodes().filter(|other| other.live && other.id != node.id).map(|other| other.id).collect()
 }
 
-/// Exchanges digests until `stop` is cancelled. A cluster without telemetry and refusals exchanges none.
+/// Exchanges digests until `stop` is cancelled. A cluster without flow and refusals exchanges none.
 pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
     let mut was_in_use = false;
     loop {
@@ -70,28 +70,26 @@ async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
     let own = Some(flow.node.id);
     flow.logs.retain(|uid| fleet.log_stream(uid, fleet_time).is_some() && intake::owner(&fleet, uid) == own);
     flow.samples.sweep(&flow.node, &fleet);
-    // Agents go on reporting while a rollout switches telemetry off, and some report without being asked.
-    let has_telemetry = !flow.cluster_flow().statuses.is_empty()
-        || fleet
-            .groups(None)
-            .any(|group| group.telemetry || group.settled.as_ref().is_some_and(|settled| settled.telemetry));
+    // Agents go on reporting while a rollout switches flow off, and some report without being asked.
+    let has_flow = !flow.cluster_flow().statuses.is_empty()
+        || fleet.groups(None).any(|group| group.flow || group.settled.as_ref().is_some_and(|settled| settled.flow));
     let summing = {
         let flow = Arc::clone(flow);
         let fleet = fleet.clone();
         heavy(move || {
             flow.volume.sweep(&fleet, flow.node.clock.wall_time());
-            let (digest, mut observations) = tracks::sweep(&flow, &fleet, has_telemetry);
+            let (digest, mut observations) = tracks::sweep(&flow, &fleet, has_flow);
             observations.refusals = flow.node.refusals.current(flow.node.clock.wall_time());
             let digest = Arc::new(digest);
             let observations = Arc::new(observations);
             flow.observations.insert(flow.node.id, Arc::clone(&observations), flow.node.clock.boot_time());
             flow.digests.insert(flow.node.id, Arc::clone(&digest), flow.node.clock.boot_time());
-            publish(&flow, &fleet, has_telemetry);
+            publish(&flow, &fleet, has_flow);
             (digest, observations)
         })
     };
     let Ok((digest, observations)) = summing.await else { return was_in_use };
-    let is_in_use = has_telemetry || !digest.statuses.is_empty() || !observations.refusals.is_empty();
+    let is_in_use = has_flow || !digest.statuses.is_empty() || !observations.refusals.is_empty();
     if is_in_use || was_in_use {
         let all = [Message::Observations(observations), Message::Digest(digest)];
         let nodes = other_nodes(&flow.node, &fleet);
@@ -102,7 +100,7 @@ async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
 }
 
 /// Merges the digests into a new cluster flow, and records its rates in the archive.
-fn publish(flow: &Flow, fleet: &Fleet, has_telemetry: bool) {
+fn publish(flow: &Flow, fleet: &Fleet, has_flow: bool) {
     let old = flow.cluster_flow();
     let digests = flow.digests.current(fleet, flow.node.clock.boot_time());
     let mut figures = Figures::default();
@@ -110,11 +108,11 @@ fn publish(flow: &Flow, fleet: &Fleet, has_telemetry: bool) {
     digests.values().for_each(|digest| figures.merge(&digest.figures.within(fleet)));
     let statuses = digests.values().flat_map(|digest| digest.statuses.iter().copied()).collect();
     let mut missing = other_nodes(&flow.node, fleet);
-    missing.retain(|node| has_telemetry && !digests.contains_key(node));
+    missing.retain(|node| has_flow && !digests.contains_key(node));
     let seen = flow.observations.current(fleet, flow.node.clock.boot_time());
     let mut observations = Observations::default();
     seen.values().for_each(|part| observations.merge(part));
-    let is_complete = !has_telemetry || other_nodes(&flow.node, fleet).iter().all(|node| seen.contains_key(node));
+    let is_complete = !has_flow || other_nodes(&flow.node, fleet).iter().all(|node| seen.contains_key(node));
     let observations = is_complete.then_some(observations);
     let tiers = Tiers::of(fleet);
     let traffic = figures.traffic(&tiers, None);

@@ -255,7 +255,7 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
         };
         let group = fleet.group_of(record);
         // The first export can overtake the log entry that records the offer.
-        if record.reports_own_metrics() && !record.sent_telemetry() && !group.is_some_and(|group| group.telemetry) {
+        if record.reports_own_metrics() && !record.sent_telemetry() && !group.is_some_and(|group| group.flow) {
             count_exports(ExportOutcome::Unwanted, 1);
             continue;
         }
@@ -304,14 +304,14 @@ fn count_items(group: &Arc<str>, counts: &PerSignal<Counts>) {
 
 /// Begins the tracks of new agents, drops those of agents that have gone, and sums up the rest. Takes some microseconds
 /// for each agent.
-pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest, Observations) {
+pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_flow: bool) -> (Digest, Observations) {
     let tracks = &flow.tracks;
     let now = flow.node.clock.wall_time();
     let is_due = |uid: &InstanceUid| {
         tracks.read(*uid, |_| ()).is_none()
             && owned(&flow.node, fleet, *uid).is_some_and(|record| record.sent_telemetry())
     };
-    if has_telemetry {
+    if has_flow {
         flow.sessions.registry.uids().into_iter().filter(is_due).for_each(|uid| tracks.update(uid, now, |_| ()));
     }
     let mut digest = Digest::default();

@@ -315,7 +315,7 @@ mod tests {
             version: 1,
             template: hash,
             hash,
-            telemetry: false,
+            flow: false,
             synopsis: Synopsis::default(),
             recipe: Some(Arc::new(Recipe { key: fleet.meta().hash_key, base, parts: Vec::new() })),
         };

@@ -32,7 +32,7 @@ pub(crate) fn desired(
     state: &ConnectionState,
     release: Option<&ReleaseRef>,
 ) -> Option<OwnTelemetry> {
-    let is_on = release.map_or_else(|| state.session.offered_telemetry().is_some(), |release| release.telemetry);
+    let is_on = release.map_or_else(|| state.session.offered_telemetry().is_some(), |release| release.flow);
     is_on.then(|| {
         // Few agents have a stream, so only those need the current time.
         let stream = fleet.log_stream(uid, fleet.meta().fleet_time);

@@ -8,7 +8,7 @@ use ampora_fleet::records::Group;
 use ampora_proto::config::Files;
 
 use crate::approval::approval_name;
-use crate::groups::{pace_name, telemetry_name};
+use crate::groups::{pace_name, switch_name};
 
 /// Describes the creation or update of an object. `resource_version` is its current one, or 0 for a new object.
 pub fn planned_put(kind: PlannedKind, name: &Arc<str>, resource_version: u64) -> PlannedChange {
@@ -98,9 +98,9 @@ fn optional_settings(group: Option<&Group>) -> [(&'static str, String); 8] {
     [
         ("approval", approval_name(group.map(|group| group.approval).unwrap_or_default()).to_string()),
         ("collector", crate::collectors::text(group.and_then(Group::collector))),
-        ("telemetry", telemetry_name(group.is_some_and(|group| group.telemetry)).to_string()),
-        ("volume", telemetry_name(group.is_some_and(|group| group.volume)).to_string()),
-        ("samples", telemetry_name(group.is_some_and(|group| group.samples)).to_string()),
+        ("flow", switch_name(group.is_some_and(|group| group.flow)).to_string()),
+        ("volume", switch_name(group.is_some_and(|group| group.volume)).to_string()),
+        ("samples", switch_name(group.is_some_and(|group| group.samples)).to_string()),
         ("silence_seconds", group.map_or(Group::SILENCE_SECONDS, Group::silence_seconds).to_string()),
         ("addresses", list(group.map(|group| &*group.addresses))),
         ("teams", list(group.map(|group| &*group.teams))),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_api_types::apply::{PlannedKind, SkippedGroup};
-use ampora_api_types::flow::Telemetry;
+use ampora_api_types::flow::Switch;
 use ampora_api_types::groups as rest;
 use ampora_fleet::proposal::{Assign, Claim, Declaration, Edit, ExpectedResourceVersion, PutGroup};
 use ampora_fleet::records::{Group, ObjectKind, Pace, ReleaseRef, RolloutState};
@@ -51,7 +51,7 @@ impl Planner<'_> {
             let safeguards =
                 Safeguards { max_affected: form.max_affected, on_missing: OnMissing::of(form.allow_missing) };
             let parts = declared_parts(form.parts.take().unwrap_or_default()).map_err(locate())?;
-            let has_volume = form.volume == Some(Telemetry::On);
+            let has_volume = form.volume == Some(Switch::On);
             let collector = form
                 .collector
                 .take()
@@ -178,7 +178,7 @@ impl Planner<'_> {
                 Some(old) => PutGroup {
                     assign: Assign::Keep,
                     variables: Some(old.variables.clone()),
-                    telemetry: Some(old.telemetry),
+                    flow: Some(old.flow),
                     collector: None,
                     ..put.clone()
                 },
@@ -258,7 +258,7 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
     put.plan.get_or_insert(None);
     put.approval.get_or_insert_default();
     put.variables.get_or_insert_default();
-    put.telemetry.get_or_insert(false);
+    put.flow.get_or_insert(false);
     put.volume.get_or_insert(false);
     put.samples.get_or_insert(false);
     put.silence_seconds.get_or_insert(Group::SILENCE_SECONDS);
@@ -279,7 +279,7 @@ fn is_unchanged(group: &Group, put: &PutGroup, release: Option<&ReleaseRef>) -> 
         && put.plan.as_ref() == Some(&group.plan)
         && put.approval == Some(group.approval)
         && put.variables.as_ref().is_none_or(|values| *values == group.variables)
-        && put.telemetry == Some(group.telemetry)
+        && put.flow == Some(group.flow)
         && put.volume == Some(group.volume)
         && put.samples == Some(group.samples)
         && put.silence_seconds == Some(group.silence_seconds())
@@ -308,7 +308,7 @@ fn withheld(fleet: &Fleet, group: &Group, release: &ReleaseRef) -> Option<String
     ))
 }
 
-/// Returns `true` if a release was withdrawn from a group. A switch of telemetry does not bring withdrawn files back.
+/// Returns `true` if a release was withdrawn from a group. A switch of flow does not bring withdrawn files back.
 fn has_withdrawn(group: &Group, release: &ReleaseRef) -> bool {
     let has_other_files = group.assigned.as_ref().is_none_or(|assigned| assigned.hash != release.hash);
     group.withdrawn.is_some_and(|id| id == release.id || has_other_files && id == release.twin())

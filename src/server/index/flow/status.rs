@@ -119,7 +119,7 @@ impl FlowStatuses {
             && !record.reports_own_metrics()
         {
             unasked
-        } else if !record.sent_telemetry() && !desired.is_some_and(|release| release.telemetry) {
+        } else if !record.sent_telemetry() && !desired.is_some_and(|release| release.flow) {
             FlowStatus::Off
         } else if !record.reports_own_metrics() {
             FlowStatus::Silent(SilenceCause::NoCapability)

@@ -131,7 +131,7 @@ impl Watches {
             watch.observe(WatchedSource::Agents, agents, now, allowed_ms);
 
             let unrequested = survey.unrequested_metrics.get(&*group.name).copied().unwrap_or_default();
-            if !group.telemetry && unrequested != UnrequestedMetrics::Sent {
+            if !group.flow && unrequested != UnrequestedMetrics::Sent {
                 // After a move, an agent that sends unasked has no flow until its next export. The watches of its sources
                 // stay, so that they keep the pauses which they have learned.
                 let keeps_data = unrequested == UnrequestedMetrics::Possible;

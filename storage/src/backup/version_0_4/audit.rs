@@ -10,6 +10,9 @@ use serde_json::Value;
 use super::layouts::Input;
 use crate::codec::CodecError;
 
+/// The old and the present names of fields in the state of a group.
+const RENAMED_GROUP_FIELDS: [(&str, &str); 2] = [("revision", "resource_version"), ("telemetry", "flow")];
+
 pub(super) fn record(input: &mut Input<'_>) -> Result<AuditRecord, CodecError> {
     let mut record = AuditRecord {
         seq: input.read()?,
@@ -36,7 +39,7 @@ fn state_after(record: &AuditRecord) -> Value {
     serde_json::from_str(&record.after).unwrap_or_default()
 }
 
-fn subject_of(record: &AuditRecord) -> AuditSubject {
+pub(super) fn subject_of(record: &AuditRecord) -> AuditSubject {
     let after = state_after(record);
     let target = &*record.target;
     let (resource, _) = record.action.split_once('.').unwrap_or_default();
@@ -57,8 +60,19 @@ fn subject_of(record: &AuditRecord) -> AuditSubject {
         change_request: if resource == "change_request" { target.parse().ok().map(ChangeRequestId) } else { None },
         version: if resource == "version" { version_name(target) } else { None },
         renamed_action: renamed_action(&record.action).map(|action| action.as_str().into()),
+        renamed_fields: renamed_fields(record),
         ..AuditSubject::default()
     }
+}
+
+/// Returns the fields of a record's states that have other names now.
+fn renamed_fields(record: &AuditRecord) -> Vec<(Arc<str>, Arc<str>)> {
+    let is_group =
+        |text: &str| serde_json::from_str::<Value>(text).is_ok_and(|state| state.get("assignment").is_some());
+    if !is_group(&record.before) && !is_group(&record.after) {
+        return Vec::new();
+    }
+    RENAMED_GROUP_FIELDS.into_iter().map(|(old, present)| (Arc::from(old), Arc::from(present))).collect()
 }
 
 /// Returns the action that had this name, if it has another one now.

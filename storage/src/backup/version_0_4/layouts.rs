@@ -259,7 +259,7 @@ fn group(input: &mut Input<'_>) -> Result<Group, CodecError> {
         plan,
         approval,
         variables,
-        telemetry: flag.value,
+        flow: flag.value,
         addresses: input.read()?,
         assigned: input.read()?,
         temporary: input.read()?,

@@ -90,3 +90,13 @@ fn a_notification_keeps_wanting_a_renamed_kind() {
     let kinds: Vec<&str> = notification.settings.kinds.iter().map(|pattern| &**pattern).collect();
     assert_eq!(kinds, ["change_request.skip_approval", "change_request.*"]);
 }
+
+#[test]
+fn the_subject_of_a_changed_group_has_the_present_names_of_its_fields() {
+    let Row::Audit(record) = sample("audit_records.0") else { panic!() };
+    assert!(record.subject.renamed_fields.is_empty());
+    let after = r#"{"assignment":null,"revision":7,"telemetry":true}"#;
+    let subject = audit::subject_of(&AuditRecord { after: after.into(), ..Arc::unwrap_or_clone(record) });
+    let renamed: Vec<(&str, &str)> = subject.renamed_fields.iter().map(|(old, present)| (&**old, &**present)).collect();
+    assert_eq!(renamed, [("revision", "resource_version"), ("telemetry", "flow")]);
+}

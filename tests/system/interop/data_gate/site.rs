@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use ampora_api_types::agents::{Agent, AgentState};
-use ampora_api_types::flow::{FlowState, SHOW_AGENT_FLOW, Telemetry};
+use ampora_api_types::flow::{FlowState, SHOW_AGENT_FLOW, Switch};
 use ampora_api_types::groups::PutGroup;
 use ampora_test_kit::requests::{assigning_at_once, put_group};
 use ampora_test_kit::{Cluster, Node, Process, Program, TIMEOUT, free_port, is_healthy, proxy, runs};
@@ -103,10 +103,10 @@ impl Site {
         &self.cluster[self.cluster.other_node(0)]
     }
 
-    /// Gives all collectors a new version at once, with telemetry. Returns its hash.
+    /// Gives all collectors a new version at once, with flow. Returns its hash.
     pub(crate) fn deploy(&self, yaml: &str) -> String {
         let (_, hash) = self.node().create_version("edge", yaml);
-        let group = PutGroup { telemetry: Some(Telemetry::On), ..assigning_at_once("edge", "*") };
+        let group = PutGroup { flow: Some(Switch::On), ..assigning_at_once("edge", "*") };
         self.node().call(&put_group(GROUP, &group));
         hash
     }

@@ -24,7 +24,7 @@ impl From<&Group> for Json {
             ("priority", Self::from(group.priority)),
             ("resource_version", Self::from(group.resource_version)),
             ("selector", Self::from(&group.selector.source)),
-            ("telemetry", Self::from(group.telemetry)),
+            ("flow", Self::from(group.flow)),
         ]);
         let approval = match group.approval {
             Approval::None => None,

@@ -69,8 +69,8 @@ impl Fleet {
         group.plan = put.plan.clone().unwrap_or(group.plan);
         group.approval = put.approval.unwrap_or(group.approval);
         group.variables = put.variables.clone().unwrap_or(group.variables);
-        group.telemetry = put.telemetry.unwrap_or(group.telemetry);
-        group.volume = put.volume.unwrap_or(group.volume) && group.telemetry;
+        group.flow = put.flow.unwrap_or(group.flow);
+        group.volume = put.volume.unwrap_or(group.volume) && group.flow;
         group.samples = put.samples.unwrap_or(group.samples);
         group.addresses = put.addresses.clone().unwrap_or(group.addresses);
         if let Some(seconds) = put.silence_seconds {
@@ -78,7 +78,7 @@ impl Fleet {
             group.own_silence_seconds = (seconds != Group::SILENCE_SECONDS).then_some(seconds);
         }
         intent.has_new_plan = stored.as_ref().is_some_and(|old| (old.pace, &old.plan) != (group.pace, &group.plan));
-        let switches = (group.telemetry, group.volume);
+        let switches = (group.flow, group.volume);
         let collector = put.collector.clone();
         let differs = |release: &ReleaseRef| {
             switches_of(release) != switches
@@ -120,12 +120,12 @@ impl Fleet {
         cx: &mut Context<'_>,
         group: &Group,
         assign: &Assign,
-        (telemetry, volume): Switches,
+        (flow, volume): Switches,
         collector: Option<Option<Arc<Collector>>>,
     ) -> Result<Option<ReleaseRef>, Rejection> {
         let (reference, variables) = match assign {
             Assign::Nothing => return Ok(None),
-            // If the assigned release is blocked, a switch of telemetry applies to the one that agents run.
+            // If the assigned release is blocked, a switch of flow applies to the one that agents run.
             Assign::Keep => {
                 let kept = self.target_release(group).or(group.assigned.as_ref());
                 let Some((kept, stored)) = kept.and_then(|kept| Some((kept, self.releases.get(&kept.id)?))) else {
@@ -148,7 +148,7 @@ impl Fleet {
                 }
             }
         };
-        let reference = reference.in_team(group.team.clone()).with_telemetry(telemetry);
+        let reference = reference.in_team(group.team.clone()).with_flow(flow);
         let inherited =
             if matches!(assign, Assign::Version { .. }) { group.collector() } else { reference.collector() };
         let collector = collector.unwrap_or_else(|| inherited.cloned());
@@ -190,7 +190,7 @@ impl Fleet {
             let earlier = self.earlier_release(&group, to);
             let (switches, collector) =
                 earlier.map(|release| (switches_of(release), release.collector().cloned())).unzip();
-            self.store_release(cx, &group, to, switches.unwrap_or((group.telemetry, group.volume)), collector)
+            self.store_release(cx, &group, to, switches.unwrap_or((group.flow, group.volume)), collector)
         });
         let named = named.map(|stored| stored?.ok_or_else(nothing_to_roll_back)).transpose()?;
         let leads_to =
@@ -249,7 +249,7 @@ impl Fleet {
         // After several steps back, the files of `apply` still declare the release that was withdrawn first.
         let first = group.withdrawn.filter(|first| target.as_ref().is_none_or(|target| target.id != *first));
         group.withdrawn = first.or(group.assigned.as_ref().map(|assigned| assigned.id));
-        (group.telemetry, group.volume) = target.as_ref().map_or((group.telemetry, group.volume), switches_of);
+        (group.flow, group.volume) = target.as_ref().map_or((group.flow, group.volume), switches_of);
         assign(group, target);
         group.previous = None;
     }
@@ -329,7 +329,7 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
         plan: None,
         approval: Approval::None,
         variables: Variables::new(),
-        telemetry: renamed.is_some_and(|old| old.telemetry),
+        flow: renamed.is_some_and(|old| old.flow),
         addresses: Vec::new(),
         assigned: renamed.and_then(|old| old.assigned.clone()),
         temporary: renamed.map(|old| old.temporary.clone()).unwrap_or_default(),
@@ -349,7 +349,7 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
 }
 
 fn switches_of(release: &ReleaseRef) -> Switches {
-    (release.telemetry, release.counts_volume())
+    (release.flow, release.counts_volume())
 }
 
 /// Sets the assigned release. A group without one has no settled release either.

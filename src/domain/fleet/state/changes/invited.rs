@@ -104,7 +104,7 @@ fn starts_rollout(edit: &Edit) -> bool {
                 plan: None,
                 approval: None,
                 variables: None,
-                telemetry: None,
+                flow: None,
                 volume: None,
                 samples: None,
                 silence_seconds: None,

@@ -101,7 +101,7 @@ impl Fleet {
             self.put_release(cx, withdrawn)?;
         }
 
-        group.telemetry = kept.telemetry;
+        group.flow = kept.flow;
         group.volume = kept.counts_volume();
         assign(&mut group, Some(renewed.reference.clone()));
         self.put_release(cx, renewed)?;

@@ -157,8 +157,8 @@ pub struct PutGroup {
     pub variables: Option<Variables>,
     /// Whether agents are asked for their own metrics; not in a new group. A switch changes the assigned release, even
     /// with [`Assign::Keep`].
-    pub telemetry: Option<bool>,
-    /// See [`crate::records::Group::volume`]. A switch changes the assigned release, like one of telemetry.
+    pub flow: Option<bool>,
+    /// See [`crate::records::Group::volume`]. A switch changes the assigned release, like one of flow.
     pub volume: Option<bool>,
     /// See [`crate::records::Group::samples`]. The proposer checks that only an administrator switches it on.
     pub samples: Option<bool>,

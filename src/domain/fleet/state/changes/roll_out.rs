@@ -291,11 +291,11 @@ impl Fleet {
     }
 }
 
-/// Returns `true` if a new rollout would deliver the files that the data gate has stopped, only without telemetry.
+/// Returns `true` if a new rollout would deliver the files that the data gate has stopped, only without flow.
 fn bypasses_data_gate(situation: &Situation<'_>, open: &Rollout, new: &Rollout) -> bool {
     let has_new_files = new.from.as_ref().is_none_or(|from| from.hash != new.to.hash);
     let is_stopped = open.is_under_way() && open.gate == Some(Gate::Data) && !situation.leaves_plan_of(open);
-    is_stopped && has_new_files && !new.to.telemetry && open.to.twin() == new.to.id
+    is_stopped && has_new_files && !new.to.flow && open.to.twin() == new.to.id
 }
 
 /// Lets a new rollout continue the open one, which has the same release.

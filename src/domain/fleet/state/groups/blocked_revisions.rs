@@ -17,7 +17,7 @@ impl Fleet {
         self.blocked_revisions.get(group).map_or(&[], |row| &row.releases)
     }
 
-    /// Returns the record of a blocked release. It may be that of the same files with the other telemetry.
+    /// Returns the record of a blocked release. It may be that of the same files with flow switched the other way.
     pub fn blocked_revision(&self, group: &str, release: ReleaseId) -> Option<&BlockedRevision> {
         self.blocked_revisions(group)
             .iter()

@@ -7,6 +7,7 @@ mod atomicity;
 mod attempts;
 mod audited_groups;
 mod blocked_revisions;
+mod flow;
 mod invited;
 mod moves;
 mod parts;
@@ -16,7 +17,6 @@ mod restore;
 mod rollback;
 mod steps;
 mod teams;
-mod telemetry;
 mod variables;
 
 use super::*;

@@ -8,7 +8,7 @@ use ampora_api_types::flow::{
     self as rest, DestinationFlow, FleetFlow, FlowAgents, FlowEdge, FlowPoint, FlowSeries, FlowState, FullestQueue,
     GroupFlow, SilenceCause, SilentAgents, VersionMarker,
 };
-use ampora_changes::groups::telemetry_name;
+use ampora_changes::groups::switch_name;
 use ampora_fleet::records::Role;
 use ampora_fleet::state::Fleet;
 use ampora_flow::{PerSignal, Rates, Signal, Sum};
@@ -122,13 +122,13 @@ impl Overview {
             let sums = self.traffic.groups.get(name).copied().unwrap_or_default();
             let agents = self.agent_counts.groups.get(name).copied().unwrap_or_default();
             // A team does not see the group without a team that its agents are in.
-            let has_telemetry = fleet.group(name).map_or(agents.off < agents.total, |group| group.telemetry);
+            let has_flow = fleet.group(name).map_or(agents.off < agents.total, |group| group.flow);
             let signals = values::signal_rates(&sums.rates(), |signal| queue_share(&sums[signal]));
             let edges =
                 self.traffic.edges.range((Arc::clone(name), "".into())..).take_while(|((from, _), _)| from == name);
             GroupFlow {
                 name: Arc::clone(name),
-                telemetry: telemetry_name(has_telemetry),
+                flow: switch_name(has_flow),
                 tier: depths.get(name).copied().unwrap_or(0),
                 agents,
                 signals: values::with_unconfirmed(signals, edges.flat_map(|(_, sums)| unconfirmed(sums))),
@@ -235,12 +235,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_agents_of_a_hidden_group_tell_whether_it_has_telemetry() {
+    fn the_agents_of_a_hidden_group_tell_whether_it_has_flow() {
         let mut overview = Overview::default();
         overview.agent_counts.add(Some(&"a".into()), FlowStatus::Losing, 1);
         overview.agent_counts.add(Some(&"b".into()), FlowStatus::Off, 1);
         let groups = overview.groups(&Fleet::default(), &Tiers::default());
-        let shown: Vec<_> = groups.into_iter().map(|group| group.telemetry).collect();
-        assert_eq!(shown, [true, false].map(telemetry_name));
+        let shown: Vec<_> = groups.into_iter().map(|group| group.flow).collect();
+        assert_eq!(shown, [true, false].map(switch_name));
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_api_types::groups::{self as rest, GroupVersion, GroupWindow, RunningVersion};
 use ampora_changes::approval::approval_name;
-use ampora_changes::groups::{group_revision, pace_name, telemetry_name};
+use ampora_changes::groups::{group_revision, pace_name, switch_name};
 use ampora_changes::members::MemberCounts;
 use ampora_changes::parts::parts_body;
 use ampora_changes::sources::ownership;
@@ -25,9 +25,9 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
     let target = fleet.target_release(group).map(revision).unwrap_or_default();
     let body = rest::Group {
         addresses: group.addresses.clone(),
-        telemetry: telemetry_name(group.telemetry),
-        volume: telemetry_name(group.volume),
-        samples: telemetry_name(group.samples),
+        flow: switch_name(group.flow),
+        volume: switch_name(group.volume),
+        samples: switch_name(group.samples),
         affected: counts.affected,
         applied_index: None,
         changed_at: rfc3339(group.changed_at),

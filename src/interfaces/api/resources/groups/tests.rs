@@ -74,7 +74,7 @@ async fn group_has_all_fields_and_current_counts() {
         "taken_by": [],
         "addresses": [],
         "approval": "none",
-        "telemetry": "off",
+        "flow": "off",
         "variables": {},
         "warnings": [],
         "changed_at": "2023-11-14T22:13:20.000Z",
@@ -278,6 +278,13 @@ async fn the_names_of_version_0_4_are_errors() {
         for path in ["/groups/prod/retry", "/groups/prod/rollback"] {
             app.write(Method::POST, &format!("{path}?{old}=outage")).send().await.problem(400, "invalid_parameter");
         }
+    }
+    let in_group = json!({"selector": "env=prod", "telemetry": "on"});
+    let in_apply = json!({"groups": {"prod": in_group}});
+    for (method, path, body) in [(Method::PUT, "/groups/prod", in_group), (Method::POST, "/apply", in_apply)] {
+        let refused = app.write(method, path).json(&body).send().await;
+        let detail = refused.problem(422, "validation_failed")["detail"].to_string();
+        assert!(detail.contains("unknown field `telemetry`"), "{path}: {detail}");
     }
     for path in ["/groups/prod/quarantine/lift", "/groups/prod/revert"] {
         assert_eq!(app.write(Method::POST, path).send().await.status, 404, "{path}");

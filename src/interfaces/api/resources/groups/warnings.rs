@@ -1,4 +1,4 @@
-//! Warnings about a group's selector, assignment, variables and telemetry.
+//! Warnings about a group's selector, assignment, variables and flow.
 
 use ampora_base::tasks::heavy;
 use ampora_changes::groups::group_version;
@@ -23,14 +23,14 @@ pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group, unable: UnableCo
     let labels_warning = if api.settings.agents_enroll { reported_labels_warning(fleet, group, role) } else { None };
     // The warning compares values, so a viewer's dry run could confirm a guess with it.
     let variables_warning = if role > Role::Viewer { older_values_warning(fleet, group) } else { None };
-    let telemetry_warning = telemetry_warning(api, group).await;
-    let others = [unnamed_file_warning, variables_warning, telemetry_warning, labels_warning];
+    let flow_warning = flow_warning(api, group).await;
+    let others = [unnamed_file_warning, variables_warning, flow_warning, labels_warning];
     kinds::warnings(fleet, group, unable).into_iter().chain(others).flatten().collect()
 }
 
 /// Returns a warning if a group asks for telemetry that its agents will not send.
-async fn telemetry_warning(api: &Api, group: &Group) -> Option<String> {
-    if !group.telemetry {
+async fn flow_warning(api: &Api, group: &Group) -> Option<String> {
+    if !group.flow {
         return None;
     }
     let Some(release) = &group.assigned else {

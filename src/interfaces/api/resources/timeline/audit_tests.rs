@@ -1,7 +1,8 @@
 //! Tests what the timeline shows of audit records, and to whom.
 
 use ampora_fleet::proposal::{Proposal, PutRolloutRules};
-use ampora_fleet::records::{ConfigStatus, RolloutRules};
+use ampora_fleet::records::{AuditRecord, AuditSubject, ConfigStatus, RolloutRules};
+use ampora_time::{DeadlineTime, WallTime};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -128,4 +129,26 @@ async fn skipping_the_approval_of_many_groups_is_recorded_for_each() {
         records.iter().flat_map(|record| record["target"].as_str().unwrap().split(", ")).collect();
     audited.sort_unstable();
     assert_eq!(audited, names);
+}
+
+#[test]
+fn a_field_that_was_recorded_under_another_name_is_read_by_its_present_one() {
+    let record = AuditRecord {
+        seq: 1,
+        index: 1,
+        at: WallTime::from_ms(0),
+        deadline_time: DeadlineTime::from_ms(0),
+        actor: "ada".into(),
+        from: "".into(),
+        request_id: "".into(),
+        action: "group.put".into(),
+        target: "prod".into(),
+        before: r#"{"old":false}"#.into(),
+        after: r#"{"old":true}"#.into(),
+        previous: [0; 32],
+        hash: [0; 32],
+        team: None,
+        subject: AuditSubject { renamed_fields: vec![("old".into(), "flow".into())], ..AuditSubject::default() },
+    };
+    assert_eq!(super::events::of_record(&record, false).unwrap().title, "Switched the flow of prod");
 }

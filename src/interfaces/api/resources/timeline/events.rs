@@ -116,7 +116,7 @@ fn about_record(record: &AuditRecord, after: &Value, reason: Option<&str>, has_a
         action: record.current_action(),
         target: &ampora_redact::text(&record.target),
         agent_name: agent_name.as_deref(),
-        before: &redacted_state(&record.before),
+        before: &redacted_state(record, &record.before),
         after,
     });
     if has_actor && let Some(first_letter) = title.get_mut(..1) {
@@ -130,8 +130,16 @@ fn about_record(record: &AuditRecord, after: &Value, reason: Option<&str>, has_a
     Wording { title, detail: detail.map(str::to_owned) }
 }
 
-fn redacted_state(json: &str) -> Value {
+/// Parses and redacts a state of a record, and gives its fields their present names.
+fn redacted_state(record: &AuditRecord, json: &str) -> Value {
     let mut state = audit::parse_state(json);
+    if let Some(fields) = state.as_object_mut() {
+        for (recorded, present) in &record.subject.renamed_fields {
+            if let Some(value) = fields.remove(&**recorded) {
+                fields.insert(present.to_string(), value);
+            }
+        }
+    }
     ampora_redact::json(&mut state);
     state
 }
@@ -143,7 +151,7 @@ pub(super) fn of_record(record: &AuditRecord, is_for_team: bool) -> Option<Timel
         return None;
     }
     let subject = &record.subject;
-    let after = redacted_state(&record.after);
+    let after = redacted_state(record, &record.after);
     let has_actor = !action.is_some_and(AuditAction::is_event);
     // The reason of a gate is part of the text, and that of an operator is a comment.
     let (gate_reason, operator_reason) =

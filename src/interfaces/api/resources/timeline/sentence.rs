@@ -9,7 +9,7 @@ use serde_json::Value;
 const GROUP_SETTINGS: [(&str, &str); 10] = [
     ("selector", "changed who belongs to"),
     ("temporary_parts", "changed the temporary parts of"),
-    ("telemetry", "switched the flow of"),
+    ("flow", "switched the flow of"),
     ("volume", "switched the volume of"),
     ("samples", "switched the samples of"),
     ("silence_seconds", "changed the allowed silence of"),

@@ -10,7 +10,7 @@ use ampora_api_types::configurations::{
     CREATE_VERSION, CreatedVersion, DELETE_CONFIGURATION, SHOW_CONFIGURATION, UploadQuery,
 };
 use ampora_api_types::endpoint::{Call, Precondition, Request};
-use ampora_api_types::flow::Telemetry;
+use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{PUT_GROUP, PutGroup, SHOW_GROUP};
 use ampora_api_types::problem::Code;
 use ampora_api_types::secrets::{DELETE_SECRET, PUT_SECRET, PutSecret, SHOW_SECRET, SecretQuery};
@@ -244,7 +244,7 @@ async fn create(
     let group = PutGroup {
         selector: Some(selector.clone()),
         configuration: Some(Some(VersionName { name: name.clone(), version: Some(1) }.into())),
-        telemetry: Some(Telemetry::On),
+        flow: Some(Switch::On),
         team: team.clone(),
         ..PutGroup::default()
     };

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ampora_api_types::agents::{Agent, AgentListQuery, ConfigStatus};
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::configurations::{CREATE_VERSION, UploadQuery};
-use ampora_api_types::flow::Telemetry;
+use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{Assignment, PUT_GROUP, Pace, Part, PutGroup, SHOW_GROUP};
 use ampora_api_types::rollout_plans::{NewRollout, NewStage, OnGate, StageAdvance};
 use ampora_api_types::rollouts::{LIST_ROLLOUTS, RolloutListQuery, RolloutState, START_ROLLOUT};
@@ -146,7 +146,7 @@ async fn start_agents(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
             effective_bytes: 0,
             resume: false,
             labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
-            // Agents without telemetry have traffic too, in case a user switches it on.
+            // Agents without flow have traffic too, in case a user switches it on.
             own_metrics: Some(OwnMetrics {
                 interval: EXPORT_INTERVAL,
                 items_per_second: traffic.unwrap_or([20; 3]),
@@ -173,13 +173,13 @@ async fn create_version(client: &Client, name: &str, comment: &str, yaml: String
 
 /// Creates or updates a group, and assigns it the newest versions of its configuration and parts.
 async fn assign(client: &Client, group: &Group, pace: Pace, comment: &str) -> Result<(), CliError> {
-    let observed = (group.name == PAYMENTS.name).then_some(Telemetry::On);
+    let observed = (group.name == PAYMENTS.name).then_some(Switch::On);
     let request = PutGroup {
         selector: Some(format!("env={}, role={}", group.env, group.role)),
         configuration: Some(Some(newest(group))),
         parts: Some(group.parts.iter().map(|&(name, _)| Part { name: name.to_owned(), ..Part::default() }).collect()),
         pace: Some(pace),
-        telemetry: Some(if group.traffic.is_some() { Telemetry::On } else { Telemetry::Off }),
+        flow: Some(if group.traffic.is_some() { Switch::On } else { Switch::Off }),
         volume: observed,
         samples: observed,
         addresses: Some(group.addresses.iter().map(|&address| address.into()).collect()),

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ampora_api_types::change_requests::Approval;
-use ampora_api_types::flow::Telemetry;
+use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{Assignment, Group, Pace, Part, PutGroup, default_silence_seconds};
 use ampora_api_types::packages::PackageVersion;
 use ampora_api_types::rollout_plans::GroupPlan;
@@ -46,11 +46,11 @@ pub(super) struct GroupFile {
     #[serde(skip_serializing_if = "Option::is_none")]
     approval: Option<Approval>,
     #[serde(default, skip_serializing_if = "is_off")]
-    telemetry: Telemetry,
+    flow: Switch,
     #[serde(default, skip_serializing_if = "is_off")]
-    volume: Telemetry,
+    volume: Switch,
     #[serde(default, skip_serializing_if = "is_off")]
-    samples: Telemetry,
+    samples: Switch,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     addresses: Vec<Arc<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -77,8 +77,8 @@ fn slow_start() -> Pace {
     Pace::SlowStart
 }
 
-fn is_off(telemetry: &Telemetry) -> bool {
-    *telemetry == Telemetry::Off
+fn is_off(switch: &Switch) -> bool {
+    *switch == Switch::Off
 }
 
 /// Reads a small YAML file. `what` describes the content in error messages, such as "a group".
@@ -134,7 +134,7 @@ impl GroupFile {
             pace: group.pace.clone(),
             plan: group.plan.clone().map(without_defaults),
             approval: Some(group.approval.clone()).filter(|approval| *approval != Approval::None),
-            telemetry: group.telemetry,
+            flow: group.flow,
             volume: group.volume,
             samples: group.samples,
             addresses: group.addresses.clone(),
@@ -175,7 +175,7 @@ impl GroupFile {
             pace: Some(self.pace),
             plan: Some(self.plan),
             approval: self.approval,
-            telemetry: Some(self.telemetry),
+            flow: Some(self.flow),
             volume: Some(self.volume),
             samples: Some(self.samples),
             collector: self.collector.map(Some),

@@ -1,6 +1,6 @@
 //! Tests of the output of `ampora flow`.
 
-use ampora_api_types::flow::{FlowEdge, FullestQueue, GroupFlow, Rates, SignalRates, SilenceCause, Telemetry};
+use ampora_api_types::flow::{FlowEdge, FullestQueue, GroupFlow, Rates, SignalRates, SilenceCause, Switch};
 use insta::assert_snapshot;
 
 use super::*;
@@ -17,7 +17,7 @@ pub(in crate::client) fn signals(failed: f64) -> SignalRates {
 fn flow() -> FleetFlow {
     let group = |name: &str, tier, total, failed| GroupFlow {
         name: name.into(),
-        telemetry: Telemetry::On,
+        flow: Switch::On,
         tier,
         agents: FlowAgents { total, reporting: total, ..FlowAgents::default() },
         signals: signals(failed),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_api_types::change_requests::Approval;
-use ampora_api_types::flow::Telemetry;
+use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{Group, PUT_GROUP, PutGroup, SHOW_GROUP};
 use ampora_api_types::packages::PackageVersion;
 use ampora_api_types::rollout_plans::{GroupPlan, NewRollout};
@@ -156,10 +156,10 @@ impl PutArgs {
     }
 
     /// Returns the new state of one of [`OBSERVED`], if an option names it.
-    fn observed(&self, name: &str) -> Result<Option<Telemetry>, ClientError> {
+    fn observed(&self, name: &str) -> Result<Option<Switch>, ClientError> {
         let is_on = self.observe.iter().any(|observed| observed == name);
         let is_unset = self.unsets(&Unset::Observe(None)) || self.unsets(&Unset::Observe(Some(name.to_owned())));
-        setting("observe", is_on.then_some(Telemetry::On), is_unset, Telemetry::Off)
+        setting("observe", is_on.then_some(Switch::On), is_unset, Switch::Off)
     }
 
     /// Builds the request body from the options that were given, apart from the variables and the parts, which depend
@@ -188,7 +188,7 @@ impl PutArgs {
             pace,
             approval: self.approval.as_deref().map(Approval::from),
             plan: setting("plan", plan, self.unsets(&Unset::Plan), None)?,
-            telemetry: self.observed("flow")?,
+            flow: self.observed("flow")?,
             volume: self.observed("volume")?,
             samples: self.observed("samples")?,
             addresses: setting("address", list(&self.addresses), self.unsets(&Unset::Address), Vec::new())?,
@@ -259,7 +259,7 @@ pub(super) fn is_unchanged(before: &Group, after: &Group) -> bool {
         && before.pace == after.pace
         && before.plan == after.plan
         && before.approval == after.approval
-        && (before.telemetry, before.volume, before.samples) == (after.telemetry, after.volume, after.samples)
+        && (before.flow, before.volume, before.samples) == (after.flow, after.volume, after.samples)
         && before.silence_seconds == after.silence_seconds
         && before.addresses == after.addresses
         && before.teams == after.teams

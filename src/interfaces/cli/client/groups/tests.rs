@@ -1,7 +1,7 @@
 //! Tests of the requests and output of `ampora groups`.
 
 use ampora_api_types::changes::{Effect, EndedRollout};
-use ampora_api_types::flow::Telemetry;
+use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{GroupWindow, Pace};
 use ampora_api_types::rollouts::RolloutState;
 use ampora_time::WallTime;
@@ -45,7 +45,7 @@ fn body_contains_only_the_given_options() {
     assert_eq!(parse(&["--unset", "plan"]), Ok(json!({"plan": null})));
     assert_eq!(
         parse(&["--observe", "flow", "--address", "a", "--address", "b:4317", "--expect-drop", "logs=90,traces=100"]),
-        Ok(json!({"telemetry": "on", "addresses": ["a", "b:4317"], "expected_drop": {"traces": 100, "logs": 90}}))
+        Ok(json!({"flow": "on", "addresses": ["a", "b:4317"], "expected_drop": {"traces": 100, "logs": 90}}))
     );
     assert_eq!(parse(&["--expect-drop", "logs=90"]), Ok(json!({"expected_drop": {"logs": 90}})));
     assert_eq!(parse(&["--skip-plan", "outage"]), Ok(json!({})));
@@ -62,9 +62,9 @@ fn unset_removes_several_settings() {
     );
     assert_eq!(
         parse(&["--unset", "observe.flow", "--silence", "10m"]),
-        Ok(json!({"telemetry": "off", "silence_seconds": 600}))
+        Ok(json!({"flow": "off", "silence_seconds": 600}))
     );
-    assert_eq!(parse(&["--unset", "observe"]), Ok(json!({"telemetry": "off", "volume": "off", "samples": "off"})));
+    assert_eq!(parse(&["--unset", "observe"]), Ok(json!({"flow": "off", "volume": "off", "samples": "off"})));
 }
 
 #[test]
@@ -160,9 +160,9 @@ fn group() -> Group {
         source: None,
         parts: Vec::new(),
         addresses: Vec::new(),
-        telemetry: Telemetry::Off,
-        volume: Telemetry::Off,
-        samples: Telemetry::Off,
+        flow: Switch::Off,
+        volume: Switch::Off,
+        samples: Switch::Off,
         affected: 2,
         applied_index: None,
         changed_at: A_MINUTE_AGO.to_owned(),

@@ -54,7 +54,7 @@ it('every view names a filter that the data gate has stopped, until the drop is 
   for (const percent of [100, 10])
     await node.call('PUT', '/configurations/edge', { files: [{ body: sampling(percent) }] })
   const configuration = { name: 'edge', version: 1 }
-  await node.call('PUT', '/groups/prod', { selector: '*', configuration, pace: 'all-at-once', telemetry: 'on' })
+  await node.call('PUT', '/groups/prod', { selector: '*', configuration, pace: 'all-at-once', flow: 'on' })
   await node.hasAgents(4, 'flow=flowing')
   await node.call('POST', '/rollouts', {
     group: 'prod',

@@ -73,7 +73,7 @@ it('a configuration is rolled out to a new group', async () => {
   await press(page, /^Roll out$/)
   await page.waitForURL('/groups/edge')
   const configuration = { name: 'edge', version: 1 }
-  expect(await node.get('/groups/edge')).toMatchObject({ selector: 'env=prod', telemetry: 'on', configuration })
+  expect(await node.get('/groups/edge')).toMatchObject({ selector: 'env=prod', flow: 'on', configuration })
 
   await open(page, '/configurations/edge')
   await press(page, 'Roll out version 1…')

@@ -62,7 +62,7 @@ beforeAll(async () => {
   for (const file of [edge(port), edge(port, 'probabilistic_sampler')])
     await node.call('PUT', '/configurations/edge', { files: [{ body: stringify(file) }] })
   const configuration = { name: 'edge', version: 1 }
-  await node.call('PUT', '/groups/prod', { selector: '*', configuration, pace: 'all-at-once', telemetry: 'on' })
+  await node.call('PUT', '/groups/prod', { selector: '*', configuration, pace: 'all-at-once', flow: 'on' })
   page = await sharedTab(node)
   page.on('request', (request) => (replays += Number(request.url().endsWith('/replays'))))
 })
@@ -230,7 +230,7 @@ it('the settings of a group switch samples, and take volume away with flow', asy
   await page.getByLabel(/^Samples:/).check()
   await press(page, /^Save$/)
   await page.getByRole('dialog').waitFor({ state: 'detached' })
-  expect(await node.get('/groups/lab')).toMatchObject({ telemetry: 'off', volume: 'off', samples: 'on' })
+  expect(await node.get('/groups/lab')).toMatchObject({ flow: 'off', volume: 'off', samples: 'on' })
 })
 
 it('a file without receivers is rolled out as a part, and replaces nothing', async () => {

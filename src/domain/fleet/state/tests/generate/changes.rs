@@ -95,7 +95,7 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
                     variables,
                     assign,
                     start,
-                    telemetry: priority.map(|priority| priority % 2 != 0),
+                    flow: priority.map(|priority| priority % 2 != 0),
                     addresses: None,
                     temporary,
                     team: None,

@@ -102,7 +102,7 @@ async fn a_rolled_back_release_is_skipped_until_it_is_retried_even_under_a_new_n
 }
 
 #[tokio::test]
-async fn a_switch_of_telemetry_brings_no_withdrawn_files_back() {
+async fn a_switch_of_flow_brings_no_withdrawn_files_back() {
     for fate in ["is blocked", "was rolled back"] {
         let (app, _, mut body) = updated_app().await;
         if fate == "is blocked" {
@@ -110,7 +110,7 @@ async fn a_switch_of_telemetry_brings_no_withdrawn_files_back() {
         } else {
             app.write(Method::POST, "/groups/prod/rollback").send().await.ok(200);
         }
-        body["groups"]["prod"]["telemetry"] = json!("on");
+        body["groups"]["prod"]["flow"] = json!("on");
         assert!(skipped_reason(&app, &body, "prod").await.contains(fate));
     }
 }

@@ -123,10 +123,10 @@ async fn bad_parts_are_refused_with_file_and_line() {
 }
 
 #[tokio::test]
-async fn a_part_that_defeats_telemetry_gets_a_warning() {
+async fn a_part_that_defeats_flow_gets_a_warning() {
     let (app, _) = app().await;
     app.upload_version("quiet", "service::telemetry::metrics::level: none\n").await;
-    let group = put_group(&app, "prod", json!({"telemetry": "on", "parts": [{"name": "quiet"}]})).await.ok(200);
+    let group = put_group(&app, "prod", json!({"flow": "on", "parts": [{"name": "quiet"}]})).await.ok(200);
     assert!(group["warnings"].to_string().contains("with `level: none`"), "{group}");
 }
 

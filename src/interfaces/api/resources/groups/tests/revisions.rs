@@ -52,7 +52,7 @@ async fn only_what_a_group_has_never_run_takes_a_number() {
         (json!({"variables": {"size": "2"}}), 3),
         (json!({"parts": [{"name": "cut"}]}), 4),
         (json!({"parts": []}), 3),
-        (json!({"telemetry": "off"}), 5),
+        (json!({"flow": "off"}), 5),
     ] {
         assert_eq!(node.change(body.clone()).await, number, "{body}");
     }
@@ -63,7 +63,7 @@ async fn only_what_a_group_has_never_run_takes_a_number() {
     assert_eq!(node.app.get(&format!("{REVISIONS}/diff?to=5")).await.ok(200)["from"], 3);
 
     let group = node.go_back("?to_revision=2").await.ok(200);
-    assert_eq!((&group["revision_number"], &group["telemetry"]), (&json!(2), &json!("on")));
+    assert_eq!((&group["revision_number"], &group["flow"]), (&json!(2), &json!("on")));
     assert_eq!(node.column(REVISIONS, "current").await, [false, false, false, true, false]);
 }
 
@@ -71,7 +71,7 @@ async fn only_what_a_group_has_never_run_takes_a_number() {
 async fn a_summary_has_the_names_of_its_group_although_another_has_the_same_files() {
     let node = Watched::new().await;
     node.app.upload_version("copy", "a: 1\n").await;
-    let copy = json!({"selector": "env=test", "telemetry": "on", "configuration": {"name": "copy"}});
+    let copy = json!({"selector": "env=test", "flow": "on", "configuration": {"name": "copy"}});
     node.app.set_group("test", copy).await;
     for (group, name) in [("prod", "edge"), ("test", "copy")] {
         node.app.upload_version(name, &format!("{name}: 2\n")).await;
@@ -83,7 +83,7 @@ async fn a_summary_has_the_names_of_its_group_although_another_has_the_same_file
 #[tokio::test]
 async fn rows_of_agents_tell_two_revisions_of_one_version_apart() {
     let node = Watched::new().await;
-    node.app.set_group("prod", json!({"telemetry": "off", "pace": "slow-start"})).await;
+    node.app.set_group("prod", json!({"flow": "off", "pace": "slow-start"})).await;
     node.app.take_step("prod", Step::Open { threshold: 0, named: vec![node.agents[0]], size: 1 });
     let configs = node.column("/agents?fields=row&limit=2", "config").await;
     assert_eq!(Vec::from_iter(configs.iter().map(|it| it["revision_number"].clone())), [2, 1]);
@@ -135,7 +135,7 @@ async fn a_revision_that_is_given_up_during_its_watch_has_not_succeeded() {
     let node = Watched::new().await;
     node.app.upload_version("edge", "a: 2\n").await;
     node.change(json!({"configuration": {"name": "edge"}})).await;
-    node.app.set_group("prod", json!({"telemetry": "off"})).await;
+    node.app.set_group("prod", json!({"flow": "off"})).await;
     node.app.answer_offers(&node.agents, ConfigStatus::Applied, "");
     node.app.plan_rollouts();
     assert_eq!(node.go_back("?to_revision=1").await.ok(200)["effect"]["ends"][0]["state"], "replaced");

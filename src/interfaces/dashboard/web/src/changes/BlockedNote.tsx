@@ -51,7 +51,7 @@ export function BlockedNote({ group, block }: { group: Group; block: NonNullable
           verb="Retry"
           change={retryGroup(group.name)}
           openRollout={group.rollout}
-          hasDataGate={group.telemetry === 'on'}
+          hasDataGate={group.flow === 'on'}
           onClose={close}
         >
           <p>

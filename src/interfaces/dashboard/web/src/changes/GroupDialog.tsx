@@ -31,7 +31,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
   const redacted = printPairs(redactVariables(original?.variables ?? {}))
   const [isRedacted, setIsRedacted] = useState(redacted !== originalVariables)
   const variablesField = useRef<HTMLTextAreaElement>(null)
-  const [telemetry, setTelemetry] = useState(original?.telemetry ?? 'on')
+  const [flow, setFlow] = useState(original?.flow ?? 'on')
   const [observed, setObserved] = useState<Observed>({})
   const [addresses, setAddresses] = useState(original?.addresses.join(', ') ?? '')
   const [approval, setApproval] = useState(original?.approval ?? 'none')
@@ -42,10 +42,10 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
   const fields: PutGroup = {
     selector,
     priority,
-    telemetry,
+    flow,
     ...observed,
     // Volume needs flow.
-    ...(telemetry === 'off' && original?.volume === 'on' && { volume: 'off' }),
+    ...(flow === 'off' && original?.volume === 'on' && { volume: 'off' }),
     approval,
     silence_seconds: silence === original?.silence_seconds ? undefined : silence,
     addresses: wordsOf(addresses),
@@ -63,7 +63,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
           : `Enter ${isName(name) ? '' : 'a name and '}a selector to see the effect.`
       }
       openRollout={group?.rollout}
-      hasDataGate={original?.telemetry === 'on' && telemetry === 'on'}
+      hasDataGate={original?.flow === 'on' && flow === 'on'}
       onDone={original ? undefined : () => navigate({ to: '/groups/$name', params: { name } })}
       options={() => (
         <>
@@ -129,10 +129,10 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
             </Button>
           )}
           <FlowField
-            value={telemetry}
-            stored={original?.telemetry}
-            onChange={(flow) => {
-              setTelemetry(flow)
+            value={flow}
+            stored={original?.flow}
+            onChange={(next) => {
+              setFlow(next)
               setObserved({ ...observed, volume: undefined })
             }}
           />
@@ -154,7 +154,7 @@ export const SelectorField = ({ value, onChange }: { value: string; onChange: (s
   />
 )
 
-type Flow = Group['telemetry']
+type Flow = Group['flow']
 
 export const FlowField = ({
   value,
@@ -196,7 +196,7 @@ function ObserveFields({ value, stored, onChange }: ObserveProps) {
     <>
       <Checkbox
         label="Volume: count its records by service"
-        {...field('volume', VOLUME_COST, value.telemetry === 'on' ? undefined : 'It needs flow.')}
+        {...field('volume', VOLUME_COST, value.flow === 'on' ? undefined : 'It needs flow.')}
       />
       <Checkbox
         label="Samples: take real records, and replay changes on them"

@@ -11,9 +11,9 @@ import { selectOf } from '~/ui/select'
 import { ChangeDialog } from './ChangeDialog'
 
 const SUBJECTS = {
-  flow: { field: 'telemetry', needs: 'operator', cost: FLOW_COST },
-  volume: { field: 'volume', needs: 'operator', cost: VOLUME_COST },
-  samples: { field: 'samples', needs: 'admin', cost: SAMPLES_COST },
+  flow: { needs: 'operator', cost: FLOW_COST },
+  volume: { needs: 'operator', cost: VOLUME_COST },
+  samples: { needs: 'admin', cost: SAMPLES_COST },
 } as const
 
 interface Props {
@@ -37,16 +37,16 @@ export function ObserveButton({ subject, group }: Props) {
 }
 
 function ObserveDialog({ subject, group: given, onClose }: Props & { onClose: () => void }) {
-  const { field, cost } = SUBJECTS[subject]
+  const { cost } = SUBJECTS[subject]
   const [name, setName] = useState('')
-  const groups = useQuery({ ...groupsQuery(), enabled: !given }).data?.filter((one) => one[field] !== 'on')
+  const groups = useQuery({ ...groupsQuery(), enabled: !given }).data?.filter((one) => one[subject] !== 'on')
   const group = given ?? groups?.find((candidate) => candidate.name === name)
   const lacks = groups?.length === 0 ? `No group has ${subject} off. Create one on the Groups page.` : 'Choose a group.'
   return (
     <ChangeDialog
       title={given ? `Turn on ${subject} in ${given.name}` : `Turn on ${subject}`}
       verb="Turn on"
-      change={group ? putGroup(group, { [field]: 'on' }) : lacks}
+      change={group ? putGroup(group, { [subject]: 'on' }) : lacks}
       openRollout={group?.rollout}
       onClose={onClose}
     >

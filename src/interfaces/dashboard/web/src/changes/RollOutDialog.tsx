@@ -27,7 +27,7 @@ interface Props {
 /** The option that creates a group. No group can have this name. */
 const NEW = 'a new group'
 
-type NewGroup = Pick<Group, 'name' | 'selector' | 'telemetry'>
+type NewGroup = Pick<Group, 'name' | 'selector' | 'flow'>
 
 /** Holds the choices of the dialog, and makes a request of them. */
 function useChoices({ source, group: given }: Props) {
@@ -36,7 +36,7 @@ function useChoices({ source, group: given }: Props) {
   const [choice, setChoice] = useState({ configuration: given?.configuration?.name ?? '', version: '' })
   const [pace, setPace] = useState<Group['pace']>()
   const [addsPart, setAddsPart] = useState<boolean>()
-  const [fresh, setFresh] = useState<NewGroup>({ name: source?.name ?? '', selector: '', telemetry: 'on' })
+  const [fresh, setFresh] = useState<NewGroup>({ name: source?.name ?? '', selector: '', flow: 'on' })
   const name = source?.name ?? choice.configuration
   const stored = useQuery({ ...configurationQuery(name), enabled: name !== '' }).data
   // The request has a number, so that a version that is saved after the dry run cannot start in its place.
@@ -121,7 +121,7 @@ export function RollOutDialog(props: Props) {
       verb="Roll out"
       change={form.change()}
       failures={form.failures}
-      hasDataGate={group?.telemetry === 'on'}
+      hasDataGate={group?.flow === 'on'}
       openRollout={group?.rollout}
       size={780}
       options={(preview) => (
@@ -182,7 +182,7 @@ const NewGroupFields = ({ value, isTaken, preview, onChange }: NewGroupProps) =>
       />
       <SelectorField value={value.selector} onChange={(selector) => onChange({ ...value, selector })} />
     </div>
-    <FlowField value={value.telemetry} onChange={(telemetry) => onChange({ ...value, telemetry })} />
+    <FlowField value={value.flow} onChange={(flow) => onChange({ ...value, flow })} />
     {preview?.name === value.name && <Membership group={preview} />}
   </>
 )

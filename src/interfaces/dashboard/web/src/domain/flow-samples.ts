@@ -14,7 +14,7 @@ export const signals = (logs: Partial<Rates>) => ({ traces: rates(), metrics: ra
 export const group = (name: string, tier: number, logs: Partial<Rates>): FleetFlow['groups'][number] => ({
   name,
   tier,
-  telemetry: 'on',
+  flow: 'on',
   agents: AGENTS,
   signals: signals(logs),
 })

@@ -77,7 +77,7 @@ export function GroupsTable({ groups, totals }: Props) {
                 />
               </td>
               {totals ? (
-                <Delivered flow={own} incidents={open} isOff={group.telemetry === 'off'} isOld={isOld} />
+                <Delivered flow={own} incidents={open} isOff={group.flow === 'off'} isOld={isOld} />
               ) : (
                 <td className={classes.selector}>
                   <code>{group.selector}</code> {!team && <span className="quiet">{teamText(group)}</span>}

@@ -22,7 +22,7 @@ export function UpdateAllButton({ name, newest, uses }: { name: string; newest: 
           title={`Roll out ${name}@${newest} to all its groups`}
           verb={(preview) => (preview ? `Roll out to ${plural(preview.groups.length, 'group')}` : 'Roll out')}
           change={rollOutNewest(name, newest)}
-          hasDataGate={behind.some(({ telemetry }) => telemetry === 'on')}
+          hasDataGate={behind.some(({ flow }) => flow === 'on')}
           openRollout={[...new Set(behind.flatMap(({ rollout }) => rollout ?? []))].join()}
           size={580}
           onDone={() => navigate({ to: '/rollouts' })}

@@ -50,7 +50,7 @@ function CollectorDialog({ group, files, names, onClose }: DialogProps) {
       title={`Collector of ${group.name}`}
       verb="Roll out"
       change={configuration.version ? change : 'Choose a version of the configuration.'}
-      hasDataGate={group.telemetry === 'on'}
+      hasDataGate={group.flow === 'on'}
       openRollout={group.rollout}
       size={780}
       onClose={onClose}

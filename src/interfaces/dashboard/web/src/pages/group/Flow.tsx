@@ -15,7 +15,7 @@ import classes from './GroupPage.module.css'
 
 /** The data that the members of a group receive, send and lose. */
 export function Flow({ group }: { group: Group }) {
-  const isOn = group.telemetry === 'on'
+  const isOn = group.flow === 'on'
   const query = useQuery({ ...flowQuery({ filter: printFilter([is('group', group.name)]) }), enabled: isOn })
   return (
     <Section

@@ -27,7 +27,7 @@ export function PartsDialog({ group, onClose }: { group: Group; onClose: () => v
       title={`Parts of ${name}`}
       verb="Save parts"
       change={change()}
-      hasDataGate={group.telemetry === 'on'}
+      hasDataGate={group.flow === 'on'}
       openRollout={group.rollout}
       size={860}
       onClose={onClose}

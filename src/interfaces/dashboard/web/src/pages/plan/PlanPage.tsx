@@ -46,9 +46,9 @@ function usePreview(request: NewRollout, isComplete: boolean) {
 export function PlanPage() {
   const { group = '', configuration = '', version } = route.useSearch()
   const target = `${group} ${configuration} ${version}`
-  const { plan: usual, telemetry } = useQuery(groupsQuery()).data?.find(({ name }) => name === group) ?? {}
+  const { plan: usual, flow } = useQuery(groupsQuery()).data?.find(({ name }) => name === group) ?? {}
   const [drop, setDrop] = useState<ExpectedDrop>()
-  const declaration = telemetry === 'on' ? { value: drop, onChange: setDrop } : undefined
+  const declaration = flow === 'on' ? { value: drop, onChange: setDrop } : undefined
   const [edited, setDraft] = useState<PlanDraft>()
   const draft = edited ?? draftOf(usual, LOCAL_ZONE)
   const [allowsMissingFor, allowMissingFor] = useState<string>()

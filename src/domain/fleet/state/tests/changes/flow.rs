@@ -1,4 +1,4 @@
-//! Tests that telemetry is part of a release, and the streams of agents' logs.
+//! Tests that flow is part of a release, and the streams of agents' logs.
 
 use super::*;
 use crate::proposal::StreamLogs;
@@ -6,11 +6,11 @@ use crate::records::ReleaseReason::{Goodbye, Lost};
 use crate::records::TelemetryOffer;
 
 fn switch_on() -> PutGroup {
-    PutGroup { name: "g".into(), telemetry: Some(true), pace: Some(Pace::SlowStart), ..PutGroup::default() }
+    PutGroup { name: "g".into(), flow: Some(true), pace: Some(Pace::SlowStart), ..PutGroup::default() }
 }
 
 impl Log {
-    /// Returns a log in which slow start switches telemetry on. Agent 1 has been offered it, and agent 2 cannot send it.
+    /// Returns a log in which slow start switches flow on. Agent 1 has been offered it, and agent 2 cannot send it.
     fn switching() -> Self {
         let mut log = Self::settled();
         let capabilities = Some(!0xc0);
@@ -28,25 +28,25 @@ impl Log {
         self.update(1, AgentUpdate { sent_hash, sent_telemetry: Some(Some(offer)), ..AgentUpdate::default() });
     }
 
-    fn desires_telemetry(&self) -> bool {
-        self.fleet.desired(self.agent(1)).version.unwrap().telemetry
+    fn desires_flow(&self) -> bool {
+        self.fleet.desired(self.agent(1)).version.unwrap().flow
     }
 }
 
 #[test]
 fn a_switch_is_an_attempt_and_a_failure_of_the_same_files_ends_it() {
     let mut log = Log::switching();
-    assert!(log.agent(1).runs(&log.newest().to) && log.desires_telemetry());
+    assert!(log.agent(1).runs(&log.newest().to) && log.desires_flow());
     assert_eq!(log.agent(1).attempt().unwrap().rollback_target, log.newest().from.map(|from| from.id));
     log.report_status(1, 1, ConfigStatus::Failed);
-    assert!(!log.desires_telemetry());
+    assert!(!log.desires_flow());
 }
 
 #[test]
-fn a_rollback_switches_telemetry_back() {
+fn a_rollback_switches_flow_back() {
     let mut log = Log::switching();
     log.change(roll_back(None)).unwrap();
-    assert!(!log.group().telemetry && !log.desires_telemetry());
+    assert!(!log.group().flow && !log.desires_flow());
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn a_switch_does_not_offer_blocked_files_again() {
     assert!(log.step(STOP));
     assert_eq!(log.blocked_versions("g"), [2]);
     log.put(switch_on()).unwrap();
-    assert_eq!((log.newest().to.version, log.newest().to.telemetry), (1, true));
+    assert_eq!((log.newest().to.version, log.newest().to.flow), (1, true));
     log.put(PutGroup { assign: put(2).assign, ..switch_on() }).unwrap();
     assert!(log.fleet.blocked_assignment(log.group()).is_some());
     assert_eq!(log.newest().to.version, 1);
