@@ -255,7 +255,7 @@ impl<'a> Agent<'a> {
         self.report(&hash, RemoteConfigStatuses::Applied);
         let wanted = hex::encode(&hash);
         self.server.wait_for_agent("the status", self.uid, |agent| {
-            agent["config"]["reported_hash"] == wanted && agent["config"]["status"] == "applied"
+            agent["config"]["reported_hash"] == wanted && agent["config"]["reported_status"] == "applied"
         });
         hash
     }

@@ -46,7 +46,7 @@ pub fn agent_row(
         }),
         config: RowConfig {
             state: agent.config_state(),
-            why: agent.config,
+            reason: agent.config,
             desired: agent.assignment.desired.as_ref().map(|release| desired_version(&agent.record, release)),
             revision_number,
             withheld: agent.assignment.withheld.as_ref().map(|release| desired_version(&agent.record, release)),

@@ -92,7 +92,7 @@ fn the_last_of_several_quick_reports_is_stored() {
         let healthy = round % 2 == 0;
         agent.send_part(|message| message.health = Some(messages::health(healthy, "later report")));
         let view = server.wait_for_agent("the later report", agent.uid, |agent| agent["health"]["healthy"] == healthy);
-        assert_eq!(view["config"]["status"], "applied", "round {round}");
+        assert_eq!(view["config"]["reported_status"], "applied", "round {round}");
     }
 }
 
@@ -209,7 +209,7 @@ fn a_restart_keeps_agents_and_assignments() {
         assert_eq!(agent.offer().config_hash, hash);
         agent.report(&hash, config_status);
         let status = if config_status == Applied { "applied" } else { "failed" };
-        server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["status"] == status);
+        server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["reported_status"] == status);
         saved_agents.push((via, status, hash, agent.uid, agent.label.clone(), agent.sequence));
     }
     for kill in [true, false, true] {
@@ -227,7 +227,7 @@ fn a_restart_keeps_agents_and_assignments() {
             );
             let view = server.wait_for_agent("the agent", *uid, |_| true);
             assert_eq!(view["config"]["reported_hash"], hex::encode(hash));
-            assert_eq!(view["config"]["status"], *status);
+            assert_eq!(view["config"]["reported_status"], *status);
             *sequence = agent.sequence;
         }
     }

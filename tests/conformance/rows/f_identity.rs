@@ -179,7 +179,7 @@ fn c_068_record_moves() {
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         assert_eq!(agent.offer().config_hash, hash);
         agent.report(&hash, ampora_proto::wire::RemoteConfigStatuses::Applied);
-        server.wait_for_agent("the status", new, |agent| agent["config"]["status"] == "applied");
+        server.wait_for_agent("the status", new, |agent| agent["config"]["reported_status"] == "applied");
     }
 }
 

@@ -280,7 +280,8 @@ fn c_104_all_or_nothing() {
             message.remote_config_status =
                 Some(messages::status(b"other", ampora_proto::wire::RemoteConfigStatuses::Applied, ""))
         });
-        let after = server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["status"] == "applied");
+        let after =
+            server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["reported_status"] == "applied");
         assert_eq!(before["labels"], after["labels"], "{via:?}");
         assert_eq!(before["health"], after["health"], "{via:?}");
     }

@@ -51,7 +51,7 @@ fn reported_state(server: &Server, agent: &Agent<'_>) -> Vec<(&'static str, Valu
         ("labels", record["labels"].clone()),
         ("health", resource("/health")),
         ("packages", record["packages"].clone()),
-        ("status", record["config"]["status"].clone()),
+        ("status", record["config"]["reported_status"].clone()),
         ("reported", record["config"]["reported_hash"].clone()),
         ("effective", resource("/effective-config")["files"].clone()),
         ("components", resource("/components")),
@@ -68,7 +68,7 @@ fn agent_with_all_parts(server: &Server, via: Via) -> Agent<'_> {
     full.remote_config_status = Some(messages::status(&[5; 32], RemoteConfigStatuses::Applied, ""));
     assert_eq!(agent.request(&full).error_response, None);
     server.wait_for_agent("all parts", agent.uid, |agent| {
-        agent["packages"]["installed"] == 2 && agent["config"]["status"] == "applied"
+        agent["packages"]["installed"] == 2 && agent["config"]["reported_status"] == "applied"
     });
     agent
 }

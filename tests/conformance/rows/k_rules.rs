@@ -165,7 +165,7 @@ fn c_122_equal_hash_is_not_offered_again() {
         assert_eq!(agent.offer().config_hash, hash, "{via:?}: once healthy");
         agent.report(&hash, Applied);
         server.wait_for_agent("the applied status", agent.uid, |agent| {
-            agent["config"]["status"] == "applied" && agent["config"]["drifted"] == false
+            agent["config"]["reported_status"] == "applied" && agent["config"]["drifted"] == false
         });
         assert_nothing_offered(&mut agent, 3);
     }
@@ -279,11 +279,13 @@ fn c_129_status_for_an_older_hash() {
         let second = server.assign_yaml(&agent.label, "second: 2\n");
         assert_eq!(agent.offer().config_hash, second);
         agent.report(&first, Applying);
-        let view = server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["status"] == "applying");
+        let view =
+            server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["reported_status"] == "applying");
         assert_eq!(view["config"]["reported_hash"], hex::encode(&first));
         assert_eq!(view["config"]["drifted"], true, "{via:?}");
         agent.report(&first, Applied);
-        let view = server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["status"] == "applied");
+        let view =
+            server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["reported_status"] == "applied");
         assert_eq!(view["config"]["drifted"], true, "{via:?}: not the desired version");
     }
 }
@@ -293,13 +295,14 @@ fn c_130_status_by_hash() {
     for via in BOTH {
         let (mut agent, first) = agent_with_offer(&server, via);
         agent.report(&first, Failed);
-        let view = server.wait_for_agent("the failure", agent.uid, |agent| agent["config"]["status"] == "failed");
+        let view =
+            server.wait_for_agent("the failure", agent.uid, |agent| agent["config"]["reported_status"] == "failed");
         assert_eq!(view["config"]["error"], "does not parse");
-        assert_eq!(view["config"]["why"], "failed", "{via:?}");
+        assert_eq!(view["config"]["reason"], "failed", "{via:?}");
         let second = server.assign_yaml(&agent.label, "second: 2\n");
         agent.offer();
         agent.report(&second, Applied);
-        let view = server.wait_for_agent("success", agent.uid, |agent| agent["config"]["status"] == "applied");
+        let view = server.wait_for_agent("success", agent.uid, |agent| agent["config"]["reported_status"] == "applied");
         assert_eq!(view["config"]["error"], "", "{via:?}: the error belongs to the first hash");
         assert_eq!(view["config"]["drifted"], false);
     }
@@ -310,7 +313,7 @@ fn c_131_rollback() {
     for via in BOTH {
         let (mut agent, first) = agent_with_offer(&server, via);
         agent.report(&first, Applied);
-        server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["status"] == "applied");
+        server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["reported_status"] == "applied");
         let second = server.assign_yaml(&agent.label, "second: [broken]\n");
         assert_eq!(agent.offer().config_hash, second);
         agent.report(&second, Applying);

@@ -110,7 +110,7 @@ fn c_314_unknown_enums() {
         let view =
             server.wait_for_agent("the report", agent.uid, |agent| agent["health"]["status"] == "with unknown numbers");
         assert_eq!(view["config"]["reported_hash"], hex::encode([4; 32]));
-        assert_eq!(view["config"]["status"], "unset");
+        assert_eq!(view["config"]["reported_status"], "unset");
         assert_eq!(view["packages"]["pending"], 1);
     }
 }

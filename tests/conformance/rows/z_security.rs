@@ -53,7 +53,8 @@ fn c_321_refusal_is_shown() {
                 Some(messages::status(&hash, RemoteConfigStatuses::Failed, "refused by <policy> & \"rule 7\""));
         });
         server.wait_for_agent("the reason", agent.uid, |agent| {
-            agent["config"]["status"] == "failed" && agent["config"]["error"] == "refused by <policy> & \"rule 7\""
+            agent["config"]["reported_status"] == "failed"
+                && agent["config"]["error"] == "refused by <policy> & \"rule 7\""
         });
     }
 }

@@ -24,7 +24,7 @@ pub fn runs(agent: &Agent, hash: &str) -> bool {
 /// Returns whether an agent has a desired configuration and has applied it.
 pub fn runs_desired(agent: &Agent) -> bool {
     let config = &agent.config;
-    config.status == ConfigStatus::Applied.into()
+    config.reported_status == ConfigStatus::Applied.into()
         && config.desired_hash.is_some()
         && config.reported_hash == config.desired_hash
 }

@@ -55,11 +55,12 @@ fn a_connected_agent_receives_a_configuration_and_its_changes() {
 /// has a rollback target must also have answered the offer of it.
 pub(crate) fn wait_failed(testbed: &Testbed, uid: &str, error_text: &str) {
     let agent = testbed.node.within(POLL_TIMEOUT).until_agent(uid, "the configuration has failed", |agent| {
-        agent.config.status == ConfigStatus::Failed.into() && agent.config.reported_hash == agent.config.desired_hash
+        agent.config.reported_status == ConfigStatus::Failed.into()
+            && agent.config.reported_hash == agent.config.desired_hash
     });
     let config = &agent.config;
     assert!(config.error.contains(error_text) && config.drifted && !config.hint.is_empty(), "{agent:#?}");
-    assert_eq!(config.why, ConfigCondition::Failed.into(), "{agent:#?}");
+    assert_eq!(config.reason, ConfigCondition::Failed.into(), "{agent:#?}");
 }
 
 /// Waits until the collector has failed to start two more times. The supervisor starts it every 5 s and reports the
@@ -81,7 +82,7 @@ fn check_rejected_then_corrected(transport: Transport) {
     assert_eq!(supervisor.offers(), 1, "a failed configuration was offered again");
     let agent = testbed.node.agent(&uid);
     assert_eq!(is_healthy(&agent), Some(false), "{agent:#?}");
-    assert_eq!(agent.config.status, ConfigStatus::Failed.into(), "{agent:#?}");
+    assert_eq!(agent.config.reported_status, ConfigStatus::Failed.into(), "{agent:#?}");
 
     testbed.deploy(&pipeline("healed"));
     testbed.wait_applied(&uid, POLL_TIMEOUT);
@@ -120,7 +121,7 @@ fn check_rolled_back(content_type: &str, text: &str, transport: Transport) {
         .call(&put_group("everyone", &PutGroup { allow_missing: true, ..assigning("edge", Some(Pace::SlowStart)) }));
     let agent =
         testbed.node.within(POLL_TIMEOUT).until_agent(&uid, "the agent runs the previous version again", |agent| {
-            agent.config.why == ConfigCondition::RevisionBlocked.into()
+            agent.config.reason == ConfigCondition::RevisionBlocked.into()
                 && runs_desired(agent)
                 && is_healthy(agent) == Some(true)
         });

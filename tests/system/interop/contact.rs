@@ -71,7 +71,7 @@ fn check_first_connection(transport: Transport) {
     ] {
         assert!(capabilities.iter().any(|capability| capability == name), "{agent:#}");
     }
-    assert_eq!(agent["config"]["status"], "unset", "{agent:#}");
+    assert_eq!(agent["config"]["reported_status"], "unset", "{agent:#}");
     assert_eq!(agent["config"]["desired_hash"], Value::Null, "{agent:#}");
     assert_components(&testbed, uid);
 

@@ -68,7 +68,7 @@ fn check_configuration(library: Library, transport: Transport) {
     let (agent, uid) = start(&testbed, library, transport);
     let record = agent.wait_listed(&testbed);
     assert_described(&record, &uid, library, transport);
-    assert_eq!(record.config.status, ConfigStatus::Unset.into(), "{record:#?}");
+    assert_eq!(record.config.reported_status, ConfigStatus::Unset.into(), "{record:#?}");
     for marker in ["first", "second"] {
         testbed.deploy(&pipeline(marker));
         agent.wait_applied(&testbed, &uid, marker);

@@ -121,7 +121,7 @@ fn an_onboarded_supervisor_returns_after_a_restart_and_names_the_cause_of_a_cras
     assert_eq!(wait_for_all(&testbed, 1, AgentState::Connected), uids);
     testbed.deploy(REJECTED_CONFIG);
     testbed.node.until_agent(uids[0], "the error names the cause", |agent| {
-        agent.config.why == ConfigCondition::Failed.into() && agent.config.error.contains("unknown type")
+        agent.config.reason == ConfigCondition::Failed.into() && agent.config.error.contains("unknown type")
     });
 }
 

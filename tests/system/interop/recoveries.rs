@@ -31,8 +31,8 @@ fn a_supervisor_that_rolls_a_version_back_itself_is_not_offered_it_again() {
     testbed.deploy(REJECTED_CONFIG);
     let has_rolled_back = |agent: &Agent| {
         let config = &agent.config;
-        config.status == ConfigStatus::Failed.into()
-            && config.why == ConfigCondition::Failed.into()
+        config.reported_status == ConfigStatus::Failed.into()
+            && config.reason == ConfigCondition::Failed.into()
             && config.reported_hash == config.desired_hash
             && is_healthy(agent) == Some(true)
     };
@@ -104,7 +104,7 @@ mod nightly {
             .until_rollout(&started.id, "the rollback", |rollout| rollout.state == RolloutState::RolledBack);
         testbed.node.within(POLL_TIMEOUT).until_agent(&uid, "the collector runs again", |agent| {
             let config = &agent.config;
-            config.status == ConfigStatus::Applied.into()
+            config.reported_status == ConfigStatus::Applied.into()
                 && config.reported_hash == previous
                 && is_healthy(agent) == Some(true)
         });

@@ -72,7 +72,7 @@ fn a_supervisor_disconnects_and_reconnects() {
 
     testbed.deploy(&pipeline("second"));
     let offline = testbed.node.agent(&uid);
-    assert_eq!(offline.config.why, ConfigCondition::Offline.into(), "{offline:#?}");
+    assert_eq!(offline.config.reason, ConfigCondition::Offline.into(), "{offline:#?}");
     assert!(offline.config.drifted, "{offline:#?}");
 
     let supervisor = Supervisor::restart(&dir);
@@ -130,7 +130,7 @@ fn a_supervisor_that_restarts_while_it_applies_a_version_confirms_it() {
     let (supervisor, uid) = start_configured(&testbed, Transport::WebSocket);
     testbed.deploy(&pipeline("second"));
     testbed.wait_effective(&uid, "interop.marker: second");
-    assert_eq!(testbed.node.agent(&uid).config.why, ConfigCondition::Applying.into());
+    assert_eq!(testbed.node.agent(&uid).config.reason, ConfigCondition::Applying.into());
     let _supervisor = Supervisor::restart(&supervisor.stop());
     testbed.wait_applied(&uid, TIMEOUT);
 }

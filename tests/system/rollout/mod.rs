@@ -67,7 +67,7 @@ fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_rolled_back()
     let group = fleet.group();
     assert_eq!((group.settled.as_ref(), group.confirmed), (Some(&good), AGENTS));
     let agent = &fleet.node.agents()[0];
-    assert_eq!(agent.config.why, ConfigCondition::RevisionBlocked.into(), "{agent:?}");
+    assert_eq!(agent.config.reason, ConfigCondition::RevisionBlocked.into(), "{agent:?}");
     fleet.until_metric("ampora_config_blocked", 1.0);
 
     let before = fleet.bad_offers();

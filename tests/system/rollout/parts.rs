@@ -45,7 +45,8 @@ fn each_agent_gets_its_own_parts_and_values_or_keeps_what_it_runs() {
     // No member had both parts when they were checked.
     zoned.labels.push(("rack".to_owned(), "7".to_owned()));
     zoned.report_label("edge");
-    let held = node.until_agent(zoned.uid, "the conflict", |it| it.config.why == ConfigCondition::CannotRender.into());
+    let held =
+        node.until_agent(zoned.uid, "the conflict", |it| it.config.reason == ConfigCondition::CannotRender.into());
     assert_eq!(&*held.config.error, "b has one value on line 1 in zone@1 and another on line 1 in rack@1");
     zoned.labels = vec![("zone".to_owned(), "8".to_owned())];
     zoned.report_label("edge");

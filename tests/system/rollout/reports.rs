@@ -15,8 +15,8 @@ exporters: {debug: }
 service: {pipelines: {traces: {receivers: [otlp], exporters: [debug]}}}
 ";
 
-fn wait_for(node: &Node, agent: &Agent, why: ConfigCondition) {
-    node.until_agent(agent.uid, why.as_str(), |agent| agent.config.why == why.into());
+fn wait_for(node: &Node, agent: &Agent, reason: ConfigCondition) {
+    node.until_agent(agent.uid, reason.as_str(), |agent| agent.config.reason == reason.into());
 }
 
 /// Assigns [`CONFIG`] to all agents by slow start.
@@ -101,13 +101,13 @@ fn an_agent_that_loses_the_pipelines_of_its_version_has_drifted() {
     node.assign("edge", CONFIG);
     let mut agent = Agent::connected("edge", node.opamp_addr);
     agent.wait_for_offers(1);
-    for (effective, why, drifted) in [
+    for (effective, reason, drifted) in [
         (CONFIG.replace("${env:PORT}", "4318"), ConfigCondition::Current, 0),
         (CONFIG.replace("debug", "nop"), ConfigCondition::Diverged, 1),
     ] {
         agent.effective = Some(effective);
         agent.apply();
-        wait_for(&node, &agent, why);
+        wait_for(&node, &agent, reason);
         let query = AgentListQuery { filter: Some("config=drifted".to_owned()), ..AgentListQuery::default() };
         node.call_until(&requests::list_agents().query(&query), "the filter", |list| list.items.len() == drifted);
     }

@@ -102,9 +102,11 @@ pub struct AgentHealth {
     pub since: String,
 }
 
-/// The desired and reported configuration state of an agent.
+/// The desired and reported configuration of an agent. Ampora compares the two to find `reason`, from which `state` and
+/// `drifted` follow.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct AgentConfig {
+    /// The summary of `reason`. It is `failed` for any reason if the agent keeps files that were withdrawn.
     pub state: ConfigState,
     /// The revision of its group that the agent should run.
     pub revision_number: Option<u32>,
@@ -113,13 +115,15 @@ pub struct AgentConfig {
     /// The `hash` of the version that the agent should run.
     pub desired_hash: Option<String>,
     pub desired: Option<DesiredVersion>,
-    /// The version that is assigned to the agent's group, if the agent is not offered it. `why` gives the reason. Null
+    /// The version that is assigned to the agent's group, if the agent is not offered it. `reason` says why. Null
     /// if the agent is stranded on that version.
     pub withheld: Option<DesiredVersion>,
     /// The hash in the agent's latest status report.
     pub reported_hash: Option<String>,
+    /// The status in that report, which may be about other files than the desired ones. It stays `failed` while
+    /// `reason` is `failed`, also after the agent has rolled back.
     #[schema(value_type = ConfigStatus)]
-    pub status: OrOther<ConfigStatus>,
+    pub reported_status: OrOther<ConfigStatus>,
     /// The last error reported for the desired hash, or the reason why the files cannot be rendered.
     pub error: Arc<str>,
     /// The kind of `error`. Omitted if there is no error, or if it is of another kind.
@@ -128,10 +132,12 @@ pub struct AgentConfig {
     pub error_code: Option<ConfigErrorCode>,
     /// The hash of the body that `/effective-config` returns.
     pub effective_hash: Option<String>,
-    /// Whether the agent accepts remote configuration but has not confirmed the desired hash, or has diverged from it.
+    /// Whether the agent should run the desired hash but does not: `reason` is `failed`, `diverged`, `applying`,
+    /// `downloading` or `offline`.
     pub drifted: bool,
+    /// Why the agent is in its `state`.
     #[schema(value_type = ConfigCondition)]
-    pub why: OrOther<ConfigCondition>,
+    pub reason: OrOther<ConfigCondition>,
     /// A suggested action for the operator.
     pub hint: Cow<'static, str>,
 }

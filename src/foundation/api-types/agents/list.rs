@@ -156,16 +156,16 @@ pub struct RowHealth {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RowConfig {
     pub state: ConfigState,
-    pub why: ConfigCondition,
+    pub reason: ConfigCondition,
     pub desired: Option<DesiredVersion>,
     /// The revision of its group that the agent should run. Omitted if it has no number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub revision_number: Option<u32>,
-    /// The version that is assigned to the agent's group, if the agent is not offered it. `why` gives the reason. Null
+    /// The version that is assigned to the agent's group, if the agent is not offered it. `reason` says why. Null
     /// if the agent is stranded on that version.
     pub withheld: Option<DesiredVersion>,
-    /// The redacted error if `why` is `failed`, otherwise empty.
+    /// The redacted error if `reason` is `failed`, otherwise empty.
     pub error: Arc<str>,
 }
 

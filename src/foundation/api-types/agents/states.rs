@@ -64,7 +64,8 @@ closed_enum! {
 }
 
 closed_enum! {
-    /// The state of an agent's configuration. `why` gives the reason. These are the values of the filter key `config_state`.
+    /// The state of an agent's configuration. `reason` explains it. These are the values of the filter key
+    /// `config_state`.
     ConfigState {
         /// Look at the agent.
         Failed = "failed",

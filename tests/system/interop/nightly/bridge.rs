@@ -91,7 +91,8 @@ fn the_bridge_deletes_only_collectors_that_a_version_for_bridges_leaves_out() {
     node.assign_to("linux", "os.family=linux", &pipeline("first"));
     let (cluster, _bridge) = start(&testbed);
     let uid = testbed.wait_for_only_agent(TIMEOUT).instance_uid;
-    let wait_for = |why: ConfigCondition| node.until_agent(uid, why.as_str(), |agent| agent.config.why == why.into());
+    let wait_for =
+        |reason: ConfigCondition| node.until_agent(uid, reason.as_str(), |agent| agent.config.reason == reason.into());
     let by_hand = collectors(&cluster);
     assert_eq!(by_hand.len(), 1);
 
@@ -103,7 +104,7 @@ fn the_bridge_deletes_only_collectors_that_a_version_for_bridges_leaves_out() {
     collector.wait_for_offers(1);
     collector.wait_for_offer_of(&node.assign_to("linux", "os.family=linux", &pipeline("second")));
     let config = wait_for(ConfigCondition::WrongKind).config;
-    assert_eq!((config.status, config.drifted), (ConfigStatus::Unset.into(), false));
+    assert_eq!((config.reported_status, config.drifted), (ConfigStatus::Unset.into(), false));
 
     let assign = || {
         let group = PutGroup { priority: Some(1), ..requests::assigning_at_once("k8s", BRIDGES) };

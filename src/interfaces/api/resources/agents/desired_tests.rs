@@ -36,12 +36,12 @@ async fn running_fleet() -> (TestApp, String, String) {
     (app, hash, rollout)
 }
 
-/// Returns `why` and the numbers of the desired and the withheld version, on which an agent and its row must agree.
+/// Returns `reason` and the numbers of the desired and the withheld version, on which an agent and its row must agree.
 async fn rollout_history(app: &TestApp, number: u128) -> Value {
     let agent = app.get(&format!("/agents/{}", uid(number))).await.ok(200);
     let rows = app.get(&format!("/agents?fields=row&uids={}", uid(number))).await.ok(200);
     let [of_agent, of_row] = [&agent["config"], &rows["items"][0]["config"]]
-        .map(|config| json!([config["why"], config["desired"]["version"], config["withheld"]["version"]]));
+        .map(|config| json!([config["reason"], config["desired"]["version"], config["withheld"]["version"]]));
     assert_eq!(of_agent, of_row);
     of_agent
 }

@@ -96,7 +96,7 @@ impl<'a> AgentPresenter<'a> {
         let (last_seen, last_seen_exact) = self.last_seen(record);
         let description = &shown.description;
         let config = self.config(record, state);
-        let config_error = (config.why == ConfigCondition::Failed.into()).then(|| config.error.to_string());
+        let config_error = (config.reason == ConfigCondition::Failed.into()).then(|| config.error.to_string());
         let unhealthy = record.shown_health().filter(|health| !health.healthy);
         let health_error = unhealthy.map(|health| ampora_redact::text(&health.last_error).into_owned());
         let error = config_error.into_iter().chain(health_error).find(|error| !error.is_empty());
@@ -157,19 +157,19 @@ impl<'a> AgentPresenter<'a> {
     fn config(&self, record: &AgentRecord, state: AgentState) -> AgentConfig {
         let desired = self.view.fleet.desired(record);
         let version = desired.version.as_ref();
-        let why = config_condition(record, &desired, state);
+        let reason = config_condition(record, &desired, state);
         let render_error =
-            if why == ConfigCondition::CannotRender { failure::render_error(record, &desired) } else { None };
+            if reason == ConfigCondition::CannotRender { failure::render_error(record, &desired) } else { None };
         let error: Arc<str> = match &render_error {
             Some(error) => error.message.as_str().into(),
             None => ampora_redact::shared(config_error(record, version, desired.has_failed())),
         };
-        let error_code = if why == ConfigCondition::Failed {
+        let error_code = if reason == ConfigCondition::Failed {
             failure::failure_code(record, &desired, &error)
         } else {
             render_error.map(|error| error.code)
         };
-        let is_error_current = why == ConfigCondition::CannotRender
+        let is_error_current = reason == ConfigCondition::CannotRender
             || desired.has_failed()
             || version.is_none_or(|version| record.has_refused(version) || record.download_error(version).is_some());
         let lacks_key = |release| {
@@ -183,7 +183,7 @@ impl<'a> AgentPresenter<'a> {
             .zip(version)
             .and_then(|(group, version)| self.view.fleet.revision_of(&group.name, version.id));
         AgentConfig {
-            state: why.state(keeps_withdrawn),
+            state: reason.state(keeps_withdrawn),
             revision_number: revision.map(|revision| revision.number),
             revision_summary: revision.map(|revision| Arc::clone(&revision.summary)),
             desired_hash: version.map(|version| record.hash_of(version).to_string()),
@@ -191,7 +191,7 @@ impl<'a> AgentPresenter<'a> {
             withheld: withheld(record, &desired).map(|version| desired_version(record, version)),
             reported_hash: record.config.reported_hash.as_ref().map(hex::encode),
             // After a rollback or crash, report the failure instead of the agent's latest status.
-            status: status_name(if why == ConfigCondition::Failed {
+            reported_status: status_name(if reason == ConfigCondition::Failed {
                 ConfigStatus::Failed
             } else {
                 record.config.status
@@ -201,12 +201,12 @@ impl<'a> AgentPresenter<'a> {
             effective_hash: record
                 .effective
                 .map(|hash| self.view.fleet.meta().hash_key.effective_hash(hash).to_string()),
-            drifted: why.is_drifted(),
-            why: why.into(),
-            hint: if why == ConfigCondition::Applying && version.is_some_and(lacks_key) {
+            drifted: reason.is_drifted(),
+            reason: reason.into(),
+            hint: if reason == ConfigCondition::Applying && version.is_some_and(lacks_key) {
                 failure::KEY_MISSING.into()
             } else {
-                failure::hint(why, record, &desired, &error, error_code.as_ref())
+                failure::hint(reason, record, &desired, &error, error_code.as_ref())
             },
             error_code: if is_error_current { error_code } else { None },
         }

@@ -72,12 +72,12 @@ async fn drift_follows_the_latest_status_report() {
     // Without the capability `ReportsRemoteConfig`.
     let no_status = CAPABILITIES & !0x1000;
     let connected = AgentState::Connected;
-    let assert_condition = |capabilities, config, state, drifted, why| {
+    let assert_condition = |capabilities, config, state, drifted, reason| {
         let mut record = record();
         record.capabilities = capabilities;
         record.config = Arc::new(config);
         let found = config_condition(&record, &desired, state);
-        assert_eq!((found.is_drifted(), found), (drifted, why), "{record:?}");
+        assert_eq!((found.is_drifted(), found), (drifted, reason), "{record:?}");
         let unassigned_condition = config_condition(&record, &Desired::default(), state);
         assert_eq!(unassigned_condition, Condition::Unmanaged);
         assert_eq!(found == Condition::Current, hint(found, &record, &desired, "", None).is_empty());
@@ -165,11 +165,11 @@ async fn agent_response_has_every_documented_field() {
             "desired": {"name": "edge", "version": 1},
             "withheld": null,
             "reported_hash": hash,
-            "status": "failed",
+            "reported_status": "failed",
             "error": "no such receiver",
             "effective_hash": agent["config"]["effective_hash"],
             "drifted": true,
-            "why": "failed",
+            "reason": "failed",
             "state": "failed",
             "revision_number": 1,
             "revision_summary": "edge@1",
@@ -221,8 +221,8 @@ async fn disconnected_agent_has_no_owner() {
     for field in ["owner_node", "fence", "transport", "health", "packages", "group"] {
         assert_eq!(agent[field], Value::Null, "{field}");
     }
-    assert_eq!(agent["config"]["why"], "unmanaged");
-    assert_eq!(agent["config"]["status"], "unset");
+    assert_eq!(agent["config"]["reason"], "unmanaged");
+    assert_eq!(agent["config"]["reported_status"], "unset");
 }
 
 /// Returns the UIDs in a list response, in order.

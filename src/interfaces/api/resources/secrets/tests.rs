@@ -81,11 +81,11 @@ async fn a_rollout_whose_value_is_lost_holds_agents_and_promises_them_nothing() 
         let labels = app.write(Method::PUT, &format!("/agents/{newcomer}/labels?dry_run=true"));
         labels.json(&json!({"env": "prod"})).send().await.ok(200)["effect"]["changed"] == 1
     };
-    assert_eq!((&config().await["why"], is_changed_by_joining().await), (&json!("waiting"), true));
+    assert_eq!((&config().await["reason"], is_changed_by_joining().await), (&json!("waiting"), true));
     let replaces = app.memory.view().fleet.keyring().key;
     app.apply(PutKeyring { replaces, key: KeyId([9; 16]), data_keys: Vec::new() }.into());
     let held = config().await;
-    assert_eq!((&held["why"], is_changed_by_joining().await), (&json!("held"), false));
+    assert_eq!((&held["reason"], is_changed_by_joining().await), (&json!("held"), false));
     assert!(held["hint"].to_string().contains("revoked or lost"), "{held}");
 }
 

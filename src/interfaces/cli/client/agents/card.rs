@@ -84,7 +84,7 @@ fn config_lines(config: &AgentConfig, options: &RenderOptions) -> CardLines {
     let [desired_hash, reported, effective] = [&config.desired_hash, &config.reported_hash, &config.effective_hash]
         .map(|hash| optional(hash.as_deref().map(|hash| if options.is_wide { cell(hash) } else { short_hash(hash) })));
     let desired = match config.desired.as_ref().map(files_text) {
-        None if config.why == ConfigCondition::Unmanaged.into() => "nothing is assigned".to_owned(),
+        None if config.reason == ConfigCondition::Unmanaged.into() => "nothing is assigned".to_owned(),
         None => "none yet: the agent keeps what it runs".to_owned(),
         Some(version) => format!("{version}, hash {desired_hash}"),
     };
@@ -135,13 +135,13 @@ mod tests {
             desired_hash: Some("0123456789abcdef".to_owned()),
             reported_hash: Some("fedcba9876543210".to_owned()),
             effective_hash: None,
-            status: ConfigStatus::Failed.into(),
+            reported_status: ConfigStatus::Failed.into(),
             error: "no such receiver".into(),
             drifted: true,
             revision_number: Some(7),
             revision_summary: Some("added part cut".into()),
             state: ConfigState::Failed,
-            why: ConfigCondition::Failed.into(),
+            reason: ConfigCondition::Failed.into(),
             hint: "assign a corrected version".into(),
             ..agent.config
         };

@@ -76,13 +76,13 @@ fn desired_text(config: &AgentConfig) -> Option<String> {
 
 /// Formats the state of an agent's configuration, followed by its reason.
 pub(super) fn config_state_text(config: &AgentConfig) -> String {
-    let OrOther::Known(why) = config.why else {
-        return format!("{}: {}", spaced(config.state), spaced(&config.why));
+    let OrOther::Known(reason) = config.reason else {
+        return format!("{}: {}", spaced(config.state), spaced(&config.reason));
     };
     // A blocked revision that is not withheld is one that the agent has.
-    let is_stranded = why == ConfigCondition::RevisionBlocked && config.withheld.is_none();
+    let is_stranded = reason == ConfigCondition::RevisionBlocked && config.withheld.is_none();
     let state = config.state;
-    let reason = match why {
+    let text = match reason {
         _ if is_stranded => "cannot leave a blocked revision",
         ConfigCondition::Failed => "the revision failed on this agent",
         ConfigCondition::Diverged => "runs something else",
@@ -99,7 +99,7 @@ pub(super) fn config_state_text(config: &AgentConfig) -> String {
         ConfigCondition::WrongKind => "the files are for another kind of agent",
         ConfigCondition::NoCapability => "accepts no configuration",
     };
-    format!("{}: {reason}", spaced(state))
+    format!("{}: {text}", spaced(state))
 }
 
 /// Formats when the agent was last seen. Only the node that serves the agent knows the exact time, so a time from
@@ -140,9 +140,9 @@ pub(super) mod tests {
             config: AgentConfig {
                 desired: Some(DesiredVersion { name: "edge".into(), version: 2, parts: Vec::new() }),
                 effective_hash: Some("0123456789abcdef".to_owned()),
-                status: ConfigStatus::Applied.into(),
+                reported_status: ConfigStatus::Applied.into(),
                 state: ConfigState::Updating,
-                why: ConfigCondition::Applying.into(),
+                reason: ConfigCondition::Applying.into(),
                 ..plain.config.clone()
             },
             ..plain
@@ -163,7 +163,7 @@ pub(super) mod tests {
     #[test]
     fn the_state_comes_before_its_reason() {
         let withheld = Some(DesiredVersion { name: "edge".into(), version: 4, parts: Vec::new() });
-        for (state, why, is_withheld, expected) in [
+        for (state, reason, is_withheld, expected) in [
             (ConfigState::UpToDate, ConfigCondition::Current, false, "up to date"),
             (ConfigState::UpToDate, ConfigCondition::Unknown, false, "up to date: cannot confirm"),
             (ConfigState::Unmanaged, ConfigCondition::NoCapability, false, "unmanaged: accepts no configuration"),
@@ -178,7 +178,7 @@ pub(super) mod tests {
             (ConfigState::Failed, ConfigCondition::Held, true, "failed: keeps files that were withdrawn"),
         ] {
             let withheld = withheld.clone().filter(|_| is_withheld);
-            let config = AgentConfig { state, why: why.into(), withheld, ..unhealthy_agent().config };
+            let config = AgentConfig { state, reason: reason.into(), withheld, ..unhealthy_agent().config };
             assert_eq!(config_state_text(&config), expected);
         }
     }

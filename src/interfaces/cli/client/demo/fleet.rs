@@ -46,7 +46,7 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
     for group in &GROUPS {
         assign(client, group, Pace::AllAtOnce, "Manage these collectors with Ampora").await?;
     }
-    wait_for_agents(client, total, None, |agent| agent.config.status == ConfigStatus::Applied.into()).await?;
+    wait_for_agents(client, total, None, |agent| agent.config.reported_status == ConfigStatus::Applied.into()).await?;
     for group in [&PROD_NODES, &PROD_GATEWAYS] {
         wait_for_rollout(client, group).await?;
     }

@@ -26,10 +26,10 @@ async fn app_with_rollout() -> (TestApp, Vec<InstanceUid>, [String; 2]) {
     (app, agents, hashes)
 }
 
-/// Returns the `why` field of the agent's configuration state, and the whole state.
+/// Returns the `reason` field of the agent's configuration state, and the whole state.
 async fn config_reason(app: &TestApp, uid: InstanceUid) -> (Value, Value) {
     let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
-    (agent["config"]["why"].clone(), agent["config"].clone())
+    (agent["config"]["reason"].clone(), agent["config"].clone())
 }
 
 async fn post_action(app: &TestApp, path: &str) -> Value {
@@ -52,8 +52,8 @@ async fn new_group_defaults_to_slow_start() {
     assert_eq!(group["settled"], Value::Null);
     assert_eq!(group["next"]["version"], 1);
     assert_eq!((&group["matched"], &group["affected"]), (&json!(3), &json!(3)));
-    let (why, config) = config_reason(&app, InstanceUid::from_u128(1)).await;
-    assert_eq!((why, &config["desired_hash"]), (json!("waiting"), &Value::Null));
+    let (reason, config) = config_reason(&app, InstanceUid::from_u128(1)).await;
+    assert_eq!((reason, &config["desired_hash"]), (json!("waiting"), &Value::Null));
     put_group(&app, "g", json!({"selector": "*", "pace": "brisk"})).await.problem(422, "validation_failed");
     let updated = put_group(&app, "g", json!({"priority": 1})).await.ok(200);
     assert_eq!(updated["pace"], "slow-start");
@@ -68,14 +68,14 @@ async fn failing_version_is_blocked_and_can_be_retried() {
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!((&group["settled"]["version"], &group["next"]["version"]), (&json!(1), &json!(2)));
     assert_eq!((&group["affected"], &group["window"]), (&json!(6), &Value::Null));
-    let (why, config) = config_reason(&app, agents[0]).await;
-    assert_eq!(why, "waiting");
+    let (reason, config) = config_reason(&app, agents[0]).await;
+    assert_eq!(reason, "waiting");
     assert_eq!((&config["desired_hash"], &config["drifted"]), (&json!(hashes[0]), &json!(false)));
     app.open_to_all("prod", 6);
     assert_eq!(config_reason(&app, agents[0]).await.0, "applying");
     app.answer_offers(&agents[..1], ConfigStatus::Failed, "password=hunter2 refused");
-    let (why, config) = config_reason(&app, agents[0]).await;
-    assert_eq!(why, "failed");
+    let (reason, config) = config_reason(&app, agents[0]).await;
+    assert_eq!(reason, "failed");
     let hint = config["hint"].as_str().unwrap();
     assert!(hint.contains("refused") && !hint.contains("hunter2"), "{hint}");
     app.plan_rollouts();
@@ -87,8 +87,8 @@ async fn failing_version_is_blocked_and_can_be_retried() {
     assert_eq!(group["blocked"]["hash"], json!(hashes[1]));
     assert_eq!((&group["blocked"]["agents"], &group["failed"]), (&json!(3), &json!(3)));
     assert_eq!(group["affected"], 3, "the failed agents must roll back");
-    let (why, config) = config_reason(&app, agents[5]).await;
-    assert_eq!(why, "revision_blocked");
+    let (reason, config) = config_reason(&app, agents[5]).await;
+    assert_eq!(reason, "revision_blocked");
     assert!(config["hint"].as_str().unwrap().contains("ampora rollouts retry prod"));
     app.answer_offers(&agents, ConfigStatus::Applied, "");
     app.take_step("prod", Step::End);

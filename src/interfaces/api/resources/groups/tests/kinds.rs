@@ -45,7 +45,8 @@ async fn members_of_another_kind_get_nothing_and_are_not_counted() {
             assert!(group["warnings"][0].as_str().unwrap().contains("offered to"), "{group}");
             for (uid, is_able) in agents.into_iter().zip(expected) {
                 let config = &app.get(&format!("/agents/{uid}")).await.ok(200)["config"];
-                let found = (config["why"] != "wrong_kind", config["desired"].is_object(), config["drifted"] == true);
+                let found =
+                    (config["reason"] != "wrong_kind", config["desired"].is_object(), config["drifted"] == true);
                 assert_eq!(found, (is_able, is_able, is_able), "{name}, {pace}: {config}");
             }
         }

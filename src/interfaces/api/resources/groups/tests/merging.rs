@@ -229,7 +229,7 @@ async fn a_removed_exporter_is_a_removed_destination_and_no_divergence() {
     [None, Some("otlp")].into_iter().for_each(|exporter| pipelines.insert("logs", exporter));
     let effective = Some(app.store_files(&[("", part)]));
     app.report(agent, AgentUpdate { effective, pipelines: Some(pipelines), ..AgentUpdate::default() });
-    assert_eq!(config(&app, agent).await["why"], "current");
+    assert_eq!(config(&app, agent).await["reason"], "current");
 }
 
 #[tokio::test]

@@ -65,7 +65,7 @@ async fn only_the_agents_whose_files_change_are_offered_a_part_or_become_canarie
 
     app.plan_rollouts();
     assert_eq!(app.memory.view().fleet.open_rollout("prod").unwrap().stages[0].named, [nginx]);
-    assert_eq!(config(&app, nginx).await["why"], "applying");
+    assert_eq!(config(&app, nginx).await["reason"], "applying");
     app.answer_offers(&[nginx], ConfigStatus::Applied, "");
     for _ in 0..4 {
         app.plan_rollouts();
@@ -152,7 +152,7 @@ async fn an_agent_without_a_label_keeps_what_it_runs_until_it_gets_one() {
     assert_eq!(effect["changed"], 2);
     assert!(effect["notes"].to_string().contains("the label zone is missing on 1 agent of prod"), "{effect}");
     let held = config(&app, unzoned).await;
-    assert_eq!([&held["why"], &held["error"]], ["cannot_render", "the agent lacks the label zone"]);
+    assert_eq!([&held["reason"], &held["error"]], ["cannot_render", "the agent lacks the label zone"]);
     assert_eq!(held["error_code"], "missing_label");
     assert!(held["desired_hash"].is_null());
     let warnings = app.get("/groups/prod").await.ok(200)["warnings"].to_string();
@@ -193,13 +193,13 @@ async fn an_agent_whose_offer_cannot_be_rendered_takes_no_part_in_the_rollout() 
     let unrenderable = Some(Unrenderable { hash, reason: "no kafka".into(), cause }.into());
     app.report(nginx, AgentUpdate { unrenderable, ..AgentUpdate::default() });
     let held = config(&app, nginx).await;
-    assert_eq!([&held["why"], &held["error"]], ["cannot_render", "no kafka"]);
+    assert_eq!([&held["reason"], &held["error"]], ["cannot_render", "no kafka"]);
     assert_eq!(held["error_code"], "missing_component");
     assert!(held["hint"].as_str().unwrap().starts_with("upgrade the host's collector"), "{held}");
     app.plan_rollouts();
     assert_eq!(app.memory.view().fleet.open_rollout("prod").unwrap().progress.counts.agents, 2);
     put_parts(&app, json!([])).await.ok(200);
-    assert_eq!(config(&app, nginx).await["why"], "current");
+    assert_eq!(config(&app, nginx).await["reason"], "current");
 }
 
 #[tokio::test]

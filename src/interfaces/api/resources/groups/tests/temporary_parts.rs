@@ -24,7 +24,7 @@ async fn step(app: &TestApp, planner: &mut OverlayPlanner, agents: &[InstanceUid
     app.plan_overlays(planner);
     let mut offered = Vec::new();
     for uid in agents {
-        offered.extend((config(app, *uid).await["why"] == "applying").then_some(*uid));
+        offered.extend((config(app, *uid).await["reason"] == "applying").then_some(*uid));
     }
     offered
 }

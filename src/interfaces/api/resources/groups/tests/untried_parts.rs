@@ -42,7 +42,7 @@ async fn a_stage_takes_a_canary_once_members_need_the_part() {
     assert!(rollout["reason"].is_null(), "{rollout}");
     let mut canaries = Vec::new();
     for uid in agents {
-        canaries.extend((config(&app, uid).await["why"] == "applying").then_some(uid));
+        canaries.extend((config(&app, uid).await["reason"] == "applying").then_some(uid));
     }
     assert_eq!(canaries.len(), 1);
     app.answer_offers(&canaries, ConfigStatus::Applied, "");

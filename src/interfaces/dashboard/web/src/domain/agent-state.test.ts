@@ -4,18 +4,20 @@ import { configStatus, errorSummary } from './agent-state'
 const edge = (version: number) => ({ name: 'edge', version })
 
 it('shows the state of a configuration, and then its reason', () => {
-  expect(configStatus({ state: 'up_to_date', why: 'current', withheld: null }).label).toBe('Up to date')
-  expect(configStatus({ state: 'up_to_date', why: 'unknown', withheld: null }).label).toBe('Up to date: cannot confirm')
-  expect(configStatus({ state: 'failed', why: 'waiting', withheld: edge(4) }).label).toBe(
+  expect(configStatus({ state: 'up_to_date', reason: 'current', withheld: null }).label).toBe('Up to date')
+  expect(configStatus({ state: 'up_to_date', reason: 'unknown', withheld: null }).label).toBe(
+    'Up to date: cannot confirm',
+  )
+  expect(configStatus({ state: 'failed', reason: 'waiting', withheld: edge(4) }).label).toBe(
     'Failed: keeps withdrawn files',
   )
 })
 
 it('tells a withheld revision from one that the agent cannot leave', () => {
-  expect(configStatus({ state: 'blocked', why: 'revision_blocked', withheld: edge(4) }).label).toBe(
+  expect(configStatus({ state: 'blocked', reason: 'revision_blocked', withheld: edge(4) }).label).toBe(
     'Blocked: by a gate',
   )
-  expect(configStatus({ state: 'failed', why: 'revision_blocked', withheld: null }).label).toBe('Failed: stranded')
+  expect(configStatus({ state: 'failed', reason: 'revision_blocked', withheld: null }).label).toBe('Failed: stranded')
 })
 
 describe('the summary of an error', () => {

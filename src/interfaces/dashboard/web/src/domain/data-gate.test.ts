@@ -19,8 +19,8 @@ it('knows by the cause of a pause that a resume discards queues', () => {
 })
 
 it('tells the canaries from the agents that wait, and from other groups', () => {
-  const reached = (group: string, number: number, why: string) =>
-    hasReached(paused(evidence('losing')), { group, config: { desired: version(number), why } } as unknown as Agent)
+  const reached = (group: string, number: number, reason: string) =>
+    hasReached(paused(evidence('losing')), { group, config: { desired: version(number), reason } } as unknown as Agent)
   expect(reached('dev', 2, 'current')).toBe(true)
   expect([reached('dev', 1, 'offline'), reached('dev', 2, 'waiting'), reached('prod', 2, 'current')]).not.toContain(
     true,

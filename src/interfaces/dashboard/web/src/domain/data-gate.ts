@@ -45,7 +45,7 @@ export const blamedFor = (held: HeldRollout[], signal: Signal) =>
 
 /** Whether an open rollout has reached an agent. New variables change neither the name nor the number of a version. */
 export const hasReached = (rollout: Rollout, { group, config }: Pick<Agent, 'group' | 'config'>) =>
-  group === rollout.group && versionName(config.desired) === versionName(rollout.to) && config.why !== 'waiting'
+  group === rollout.group && versionName(config.desired) === versionName(rollout.to) && config.reason !== 'waiting'
 
 const deliveredShare = (rates: DataSide['signals'] | null, signal: Signal) =>
   rates && ratio(rates[signal].sent, rates[signal].accepted)
