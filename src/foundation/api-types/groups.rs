@@ -321,7 +321,7 @@ pub struct Group {
     #[schema(nullable = false)]
     pub warnings: Option<Vec<String>>,
     /// The progress of a slow start, which offers a version to growing batches of agents.
-    pub window: Option<GroupWindow>,
+    pub slow_start: Option<SlowStartBatch>,
     /// With `region`: the name of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -395,7 +395,7 @@ pub struct RunningVersion {
 
 /// The current batch of a slow start.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct GroupWindow {
+pub struct SlowStartBatch {
     /// The number of agents that may receive the version so far.
     pub agents: u32,
     pub failed: usize,

@@ -33,7 +33,7 @@ fn blocked_version(group: &Group) -> Option<u32> {
 
 /// Returns the number of agents that the open rollout has reached.
 fn batch_size(group: &Group) -> Option<u64> {
-    group.window.as_ref().map(|window| window.agents.into())
+    group.slow_start.as_ref().map(|batch| batch.agents.into())
 }
 
 #[test]

@@ -221,9 +221,9 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
         let error = blocked.message.trim_end();
         lines.extend(blocked.reason_shortened.then(|| ("error", escape_lines(error))));
     }
-    if let Some(window) = &group.window {
-        let agents = agents_text(window.agents as usize);
-        lines.push(("stage", format!("{agents}, opened {}", age(&window.opened_at, options.now))));
+    if let Some(batch) = &group.slow_start {
+        let agents = agents_text(batch.agents as usize);
+        lines.push(("stage", format!("{agents}, opened {}", age(&batch.opened_at, options.now))));
     }
     lines.push(("changed", format!("{} by {}", age(&group.changed_at, options.now), cell(&group.changed_by))));
     lines.extend(variables::lines(group));

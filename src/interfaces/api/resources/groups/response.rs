@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::groups::{self as rest, GroupVersion, GroupWindow, RunningVersion};
+use ampora_api_types::groups::{self as rest, GroupVersion, RunningVersion, SlowStartBatch};
 use ampora_changes::approval::approval_name;
 use ampora_changes::groups::{group_revision, pace_name, switch_name};
 use ampora_changes::members::MemberCounts;
@@ -70,7 +70,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         teams: group.teams.clone(),
         variables: group.variables.clone(),
         warnings: None,
-        window: latest.and_then(|latest| current_batch(latest)),
+        slow_start: latest.and_then(|latest| current_batch(latest)),
         region: None,
     };
     redacted_for(body, role)
@@ -102,12 +102,12 @@ fn running_version(version: GroupVersion, agents: usize) -> RunningVersion {
 }
 
 /// Returns the current batch, if a slow start is in progress.
-fn current_batch(rollout: &Rollout) -> Option<GroupWindow> {
+fn current_batch(rollout: &Rollout) -> Option<SlowStartBatch> {
     if rollout.plan != RolloutPlan::SlowStart || !rollout.is_under_way() {
         return None;
     }
     let batch = rollout.stages.last()?;
-    Some(GroupWindow {
+    Some(SlowStartBatch {
         agents: rollout.stages.iter().map(|batch| batch.size).fold(0, u32::saturating_add),
         failed: rollout.progress.counts.hurt() as usize,
         opened_at: rfc3339(batch.opened_at),

@@ -57,7 +57,7 @@ async fn group_has_all_fields_and_current_counts() {
         "settled": reference,
         "next": null,
         "previous": null,
-        "window": null,
+        "slow_start": null,
         "matched": 4,
         "affected": 3,
         "disconnected": 0,

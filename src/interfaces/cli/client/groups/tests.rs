@@ -2,7 +2,7 @@
 
 use ampora_api_types::changes::{Effect, EndedRollout};
 use ampora_api_types::flow::Switch;
-use ampora_api_types::groups::{GroupWindow, Pace};
+use ampora_api_types::groups::{Pace, SlowStartBatch};
 use ampora_api_types::rollouts::RolloutState;
 use ampora_time::WallTime;
 use clap::Parser;
@@ -195,7 +195,7 @@ fn group() -> Group {
         taken_by: None,
         variables: [].into(),
         warnings: None,
-        window: None,
+        slow_start: None,
         region: None,
         team: None,
         teams: Vec::new(),
@@ -204,9 +204,9 @@ fn group() -> Group {
 }
 
 pub(in crate::client) fn rolling_out() -> Group {
-    let window = Some(GroupWindow { agents: 10, failed: 1, opened_at: A_MINUTE_AGO.to_owned() });
+    let slow_start = Some(SlowStartBatch { agents: 10, failed: 1, opened_at: A_MINUTE_AGO.to_owned() });
     let next = Some(version("edge", 3));
-    Group { configuration: next.clone(), next, rollout: Some("42".to_owned()), window, ..group() }
+    Group { configuration: next.clone(), next, rollout: Some("42".to_owned()), slow_start, ..group() }
 }
 
 fn with_effect() -> Group {

@@ -67,7 +67,7 @@ async fn failing_version_is_blocked_and_can_be_retried() {
     let (app, agents, hashes) = app_with_rollout().await;
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!((&group["settled"]["version"], &group["next"]["version"]), (&json!(1), &json!(2)));
-    assert_eq!((&group["affected"], &group["window"]), (&json!(6), &Value::Null));
+    assert_eq!((&group["affected"], &group["slow_start"]), (&json!(6), &Value::Null));
     let (reason, config) = config_reason(&app, agents[0]).await;
     assert_eq!(reason, "waiting");
     assert_eq!((&config["desired_hash"], &config["drifted"]), (&json!(hashes[0]), &json!(false)));
@@ -80,7 +80,7 @@ async fn failing_version_is_blocked_and_can_be_retried() {
     assert!(hint.contains("refused") && !hint.contains("hunter2"), "{hint}");
     app.plan_rollouts();
     let group = app.get("/groups/prod").await.ok(200);
-    assert_eq!((&group["window"]["agents"], &group["window"]["failed"]), (&json!(6), &json!(1)));
+    assert_eq!((&group["slow_start"]["agents"], &group["slow_start"]["failed"]), (&json!(6), &json!(1)));
     app.answer_offers(&agents[1..3], ConfigStatus::Failed, "no");
     app.plan_rollouts();
     let group = app.get("/groups/prod").await.ok(200);
