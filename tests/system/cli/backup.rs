@@ -292,7 +292,7 @@ fn damaged_files_are_rejected_and_nothing_is_written() {
         (changed(|bytes| bytes.truncate(100_000)), "it ends at byte 100000, before its end"),
         (changed(|bytes| bytes.push(b'\n')), "there is data after its end"),
         (b"receivers: {}\n".to_vec(), "it is not a backup of ampora"),
-        (changed(|bytes| bytes[19] = 9), "it has backup format 9, this program reads up to 2"),
+        (changed(|bytes| bytes[19] = 9), "it has backup format 9, this program reads up to 3"),
     ];
     let file = home.path().join("bad.backup");
     for (bytes, message) in cases {
