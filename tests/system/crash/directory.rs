@@ -38,7 +38,7 @@ fn a_directory_or_backup_of_the_retired_format_is_refused() {
     let home = tempfile::tempdir().unwrap();
     let (data, backup) = (home.path().join("data"), home.path().join("old.backup"));
     let assert_refused = |stderr: String| {
-        assert!(stderr.contains("`ampora export`") && stderr.contains("`ampora apply`"), "{stderr}");
+        assert!(stderr.contains("with ampora 0.4.0") && stderr.contains("`ampora cluster backup restore`"), "{stderr}");
     };
     fs::write(&backup, b"ampora backup\r\n\x1a\0\0\0\x01H").unwrap();
     assert_refused(
