@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use ampora_proto::config::{File, Files};
 
-use crate::check::{self, CheckReport, FINDINGS_MAX, Finding, Severity, SourceFile, Unchecked};
+use crate::check::{self, CheckReport, Finding, Severity, SourceFile, Unchecked};
 use crate::synopsis::parse;
 use crate::tree::{SourceRange, YamlNode, YamlValue};
 use crate::yaml;
@@ -73,7 +73,7 @@ pub(crate) fn check(files: &Files) -> Option<CheckReport> {
         }
     }
     findings.sort_by_key(|finding| finding.severity.clone());
-    findings.truncate(FINDINGS_MAX);
+    check::limit(&mut findings);
     unchecked.remove(&Unchecked::LocalFiles);
     unchecked.insert(Unchecked::Resource);
     Some(CheckReport { findings, unchecked, required_components: Vec::new(), ..report })

@@ -33,6 +33,7 @@ use ampora_fleet::records::{FileRules, Variables};
 use ampora_proto::config::Files;
 
 use self::findings::Findings;
+pub(crate) use self::findings::{limit, limit_by};
 pub use self::listeners::INVALID_ADDRESS;
 pub(crate) use self::merge::{expand_paths, merge_order, merge_trees};
 use self::outline::Outline;
@@ -46,7 +47,7 @@ use super::template::{self, Problem, Reference, Template, ValueError, ValueKind}
 use super::tree::{self, SourceRange, YamlNode, YamlValue};
 use super::yaml::{self, SyntaxError};
 
-/// Maximum number of findings in a report.
+/// Maximum number of findings in a report. A shortened report still has a finding of each rule that is broken.
 pub const FINDINGS_MAX: usize = 100;
 
 /// A file of a configuration.
@@ -126,6 +127,9 @@ pub enum Unchecked {
     /// The fields of a resource of the Kubernetes operator, apart from its labels and `spec.config`.
     #[strum(to_string = "the other fields of the resources")]
     Resource,
+    /// A draft was merged in only some of the combinations in which it is used.
+    #[strum(to_string = "further combinations of parts")]
+    Combinations,
 }
 
 /// The structure of a configuration and the issues found in it.
@@ -161,7 +165,7 @@ pub fn check(files: &[SourceFile<'_>]) -> CheckReport {
     report.findings.sort_by_cached_key(order);
     // A value that several aliases repeat is reported once.
     report.findings.dedup_by_key(|finding| order(finding));
-    report.findings.truncate(FINDINGS_MAX);
+    limit(&mut report.findings);
     report
 }
 

@@ -1,6 +1,8 @@
 //! Checks the files of a version, each in the format that its content type names, and reports the result as the REST API
 //! does.
 
+use std::collections::BTreeSet;
+
 use ampora_api_types::checks::{CheckedConfiguration, Finding, Pipeline};
 use ampora_proto::config::{File, Files};
 use serde_json::Value;
@@ -51,6 +53,8 @@ pub struct CheckedFiles {
     pub report: CheckedConfiguration,
     /// The component types that a collector needs to run the files.
     pub required: Vec<Component>,
+    /// The limits of the check, which `report` has in words.
+    pub unchecked: BTreeSet<Unchecked>,
 }
 
 /// A file that is not valid in its format.
@@ -67,7 +71,7 @@ pub struct UnreadableFile {
 pub fn check_files(files: &Files) -> CheckedFiles {
     let mut found = bridge::check(files).unwrap_or_else(|| check_as_collector(files));
     found.findings.splice(..0, check::unfillable_reference(files));
-    found.findings.truncate(check::FINDINGS_MAX);
+    check::limit(&mut found.findings);
     let pipelines = found.pipelines.into_iter().map(|pipeline| Pipeline {
         signal: pipeline.signal().to_owned(),
         exporters: pipeline.exporters,
@@ -83,7 +87,15 @@ pub fn check_files(files: &Files) -> CheckedFiles {
         pipelines: pipelines.collect(),
         ..CheckedConfiguration::default()
     };
-    CheckedFiles { report, required: found.required_components }
+    CheckedFiles { report, required: found.required_components, unchecked: found.unchecked }
+}
+
+/// Shortens a list to [`check::FINDINGS_MAX`] findings, errors first. Each rule keeps at least one.
+pub fn limit_findings(findings: &mut Vec<Finding>) {
+    if findings.len() > check::FINDINGS_MAX {
+        findings.sort_by_key(|finding| finding.severity.clone());
+        check::limit_by(findings, |finding| (finding.severity.clone(), finding.rule.clone()));
+    }
 }
 
 /// Returns `true` if a finding also holds for files that are merged with others. Those can resolve some findings, such as
@@ -107,7 +119,7 @@ fn check_as_collector(files: &Files) -> CheckReport {
         let skipped = is_merged.iter().enumerate().filter(|(_, is_merged)| !**is_merged);
         found.findings.extend(skipped.map(|(index, _)| check::foreign_file(index)));
         found.findings.sort_by_key(|finding| finding.severity.clone());
-        found.findings.truncate(check::FINDINGS_MAX);
+        check::limit(&mut found.findings);
     }
     found
 }
@@ -232,6 +244,23 @@ service: {pipelines: {logs: {receivers: [a], exporters: [b, ${ampora:more:-b}]}}
 ";
         assert_eq!(rules(&[("a", text)]), [""; 0]);
         assert_eq!(rules(&[("a", "exporters: {b: {a: '${env:${ampora:label.a}}'}}")])[0], "invalid_reference a");
+    }
+
+    #[test]
+    fn many_findings_of_one_rule_hide_no_other_rule() {
+        let undefined: Vec<_> = (0..150).map(|number| format!("r{number}")).collect();
+        let text = format!(
+            "service: {{pipelines: {{logs: {{receivers: [{}], exporters: [debug]}}}}}}\n\
+             exporters: {{debug: {{no_such_setting: 1}}}}\n\
+             no_such_section: 1\n",
+            undefined.join(", ")
+        );
+        let files = Files::new(vec![File { body: text.into(), ..File::default() }]).unwrap();
+        let mut findings = check_files(&files).report.findings;
+        assert_eq!(findings.len(), check::FINDINGS_MAX);
+        findings.retain(holds_for_part);
+        assert!(findings.iter().any(|finding| finding.severity == check::Severity::Error), "a part is refused");
+        assert!(findings.iter().any(|finding| check::SETTING_RULES.contains(&&*finding.rule)), "{findings:?}");
     }
 
     #[test]

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use ampora_api_types::checks::{Finding, Severity};
 use ampora_base::tasks::heavy;
-use ampora_collector::check::FINDINGS_MAX;
+use ampora_collector::check::Unchecked;
 use ampora_collector::composition::Layer;
-use ampora_collector::files::{CheckedFiles, check_files, holds_for_part};
+use ampora_collector::files::{CheckedFiles, check_files, holds_for_part, limit_findings};
 use ampora_collector::parts::{self, Located};
 use ampora_fleet::records::{Group, Release};
 use ampora_fleet::state::Fleet;
@@ -65,14 +65,20 @@ impl<'a> Draft<'a> {
                 }
             }
             let is_partial = read.len() < count;
-            let mut own =
-                CheckedFiles { report: std::mem::take(&mut checked.report), required: checked.required.clone() };
+            let mut own = CheckedFiles {
+                report: std::mem::take(&mut checked.report),
+                required: checked.required.clone(),
+                unchecked: checked.unchecked.clone(),
+            };
             let task = heavy(move || {
                 judge(&mut own, &read);
                 own
             });
             *checked = task.await.map_err(ChangeError::unchecked)?;
-            checked.report.not_checked.extend(is_partial.then(|| "further combinations of parts".to_owned()));
+            if is_partial {
+                checked.unchecked.insert(Unchecked::Combinations);
+                checked.report.not_checked.push(Unchecked::Combinations.to_string());
+            }
             Ok(true)
         })
     }
@@ -126,6 +132,7 @@ fn judge(checked: &mut CheckedFiles, combinations: &[Vec<(Layer, Files)>]) {
                 let whole = check_files(&merged.files);
                 required.extend(whole.required);
                 checked.report = whole.report;
+                checked.unchecked = whole.unchecked;
                 merged.locate(std::mem::take(&mut checked.report.findings))
             }
             Err(error) => vec![error.to_finding(DRAFT)],
@@ -139,7 +146,7 @@ fn judge(checked: &mut CheckedFiles, combinations: &[Vec<(Layer, Files)>]) {
     let mut seen = BTreeSet::new();
     findings.retain(|finding| seen.insert((finding.file.clone(), finding.line, finding.message.clone())));
     findings.sort_by_key(|finding| (finding.severity.clone(), finding.line));
-    findings.truncate(FINDINGS_MAX);
+    limit_findings(&mut findings);
     checked.report.findings = findings;
     // The draft also names the components that it removes.
     checked.required.retain(|component| required.contains(component));

@@ -1,6 +1,6 @@
 //! Collects the findings of the rules within a bounded amount of memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_text::truncate_chars;
 
@@ -10,7 +10,7 @@ use crate::tree::SourceRange;
 /// Maximum length of a name in a finding. Many findings can repeat a name.
 const NAME_CHARS_MAX: usize = 128;
 
-/// Up to [`FINDINGS_MAX`] findings of each severity, so that warnings never displace an error.
+/// Up to [`FINDINGS_MAX`] findings of each severity, and beyond these the first of each rule. See [`limit_by`].
 #[derive(Default)]
 pub(super) struct Findings(BTreeMap<Severity, Vec<Finding>>);
 
@@ -32,7 +32,7 @@ impl Findings {
 
     fn add(&mut self, severity: Severity, rule: &'static str, location: SourceRange, path: &[&str], message: String) {
         let findings = self.0.entry(severity.clone()).or_default();
-        if findings.len() < FINDINGS_MAX {
+        if findings.len() < FINDINGS_MAX || findings.iter().all(|finding| finding.rule != rule) {
             let path = path.iter().copied().map(shorten).collect::<Vec<_>>().join("::");
             findings.push(Finding { severity, rule, message, location, path });
         }
@@ -41,6 +41,29 @@ impl Findings {
     pub(super) fn into_vec(self) -> Vec<Finding> {
         self.0.into_values().flatten().collect()
     }
+}
+
+/// Shortens a list that is sorted by severity to [`FINDINGS_MAX`] findings. See [`limit_by`].
+pub(crate) fn limit(findings: &mut Vec<Finding>) {
+    limit_by(findings, |finding| (finding.severity.clone(), finding.rule));
+}
+
+/// Keeps the first finding of each kind, and as many of the following ones as fit.
+///
+/// The kind is the severity and the rule. Callers excuse some rules and escalate others before they decide whether to
+/// refuse files, so the findings of one rule must never hide those of another.
+pub(crate) fn limit_by<T, K: Ord>(findings: &mut Vec<T>, kind_of: impl Fn(&T) -> K) {
+    let mut unseen: BTreeSet<K> = findings.iter().map(&kind_of).collect();
+    let mut repeats_left = FINDINGS_MAX.saturating_sub(unseen.len());
+    findings.retain(|finding| {
+        if unseen.remove(&kind_of(finding)) {
+            return true;
+        }
+        let has_room = repeats_left > 0;
+        repeats_left = repeats_left.saturating_sub(1);
+        has_room
+    });
+    findings.truncate(FINDINGS_MAX);
 }
 
 /// Returns as much of a name as a finding may repeat.

@@ -14,7 +14,7 @@ use ampora_changes::names::parse_selector;
 use ampora_changes::policies::violations_of_draft;
 use ampora_changes::settings::{escalate_for_group, escalate_for_selected};
 use ampora_collector::check::{FINDINGS_MAX, Unchecked, undefined_secrets, undefined_variables};
-use ampora_collector::files::{CheckedFiles, describe_finding, holds_for_part};
+use ampora_collector::files::{CheckedFiles, describe_finding, holds_for_part, limit_findings};
 use ampora_collector::settings::TABLE;
 use ampora_fleet::records::Role;
 use ampora_fleet::state::Fleet;
@@ -40,13 +40,14 @@ pub(super) async fn check_draft(
 ) -> Result<Json<CheckedConfiguration>, Problem> {
     let (files, scope) = parse_draft(&write, query)?;
     let view = api.backend.view();
-    let CheckedFiles { mut report, required } = check(&api, &view.fleet, &files, &scope, reader.caller.role).await?;
+    let CheckedFiles { mut report, required, mut unchecked } =
+        check(&api, &view.fleet, &files, &scope, reader.caller.role).await?;
     // A draft without a group may be meant for any team that the caller can see.
     let team = scope.group.as_ref().and_then(|name| view.fleet.group(name)).map(|group| &group.team);
     let secrets = view.fleet.secrets(None).filter(|secret| team.is_none_or(|team| *team == secret.team));
     let secrets: BTreeSet<_> = secrets.map(|secret| &*secret.name).collect();
     let unknown = undefined_secrets(&files, |name| secrets.contains(name));
-    let unknown = unknown.take(FINDINGS_MAX.saturating_sub(report.findings.len()));
+    let unknown = unknown.take(FINDINGS_MAX);
     report.findings.extend(unknown.map(|found| describe_finding(&files, found)));
     let group = scope.group.as_ref().and_then(|name| view.fleet.group(name)).map(Arc::as_ref);
     let configuration = scope.configuration.as_deref().unwrap_or_default();
@@ -59,7 +60,6 @@ pub(super) async fn check_draft(
             .findings
             .extend(violations.iter().map(|violation| ampora_policy::finding(violation, &files, group.is_some())));
         report.findings.sort_by_key(|finding| finding.severity.clone());
-        report.findings.truncate(FINDINGS_MAX);
     }
     let survey = match (scope.group, scope.selector) {
         (None, None) => ComponentSurvey::default(),
@@ -68,7 +68,7 @@ pub(super) async fn check_draft(
             // The variables are only checked, not substituted. Otherwise, viewers could read their values in the
             // response.
             let undefined = undefined_variables(&files, &name, view.fleet.variables(&name));
-            let undefined = undefined.take(FINDINGS_MAX.saturating_sub(report.findings.len()));
+            let undefined = undefined.take(FINDINGS_MAX);
             report.findings.extend(undefined.map(|found| describe_finding(&files, found)));
             escalate_for_group(&view.fleet, &group, &mut report.findings).await;
             survey_group(&api, &view.fleet, &group, &required).await
@@ -85,16 +85,15 @@ pub(super) async fn check_draft(
             return Err(Problem::at(Code::ValidationFailed, "/selector", detail));
         }
     };
-    let not_compared = Unchecked::Components.to_string();
-    if let Some(limit) = report.not_checked.iter_mut().find(|limit| **limit == not_compared)
-        && !survey.available.is_empty()
-        && survey.unread == 0
-    {
-        *limit = Unchecked::UnreportedComponents.to_string();
+    limit_findings(&mut report.findings);
+    let has_compared_all = !survey.available.is_empty() && survey.unread == 0;
+    if has_compared_all && unchecked.remove(&Unchecked::Components) {
+        unchecked.insert(Unchecked::UnreportedComponents);
     }
     Ok(Json(CheckedConfiguration {
         available_components: survey.available,
         missing_components: survey.missing,
+        not_checked: unchecked.iter().map(Unchecked::to_string).collect(),
         ..report
     }))
 }
