@@ -15,6 +15,9 @@ use crate::template::Place;
 use crate::tree::{SourceRange, YamlNode, YamlValue};
 use crate::{bridge, files, yaml};
 
+/// The maximum number of secrets that are noted for one value, which aliases may repeat. One is enough for a policy.
+const SECRETS_PER_VALUE_MAX: usize = 100;
+
 /// The configuration of one collector.
 #[derive(Clone, Debug)]
 pub struct Inventory {
@@ -49,7 +52,7 @@ struct Usage {
     kind: ComponentKind,
     id: String,
     signals: BTreeSet<String>,
-    /// The positions of the secrets that the component holds in plain text.
+    /// The positions of the secrets that the component holds in plain text, in order.
     secrets: Vec<SourceRange>,
 }
 
@@ -127,8 +130,11 @@ impl Inventory {
                 let has_it = |(role, ids): (ComponentKind, &Ids)| kind.can_act_as(role) && ids.contains(&id);
                 let pipelines = outline.pipelines.iter().filter(|pipeline| pipeline.lists().into_iter().any(has_it));
                 let signals = pipelines.map(|pipeline| pipeline.id.type_name().to_owned()).collect();
-                let mut own = Vec::new();
-                walk(node, &mut Vec::new(), &mut |_, child| own.extend(secrets.iter().filter(|at| holds(child, at))));
+                let mut own: Vec<SourceRange> = Vec::new();
+                walk(node, &mut Vec::new(), &mut |_, child| {
+                    own.extend(secrets_in(child, secrets).iter().take(SECRETS_PER_VALUE_MAX).copied());
+                });
+                own.sort_unstable_by_key(start_of);
                 Usage { kind, id: id.clone(), signals, secrets: own }
             });
             let place = place(file_names, key.location);
@@ -197,7 +203,9 @@ impl Entry {
         let (type_name, name) = id.split_once('/').unwrap_or((id, ""));
         let mut plain_secrets = BTreeSet::new();
         walk(&self.node, &mut Vec::new(), &mut |path, node| {
-            plain_secrets.extend(secrets.iter().any(|at| holds(node, at)).then(|| path.join("::")));
+            if !secrets_in(node, secrets).is_empty() {
+                plain_secrets.insert(path.join("::"));
+            }
         });
         let endpoints = self.endpoints().into_iter().map(|Endpoint { host, port, is_loopback, security, .. }| {
             let tls = security >= Security::Unverified;
@@ -246,12 +254,19 @@ fn place(file_names: &[String], at: SourceRange) -> Place {
     Place { file: file_names.get(at.file).cloned().unwrap_or_default(), line: at.line }
 }
 
-/// Returns `true` if a scalar contains the start of a range.
-fn holds(node: &YamlNode, inner: &SourceRange) -> bool {
-    let SourceRange { file, line, column, end_line, end_column } = node.location;
-    node.text().is_some()
-        && file == inner.file
-        && ((line, column)..(end_line, end_column)).contains(&(inner.line, inner.column))
+/// Returns the secrets that begin within a text value. `secrets` must be sorted by [`start_of`].
+fn secrets_in<'a>(node: &YamlNode, secrets: &'a [SourceRange]) -> &'a [SourceRange] {
+    if node.text().is_none() {
+        return &[];
+    }
+    let SourceRange { file, end_line, end_column, .. } = node.location;
+    let first = secrets.partition_point(|secret| start_of(secret) < start_of(&node.location));
+    let end = secrets.partition_point(|secret| start_of(secret) < (file, end_line, end_column));
+    secrets.get(first..end).unwrap_or_default()
+}
+
+fn start_of(range: &SourceRange) -> (usize, usize, usize) {
+    (range.file, range.line, range.column)
 }
 
 /// Removes the setting whose value is at a position.

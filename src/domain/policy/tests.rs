@@ -101,6 +101,16 @@ fn each_policy_of_the_library_accepts_good_files_and_blames_the_line_of_a_bad_ed
 }
 
 #[test]
+fn secrets_in_other_places_do_not_hide_that_of_a_component() {
+    let header = "headers: {authorization: Bearer hunter22hunter22}";
+    let unused: Vec<_> = (0..150).map(|number| format!("  otlphttp/unused{number}: {{{header}}}\n")).collect();
+    let text =
+        GOOD.replace("compression: gzip", header).replace("exporters:\n", &format!("exporters:\n{}", unused.concat()));
+    let violation = judged(shipped("no-plain-secrets"), &facts(), &[GOOD], &[&text]).unwrap();
+    assert_eq!((violation.denies, violation.error), (true, None));
+}
+
+#[test]
 fn only_an_idle_destination_may_be_removed() {
     for (idle, is_broken) in [(vec![], true), (vec!["a:443"], false)] {
         let facts = Facts { change: Some(change_value(3, Some([vec![], vec!["a:443"], idle]))), ..facts() };

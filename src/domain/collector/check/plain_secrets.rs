@@ -9,7 +9,7 @@ use crate::tree::{SourceRange, YamlNode};
 
 /// Checks one file, of which `root` is the parsed form.
 pub(super) fn check(text: &str, root: &YamlNode, findings: &mut Findings) {
-    let mut secrets: Vec<_> = locate(text, root.location.file).map(|at| (at, Vec::new())).collect();
+    let mut secrets: Vec<_> = locate(text, root.location.file).take(FINDINGS_MAX).map(|at| (at, Vec::new())).collect();
     walk(root, &mut Vec::new(), &mut |path, node| {
         let SourceRange { line, column, end_line, end_column, .. } = node.location;
         let count_before = |position| secrets.partition_point(|(at, _)| (at.line, at.column) < position);
@@ -31,7 +31,7 @@ pub(super) fn check(text: &str, root: &YamlNode, findings: &mut Findings) {
     }
 }
 
-/// Returns the positions of the first likely secrets, in order.
+/// Returns the positions of the likely secrets, in order.
 pub(crate) fn locate(text: &str, file: usize) -> impl Iterator<Item = SourceRange> {
     let mut offset = 0;
     let mut position = (1, 1);
@@ -42,7 +42,7 @@ pub(crate) fn locate(text: &str, file: usize) -> impl Iterator<Item = SourceRang
         offset = end;
         position
     };
-    ampora_redact::secrets(text, Certainty::Likely).into_iter().take(FINDINGS_MAX).map(move |span| {
+    ampora_redact::secrets(text, Certainty::Likely).into_iter().map(move |span| {
         let (line, column) = advance_to(span.start);
         let (end_line, end_column) = advance_to(span.end);
         SourceRange { file, line, column, end_line, end_column }
