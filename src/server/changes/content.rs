@@ -92,13 +92,21 @@ pub(crate) async fn describe(
     }
     let mut added: BTreeSet<_> = additions.by_address.keys().cloned().collect();
     let mut temporary_diffs = Vec::new();
-    for group in comparison.groups.iter().filter_map(|name| comparison.after.group(name)).take(DIFFS_MAX) {
+    for group in comparison.groups.iter().filter_map(|name| comparison.after.group(name)) {
         for temporary in comparison.new_temporary_parts(group) {
-            let (content, text) = reader.describe_temporary(temporary).await;
+            let content = reader.merged_content(vec![Layer::of_temporary(temporary)]).await;
+            if content.as_ref().is_none_or(|content| content.destinations.is_incomplete) {
+                additions.unread.insert(Arc::clone(&group.name));
+            }
             let addresses = content.iter().flat_map(|content| content.destinations.addresses.iter().cloned());
             additions.by_group.entry(Arc::clone(&group.name)).or_default()[0].extend(addresses.clone());
             added.extend(addresses);
-            temporary_diffs.push(GroupDiff { group: Arc::clone(&group.name), text });
+            if temporary_diffs.len() < DIFFS_MAX {
+                let text = reader.temporary_diff(temporary).await;
+                temporary_diffs.push(GroupDiff { group: Arc::clone(&group.name), text });
+            } else {
+                reader.notes.insert(format!("only {DIFFS_MAX} temporary parts have a diff"));
+            }
         }
     }
     effect.destinations.added = reader.limited(added, "added destinations");
@@ -252,9 +260,11 @@ impl<'a> Reader<'a> {
                 );
             }
             removed.extend(old.addresses.difference(&new.addresses).cloned());
-            let [gained, lost] = added.by_group.entry(group.clone().unwrap_or_default()).or_default();
-            gained.extend(new.addresses.difference(&old.addresses).cloned());
-            lost.extend(old.addresses.difference(&new.addresses).cloned());
+            if let Some(group) = group {
+                let [gained, lost] = added.by_group.entry(Arc::clone(group)).or_default();
+                gained.extend(new.addresses.difference(&old.addresses).cloned());
+                lost.extend(old.addresses.difference(&new.addresses).cloned());
+            }
             if new.is_incomplete {
                 added.unread.extend(group.clone());
             }
@@ -312,14 +322,13 @@ impl<'a> Reader<'a> {
         found
     }
 
-    /// Returns the content of a temporary part, and its files as a diff.
-    async fn describe_temporary(&mut self, temporary: &TemporaryPart) -> (Option<Arc<Content>>, String) {
+    /// Returns the files of a temporary part as a diff.
+    async fn temporary_diff(&mut self, temporary: &TemporaryPart) -> String {
         let layer = Layer::of_temporary(temporary);
         let until = rfc3339(temporary.until);
         let heading =
             format!("# part {} added{} until {until}\n", temporary.part.configuration, scope(&temporary.part));
-        let text = heading + &self.compare(None, Some(&layer)).await.unwrap_or_default();
-        (self.merged_content(vec![layer]).await, text)
+        heading + &self.compare(None, Some(&layer)).await.unwrap_or_default()
     }
 
     /// Returns the collectors that bridges have, and for which their new release has no file.
@@ -347,7 +356,7 @@ impl<'a> Reader<'a> {
     /// Returns the managed collectors in the effective configurations of the connected bridges that make a switch.
     async fn reported_collectors(&mut self, switch: &Switch, reports_left: &mut usize) -> Vec<String> {
         let [before, after] = self.fleets;
-        let group = switch.group.as_deref().unwrap_or_default();
+        let Some(group) = switch.group.as_deref() else { return Vec::new() };
         let mut reports = BTreeMap::new();
         visit_members(after, group, |agent| {
             let gets_it =

@@ -108,6 +108,27 @@ impl Site {
 }
 
 #[tokio::test]
+async fn a_temporary_part_cannot_hide_a_destination_behind_many_others() {
+    let site = Site::new().await;
+    let expression = r#"change.destinations.added.all(address, !address.startsWith("z."))"#;
+    let policy = json!({"expression": expression, "message": "Not there.", "mode": "deny"});
+    site.call("admin", "PUT /policies/hosts", policy).await.ok(201);
+    let hosts: Vec<_> = (0..300).map(|number| format!("h{number}")).chain(["z".to_owned()]).collect();
+    let ids: Vec<_> = hosts.iter().map(|host| format!("otlphttp/{host}")).collect();
+    let exporters: Vec<_> =
+        hosts.iter().map(|host| format!("  otlphttp/{host}: {{endpoint: 'https://{host}.example'}}\n")).collect();
+    let text = format!(
+        "exporters:\n{}service: {{pipelines: {{logs: {{exporters: [{}]}}}}}}\n",
+        exporters.concat(),
+        ids.join(", ")
+    );
+    site.app.upload_version("wide", &text).await;
+    let until = ampora_time::timestamp::rfc3339(site.app.memory.now().wall_time + 3_600_000);
+    let violation = site.denied("PUT /groups/prod", json!({"parts": [{"name": "wide", "until": until}]})).await;
+    assert_eq!(violation["name"], "hosts");
+}
+
+#[tokio::test]
 async fn saving_a_policy_lists_the_groups_that_break_it() {
     let site = Site::new().await;
     let expected = json!([{
