@@ -79,9 +79,12 @@ impl Topology {
                 }
             }
         }
+        let has_all_receivers = outline.started(ComponentKind::Receiver).count() <= MAX_COMPONENTS;
         for signal in Signal::ALL {
             let pipelines = outline.pipelines.iter().filter(|pipeline| pipeline.id.type_name() == signal.name());
-            let pipelines: Vec<_> = pipelines.take(MAX_COMPONENTS).collect();
+            let mut pipelines: Vec<_> = pipelines.collect();
+            let has_all_pipelines = pipelines.len() <= MAX_COMPONENTS;
+            pipelines.truncate(MAX_COMPONENTS);
             let is_used = |id: &str| pipelines.iter().any(|pipeline| pipeline.receivers.contains(id));
             let used: BTreeMap<_, _> = receivers.clone().into_iter().filter(|(id, _)| is_used(id)).collect();
             let mut known = BTreeMap::new();
@@ -90,7 +93,7 @@ impl Topology {
             copies.retain(|_, copies| *copies > 0);
             wiring.unknown[signal] = unknown_components(&outline, &pipelines);
             let is_complete = outline.has_complete_pipelines && outline.defined(ComponentKind::Receiver).is_complete;
-            topology.receivers[signal] = is_complete.then_some(used);
+            topology.receivers[signal] = (is_complete && has_all_pipelines && has_all_receivers).then_some(used);
             let processors = pipelines.iter().flat_map(|pipeline| &pipeline.processors.ids).map(|id| &*id.text);
             let reducers = processors.filter(|id| table::is_reducer(id)).take(MAX_COMPONENTS).map(Arc::from).collect();
             topology.reducers[signal] = (!pipelines.is_empty()).then_some(reducers);

@@ -126,3 +126,17 @@ fn the_check_names_restart_costs_and_the_settings_that_confirm_deliveries() {
         assert!(found.iter().zip(expected).all(|(found, expected)| found.contains(expected)), "{found:?}");
     }
 }
+
+#[test]
+fn receivers_beyond_the_limit_make_the_list_unknown() {
+    for (count, is_known) in [(MAX_COMPONENTS, true), (MAX_COMPONENTS + 1, false)] {
+        let ids: Vec<_> = (0..count).map(|number| format!("otlp/{number}")).collect();
+        let text = format!(
+            "receivers: {{{}: {{}}}}\nexporters: {{debug: {{}}}}\n\
+             service: {{pipelines: {{logs: {{receivers: [{}], exporters: [debug]}}}}}}\n",
+            ids.join(": {}, "),
+            ids.join(", ")
+        );
+        assert_eq!(topology(&text).receivers(Signal::Logs).is_some(), is_known, "{count}");
+    }
+}
