@@ -250,8 +250,16 @@ fn own_findings(checked: Vec<Finding>, merged: &Merged, sources: &[&LayerFiles])
         .filter(|finding| finding.severity != Severity::Info)
         .map(|finding| (origin(merged, &finding), finding));
     let all = checked.chain(merged.locate(Vec::new()).into_iter().map(|located| (located.origin, located.finding)));
-    let all = all.map(|(origin, finding)| SourceFinding::new(finding, origin, true, sources));
-    all.filter(|own| own.finding.rule != PLAIN_SECRET || !own.text.contains("${ampora:")).collect()
+    let all = all.filter(|(origin, finding)| finding.rule != PLAIN_SECRET || !has_reference(origin, sources));
+    all.map(|(origin, finding)| SourceFinding::new(finding, origin, true, sources)).collect()
+}
+
+/// Returns `true` if a line, as it was written, refers to a variable or a secret.
+fn has_reference(origin: &Origin, sources: &[&LayerFiles]) -> bool {
+    let mut files = sources.iter().filter(|source| *source.name == *origin.source).flat_map(|source| &source.written);
+    let file = files.find(|file| *file.name == *origin.file);
+    let line = file.and_then(|file| file.text.lines().nth(origin.line.saturating_sub(1)));
+    line.is_some_and(|line| line.contains("${ampora:"))
 }
 
 fn report_text(report: &Report) -> String {
@@ -277,4 +285,32 @@ fn report_text(report: &Report) -> String {
     text.push('\n');
     text.extend(report.not_checked.iter().map(|limit| format!("not checked: {}\n", escape(limit))));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_proto::config::{File, Files};
+
+    use super::*;
+
+    #[test]
+    fn a_secret_is_reported_unless_it_comes_from_a_variable() {
+        let with_password = |value: &str| format!("exporters:\n  kafka:\n    password: {value}\n");
+        for (written, is_reported) in [("hunter22hunter22", true), ("${ampora:word}", false)] {
+            let rendered = File { body: with_password("hunter22hunter22").into(), ..File::default() };
+            let source = LayerFiles {
+                name: "edge@1".to_owned(),
+                written: vec![InputFile {
+                    path: "edge.yaml".to_owned(),
+                    name: String::new(),
+                    text: with_password(written),
+                }],
+                rendered: Files::new(vec![rendered]).unwrap(),
+                overrides: false,
+            };
+            let merged = merge(&[&source]).unwrap_or_else(|reason| panic!("{reason}"));
+            let found = own_findings(check_files(&merged.files).report.findings, &merged, &[&source]);
+            assert_eq!(found.iter().any(|own| own.finding.rule == PLAIN_SECRET), is_reported, "{written}");
+        }
+    }
 }
