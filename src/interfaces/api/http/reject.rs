@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ampora_fleet::outcome::{ApprovalRejection, PackageRejection, RegionRejection, Rejection};
 use ampora_fleet::records::Group;
 use ampora_fleet::state::Fleet;
+use ampora_text::truncate_bytes;
 
 use crate::http::backend::{ClusterError, ProposeError};
 use crate::http::problem::{Code, Problem};
@@ -21,7 +22,7 @@ pub(crate) fn find_group<'a>(fleet: &'a Fleet, name: &str) -> Result<&'a Arc<Gro
 
 /// Returns the error for a group that does not exist. It suggests the group with the most similar name.
 pub(crate) fn unknown_group(fleet: &Fleet, name: &str) -> Problem {
-    let wanted = &name[..name.floor_char_boundary(COMPARED_NAME_BYTES_MAX)];
+    let wanted = truncate_bytes(name, COMPARED_NAME_BYTES_MAX);
     let nearest = fleet.groups(None).min_by_key(|group| strsim::osa_distance(&group.name, wanted));
     let hint = nearest.map(|group| format!("; the nearest is {}", group.name)).unwrap_or_default();
     Problem::new(Code::GroupNotFound, format_args!("there is no group {wanted:?}{hint}"))

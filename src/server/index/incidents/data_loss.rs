@@ -8,6 +8,7 @@ use ampora_api_types::sentences::{agents, enumerated};
 use ampora_fleet::records::{Alert, AlertCode, Cause};
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Rates, Signal};
+use ampora_text::pluralize;
 
 use super::wording::{self, NAMED_MAX, describe_affected, quoted, sentences};
 use super::{ActiveAlert, AlertContext, agent_count, group_name, rollouts, sorted_groups};
@@ -128,7 +129,7 @@ fn alert_for(context: &AlertContext<'_>, losses: &Losses<'_>) -> Alert {
     causes.extend(open.map(|rollout| rollouts::cause_of(rollout)));
 
     let subject = agents(losses.agents());
-    let verb = if losses.agents() == 1 { "loses" } else { "lose" };
+    let verb = pluralize(losses.agents(), "loses", "lose");
     let losing: Vec<_> =
         groups.iter().filter_map(|group| context.survey.losing.get(&***group)).flatten().copied().collect();
     // Other agents of these groups may lose data elsewhere.

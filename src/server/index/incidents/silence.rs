@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ampora_api_types::sentences::{agents, enumerated};
 use ampora_fleet::records::{Alert, AlertCode, Cause, Group, WatchedSource};
+use ampora_text::pluralize;
 
 use super::watches::Silence;
 use super::wording::{self, NAMED_MAX, quoted, sentences};
@@ -68,7 +69,7 @@ fn describe_silent_data(alert: Alert, group: &str, connected: usize, silences: &
     } else {
         (format!("{group} receives no {}", wording::signals(&whole_signals)), None)
     };
-    let verb = if connected == 1 { "is" } else { "are" };
+    let verb = pluralize(connected, "is", "are");
     let detail = format!("{} {verb} connected, but the data does not reach the collectors", agents(connected));
     let first = silences.first()?;
     let baseline =

@@ -7,6 +7,7 @@ use ampora_api_types::sentences::enumerated;
 use ampora_fleet::records::{ReleaseRef, Role};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Signal;
+use ampora_text::truncate_bytes;
 
 use crate::flow::NO_GROUP;
 use crate::index::{AgentIndex, IndexedAgent};
@@ -83,12 +84,8 @@ pub(super) fn quoted_reason(reason: &str) -> String {
 }
 
 fn line_of(text: &str, bytes_max: usize) -> String {
-    let mut line = ampora_redact::text(text).split_whitespace().collect::<Vec<_>>().join(" ");
-    if line.len() > bytes_max {
-        line.truncate(line.floor_char_boundary(bytes_max));
-        line.push('…');
-    }
-    line
+    let line = ampora_redact::text(text).split_whitespace().collect::<Vec<_>>().join(" ");
+    if line.len() > bytes_max { format!("{}…", truncate_bytes(&line, bytes_max)) } else { line }
 }
 
 /// Joins sentences, and ends each with a stop.

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_ids::{ChangeRequestId, ConfigHash};
+use ampora_text::truncate_bytes;
 use ampora_time::DeadlineTime;
 use serde::{Deserialize, Serialize};
 
@@ -181,7 +182,7 @@ impl Fleet {
     /// Ends a request that nobody has decided. `reason` is recorded if it is outdated.
     fn lapse(&mut self, cx: &mut Context<'_>, request: &ChangeRequest, ending: Ending, reason: &str) {
         let reason = if ending == Ending::Outdated { reason } else { "" };
-        let comment = reason[..reason.floor_char_boundary(DETAIL_BYTES_MAX)].into();
+        let comment = truncate_bytes(reason, DETAIL_BYTES_MAX).into();
         let decision = Decision { ending, by: None, at: cx.wall_time, comment, rollouts: Vec::new() };
         self.announce_decision(cx, request, &decision);
         self.close(cx, request, decision);

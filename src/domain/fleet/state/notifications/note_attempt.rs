@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_text::truncate_bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
@@ -36,7 +37,7 @@ impl Command for NoteAttempt {
         });
         if is_current && let Some(notification) = fleet.notifications.get_mut(cx, &self.notification) {
             let since = notification.failure.as_ref().map_or(cx.wall_time, |failure| failure.since);
-            let error = self.error.as_ref().map(|error| error[..error.floor_char_boundary(TEXT_BYTES_MAX)].into());
+            let error = self.error.as_ref().map(|error| truncate_bytes(error, TEXT_BYTES_MAX).into());
             notification.failure = error.map(|error| SendFailure { since, error });
             if self.error.is_none() {
                 notification.cursor = self.seq;
