@@ -9,7 +9,6 @@ use ampora_time::WallTime;
 
 use crate::http::extract::{invalid_parameter, parse_time_parameter};
 use crate::http::problem::{Code, Problem};
-use crate::resources::groups::require_known_group;
 
 /// The end of a range without `until`. Times can still be added to it.
 pub(super) const END_OF_TIME: WallTime = WallTime::from_ms(u64::MAX / 2);
@@ -35,9 +34,6 @@ impl TimelineFilter {
             return Err(invalid_parameter("since", "must be before until"));
         }
         let kinds = parse_kinds(query.kind.as_deref())?;
-        if let Some(name) = &query.group {
-            require_known_group(fleet, name)?;
-        }
         let agent = query.agent.as_deref().map(|text| parse_agent(fleet, text)).transpose()?;
         let group_of_agent = || Some(Arc::clone(&fleet.group_of(fleet.agent(agent?)?)?.name));
         let group = query.group.as_deref().map(Arc::from).or_else(group_of_agent);

@@ -30,6 +30,7 @@ use crate::http::problem::{Code, Problem};
 use crate::http::resource::Resource;
 use crate::http::route::{Route, VIEWER};
 use crate::resources::agents::history::{Offers, history_error, history_item};
+use crate::resources::groups::require_known_group;
 
 /// The most events that one incident has.
 const INCIDENT_EVENTS_MAX: u64 = 2 * (RELAPSES_MAX as u64 + 1);
@@ -119,6 +120,12 @@ async fn list(
     let view = api.backend.view();
     let fleet = &view.fleet;
     let filter = TimelineFilter::parse(fleet, &query)?;
+    if let Some(name) = &query.group
+        && let Err(unknown) = require_known_group(fleet, name)
+        && !records::may_name_group(&api, fleet, name).await
+    {
+        return Err(unknown);
+    }
     let mut cursor = match page.after::<Cursor>(query.r#continue.as_deref())? {
         Some(cursor) => Cursor { seq: cursor.seq.min(fleet.audit().last), ..cursor },
         None => Cursor {

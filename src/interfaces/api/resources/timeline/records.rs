@@ -28,6 +28,20 @@ pub(super) async fn last_before(api: &Api, fleet: &Fleet, time: WallTime) -> u64
     high
 }
 
+/// Returns `true` if a record that the caller may read names a group, or if there are too many records to rule that out.
+pub(super) async fn may_name_group(api: &Api, fleet: &Fleet, name: &str) -> bool {
+    let mut reader = AuditReader::new(api, fleet, WallTime::ZERO);
+    let mut seq = fleet.audit().last;
+    loop {
+        match reader.peek(&mut seq).await {
+            Next::Record(record) if record.subject.groups.iter().any(|group| **group == *name) => return true,
+            Next::Record(record) => seq = record.seq - 1,
+            Next::End => return false,
+            Next::ScanLimitReached => return true,
+        }
+    }
+}
+
 /// The result of [`AuditReader::peek`].
 pub(super) enum Next {
     Record(Arc<AuditRecord>),

@@ -222,6 +222,19 @@ async fn a_team_does_not_see_the_audit_of_a_deleted_team_with_its_name() {
 }
 
 #[tokio::test]
+async fn the_timeline_of_a_deleted_group_remains_for_its_team_only() {
+    let app = TwoTeams::without_objects().await;
+    send(&app, THEIRS, Method::PUT, "/groups/web", json!({"selector": "a=b"})).await;
+    assert_eq!(app.as_admin(Method::DELETE, "/groups/web").send().await.status, 204);
+    for token in ["admin", THEIRS] {
+        let timeline = read(&app, token, "/timeline?group=web").await;
+        assert_eq!(timeline["items"][0]["action"], "group.delete", "{timeline}");
+    }
+    let of_other_team = app.request(Method::GET, "/api/v1/timeline?group=web").role(OURS).send().await;
+    of_other_team.problem(404, "group_not_found");
+}
+
+#[tokio::test]
 async fn a_team_sees_the_flow_of_a_group_only_since_its_creation() {
     let TwoTeams { app, .. } = TwoTeams::new().await;
     let path = format!("/flow?filter=group%3D{OURS}&since=24h");
