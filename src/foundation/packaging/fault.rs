@@ -33,10 +33,4 @@ impl Fault {
     pub fn message(self, detail: impl Display) -> String {
         format!("{self}: {detail}")
     }
-
-    /// Splits a [message](Self::message). Returns `None` for any other text.
-    pub fn of_message(message: &str) -> Option<(Self, &str)> {
-        let (kind, detail) = message.split_once(": ")?;
-        Some((kind.parse().ok()?, detail))
-    }
 }

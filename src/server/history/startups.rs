@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ampora_fleet::records::is_restart_status;
 use ampora_ids::InstanceUid;
 use ampora_proto::wire;
 use ampora_storage_history::event::EventKind;
@@ -24,9 +25,6 @@ const BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The memory that a waiting report takes beside its payload.
 const OVERHEAD_BYTES: usize = 256;
 
-/// The statuses of a collector on its way down and up.
-const PASSING_STATUSES: [&str; 4] = ["StatusStopping", "StatusStopped", "StatusNone", "StatusStarting"];
-
 /// Returns whether a report only says that a collector is stopping, stopped or starting, and names no error.
 pub(super) fn is_starting(tree: &wire::ComponentHealth) -> bool {
     // A supervisor sends an empty report while it has no collector.
@@ -35,7 +33,7 @@ pub(super) fn is_starting(tree: &wire::ComponentHealth) -> bool {
 
 /// The decoder limits the depth of the recursion.
 fn has_no_fault(tree: &wire::ComponentHealth) -> bool {
-    (tree.healthy || PASSING_STATUSES.contains(&&*tree.status))
+    (tree.healthy || is_restart_status(&tree.status))
         && tree.last_error.is_empty()
         && tree.component_health_map.values().all(has_no_fault)
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_api_types::packages::{AgentCollector, CollectorState};
-use ampora_fleet::records::{AgentRecord, CollectorFile, PackageState, ReleaseRef};
+use ampora_fleet::records::{AgentRecord, CollectorFile, HostError, PackageState, ReleaseRef};
 use ampora_fleet::state::{Desired, Reason};
 use ampora_packaging::Fault;
 
@@ -52,7 +52,7 @@ fn progress(
     file: &CollectorFile,
 ) -> Result<(CollectorState, Option<u8>), (Fault, String)> {
     let read = |message: &str, other| {
-        let (fault, detail) = Fault::of_message(message).unwrap_or((other, message));
+        let HostError { fault, detail } = HostError::of(message).unwrap_or(HostError { fault: other, detail: message });
         (fault, detail.to_owned())
     };
     let offered = desired.version.as_ref().filter(|release| agent.package_in(release) == Some(file));

@@ -187,6 +187,7 @@ pub(super) fn rollout_history() -> Arc<RolloutHistory> {
             hash: hash(3),
             at: FleetTime::from_ms(9),
             message: "no".into(),
+            error_class: ErrorClass::of("exited unexpectedly"),
         })),
     };
     let (group, release) = (Some("edge".into()), Some(ReleaseId([1; 16])));

@@ -1,15 +1,19 @@
-//! Recognizes the wording of the stock supervisor, the collector and the operator's bridge.
+//! Recognizes the wording of the supervisors, the collector and the operator's bridge.
 //!
 //! The node that receives a report classifies its texts, and the class is replicated with them. Gates read only the class,
 //! so a new wording needs no feature level.
 
+use ampora_packaging::Fault;
 use ampora_text::CUT;
 use serde::{Deserialize, Serialize};
 
 /// The statuses of a collector that starts or stops. A supervisor reports none before its collector runs.
 const TRANSIENT_STATUSES: [&str; 4] = ["", "StatusStarting", "StatusStopping", "StatusStopped"];
 
-/// The other statuses of a collector and its components.
+/// The statuses through which the components of a collector pass on their way down and up.
+const RESTART_STATUSES: [&str; 4] = ["StatusStopping", "StatusStopped", "StatusNone", "StatusStarting"];
+
+/// The statuses of a running collector and its components.
 const LASTING_STATUSES: [&str; 4] = ["StatusOK", "StatusRecoverableError", "StatusPermanentError", "StatusFatalError"];
 
 /// The error with which a supervisor says goodbye.
@@ -92,6 +96,27 @@ impl HealthClass {
     }
 }
 
+/// An error of `ampora-supervisor` about the collector of a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HostError<'a> {
+    pub fault: Fault,
+    /// The text after the code of the fault.
+    pub detail: &'a str,
+}
+
+impl<'a> HostError<'a> {
+    /// Reads a message that [`Fault::message`] has written. Returns `None` for any other text.
+    pub fn of(message: &'a str) -> Option<Self> {
+        let (code, detail) = message.split_once(": ")?;
+        Some(Self { fault: code.parse().ok()?, detail })
+    }
+}
+
+/// Returns `true` if the status of a component says that it is stopping, stopped or starting.
+pub fn is_restart_status(status: &str) -> bool {
+    RESTART_STATUSES.contains(&status)
+}
+
 /// Returns the numbers of ready and of desired pods in a status that a bridge reports as `READY/DESIRED`.
 pub fn pods(status: &str) -> Option<(u32, u32)> {
     let (ready, desired) = status.split_once('/')?;
@@ -123,6 +148,13 @@ mod tests {
         let timeout = ErrorClass::of(&format!("Config apply timeout exceeded\nCollector log tail:\n{CUT}"));
         assert_eq!(timeout, ErrorClass(0b1_1100), "stored classes depend on these bits");
         assert_eq!(ErrorClass::of("unknown setting"), ErrorClass::default());
+    }
+
+    #[test]
+    fn the_error_of_a_host_begins_with_its_code() {
+        let message = Fault::NoSpace.message("free: 4 MB");
+        assert_eq!(HostError::of(&message), Some(HostError { fault: Fault::NoSpace, detail: "free: 4 MB" }));
+        assert_eq!(HostError::of("yaml: line 3"), None);
     }
 
     #[test]

@@ -75,7 +75,9 @@ pub use change_request::{
     Approval, ApprovalCause, ApprovalReason, ChangeRequest, ChangeSummary, Decision, Ending, GroupsByTeam,
     Preconditions, Requester,
 };
-pub use classify::{ErrorClass, ErrorFact, HealthClass, SHUTDOWN_ERROR, is_error_status, pods};
+pub use classify::{
+    ErrorClass, ErrorFact, HealthClass, HostError, SHUTDOWN_ERROR, is_error_status, is_restart_status, pods,
+};
 pub use cluster_head::ClusterHead;
 pub use configuration::{BodyMeta, Configuration, FileMeta, Version};
 pub use credential::{AgentIdentity, Credential, CredentialSource, Principal, Proof, RuleGrant};

@@ -6,7 +6,7 @@ use ampora_ids::{ConfigHash, ReleaseId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{ErrorFingerprint, Gate, Overlay, TelemetryOffer, Unrenderable};
+use super::{ErrorClass, ErrorFingerprint, Gate, Overlay, TelemetryOffer, Unrenderable};
 
 /// What the fleet has given an agent. It belongs to the agent, and so stays true when the agent changes groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,4 +107,6 @@ pub struct Failure {
     pub at: FleetTime,
     /// The agent's error, at most 512 bytes.
     pub message: Arc<str>,
+    /// What `message` says, if it is the agent's own text.
+    pub error_class: ErrorClass,
 }

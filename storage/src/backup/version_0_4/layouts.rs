@@ -7,8 +7,8 @@ use std::any::type_name;
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, AuditRecord, BadHealth, CapabilityNames, ChangeRequest, ConfigState, ErrorClass, FileRules, Gate,
-    Group, Health, Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageAggregate, Preconditions, Profile,
+    AgentRecord, AuditRecord, BadHealth, CapabilityNames, ChangeRequest, ConfigState, ErrorClass, Failure, FileRules,
+    Gate, Group, Health, Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageAggregate, Preconditions, Profile,
     Quarantined, Rollout, RolloutHistory, Unrenderable, UnrenderableCause,
 };
 use ampora_time::{DeadlineTime, WallTime};
@@ -51,6 +51,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         BadHealth => bad_health,
         ChangeRequest => change_request,
         ConfigState => config_state,
+        Failure => failure,
         Group => group,
         Health => health,
         Incident => incidents::incident,
@@ -154,6 +155,14 @@ fn config_state(input: &mut Input<'_>) -> Result<ConfigState, CodecError> {
     config.error_class = ErrorClass::of(&config.error);
     config.is_failure_retracted = &*config.error == "the agent is still unhealthy";
     Ok(config)
+}
+
+fn failure(input: &mut Input<'_>) -> Result<Failure, CodecError> {
+    let gate = input.read()?;
+    let hash = input.read()?;
+    let at = input.read()?;
+    let message: Arc<str> = input.read()?;
+    Ok(Failure { gate, hash, at, error_class: ErrorClass::of(&message), message })
 }
 
 fn unrenderable(input: &mut Input<'_>) -> Result<Unrenderable, CodecError> {

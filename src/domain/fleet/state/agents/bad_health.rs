@@ -9,7 +9,7 @@ use ampora_ids::ConfigHash;
 use ampora_time::FleetTime;
 
 use crate::records::{
-    AgentRecord, AgentUpdate, Attempt, BadHealth, Condition, ErrorFact, Failure, Gate, Health, NO_REASON,
+    AgentRecord, AgentUpdate, Attempt, BadHealth, Condition, ErrorClass, ErrorFact, Failure, Gate, Health, NO_REASON,
     ReleaseReason, Transport,
 };
 use crate::state::Fleet;
@@ -200,14 +200,19 @@ impl Fleet {
 
     /// Records a failure with the most specific reason that is known, unless the attempt has one already.
     pub(super) fn fail(attempt: &mut Attempt, agent: &AgentRecord, hash: ConfigHash, gate: Gate, now: FleetTime) {
-        let reported = if gate == Gate::Failed { Some(&agent.config.error) } else { None };
-        let health = agent.health.iter().filter(|health| !health.healthy);
-        let mut texts = reported.into_iter().chain(health.flat_map(|health| [&health.last_error, &health.status]));
+        let unclassified = |message: Arc<str>| (message, ErrorClass::default());
+        let config = &agent.config;
+        let reported = if gate == Gate::Failed { Some((&config.error, config.error_class)) } else { None };
+        let of_health = agent.health.iter().filter(|health| !health.healthy).flat_map(|health| {
+            [(&health.last_error, health.error_class().unwrap_or_default()), (&health.status, ErrorClass::default())]
+        });
+        let own = reported.into_iter().chain(of_health).find(|(text, _)| !text.is_empty());
         let explained = if gate == Gate::Unhealthy { agent.health.as_ref() } else { None };
-        let message = (explained.and_then(|health| explain(health, attempt.bad_health)))
-            .or_else(|| texts.find(|text| !text.is_empty()).cloned())
-            .unwrap_or_else(|| NO_REASON.into());
-        attempt.failure.get_or_insert_with(|| Box::new(Failure { gate, hash, at: now, message }));
+        let (message, error_class) = (explained.and_then(|health| explain(health, attempt.bad_health)))
+            .map(unclassified)
+            .or_else(|| own.map(|(text, class)| (Arc::clone(text), class)))
+            .unwrap_or_else(|| unclassified(NO_REASON.into()));
+        attempt.failure.get_or_insert_with(|| Box::new(Failure { gate, hash, at: now, message, error_class }));
     }
 }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use ampora_api_types::agents::{ConfigCondition, ConfigErrorCode};
-use ampora_fleet::records::{AgentRecord, ErrorClass, ErrorFact, Gate, Health, UnrenderableCause};
+use ampora_fleet::records::{AgentRecord, ErrorClass, ErrorFact, Gate, Health, HostError, UnrenderableCause};
 use ampora_fleet::state::{Desired, Reason, SIGNAL_TEXT};
 use ampora_ids::InstanceUid;
 use ampora_index::collector::remedy;
@@ -34,13 +34,16 @@ pub(super) fn health_hint(uid: InstanceUid, health: &Health) -> String {
 fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String {
     let uid = record.uid;
     let attempt = if desired.has_failed() { record.attempt() } else { None };
-    let is_unexplained = record.config.error.is_empty() && !needs_collector_log(error);
+    let class = config_error_class(record, desired);
+    let is_unexplained = record.config.error.is_empty() && !needs_collector_log(class);
     let cause = match attempt.and_then(|attempt| attempt.failure.as_ref()) {
         Some(failure) if failure.gate == Gate::Unhealthy => {
             "the agent was unhealthy for too long or too often with this configuration".to_owned()
         }
-        Some(failure) if record.config.failed_hash == Some(failure.hash) && is_unexplained => config_hint(uid, ""),
-        Some(_) | None => config_hint(uid, error),
+        Some(failure) if record.config.failed_hash == Some(failure.hash) && is_unexplained => {
+            config_hint(uid, "", class)
+        }
+        Some(_) | None => config_hint(uid, error, class),
     };
     let rollback_target = match attempt.zip(desired.version.as_ref()) {
         Some((attempt, release)) if release.id == attempt.release => "; the agent cannot go back".to_owned(),
@@ -53,9 +56,18 @@ fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String 
     format!("{cause}{rollback_target} (assign a corrected version, or try again with `ampora agents push {uid}`)")
 }
 
+/// Returns the stored class of the error that [`ampora_index::state::config_error`] returns.
+fn config_error_class(record: &AgentRecord, desired: &Desired) -> ErrorClass {
+    let attempt = if desired.has_failed() { record.attempt() } else { None };
+    if let Some(failure) = attempt.and_then(|attempt| attempt.failure.as_ref()) {
+        return failure.error_class;
+    }
+    let is_of_download = desired.version.as_ref().is_some_and(|version| record.download_error(version).is_some());
+    if is_of_download { ErrorClass::default() } else { record.config.error_class }
+}
+
 /// Explains the error of an agent that reported a configuration as failed.
-fn config_hint(uid: InstanceUid, error: &str) -> String {
-    let class = ErrorClass::of(error);
+fn config_hint(uid: InstanceUid, error: &str, class: ErrorClass) -> String {
     if error.is_empty() {
         "the agent reports that this configuration failed, without a reason: read its log".to_owned()
     } else if class.has(ErrorFact::Shortened) {
@@ -74,17 +86,17 @@ fn config_hint(uid: InstanceUid, error: &str) -> String {
 }
 
 /// Returns `true` if a supervisor's error says that its collector did not work, but not why.
-fn needs_collector_log(error: &str) -> bool {
-    let class = ErrorClass::of(error);
+fn needs_collector_log(class: ErrorClass) -> bool {
     let has_log = class.has(ErrorFact::Shortened) || class.has(ErrorFact::IncludesLog);
     !has_log && (class.has(ErrorFact::Exited) || class.has(ErrorFact::TimedOut))
 }
 
 /// Returns the code for the error of a configuration that failed on an agent.
-pub(super) fn failure_code(record: &AgentRecord, desired: &Desired, error: &str) -> Option<ConfigErrorCode> {
+pub(super) fn failure_code(record: &AgentRecord, desired: &Desired) -> Option<ConfigErrorCode> {
     let failure = record.attempt().and_then(|attempt| attempt.failure.as_ref());
     let was_unhealthy = desired.has_failed() && failure.is_some_and(|failure| failure.gate == Gate::Unhealthy);
-    (!was_unhealthy && needs_collector_log(error)).then_some(ConfigErrorCode::SeeCollectorLog)
+    (!was_unhealthy && needs_collector_log(config_error_class(record, desired)))
+        .then_some(ConfigErrorCode::SeeCollectorLog)
 }
 
 /// The reason why the release of an agent's group cannot be rendered for the agent.
@@ -140,7 +152,7 @@ fn condition_hint(
     code: Option<&ConfigErrorCode>,
 ) -> Cow<'static, str> {
     let group = desired.group.as_ref().map_or("", |group| &*group.name);
-    let fault = Fault::of_message(error).map(|(fault, _)| fault);
+    let fault = HostError::of(error).map(|error| error.fault);
     let text = match condition {
         ConfigCondition::Failed
             if let Some(fault) = fault.filter(|fault| !matches!(fault, Fault::Refused | Fault::Exited)) =>
@@ -219,15 +231,33 @@ mod tests {
     use ampora_text::CUT;
 
     use super::*;
+    use crate::http::backend::Backend;
 
     const UID: InstanceUid = InstanceUid::from_u128(7);
+
+    fn hint_for(error: &str) -> String {
+        config_hint(UID, error, ErrorClass::of(error))
+    }
+
+    #[tokio::test]
+    async fn the_stored_class_decides_and_not_the_text() {
+        let app = crate::testing::TestApp::new();
+        let uid = app.add_agent(1, &[]);
+        let mut record = AgentRecord::clone(app.memory.view().fleet.agent(uid).unwrap());
+        let config = std::sync::Arc::make_mut(&mut record.config);
+        config.error = "a wording that only the receiving node knew".into();
+        config.error_class = ErrorClass::of("exited unexpectedly");
+        let desired = Desired::default();
+        assert_eq!(failure_code(&record, &desired), Some(ConfigErrorCode::SeeCollectorLog));
+        assert!(failure_hint(&record, &desired, &record.config.error).contains("agent.log"));
+    }
 
     #[test]
     fn collector_exit_is_not_described_as_a_rejection() {
         let crashed = "Agent exited unexpectedly with exit code 1 while applying configuration";
-        let hint = config_hint(UID, crashed);
+        let hint = hint_for(crashed);
         assert!(hint.contains("agent.log") && !hint.contains("refused"), "{hint}");
-        let timeout_hint = config_hint(UID, "Config apply timeout exceeded");
+        let timeout_hint = hint_for("Config apply timeout exceeded");
         assert!(timeout_hint.contains("config_apply_timeout") && !timeout_hint.contains("refused"), "{timeout_hint}");
         let health = health_hint(UID, &Health::new(false, "", "Agent process PID=7 exited unexpectedly, exit code=1."));
         assert!(health.contains("agent.log"), "{health}");
@@ -240,13 +270,13 @@ mod tests {
         for error in
             ["", "no", "Agent exited unexpectedly", "Config apply timeout exceeded", with_log, truncated.as_str()]
         {
-            assert_eq!(needs_collector_log(error), config_hint(UID, error).contains("agent.log"), "{error}");
+            assert_eq!(needs_collector_log(ErrorClass::of(error)), hint_for(error).contains("agent.log"), "{error}");
         }
     }
 
     #[test]
     fn rejected_configuration_hint_includes_the_error() {
-        let hint = config_hint(UID, "yaml: line 3: mapping values are not allowed");
+        let hint = hint_for("yaml: line 3: mapping values are not allowed");
         assert!(hint.contains("refused this configuration: yaml: line 3"), "{hint}");
     }
 
@@ -254,7 +284,7 @@ mod tests {
     fn error_with_a_log_excerpt_needs_no_log_hint() {
         let crashed = "Agent exited unexpectedly\nCollector log tail:\naddress already in use";
         assert_eq!(health_hint(UID, &Health::new(false, "", crashed)), "");
-        assert!(!config_hint(UID, crashed).contains("agent.log"));
+        assert!(!hint_for(crashed).contains("agent.log"));
         assert_eq!(health_hint(UID, &Health::new(false, "", "exporter otlp: connection refused")), "");
     }
 
@@ -265,6 +295,6 @@ mod tests {
             health_hint(UID, &Health::new(false, "", truncated_error.as_str()))
                 .contains(&format!("agents show {UID} --health"))
         );
-        assert!(config_hint(UID, &truncated_error).contains(&format!("timeline --agent {UID}")));
+        assert!(hint_for(&truncated_error).contains(&format!("timeline --agent {UID}")));
     }
 }

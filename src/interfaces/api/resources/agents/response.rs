@@ -165,7 +165,7 @@ impl<'a> AgentPresenter<'a> {
             None => ampora_redact::shared(config_error(record, version, desired.has_failed())),
         };
         let error_code = if why == ConfigCondition::Failed {
-            failure::failure_code(record, &desired, &error)
+            failure::failure_code(record, &desired)
         } else {
             render_error.map(|error| error.code)
         };
