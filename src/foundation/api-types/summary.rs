@@ -121,7 +121,7 @@ pub struct Concern {
     /// in numbers, uids and addresses.
     pub message: Option<Arc<str>>,
     pub agents: usize,
-    /// At most 10 of the affected groups.
+    /// At most 10 of the affected groups, but all groups of a change request.
     pub groups: Vec<Arc<str>>,
     pub since: String,
     /// A filter for the affected agents.

@@ -252,6 +252,10 @@ async fn a_notification_hears_of_its_group_among_many() {
     let fleet = site.app.memory.view().fleet;
     let notice = fleet.backlog(fleet.notification("chat").unwrap()).next().unwrap();
     assert!(matches!(notice.subject, Subject::Approval { omitted: 1, .. }), "{notice:?}");
+    // The dashboard marks each group that the request names.
+    let summary = site.app.get("/summary").await.ok(200);
+    let concern = summary["attention"].as_array().unwrap().iter().find(|concern| concern["change_request"].is_string());
+    assert!(concern.unwrap()["groups"].as_array().unwrap().contains(&json!("prod")), "{summary}");
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ use crate::resources::notifications;
 /// The maximum number of entries in a summary, and of the incidents among them.
 const CONCERNS_MAX: usize = 50;
 const INCIDENTS_MAX: usize = 40;
-/// The maximum number of change requests and of paused rollouts in a summary, and of the groups that an entry names.
+/// The maximum number of change requests and of paused rollouts in a summary, and of the groups of an incident.
 const LISTED_MAX: usize = 10;
 /// The maximum number of failing notifications in a summary.
 const NOTIFICATION_CONCERNS_MAX: usize = 5;
@@ -129,7 +129,7 @@ fn of_request(request: &ChangeRequest) -> Concern {
     let text = format!("Change request {} waits for approval", request.id);
     Concern {
         message: Some(Arc::clone(&request.summary.title)),
-        groups: request.groups.iter().take(LISTED_MAX).cloned().collect(),
+        groups: request.groups.to_vec(),
         change_request: Some(request.id.to_string()),
         ..warning(ConcernCode::ChangeRequest, text, request.requested_at)
     }
