@@ -279,7 +279,11 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         failures_seen: 9,
         counted_since: FleetTime::from_ms(10),
         cluster: Some("us".into()),
-        loss_accepted_at: Some(FleetTime::from_ms(14)),
+        accepted_loss: Some(if n == 1 {
+            AcceptedLoss::StuckQueues
+        } else {
+            AcceptedLoss::FoundByGate { at: FleetTime::from_ms(14) }
+        }),
         offering_since: FleetTime::from_ms(11),
         held_until: Some(WallTime::from_ms(12)),
         stages: if n == 0 { stages() } else { Vec::new() },

@@ -115,8 +115,8 @@ pub use release::{NO_REASON, Quarantined, Quarantines, Release, ReleaseRef, Vari
 pub use revision::{Explanation, Revision, RevisionName};
 pub use role_binding::{Claim, RoleBinding};
 pub use rollout::{
-    Obstacle, OpenedStage, PauseCause, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRules,
-    RolloutState, StageProgress, StageState, StoppedTeam,
+    AcceptedLoss, Obstacle, OpenedStage, PauseCause, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan,
+    RolloutRules, RolloutState, StageProgress, StageState, StoppedTeam,
 };
 pub use rollout_history::{Attempt, BadHealth, Failure, RolloutHistory};
 pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};

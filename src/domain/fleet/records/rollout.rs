@@ -62,9 +62,8 @@ pub struct Rollout {
     pub failures_seen: u32,
     /// Fleet time of the start or of the last resume. The gates ignore earlier failures.
     pub counted_since: FleetTime,
-    /// Fleet time at which an operator resumed it although it loses data. The data gate ignores agents of earlier offers.
-    /// While it is set and the rollout runs, agents with a stuck queue are restarted. Zero accepts only that loss.
-    pub loss_accepted_at: Option<FleetTime>,
+    /// While it is set and the rollout runs, agents with a stuck queue are restarted.
+    pub accepted_loss: Option<AcceptedLoss>,
     /// Fleet time at which offers last began or continued. Agents have the confirmation timeout to answer.
     pub offering_since: FleetTime,
     /// Wall time at which the schedule allows offers again; `None` if it allows them now. A rollout with a schedule is
@@ -125,6 +124,18 @@ impl StoppedTeam {
         let fate = if self.is_returned { "were rolled back" } else { "get no further offers" };
         format!("the agents {agents} {fate} ({})", self.reason.trim_end_matches('.'))
     }
+}
+
+/// The loss of data with which a rollout may continue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AcceptedLoss {
+    /// Only that of the stuck queues which restarts discard.
+    StuckQueues,
+    /// Also the one that the data gate has found. The gate then ignores the agents of earlier offers.
+    FoundByGate {
+        /// Fleet time at which an operator resumed the rollout.
+        at: FleetTime,
+    },
 }
 
 impl Rollout {
@@ -205,7 +216,15 @@ impl Rollout {
 
     /// Returns `true` if no operator has accepted that restarts discard stuck queues.
     pub fn spares_queues(&self) -> bool {
-        !self.is_revert && (self.loss_accepted_at.is_none() || self.state == RolloutState::Paused)
+        !self.is_revert && (self.accepted_loss.is_none() || self.state == RolloutState::Paused)
+    }
+
+    /// Returns the fleet time at which an operator resumed it although the data gate had found a loss.
+    pub fn loss_accepted_at(&self) -> Option<FleetTime> {
+        match self.accepted_loss? {
+            AcceptedLoss::StuckQueues => None,
+            AcceptedLoss::FoundByGate { at } => Some(at),
+        }
     }
 
     /// Returns `true` if no stage is in progress, so that the next one may open.

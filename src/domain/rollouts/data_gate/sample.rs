@@ -116,7 +116,8 @@ impl DataSample {
                 keep_lowest(&mut self.old, rank, || (agent.uid, parts()))
             }
             (Some(attempt), Standing::Works | Standing::Pending | Standing::Suspect | Standing::Excused)
-                if attempt.failure.is_none() && rollout.loss_accepted_at.is_none_or(|at| attempt.offered_at >= at) =>
+                if attempt.failure.is_none()
+                    && rollout.loss_accepted_at().is_none_or(|at| attempt.offered_at >= at) =>
             {
                 let earliest = Some(rollout.offering_since).filter(|since| *since <= attempt.offered_at);
                 let at = (attempt.offered_at - RECORDING_DELAY_MS).max(earliest.unwrap_or(FleetTime::ZERO));
@@ -193,7 +194,7 @@ impl DataSample {
         let doubted_since = doubted_since(rollout, judgment.verdict, [self.doubted_since, confirmed_at], now);
         let check = DataCheck { judgment, examples, at: wall_time, at_fleet: now, doubted_since };
         // After an operator has accepted a loss, the gate has nothing to say until further agents get the release.
-        let is_moot = new.is_empty() && rollout.loss_accepted_at.is_some_and(|at| at > FleetTime::ZERO);
+        let is_moot = new.is_empty() && rollout.loss_accepted_at().is_some();
         let mut passed = new.iter().filter(|canary| canary.has_passed).peekable();
         let follows_idle_stages = passed.peek().is_some() && passed.all(Canary::was_idle);
         DataReading {

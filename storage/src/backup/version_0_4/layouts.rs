@@ -7,11 +7,11 @@ use std::any::type_name;
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, AuditRecord, BadHealth, CapabilityNames, ChangeRequest, ConfigState, ErrorClass, Failure, FileRules,
-    Gate, Group, Health, Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageAggregate, Preconditions, Profile,
-    Quarantined, Rollout, RolloutHistory, Unrenderable, UnrenderableCause,
+    AcceptedLoss, AgentRecord, AuditRecord, BadHealth, CapabilityNames, ChangeRequest, ConfigState, ErrorClass,
+    Failure, FileRules, Gate, Group, Health, Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageAggregate,
+    Preconditions, Profile, Quarantined, Rollout, RolloutHistory, Unrenderable, UnrenderableCause,
 };
-use ampora_time::{DeadlineTime, WallTime};
+use ampora_time::{DeadlineTime, FleetTime, WallTime};
 use serde::Deserializer;
 use serde::de::{DeserializeOwned, Visitor};
 
@@ -304,7 +304,7 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
         revision: input.read()?,
         failures_seen: input.read()?,
         counted_since: input.read()?,
-        loss_accepted_at: input.read()?,
+        accepted_loss: accepted_loss(input)?,
         offering_since: input.read()?,
         held_until: input.read()?,
         stages: input.read()?,
@@ -316,6 +316,13 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
         // A backup with an open rollout is refused.
         pause_cause: None,
     })
+}
+
+/// The time zero meant that only the loss of stuck queues was accepted.
+fn accepted_loss(input: &mut Input<'_>) -> Result<Option<AcceptedLoss>, CodecError> {
+    let accepted_at: Option<FleetTime> = input.read()?;
+    Ok(accepted_at
+        .map(|at| if at == FleetTime::ZERO { AcceptedLoss::StuckQueues } else { AcceptedLoss::FoundByGate { at } }))
 }
 
 fn preconditions(input: &mut Input<'_>) -> Result<Preconditions, CodecError> {

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use ampora_ids::RolloutId;
-use ampora_time::FleetTime;
 
 use super::{Arrival, Change, Session};
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::records::{
-    Admission, ExpectedDrop, Gate, Group, Pace, Progress, ReleaseRef, Rollout, RolloutPlan, RolloutState, StagedPlan,
+    AcceptedLoss, Admission, ExpectedDrop, Gate, Group, Pace, Progress, ReleaseRef, Rollout, RolloutPlan, RolloutState,
+    StagedPlan,
 };
 use crate::state::Fleet;
 use crate::state::context::Context;
@@ -274,7 +274,7 @@ impl Fleet {
             }
         }
         if situation.change.now.is_some() {
-            rollout.loss_accepted_at.get_or_insert(FleetTime::ZERO);
+            rollout.accepted_loss.get_or_insert(AcceptedLoss::StuckQueues);
         }
         if let Some(cluster) = &situation.change.cluster {
             self.give_control(cx, cluster, id)?;
@@ -302,7 +302,7 @@ fn take_over_from(situation: &Situation<'_>, open: &Rollout, new: &mut Rollout) 
     // Another declared drop voids the verdict of the data gate, and the pause that it has caused.
     let keeps_verdict = new.expected_drop == open.expected_drop;
     if keeps_verdict {
-        new.loss_accepted_at = open.loss_accepted_at;
+        new.accepted_loss = open.accepted_loss;
         new.progress.data = open.progress.data.clone();
     }
     // Neither a rename nor arriving agents end a pause.
@@ -316,7 +316,7 @@ fn take_over_from(situation: &Situation<'_>, open: &Rollout, new: &mut Rollout) 
     }
     // Only a resume accepts the loss of stuck queues.
     if open.state == RolloutState::Paused && new.state != RolloutState::Paused {
-        new.loss_accepted_at.take_if(|at| *at == FleetTime::ZERO);
+        new.accepted_loss.take_if(|loss| *loss == AcceptedLoss::StuckQueues);
     }
 }
 
@@ -393,7 +393,7 @@ fn new_rollout(
         revision: cx.index,
         failures_seen: 0,
         counted_since: cx.fleet_time,
-        loss_accepted_at: None,
+        accepted_loss: None,
         offering_since: cx.fleet_time,
         held_until,
         stages: Vec::new(),

@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Change;
 use crate::outcome::Rejection;
-use crate::records::{AuditAction, Gate, PauseCause, ReleaseRef, Rollout, RolloutPlan, RolloutState, StageState};
+use crate::records::{
+    AcceptedLoss, AuditAction, Gate, PauseCause, ReleaseRef, Rollout, RolloutPlan, RolloutState, StageState,
+};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -59,11 +61,15 @@ impl Fleet {
                 let is_losing =
                     rollout.progress.data.as_ref().is_some_and(|data| data.judgment.verdict == Verdict::Losing);
                 let accepts_loss = is_losing && rollout.gate == Some(Gate::Data);
-                let loss_accepted_at = accepts_loss.then_some(cx.fleet_time).or(rollout.loss_accepted_at);
+                let accepted_loss = if accepts_loss {
+                    Some(AcceptedLoss::FoundByGate { at: cx.fleet_time })
+                } else {
+                    rollout.accepted_loss
+                };
                 // Another cluster must not get around the gates by a pause of its own.
                 let keeps_evidence = change.cluster.is_some() && rollout.gate.is_none();
                 let counted_since = if keeps_evidence { rollout.counted_since } else { cx.fleet_time };
-                let mut resumed = Rollout { gate: None, counted_since, loss_accepted_at, offering_since, ..rollout };
+                let mut resumed = Rollout { gate: None, counted_since, accepted_loss, offering_since, ..rollout };
                 resumed
                     .stopped_teams
                     .retain(|stop| keeps_evidence || stop.is_returned || stop.release != resumed.to.id);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_ids::{InstanceUid, RolloutId};
 use ampora_text::truncate_bytes;
-use ampora_time::{FleetTime, WallTime};
+use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::ROLLOUT_ACTOR;
@@ -12,8 +12,8 @@ use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
-    AuditAction, Gate, GateAction, NO_REASON, OpenedStage, PauseCause, Progress, Quarantined, Rollout, RolloutPlan,
-    RolloutState, StageState, StoppedTeam,
+    AcceptedLoss, AuditAction, Gate, GateAction, NO_REASON, OpenedStage, PauseCause, Progress, Quarantined, Rollout,
+    RolloutPlan, RolloutState, StageState, StoppedTeam,
 };
 use crate::state::Fleet;
 use crate::state::audit::{AuditedChange, Json};
@@ -173,7 +173,7 @@ impl Fleet {
                 return;
             }
             Step::AskToRestart(ref reason) if rollout.state == RolloutState::Running => {
-                rollout.loss_accepted_at.get_or_insert(FleetTime::ZERO);
+                rollout.accepted_loss.get_or_insert(AcceptedLoss::StuckQueues);
                 return self.pause_for(cx, rollout, PauseCause::StuckQueues, truncate_bytes(reason, DETAIL_BYTES_MAX));
             }
             Step::StopTeam(ref stop) => return self.stop_team(cx, rollout, stop),
