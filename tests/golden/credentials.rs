@@ -78,6 +78,8 @@ pub(crate) fn rows() -> Vec<Row> {
         expires_at: Some(expires_at),
         revoked_at: Some(revoked_at),
     };
+    let tokenless =
+        Credential { source: CredentialSource::Unknown, proof: Proof::Absent, previous: None, ..credential.clone() };
     let authority = Authority {
         number: 2,
         certificate: vec![1, 2],
@@ -98,6 +100,7 @@ pub(crate) fn rows() -> Vec<Row> {
         let outcome = Outcome::Rejected(rejection);
         Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at: FleetTime::from_ms(3) }))
     });
-    let rows = [Row::Credential(credential.into()), Row::Authority(authority.into())];
+    let rows =
+        [Row::Credential(credential.into()), Row::Credential(tokenless.into()), Row::Authority(authority.into())];
     rows.into_iter().chain(rules().map(|rule| Row::EnrollmentRule(rule.into()))).chain(rejections).collect()
 }

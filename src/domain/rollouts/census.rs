@@ -93,8 +93,8 @@ pub struct Census {
 /// Agents whose failures count as one.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Voter {
-    /// The guests with this enrollment token or rule.
-    Guests(Arc<str>),
+    /// The guests with this enrollment token or rule, or all those whose token was revoked.
+    Guests(Option<Arc<str>>),
     /// Another team, which was returned.
     Team(Option<Arc<str>>),
 }
@@ -239,25 +239,27 @@ impl Census {
         // New agents may never stop arriving.
         let offered_at = attempt.filter(|_| agent.first_seen <= rollout.started_at).map(|attempt| attempt.offered_at);
         self.last_offer_at = self.last_offer_at.max(offered_at);
-        let guest_token = self.guest_token(fleet, agent);
+        let is_guest = self.is_guest(fleet, agent);
         if let Some(sample) = self.data_sample.as_mut().filter(|_| member_of.is_some()) {
             let has_passed = stage.is_some_and(|index| index + 1 < rollout.stages.len());
-            sample.add((agent, attempt), standing, guest_token.is_some(), has_passed);
+            sample.add((agent, attempt), standing, is_guest, has_passed);
         }
         let is_unchanged = member_of.is_some() && is_unchanged(fleet, &rollout, agent);
-        let is_compared = guest_token.is_none() && !is_unchanged;
+        let is_compared = !is_guest && !is_unchanged;
         if is_compared && member_of.is_some() {
             self.departures.add(fleet, &rollout, (agent, attempt), now);
         }
-        if standing != Standing::Held || guest_token.is_none() {
+        if standing != Standing::Held || !is_guest {
             self.note_health((agent, attempt), standing, is_compared, changes_at.is_some_and(|at| at <= now));
         }
         let problems = [Standing::AGAINST, Standing::LEAVING, &[Standing::Lost, Standing::Updating, Standing::Held]];
         let has_problem = problems.iter().any(|it| it.contains(&standing));
-        let standing = match guest_token {
-            Some(token) if has_problem => self.count_vote(token, standing),
-            _ if standing == Standing::Works && member_of.is_none() => Standing::Left,
-            _ => standing,
+        let standing = if is_guest && has_problem {
+            self.count_vote(fleet.account_of(agent.uid), standing)
+        } else if standing == Standing::Works && member_of.is_none() {
+            Standing::Left
+        } else {
+            standing
         };
         let failure = attempt.and_then(|attempt| attempt.failure.as_deref());
         if let Some(failure) = failure {
@@ -279,12 +281,7 @@ impl Census {
             &mut self.stages[stage]
         } else {
             if rollout.is_under_way() {
-                self.add_uncovered(
-                    fleet,
-                    agent,
-                    failure.is_none() && standing != Standing::Held,
-                    guest_token.is_some(),
-                );
+                self.add_uncovered(fleet, agent, failure.is_none() && standing != Standing::Held, is_guest);
             }
             if attempt.is_some() || rollout.settled_at.is_some() { &mut self.unstaged } else { &mut self.waiting }
         };
@@ -354,17 +351,20 @@ impl Census {
         self.unchanged.present() > 0 && self.waiting.present() == 0 && reached.members() == reached[Standing::Absent]
     }
 
-    /// Returns the enrollment token or rule of an agent if the agent is a guest.
-    fn guest_token<'a>(&self, fleet: &'a Fleet, agent: &AgentRecord) -> Option<&'a Arc<str>> {
-        let group = self.has_dedicated_token.then(|| fleet.group(&self.rollout.group))??;
-        fleet.account_of(agent.uid).filter(|_| group.selector.depends_on_reports(&agent.profile.server_labels))
+    /// Returns `true` if an agent is a guest.
+    fn is_guest(&self, fleet: &Fleet, agent: &AgentRecord) -> bool {
+        let depends_on_reports = || {
+            let group = fleet.group(&self.rollout.group);
+            group.is_some_and(|group| group.selector.depends_on_reports(&agent.profile.server_labels))
+        };
+        self.has_dedicated_token && fleet.was_admitted(agent.uid) && depends_on_reports()
     }
 
     /// Counts the standing of a guest that speaks against the release, and returns the standing that replaces it.
-    fn count_vote(&mut self, token: &Arc<str>, standing: Standing) -> Standing {
+    fn count_vote(&mut self, token: Option<&Arc<str>>, standing: Standing) -> Standing {
         if matches!(standing, Standing::Failed | Standing::Unhealthy) {
             let gate = if standing == Standing::Failed { Gate::Failed } else { Gate::Unhealthy };
-            self.votes.entry(Voter::Guests(Arc::clone(token))).or_insert(gate);
+            self.votes.entry(Voter::Guests(token.cloned())).or_insert(gate);
         }
         Standing::Guest
     }

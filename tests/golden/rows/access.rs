@@ -52,7 +52,7 @@ pub(super) fn rows() -> Vec<Row> {
     rows.push(Row::EnrollmentToken(Arc::new(enrollment_token())));
     rows.push(Row::Enrollment(Arc::new(Enrollment {
         agent: uid(1),
-        token: "id".into(),
+        token: Some("id".into()),
         labels: vec![("env".into(), "prod".into())],
         enrolled_at: WallTime::from_ms(7),
     })));

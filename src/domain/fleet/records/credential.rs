@@ -18,6 +18,8 @@ pub enum Proof {
     Key([u8; 32]),
     /// A certificate of another authority, which an enrollment rule accepts.
     ForeignCertificate,
+    /// None, because the agent had neither a credential nor a token when it was revoked. No connection presents this.
+    Absent,
 }
 
 /// The token or rule through which an agent got its credential.
@@ -27,18 +29,22 @@ pub enum CredentialSource {
     Token(Arc<str>),
     /// The name of an enrollment rule. The credential ends with the rule.
     Rule(Arc<str>),
+    /// The agent had neither a credential nor a token when it was revoked.
+    Unknown,
 }
 
 impl CredentialSource {
-    /// Returns the id of the token, unless the source is a rule.
+    /// Returns the id of the token, if the source is one.
     pub fn token(&self) -> Option<&Arc<str>> {
         if let Self::Token(id) = self { Some(id) } else { None }
     }
 
     /// Returns the id of the token or the name of the rule.
-    pub fn account(&self) -> &Arc<str> {
-        let (Self::Token(account) | Self::Rule(account)) = self;
-        account
+    pub fn account(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Token(account) | Self::Rule(account) => Some(account),
+            Self::Unknown => None,
+        }
     }
 }
 
@@ -134,12 +140,11 @@ impl Principal {
     }
 
     /// Returns the id of the token or the name of the rule. All their agents share one part of each limit of a node.
-    pub fn account(&self) -> Arc<str> {
-        let account = match self {
-            Self::Token(id) => id,
+    pub fn account(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Token(id) => Some(id),
             Self::Agent(identity) => identity.source.account(),
-        };
-        Arc::clone(account)
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use ampora_ids::InstanceUid;
 use ampora_time::{DeadlineTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::value_in;
+use super::{CredentialSource, value_in};
 
 /// The key of the server label with the seconds after which a disconnected agent is forgotten. As a label, the setting of
 /// a token or rule reaches its agents, and stays with those that outlive it.
@@ -52,10 +52,17 @@ pub struct EnrollmentToken {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Enrollment {
     pub agent: InstanceUid,
-    /// The id of the token. Empty if the token was revoked and the agent has not enrolled with another one yet.
-    pub token: Arc<str>,
+    /// The id of the token. `None` if the enrollment only keeps the labels of a token or credential that has ended.
+    pub token: Option<Arc<str>>,
     /// The labels that the agent received. They are removed when it enrolls with another token.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
     /// Wall time of the enrollment, for display.
     pub enrolled_at: WallTime,
+}
+
+impl Enrollment {
+    /// Returns the source of a credential that takes the place of this enrollment.
+    pub(crate) fn source(&self) -> CredentialSource {
+        self.token.clone().map_or(CredentialSource::Unknown, CredentialSource::Token)
+    }
 }

@@ -34,7 +34,7 @@ impl Interner {
         } else if let Row::Enrollment(enrollment) = row {
             let enrollment = Arc::make_mut(enrollment);
             let labels = enrollment.labels.iter_mut().flat_map(|(key, value)| [key, value]);
-            labels.chain([&mut enrollment.token]).for_each(|text| self.texts.intern(text, None));
+            labels.chain(&mut enrollment.token).for_each(|text| self.texts.intern(text, None));
         }
     }
 

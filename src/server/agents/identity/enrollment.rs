@@ -88,7 +88,7 @@ pub async fn enroll(owner: &Owner, source: &MessageSource, uid: InstanceUid) -> 
             let quota_key = source.quota_key(&owner.node, None);
             let outcome = owner.reports.batches.enroll(uid, quota_key, principal.clone(), per_token_max).await;
             if matches!(outcome, Ok(OpOutcome::Done)) {
-                tracing::debug!(agent.id = %uid, token.id = %principal.account(), "an agent enrolled");
+                tracing::debug!(agent.id = %uid, token.id = principal.account().map(|account| &**account), "an agent enrolled");
                 return Ok(());
             }
             let Ok(OpOutcome::NotEnrolled(why)) = outcome else {

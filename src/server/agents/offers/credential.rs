@@ -71,7 +71,7 @@ fn basis(fleet: &Fleet, uid: InstanceUid, presented: Option<&Principal>) -> Stri
 /// Iterates over the names of the proofs that open the uid, newest first.
 fn valid_bases(fleet: &Fleet, uid: InstanceUid) -> impl Iterator<Item = String> {
     let own = fleet.credential(uid).into_iter().flat_map(|credential| credential.proofs().cloned());
-    let shared = fleet.enrollment(uid).map(|enrollment| Proof::Token(enrollment.token.clone()));
+    let shared = fleet.enrollment(uid).and_then(|enrollment| enrollment.token.clone()).map(Proof::Token);
     own.chain(shared).filter(move |proof| fleet.opens(uid, proof)).map(|proof| name(&proof))
 }
 
@@ -81,6 +81,7 @@ fn name(proof: &Proof) -> String {
         Proof::Token(id) => id.to_string(),
         Proof::Secret(hash) | Proof::Key(hash) => hex::encode(hash),
         Proof::ForeignCertificate => "foreign certificate".to_owned(),
+        Proof::Absent => "no proof".to_owned(),
     }
 }
 

@@ -151,7 +151,7 @@ fn evictable_since(fleet: &Fleet, uid: InstanceUid, scope: &Scope) -> Option<Fle
 /// Returns the id of the token that an agent uses, or has exchanged for its credential.
 fn token_of(fleet: &Fleet, uid: InstanceUid) -> Option<&Arc<str>> {
     let exchanged = || fleet.credential(uid)?.source.token();
-    fleet.enrollment(uid).map(|enrollment| &enrollment.token).or_else(exchanged)
+    fleet.enrollment(uid).and_then(|enrollment| enrollment.token.as_ref()).or_else(exchanged)
 }
 
 /// Returns `true` if this node recently refused a new agent because no agent could be evicted.

@@ -7,9 +7,10 @@ use std::any::type_name;
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AcceptedLoss, AgentRecord, AuditRecord, BadHealth, CapabilityNames, ChangeRequest, ConfigState, ErrorClass,
-    Failure, FileRules, Gate, Group, Health, Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageAggregate,
-    Preconditions, Profile, Quarantined, Rollout, RolloutHistory, Unrenderable, UnrenderableCause,
+    AcceptedLoss, AgentRecord, AuditRecord, BadHealth, CapabilityNames, ChangeRequest, ConfigState, Credential,
+    CredentialSource, Enrollment, ErrorClass, Failure, FileRules, Gate, Group, Health, Incident, LabelUse, LayerSource,
+    NO_REASON, Overlay, PackageAggregate, Preconditions, Profile, Proof, Quarantined, Rollout, RolloutHistory,
+    Unrenderable, UnrenderableCause,
 };
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
 use serde::Deserializer;
@@ -51,6 +52,8 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         BadHealth => bad_health,
         ChangeRequest => change_request,
         ConfigState => config_state,
+        Credential => credential,
+        Enrollment => enrollment,
         Failure => failure,
         Group => group,
         Health => health,
@@ -155,6 +158,34 @@ fn config_state(input: &mut Input<'_>) -> Result<ConfigState, CodecError> {
     config.error_class = ErrorClass::of(&config.error);
     config.is_failure_retracted = &*config.error == "the agent is still unhealthy";
     Ok(config)
+}
+
+/// An empty id meant that the token had been revoked.
+fn enrollment(input: &mut Input<'_>) -> Result<Enrollment, CodecError> {
+    let agent = input.read()?;
+    let token: Arc<str> = input.read()?;
+    let token = if token.is_empty() { None } else { Some(token) };
+    Ok(Enrollment { agent, token, labels: input.read()?, enrolled_at: input.read()? })
+}
+
+/// An agent that had no token when it was revoked got one with an empty id.
+fn credential(input: &mut Input<'_>) -> Result<Credential, CodecError> {
+    let mut credential = Credential {
+        agent: input.read()?,
+        source: input.read()?,
+        labels: input.read()?,
+        granted: input.read()?,
+        proof: input.read()?,
+        previous: input.read()?,
+        issued_at: input.read()?,
+        expires_at: input.read()?,
+        revoked_at: input.read()?,
+    };
+    if credential.source.token().is_some_and(|id| id.is_empty()) {
+        credential.source = CredentialSource::Unknown;
+        credential.proof = Proof::Absent;
+    }
+    Ok(credential)
 }
 
 fn failure(input: &mut Input<'_>) -> Result<Failure, CodecError> {

@@ -2,7 +2,7 @@
 //!
 //! The sample of an incident had a made-up code, which was replaced by `data_loss`.
 
-use ampora_fleet::records::{ReleaseRef, RolloutState};
+use ampora_fleet::records::{Enrollment, ReleaseRef, RolloutState};
 
 use super::*;
 use crate::codec;
@@ -26,6 +26,15 @@ fn every_kind_of_row_is_read_and_can_be_stored_again() {
         let stored = codec::encode(EnvelopeKind::Row, &row).unwrap();
         assert_eq!(codec::decode::<Row>(EnvelopeKind::Row, &stored).unwrap(), row, "{name}");
     }
+}
+
+#[test]
+fn an_empty_token_id_becomes_no_token() {
+    let Row::Enrollment(enrollment) = sample("enrollments.0") else { panic!() };
+    assert_eq!(enrollment.token.as_deref(), Some("id"));
+    // A tuple has the old layout of a struct.
+    let old = codec::to_bytes(&(enrollment.agent, "", &enrollment.labels, enrollment.enrolled_at)).unwrap();
+    assert_eq!(decode_body::<Enrollment>(&old).unwrap(), Enrollment { token: None, ..Enrollment::clone(&enrollment) });
 }
 
 #[test]

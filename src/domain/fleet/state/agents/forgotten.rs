@@ -82,7 +82,7 @@ impl Fleet {
         if self.agent(uid).is_some() {
             return None;
         }
-        let granted = if self.account_of(uid).is_some() { self.granted_labels(uid) } else { &row.granted };
+        let granted = if self.was_admitted(uid) { self.granted_labels(uid) } else { &row.granted };
         let mut record = self.new_record(uid, NodeId(0), WallTime::ZERO);
         let labels = &mut Arc::make_mut(&mut record.profile).server_labels;
         labels.clone_from(&row.labels);

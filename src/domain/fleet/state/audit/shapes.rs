@@ -232,6 +232,7 @@ impl From<&CredentialSource> for Json {
         match source {
             CredentialSource::Token(id) => Self::object([("token", Self::from(id))]),
             CredentialSource::Rule(name) => Self::object([("rule", Self::from(name))]),
+            CredentialSource::Unknown => Self::Null,
         }
     }
 }

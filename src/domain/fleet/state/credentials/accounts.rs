@@ -27,10 +27,17 @@ impl<'a> Account<'a> {
 }
 
 impl Fleet {
-    /// Returns the id of the token or the name of the rule that has admitted an agent, even if that has ended.
+    /// Returns the id of the token or the name of the rule that has admitted an agent, if that is still known.
     pub fn account_of(&self, agent: InstanceUid) -> Option<&Arc<str>> {
-        let own = self.credential(agent).map(|credential| credential.source.account());
-        own.or_else(|| Some(&self.enrollment(agent)?.token))
+        match self.credential(agent) {
+            Some(credential) => credential.source.account(),
+            None => self.enrollment(agent)?.token.as_ref(),
+        }
+    }
+
+    /// Returns `true` if an agent has a credential or an enrollment, even one that has ended.
+    pub fn was_admitted(&self, agent: InstanceUid) -> bool {
+        self.credential(agent).is_some() || self.enrollment(agent).is_some()
     }
 
     /// Returns the team that the token, rule or credential of a connection gives to a new agent.

@@ -55,8 +55,10 @@ impl Fleet {
     pub fn opens(&self, agent: InstanceUid, proof: &Proof) -> bool {
         match (self.credentials.get(&agent), proof) {
             (Some(credential), _) => self.check_proof(credential, proof).is_ok(),
-            (None, Proof::Token(id)) => self.live_enrollment(agent).is_some_and(|enrollment| enrollment.token == *id),
-            (None, Proof::Secret(_) | Proof::Key(_) | Proof::ForeignCertificate) => false,
+            (None, Proof::Token(id)) => {
+                self.live_enrollment(agent).is_some_and(|enrollment| enrollment.token.as_ref() == Some(id))
+            }
+            (None, Proof::Secret(_) | Proof::Key(_) | Proof::ForeignCertificate | Proof::Absent) => false,
         }
     }
 
@@ -68,7 +70,7 @@ impl Fleet {
     /// Returns `true` unless a credential has ended with its rule or its team. A later one of the same name is another.
     pub fn is_backed(&self, credential: &Credential) -> bool {
         let has_source = match &credential.source {
-            CredentialSource::Token(_) => true,
+            CredentialSource::Token(_) | CredentialSource::Unknown => true,
             CredentialSource::Rule(name) => {
                 self.enrollment_rules.follow(name).is_some_and(|rule| rule.created <= credential.granted)
             }
@@ -133,6 +135,7 @@ impl Fleet {
         match proof {
             Proof::Token(_) if !is_known => return Err(EnrollmentRefusal::Foreign),
             Proof::Token(id) if self.enrollment_token(id).is_none() => return Err(EnrollmentRefusal::Revoked),
+            Proof::Absent => return Err(EnrollmentRefusal::Ended),
             Proof::Token(_) | Proof::Secret(_) | Proof::Key(_) | Proof::ForeignCertificate => {}
         }
         if !is_known || !self.is_backed(credential) {

@@ -155,9 +155,7 @@ impl IssueCredential {
             }
             (_, Some(_)) => match (stored, fleet.live_enrollment(agent)) {
                 (Some(stored), _) => (stored.source.clone(), stored.labels.clone()),
-                (None, Some(enrollment)) => {
-                    (CredentialSource::Token(Arc::clone(&enrollment.token)), enrollment.labels.clone())
-                }
+                (None, Some(enrollment)) => (enrollment.source(), enrollment.labels.clone()),
                 (None, None) => return Err(EnrollmentRefusal::Ended),
             },
             (_, None) => return Err(EnrollmentRefusal::Ended),

@@ -58,7 +58,9 @@ impl Fleet {
     /// Removes an agent's enrollment, without giving back its use of the token.
     fn leave_enrollment(&mut self, cx: &mut Context<'_>, agent: InstanceUid) -> Option<Arc<Enrollment>> {
         let enrollment = self.take_enrollment(cx, agent)?;
-        self.charge_token(cx, &enrollment.token);
+        if let Some(token) = &enrollment.token {
+            self.charge_token(cx, token);
+        }
         Some(enrollment)
     }
 
@@ -66,7 +68,7 @@ impl Fleet {
     /// credential from a rule for pods. Otherwise every pod that has ever run would keep a row. The agents of other
     /// rules return under their uids, which nobody else may take meanwhile.
     pub(super) fn drop_renewable_access(&mut self, cx: &mut Context<'_>, agent: InstanceUid) {
-        let token = self.enrollments.get(&agent).and_then(|enrollment| self.enrollment_tokens.get(&enrollment.token));
+        let token = self.enrollments.get(&agent).and_then(|enrollment| self.token_of_enrollment(enrollment));
         if token.is_some_and(|token| token.uses.is_none() && token.expires_at.is_none()) {
             self.take_enrollment(cx, agent);
         } else if let Some(credential) =
@@ -153,11 +155,11 @@ impl Derived {
 }
 
 fn absence_of(credential: &Credential) -> EvictionKey {
-    (Arc::clone(credential.source.account()), credential.granted, credential.agent)
+    (credential.source.account().cloned().unwrap_or_default(), credential.granted, credential.agent)
 }
 
 /// Returns `true` if the host could use the uid again once the fleet has lost the credential.
 fn can_return(credential: &Credential) -> bool {
     matches!(credential.source, CredentialSource::Rule(_))
-        || credential.proofs().any(|proof| matches!(proof, Proof::Token(_)))
+        || credential.proofs().any(|proof| matches!(proof, Proof::Token(_) | Proof::Absent))
 }

@@ -1,14 +1,12 @@
 //! `ResetCredential`: removes the credential of an agent, revoked or not, so that its uid can enroll again.
 
-use std::sync::Arc;
-
 use ampora_ids::InstanceUid;
 use serde::{Deserialize, Serialize};
 
 use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AuditAction, CredentialSource, team_in};
+use crate::records::{AuditAction, team_in};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -37,12 +35,7 @@ impl Command for ResetCredential {
         } else if fleet.live_enrollment(agent).is_some()
             && let Some(enrollment) = fleet.leave_enrollment(cx, agent)
         {
-            (
-                CredentialSource::Token(Arc::clone(&enrollment.token)),
-                enrollment.labels.clone(),
-                enrollment.enrolled_at,
-                false,
-            )
+            (enrollment.source(), enrollment.labels.clone(), enrollment.enrolled_at, false)
         } else {
             return record.map(drop).ok_or(Rejection::UnknownAgent(agent));
         };

@@ -1,7 +1,5 @@
 //! `RevokeAgents`: keeps every connection from using the uids of some agents.
 
-use std::sync::Arc;
-
 use ampora_ids::InstanceUid;
 use serde::{Deserialize, Serialize};
 
@@ -59,13 +57,13 @@ fn credential_of(fleet: &Fleet, cx: &Context<'_>, agent: InstanceUid) -> Result<
     }
     fleet.agent_record(agent).ok_or(Rejection::UnknownAgent(agent))?;
     let enrollment = fleet.enrollment(agent);
-    let token = enrollment.map(|enrollment| Arc::clone(&enrollment.token)).unwrap_or_default();
+    let token = enrollment.and_then(|enrollment| enrollment.token.clone());
     Ok(Credential {
         agent,
-        source: CredentialSource::Token(Arc::clone(&token)),
+        source: token.clone().map_or(CredentialSource::Unknown, CredentialSource::Token),
         labels: fleet.granted_labels(agent).to_vec(),
         granted: cx.index,
-        proof: Proof::Token(token),
+        proof: token.map_or(Proof::Absent, Proof::Token),
         previous: None,
         issued_at: enrollment.map_or(cx.wall_time, |enrollment| enrollment.enrolled_at),
         expires_at: None,

@@ -172,6 +172,21 @@ fn a_revoked_uid_stays_closed_until_its_credential_is_reset() {
 }
 
 #[test]
+fn an_agent_that_has_lost_its_token_has_no_account() {
+    let mut log = Log::with_enrollment_token(token("a", None, None));
+    log.try_enroll(1, "a");
+    log.accept(ResetCredential { agent: uid(1) });
+    assert_eq!(log.fleet.enrollment(uid(1)).unwrap().token, None);
+    assert_eq!(log.fleet.enrolled_agent_count(""), 0);
+    assert!(log.fleet.was_admitted(uid(1)));
+
+    log.accept(RevokeAgents { agents: vec![uid(1)] });
+    assert_eq!(log.fleet.credential(uid(1)).unwrap().source, CredentialSource::Unknown);
+    assert_eq!(log.fleet.account_of(uid(1)), None);
+    assert_eq!(log.try_enroll(1, "a"), refused(AgentRevoked));
+}
+
+#[test]
 fn a_reset_frees_a_uid_from_its_shared_token() {
     let mut log = Log::with_enrollment_token(token("a", None, None));
     log.add_enrollment_token(token("b", None, None));

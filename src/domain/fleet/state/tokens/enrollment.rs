@@ -20,10 +20,6 @@ use crate::state::limits::{ENROLLMENTS_MAX, VACANT_ENROLLMENTS_MAX};
 use crate::state::retention::never_configured;
 use crate::state::{Fleet, first};
 
-/// The placeholder token id for agents whose token was revoked. Their enrollments are only kept for the labels of that
-/// token.
-const NO_TOKEN: &str = "";
-
 /// The limits configured on a node, in addition to those of the token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EnrollmentLimits {
@@ -62,7 +58,7 @@ impl Fleet {
         }
         let has_record = self.agent_record(agent).is_some();
         let existing = self.enrollments.get(&agent);
-        let is_same_token = existing.is_some_and(|existing| existing.token == token.id);
+        let is_same_token = existing.is_some_and(|existing| existing.token.as_ref() == Some(&token.id));
         if is_same_token && has_record {
             return EnrollmentCheck::Enrolled;
         }
@@ -172,7 +168,12 @@ impl Fleet {
 
     /// Returns the enrollment of an agent, unless its token was revoked.
     pub fn live_enrollment(&self, agent: InstanceUid) -> Option<&Arc<Enrollment>> {
-        self.enrollments.get(&agent).filter(|enrollment| self.enrollment_tokens.get(&enrollment.token).is_some())
+        self.enrollments.get(&agent).filter(|enrollment| self.token_of_enrollment(enrollment).is_some())
+    }
+
+    /// Returns the token of an enrollment, unless it was revoked.
+    pub(in crate::state) fn token_of_enrollment(&self, enrollment: &Enrollment) -> Option<&Arc<EnrollmentToken>> {
+        self.enrollment_tokens.get(enrollment.token.as_ref()?)
     }
 
     /// Returns the labels that an agent has from its credential or its enrollment token. Operators cannot change them
@@ -200,7 +201,7 @@ impl Fleet {
         enrolled_at: WallTime,
     ) {
         if self.agent_record(agent).is_some() && !labels.is_empty() {
-            self.put_enrollment(cx, Enrollment { agent, token: NO_TOKEN.into(), labels: labels.to_vec(), enrolled_at });
+            self.put_enrollment(cx, Enrollment { agent, token: None, labels: labels.to_vec(), enrolled_at });
         }
     }
 
@@ -298,7 +299,7 @@ impl Fleet {
     ) -> Option<Arc<Enrollment>> {
         self.mark_occupied(agent);
         let enrollment = self.enrollments.remove(cx, &agent)?;
-        let token = &enrollment.token;
+        let Some(token) = &enrollment.token else { return Some(enrollment) };
         self.derived.enrolled.remove_cow(&(Arc::clone(token), agent));
         let remaining = self.enrolled_agent_count(token).saturating_sub(1);
         if remaining == 0 {
@@ -318,7 +319,7 @@ impl Fleet {
         let Some(enrollment) = self.enrollments.get(&agent).cloned() else {
             return;
         };
-        if self.enrollment_tokens.get(&enrollment.token).is_none() {
+        if self.token_of_enrollment(&enrollment).is_none() {
             self.take_enrollment(cx, agent);
             return;
         }
@@ -348,7 +349,7 @@ impl Fleet {
     }
 
     fn mark_vacant(&mut self, enrollment: &Enrollment) {
-        let token = &enrollment.token;
+        let Some(token) = &enrollment.token else { return };
         self.derived.vacant.insert_cow((Arc::clone(token), enrollment.agent));
         let len = self.vacant_count(token).saturating_add(1);
         self.derived.vacant_count.insert_cow(Arc::clone(token), len);
@@ -356,10 +357,10 @@ impl Fleet {
 
     /// Marks an enrollment as no longer vacant, because the agent returned or the enrollment is removed.
     pub(in crate::state) fn mark_occupied(&mut self, agent: InstanceUid) {
-        let Some(enrollment) = self.enrollments.get(&agent) else {
+        let Some(token) = self.enrollments.get(&agent).and_then(|enrollment| enrollment.token.clone()) else {
             return;
         };
-        let key = (Arc::clone(&enrollment.token), agent);
+        let key = (token, agent);
         if !self.derived.vacant.remove_cow(&key) {
             return;
         }
@@ -380,14 +381,16 @@ impl Fleet {
             if self.agents.get(&enrollment.agent).is_none() {
                 self.mark_vacant(enrollment);
             }
-            if *enrollment.token != *NO_TOKEN && self.enrollment_tokens.get(&enrollment.token).is_none() {
-                self.derived.orphans.insert_cow(Arc::clone(&enrollment.token));
+            if let Some(token) = &enrollment.token
+                && self.enrollment_tokens.get(token).is_none()
+            {
+                self.derived.orphans.insert_cow(Arc::clone(token));
             }
         }
     }
 
     fn index_enrollment(&mut self, enrollment: &Enrollment) {
-        let token = &enrollment.token;
+        let Some(token) = &enrollment.token else { return };
         let len = self.enrolled_agent_count(token).saturating_add(1);
         self.derived.enrolled_agent_count.insert_cow(Arc::clone(token), len);
         self.derived.enrolled.insert_cow((Arc::clone(token), enrollment.agent));

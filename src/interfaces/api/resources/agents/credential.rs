@@ -74,7 +74,7 @@ pub(super) fn describe(fleet: &Fleet, uid: InstanceUid, now: WallTime) -> Option
             issued_at: rfc3339(enrollment.enrolled_at),
             expires_at: None,
             revoked_at: None,
-            enrollment_token: Some(enrollment.token.clone()),
+            enrollment_token: enrollment.token.clone(),
             enrollment_rule: None,
         });
     };
@@ -91,7 +91,7 @@ pub(super) fn describe(fleet: &Fleet, uid: InstanceUid, now: WallTime) -> Option
     };
     Some(AgentCredential {
         kind: match credential.proof {
-            Proof::Token(_) => CredentialKind::Token,
+            Proof::Token(_) | Proof::Absent => CredentialKind::Token,
             Proof::Secret(_) => CredentialKind::Secret,
             Proof::Key(_) => CredentialKind::Certificate,
             Proof::ForeignCertificate => CredentialKind::ForeignCertificate,
@@ -100,10 +100,10 @@ pub(super) fn describe(fleet: &Fleet, uid: InstanceUid, now: WallTime) -> Option
         issued_at: rfc3339(credential.issued_at),
         expires_at: credential.expires_at.map(rfc3339),
         revoked_at: credential.revoked_at.map(rfc3339),
-        enrollment_token: credential.source.token().filter(|id| !id.is_empty()).cloned(),
+        enrollment_token: credential.source.token().cloned(),
         enrollment_rule: match &credential.source {
             CredentialSource::Rule(name) => fleet.enrollment_rule(name).map(|rule| rule.name.clone()),
-            CredentialSource::Token(_) => None,
+            CredentialSource::Token(_) | CredentialSource::Unknown => None,
         },
     })
 }

@@ -129,7 +129,7 @@ fn of_request(request: &ChangeRequest) -> Concern {
     let text = format!("Change request {} waits for approval", request.id);
     Concern {
         message: Some(Arc::clone(&request.summary.title)),
-        groups: request.groups.to_vec(),
+        groups: request.groups.clone(),
         change_request: Some(request.id.to_string()),
         ..warning(ConcernCode::ChangeRequest, text, request.requested_at)
     }

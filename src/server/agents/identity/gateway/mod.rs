@@ -129,7 +129,7 @@ impl Gateway {
             uid: incoming.uid,
             sequence: incoming.message.sequence_num,
             has_description: incoming.message.agent_description.is_some(),
-            bound_token: view.fleet.live_enrollment(incoming.uid).map(|enrollment| enrollment.token.clone()),
+            bound_token: view.fleet.live_enrollment(incoming.uid).and_then(|enrollment| enrollment.token.clone()),
         };
         self.admissions.token_for(message, attached_agents).map(Principal::Token)
     }

@@ -60,7 +60,7 @@ impl Fleet {
             }
             (None, Some(token)) => {
                 let labels = token.labels.clone();
-                let token = Arc::clone(&token.id);
+                let token = Some(Arc::clone(&token.id));
                 self.put_enrollment(cx, Enrollment { agent, token, labels, enrolled_at: cx.wall_time });
             }
             (Some(_), _) | (None, None) => {}
