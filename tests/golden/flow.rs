@@ -11,7 +11,11 @@ fn the_format_of_series_is_unchanged() {
     let mut series = Series::default();
     let signals = PerSignal { logs: rates(0.25), metrics: rates(1e6), ..PerSignal::default() };
     series.record(WallTime::from_ms(1_700_000_000_000), &signals);
-    let others = [Subject::Group("g".into()), Subject::Destination("d".into()), Subject::Edge("g".into(), "d".into())];
+    let others = [
+        Subject::Group(Some("g".into())),
+        Subject::Destination("d".into()),
+        Subject::Edge(Some("g".into()), "d".into()),
+    ];
     let mut page = vec![(Subject::Fleet, series)];
     page.extend(others.map(|subject| (subject, Series::default())));
     super::check_round_trip("flow.txt", "flow.page", EnvelopeKind::FlowSeries, &page);

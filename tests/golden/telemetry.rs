@@ -47,7 +47,7 @@ fn digest() -> Message {
     statuses
         .extend([FlowStatus::CannotBeJudged, FlowStatus::Stuck, FlowStatus::Held].map(|status| json!([UID, status])));
     let mut digest: Digest = serde_json::from_value(json!({"figures": figures(), "statuses": statuses})).unwrap();
-    let place = FlowKey { destination: Some("d".into()), signal: Signal::Logs, group: "g".into() };
+    let place = FlowKey { destination: Some("d".into()), signal: Signal::Logs, group: Some("g".into()) };
     digest.figures.losses.insert(place.clone(), SharedLoss { agents: 2, since: WallTime::from_ms(3) });
     digest.figures.queues.insert(place, (0.5, UID));
     Message::Digest(digest.into())

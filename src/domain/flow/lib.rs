@@ -39,7 +39,7 @@ pub use self::{
     series::{Point, Series},
     signal::{Counts, Outcomes, PerSignal, Rates, Signal},
     silence::{Activity, SourceWatch},
-    sums::{GroupSums, MAX_DESTINATIONS, OTHER_DESTINATIONS, Sum, Sums},
+    sums::{GroupKey, GroupSums, MAX_DESTINATIONS, OTHER_DESTINATIONS, Sum, Sums},
     tap::{MAX_POINTS, POINTS_HEADER, TAPS_PATH, TapPoint, VOLUME_PATH},
     track::Track,
     wiring::{TAIL_SAMPLER, Wiring},

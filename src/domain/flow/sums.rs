@@ -17,6 +17,9 @@ pub const OTHER_DESTINATIONS: &str = "(other)";
 /// The most destinations to which one agent can give a name, so that it cannot use up the limit.
 const MAX_DESTINATIONS_PER_AGENT: usize = 16;
 
+/// The name of a group, or `None` for the agents without one.
+pub type GroupKey = Option<Arc<str>>;
+
 /// The sum over some agents, for one signal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Sum {
@@ -71,13 +74,13 @@ pub struct GroupSums {
 /// The rates of some agents at one moment. Each node adds its own agents, and the sums of all nodes are merged.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Sums {
-    groups: BTreeMap<Arc<str>, GroupSums>,
+    groups: BTreeMap<GroupKey, GroupSums>,
     destinations: BTreeMap<Arc<str>, PerSignal<Sum>>,
 }
 
 impl Sums {
     /// Returns the sums of each group.
-    pub fn groups(&self) -> &BTreeMap<Arc<str>, GroupSums> {
+    pub fn groups(&self) -> &BTreeMap<GroupKey, GroupSums> {
         &self.groups
     }
 
@@ -94,7 +97,7 @@ impl Sums {
     }
 
     /// Adds the rates of one agent, from [`Track::delta`](crate::Track::delta). Add each agent once.
-    pub fn add(&mut self, group: &Arc<str>, delta: &Delta) {
+    pub fn add(&mut self, group: Option<&Arc<str>>, delta: &Delta) {
         let mut agent = GroupSums {
             reporting: 1,
             losing: delta.losing.iter().any(|(_, losing)| *losing).into(),
@@ -129,23 +132,23 @@ impl Sums {
     /// Adds the sums over other agents, such as those of another node. Their destinations keep their names.
     pub fn merge(&mut self, other: &Self) {
         for (name, group) in &other.groups {
-            self.merge_group(name, group, usize::MAX);
+            self.merge_group(name.as_ref(), group, usize::MAX);
         }
     }
 
     /// Returns the sums of the groups that `is_kept` accepts.
     #[must_use]
-    pub fn of_groups(&self, is_kept: impl Fn(&str) -> bool) -> Self {
+    pub fn of_groups(&self, is_kept: impl Fn(Option<&str>) -> bool) -> Self {
         let mut sums = Self::default();
         self.groups
             .iter()
-            .filter(|(name, _)| is_kept(name))
-            .for_each(|(name, group)| sums.merge_group(name, group, usize::MAX));
+            .filter(|(name, _)| is_kept(name.as_deref()))
+            .for_each(|(name, group)| sums.merge_group(name.as_ref(), group, usize::MAX));
         sums
     }
 
-    fn merge_group(&mut self, name: &Arc<str>, other: &GroupSums, names_max: usize) {
-        let group = self.groups.entry(Arc::clone(name)).or_default();
+    fn merge_group(&mut self, name: Option<&Arc<str>>, other: &GroupSums, names_max: usize) {
+        let group = self.groups.entry(name.cloned()).or_default();
         group.reporting = group.reporting.saturating_add(other.reporting);
         group.losing = group.losing.saturating_add(other.losing);
         group.signals.merge(&other.signals);

@@ -23,13 +23,13 @@ fn merged_sums_equal_the_sums_of_all_agents() {
     let (mut all, mut merged) = (Sums::default(), Sums::default());
     for (group, destinations, failed) in agents {
         let (delta, mut node) = (agent(destinations.map(String::from), failed), Sums::default());
-        all.add(&group.into(), &delta);
-        node.add(&group.into(), &delta);
+        all.add(Some(&group.into()), &delta);
+        node.add(Some(&group.into()), &delta);
         encoded_bytes(&node);
         merged.merge(&node);
     }
     assert_eq!(all, merged);
-    let eu = &all.groups()["eu"];
+    let eu = &all.groups()[&Some("eu".into())];
     assert_eq!((eu.reporting, eu.losing, eu.signals.logs.rates.accepted, eu.signals.traces.agents), (2, 1, 20.0, 0));
     let Sum { rates, agents, losing, .. } = eu.destinations["a"].logs;
     assert_eq!((rates.sent, rates.failed, agents, losing), (25.0, 5.0, 2, 1));
@@ -40,7 +40,7 @@ fn merged_sums_equal_the_sums_of_all_agents() {
 fn destinations_beyond_the_limits_count_together() {
     let mut sums = Sums::default();
     for n in 0..20 {
-        sums.add(&"eu".into(), &agent((0..50).map(|host| format!("{n}-{host}")), 0));
+        sums.add(Some(&"eu".into()), &agent((0..50).map(|host| format!("{n}-{host}")), 0));
         assert!(sums.destinations().len() <= (n + 1) * MAX_DESTINATIONS_PER_AGENT + 1);
     }
     assert!(sums.destinations().len() <= MAX_DESTINATIONS + 1 && sums.destinations().contains_key(OTHER_DESTINATIONS));
@@ -50,8 +50,17 @@ fn destinations_beyond_the_limits_count_together() {
 #[test]
 fn the_destinations_of_one_node_take_no_name_from_those_of_another() {
     let [mut flooded, mut quiet] = [(); 2].map(|()| Sums::default());
-    (0..20).for_each(|n| flooded.add(&"eu".into(), &agent((0..50).map(|host| format!("{n}-{host}")), 0)));
-    quiet.add(&"us".into(), &agent(["backend".to_owned()], 0));
+    (0..20).for_each(|n| flooded.add(Some(&"eu".into()), &agent((0..50).map(|host| format!("{n}-{host}")), 0)));
+    quiet.add(Some(&"us".into()), &agent(["backend".to_owned()], 0));
     flooded.merge(&quiet);
     assert!(flooded.of_groups(|_| true).destinations().contains_key("backend"));
+}
+
+#[test]
+fn agents_without_a_group_are_summed_apart_from_every_name() {
+    let mut sums = Sums::default();
+    sums.add(None, &agent(["a".to_owned()], 0));
+    sums.add(Some(&"".into()), &agent(["b".to_owned()], 0));
+    let ungrouped = sums.of_groups(|group| group.is_none());
+    assert!(ungrouped.destinations().contains_key("a") && !ungrouped.destinations().contains_key("b"));
 }

@@ -10,9 +10,9 @@ use ampora_collector::destinations::Outlets;
 use ampora_collector::own_metrics::Obstacle;
 use ampora_fleet::records::{AgentRecord, Offer, SessionRecord};
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Counts, Evidence, Export, Kind, PerSignal, Signal, State, TAIL_SAMPLER, Track};
+use ampora_flow::{Counts, Evidence, Export, GroupKey, Kind, PerSignal, Signal, State, TAIL_SAMPLER, Track};
 use ampora_ids::{BodyHash, InstanceUid};
-use ampora_index::flow::{AgentFigures, Digest, Figures, FlowStatus, HourSums, NO_GROUP, Observations, SourceRate};
+use ampora_index::flow::{AgentFigures, Digest, Figures, FlowStatus, HourSums, Observations, SourceRate};
 use ampora_time::{FleetTime, WallTime};
 use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
@@ -61,7 +61,7 @@ struct Watched {
     heard_at: Option<WallTime>,
     losing_since: Option<WallTime>,
     /// The agent's group at its last export.
-    group: Option<Arc<str>>,
+    group: GroupKey,
     process: Option<Process>,
     /// For an agent that cannot be asked, the outlets in the effective configuration with this hash.
     reported: Option<Box<(BodyHash, Arc<Outlets>)>>,
@@ -213,9 +213,9 @@ impl Watched {
 
     fn add_to(&self, figures: &mut Figures, uid: InstanceUid, now: WallTime, names: Option<&ChosenNames>) {
         figures.at = figures.at.max(self.heard_at);
-        if let (Some(mut delta), Some(group)) = (self.track.delta(now), &self.group) {
+        if let Some(mut delta) = self.track.delta(now) {
             names.inspect(|names| names.apply(&mut delta));
-            figures.add(uid, group, &delta, self.losing_since.unwrap_or(now));
+            figures.add(uid, self.group.as_ref(), &delta, self.losing_since.unwrap_or(now));
         }
     }
 }
@@ -247,7 +247,7 @@ fn owned<'a>(node: &LocalNode, fleet: &'a Fleet, uid: InstanceUid) -> Option<&'a
 pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
     let fleet = flow.node.consensus.view().fleet.clone();
     let now = flow.node.clock.wall_time();
-    let mut items = BTreeMap::<Arc<str>, PerSignal<Counts>>::new();
+    let mut items = BTreeMap::<GroupKey, PerSignal<Counts>>::new();
     for (uid, sample) in samples {
         let Some(record) = owned(&flow.node, &fleet, uid) else {
             count_exports(ExportOutcome::NoOwner, 1);
@@ -259,13 +259,13 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
             count_exports(ExportOutcome::Unwanted, 1);
             continue;
         }
-        let group = group.map_or_else(|| NO_GROUP.into(), |group| Arc::clone(&group.name));
+        let group = group.map(|group| Arc::clone(&group.name));
         let outlets = outlets_of(flow, &fleet, record, now).await;
         let offer = fleet.given_offer(record);
         let is_answered = offer.is_some_and(|offer| record.config.reported() == Some(offer.hash));
         let process = Process { start: sample.start, offer, is_answered, outlets };
         let counts = flow.tracks.update(uid, now, |watched| {
-            watched.group = Some(Arc::clone(&group));
+            watched.group.clone_from(&group);
             watched.follow(&fleet, record);
             watched.record(sample, process, now)
         });
@@ -274,7 +274,7 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
         let sums = items.entry(group).or_default();
         Signal::ALL.into_iter().for_each(|signal| sums[signal] += counts[signal]);
     }
-    items.iter().for_each(|(group, counts)| count_items(group, counts));
+    items.iter().for_each(|(group, counts)| count_items(group.as_ref(), counts));
 }
 
 /// Returns the outlets of the files that an agent was given, or else of those that it reports.
@@ -292,10 +292,11 @@ async fn outlets_of(flow: &Flow, fleet: &Fleet, agent: &AgentRecord, now: WallTi
     outlets
 }
 
-fn count_items(group: &Arc<str>, counts: &PerSignal<Counts>) {
+fn count_items(group: Option<&Arc<str>>, counts: &PerSignal<Counts>) {
     for (signal, counts) in counts.iter().filter(|(_, counts)| **counts != Counts::default()) {
         for (outcome, items) in Counts::NAMES.into_iter().zip(counts.into_array()) {
-            let group = Arc::clone(group);
+            // Prometheus treats an empty label as an absent one.
+            let group = group.cloned().unwrap_or_default();
             metrics::counter!(names::FLOW_ITEMS, "group" => group, "signal" => signal.name(), "outcome" => outcome)
                 .increment(items);
         }
@@ -337,10 +338,9 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_telemetry: bool) -> (Digest,
             digest.statuses.push((*uid, status));
             queues.extend(queue.map(|queue| (*uid, queue)));
             // Another team may take the name of a deleted group, and must not see these figures under it.
-            let is_foreign =
-                |name: &str| name != NO_GROUP && fleet.group(name).is_none_or(|group| !group.admits(record.team()));
+            let is_foreign = |name: &str| fleet.group(name).is_none_or(|group| !group.admits(record.team()));
             if watched.group.as_deref().is_some_and(is_foreign) {
-                watched.group = Some(NO_GROUP.into());
+                watched.group = None;
             }
             watched.add_to(&mut digest.figures, *uid, now, None);
             watched.add_sources(&mut observations, now);

@@ -5,7 +5,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use ampora_base::net::limits::Shares;
-use ampora_flow::{MAX_DESTINATIONS, PerSignal, Point, Rates, Series, Signal, Sum};
+use ampora_flow::{GroupKey, MAX_DESTINATIONS, PerSignal, Point, Rates, Series, Signal, Sum};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
@@ -26,12 +26,12 @@ const UNUSED_MS: u64 = 10 * 60_000;
 pub enum Subject {
     /// The fleet, from end to end.
     Fleet,
-    /// The group with this name.
-    Group(Arc<str>),
+    /// A group, or the agents without one.
+    Group(GroupKey),
     /// The destination with this name.
     Destination(Arc<str>),
     /// The data from a group to a destination.
-    Edge(Arc<str>, Arc<str>),
+    Edge(GroupKey, Arc<str>),
 }
 
 impl Subject {
@@ -60,7 +60,7 @@ impl Archive {
             return;
         }
         let fleet = [(Subject::Fleet, tiers.end_to_end(traffic))];
-        let groups = traffic.groups.iter().map(|(name, sums)| (Subject::Group(Arc::clone(name)), sums.rates()));
+        let groups = traffic.groups.iter().map(|(name, sums)| (Subject::Group(name.clone()), sums.rates()));
         let destinations = traffic.destinations().into_iter();
         let destinations = destinations.map(|(name, sums)| (Subject::Destination(name), sums.rates()));
         let edges = traffic.edges.clone().into_iter().map(|((from, to), sums)| (Subject::Edge(from, to), sums.rates()));
@@ -86,7 +86,7 @@ impl Archive {
     /// Returns the new edges and destinations that exceed the share of their group's team. Such a team gives up an
     /// unused series. A destination is charged to the group of its first edge.
     fn beyond_shares(&mut self, traffic: &Traffic, tiers: &Tiers, now: WallTime) -> BTreeSet<Subject> {
-        let edges = traffic.edges.keys().map(|(from, to)| Subject::Edge(Arc::clone(from), Arc::clone(to)));
+        let edges = traffic.edges.keys().map(|(from, to)| Subject::Edge(from.clone(), Arc::clone(to)));
         let new = Vec::from_iter(edges.filter(|edge| !self.series.contains_key(edge)));
         let mut refused = BTreeSet::new();
         let mut crowded = BTreeSet::new();
@@ -97,7 +97,7 @@ impl Archive {
         let mut owners = BTreeMap::new();
         for edge in self.series.keys().chain(&new) {
             let Subject::Edge(from, to) = edge else { continue };
-            let Some(quota_key) = tiers.quota_key(from) else { break };
+            let Some(quota_key) = tiers.quota_key(from.as_ref()) else { break };
             let subjects = [Subject::Destination(Arc::clone(to)), edge.clone()];
             let lacks_room = |subject: &Subject| {
                 !self.series.contains_key(subject)
@@ -166,8 +166,7 @@ impl Archive {
     /// Returns a copy of the series of one group and of its edges from the time `since` on, for reading.
     #[must_use]
     pub fn of_group(&self, group: &str, since: WallTime) -> Self {
-        let is_own =
-            |subject: &Subject| matches!(subject, Subject::Group(name) | Subject::Edge(name, _) if **name == *group);
+        let is_own = |subject: &Subject| matches!(subject, Subject::Group(name) | Subject::Edge(name, _) if name.as_deref() == Some(group));
         let own = self.series.iter().filter(|(subject, _)| is_own(subject));
         let mut copy = Self::default();
         for (subject, series) in own {
@@ -191,18 +190,18 @@ impl Archive {
     /// Replaces the rates in `traffic` with their means since `since`, and adds the groups and edges that had rates only
     /// earlier. The means cover the periods in which the fleet, or the group `only`, has reported.
     pub fn average(&self, traffic: &mut Traffic, only: Option<&Arc<str>>, since: WallTime, now: WallTime) {
-        let whole = only.map_or(Subject::Fleet, |group| Subject::Group(Arc::clone(group)));
+        let whole = only.map_or(Subject::Fleet, |group| Subject::Group(Some(Arc::clone(group))));
         let periods = self.points(&whole, since, now).len();
         for (subject, series) in &self.series {
             let (Subject::Group(group) | Subject::Edge(group, _)) = subject else { continue };
-            let points = if only.is_none_or(|only| only == group) { series.points(since, now) } else { Vec::new() };
+            let points = if only.is_none() || only == group.as_ref() { series.points(since, now) } else { Vec::new() };
             if points.is_empty() {
                 continue;
             }
             let sums: &mut PerSignal<Sum> = if let Subject::Edge(_, to) = subject {
-                traffic.edges.entry((Arc::clone(group), Arc::clone(to))).or_default()
+                traffic.edges.entry((group.clone(), Arc::clone(to))).or_default()
             } else {
-                traffic.groups.entry(Arc::clone(group)).or_default()
+                traffic.groups.entry(group.clone()).or_default()
             };
             for signal in Signal::ALL {
                 let mut total = Rates::default();
@@ -224,7 +223,7 @@ mod tests {
     fn traffic(groups: impl IntoIterator<Item = String>) -> Traffic {
         let rates = Rates { accepted: 8.0, ..Rates::default() };
         let sums = PerSignal { logs: Sum { rates, ..Sum::default() }, ..PerSignal::default() };
-        Traffic { groups: groups.into_iter().map(|name| (name.into(), sums)).collect(), ..Traffic::default() }
+        Traffic { groups: groups.into_iter().map(|name| (Some(name.into()), sums)).collect(), ..Traffic::default() }
     }
 
     #[test]
@@ -235,13 +234,14 @@ mod tests {
         }
         let mut means = Traffic::default();
         archive.average(&mut means, None, minute(0), minute(2));
-        let accepted = ["a", "b"].map(|group| means.groups[group].logs.rates.accepted.round().to_string());
+        let accepted =
+            ["a", "b"].map(|group| means.groups[&Some(group.into())].logs.rates.accepted.round().to_string());
         assert_eq!(accepted, ["8", "4"]);
     }
 
     #[test]
     fn a_full_archive_makes_room_only_by_giving_up_unused_series() {
-        let (mut archive, new) = (Archive::default(), Subject::Group("new".into()));
+        let (mut archive, new) = (Archive::default(), Subject::Group(Some("new".into())));
         archive.record(minute(0), &traffic((0..SERIES_MAX[1]).map(|number| number.to_string())), &Tiers::default());
         for (number, points) in [(1, 0), (2, 0), (20, 0), (21, 1)] {
             archive.record(minute(number), &traffic(["new".to_owned()]), &Tiers::default());
@@ -255,7 +255,7 @@ mod tests {
         let mut archive = Archive::default();
         for number in 0..200 {
             let mut traffic = traffic([format!("group-{number}")]);
-            let edges = (0..16).map(|it| ("liar".into(), format!("host-{number}-{it}").into()));
+            let edges = (0..16).map(|it| (Some("liar".into()), format!("host-{number}-{it}").into()));
             traffic.edges = edges.map(|edge| (edge, PerSignal::default())).collect();
             archive.record(minute(number), &traffic, &Tiers::default());
         }
@@ -271,7 +271,7 @@ mod tests {
         tiers.teams.insert("quiet".into(), "quiet".into());
         tiers.teams.extend((0..8).map(|group| (group.to_string().into(), "hostile".into())));
         let mut record = |number, edges: &mut dyn Iterator<Item = (String, String)>| {
-            let edges = edges.map(|(from, to)| ((from.into(), to.into()), PerSignal::default())).collect();
+            let edges = edges.map(|(from, to)| ((Some(from.into()), to.into()), PerSignal::default())).collect();
             archive.record(minute(number), &Traffic { edges, ..traffic(["any".to_owned()]) }, &tiers);
         };
         let quiet = |to: &str| std::iter::once(("quiet".to_owned(), to.to_owned()));
@@ -280,7 +280,7 @@ mod tests {
             record(number, &mut (0..8 * 256).map(|it| ((it % 8).to_string(), format!("{}-{}", number / 20, it / 8))));
         }
         record(21, &mut quiet("new"));
-        let has = |from: &str, to: &str| archive.series.contains_key(&Subject::Edge(from.into(), to.into()));
+        let has = |from: &str, to: &str| archive.series.contains_key(&Subject::Edge(Some(from.into()), to.into()));
         assert!(has("quiet", "old") && has("quiet", "new"));
         assert!((0..8).any(|group| has(&group.to_string(), "1-0")));
     }

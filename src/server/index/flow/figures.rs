@@ -4,15 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Delivery, Delta, MAX_DESTINATIONS, OTHER_DESTINATIONS, PerSignal, Rates, Signal, Sum, Sums};
+use ampora_flow::{
+    Delivery, Delta, GroupKey, MAX_DESTINATIONS, OTHER_DESTINATIONS, PerSignal, Rates, Signal, Sum, Sums,
+};
 use ampora_ids::InstanceUid;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::Tiers;
-
-/// The name under which the agents without a group are summed. No group has this name.
-pub const NO_GROUP: &str = "";
 
 /// A group, a destination and a signal. Without a destination, it stands for receivers and for exporters that name none.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -20,7 +19,7 @@ pub struct FlowKey {
     pub destination: Option<Arc<str>>,
     pub signal: Signal,
     /// The group of the agents.
-    pub group: Arc<str>,
+    pub group: GroupKey,
 }
 
 /// The agents that lose data at one place.
@@ -57,9 +56,9 @@ pub struct Figures {
 #[derive(Clone, Debug, Default)]
 pub struct Traffic {
     /// The sums of the groups that have reporting agents.
-    pub groups: BTreeMap<Arc<str>, PerSignal<Sum>>,
+    pub groups: BTreeMap<GroupKey, PerSignal<Sum>>,
     /// The sums by group and destination.
-    pub edges: BTreeMap<(Arc<str>, Arc<str>), PerSignal<Sum>>,
+    pub edges: BTreeMap<(GroupKey, Arc<str>), PerSignal<Sum>>,
 }
 
 impl Traffic {
@@ -75,7 +74,7 @@ impl Traffic {
 
 impl Figures {
     /// Adds the current rates of one agent. `losing_since` counts only if it loses data.
-    pub fn add(&mut self, uid: InstanceUid, group: &Arc<str>, delta: &Delta, losing_since: WallTime) {
+    pub fn add(&mut self, uid: InstanceUid, group: Option<&Arc<str>>, delta: &Delta, losing_since: WallTime) {
         self.sums.add(group, delta);
         let mut lost_at = BTreeSet::new();
         for exporter in &delta.exporters {
@@ -96,13 +95,13 @@ impl Figures {
     }
 
     /// Returns the sums of one group, if it has reporting agents.
-    pub(crate) fn of_group(&self, group: &str) -> Option<&PerSignal<Sum>> {
-        self.sums.groups().get(group).map(|sums| &sums.signals)
+    pub(crate) fn of_group(&self, group: Option<&Arc<str>>) -> Option<&PerSignal<Sum>> {
+        self.sums.groups().get(&group.cloned()).map(|sums| &sums.signals)
     }
 
     /// Returns `true` if agents of a group report an exporter to a destination, and that it has no data for it.
     pub fn is_idle(&self, group: &str, destination: &str) -> bool {
-        let sums = self.sums.groups().get(group).and_then(|sums| sums.destinations.get(destination));
+        let sums = self.sums.groups().get(&Some(Arc::from(group))).and_then(|sums| sums.destinations.get(destination));
         sums.is_some_and(|sums| sums.iter().all(|(_, sum)| sum.rates == Rates::default() && sum.queue_share <= 0.0))
     }
 
@@ -117,16 +116,16 @@ impl Figures {
         self.teams.extend(other.teams.clone());
         self.at = self.at.max(other.at);
         for (FlowKey { destination, signal, group }, loss) in &other.losses {
-            self.add_loss(self.place(group, destination.as_ref(), *signal), *loss);
+            self.add_loss(self.place(group.as_ref(), destination.as_ref(), *signal), *loss);
         }
         for (FlowKey { destination, signal, group }, queue) in &other.queues {
-            self.add_queue(self.place(group, destination.as_ref(), *signal), *queue);
+            self.add_queue(self.place(group.as_ref(), destination.as_ref(), *signal), *queue);
         }
     }
 
     /// Notes the teams of the groups in `fleet`, from which the figures were summed.
     pub fn note_teams(&mut self, fleet: &Fleet) {
-        let names = self.sums.groups().keys().chain(self.losses.keys().map(|place| &place.group));
+        let names = self.sums.groups().keys().chain(self.losses.keys().map(|place| &place.group)).flatten();
         self.teams = names.filter_map(|name| Some((Arc::clone(name), fleet.group(name)?.team.clone()))).collect();
     }
 
@@ -134,13 +133,13 @@ impl Figures {
     /// that was noted.
     #[must_use]
     pub fn within(&self, fleet: &Fleet) -> Self {
-        let is_kept = |name: &str| match fleet.group(name) {
-            Some(group) => self.teams.get(name).is_none_or(|team| *team == group.team),
+        let is_kept = |name: Option<&str>| match name.and_then(|name| fleet.group(name)) {
+            Some(group) => self.teams.get(&group.name).is_none_or(|team| *team == group.team),
             None => fleet.scope().is_none(),
         };
-        let teams = self.teams.iter().filter(|(name, _)| is_kept(name));
-        let losses = self.losses.iter().filter(|(place, _)| is_kept(&place.group));
-        let queues = self.queues.iter().filter(|(place, _)| is_kept(&place.group));
+        let teams = self.teams.iter().filter(|&(name, _)| is_kept(Some(&**name)));
+        let losses = self.losses.iter().filter(|(place, _)| is_kept(place.group.as_deref()));
+        let queues = self.queues.iter().filter(|(place, _)| is_kept(place.group.as_deref()));
         Self {
             sums: self.sums.of_groups(is_kept),
             teams: teams.map(|(name, team)| (Arc::clone(name), team.clone())).collect(),
@@ -154,24 +153,24 @@ impl Figures {
     pub fn traffic(&self, tiers: &Tiers, only: Option<&str>) -> Traffic {
         let mut traffic = Traffic::default();
         for (name, group) in self.sums.groups() {
-            traffic.groups.insert(Arc::clone(name), group.signals);
-            let edges = group.destinations.iter().map(|(to, sums)| ((Arc::clone(name), Arc::clone(to)), *sums));
+            traffic.groups.insert(name.clone(), group.signals);
+            let edges = group.destinations.iter().map(|(to, sums)| ((name.clone(), Arc::clone(to)), *sums));
             traffic.edges.extend(edges);
         }
         tiers.confirm(&mut traffic);
-        traffic.groups.retain(|name, _| only.is_none_or(|only| only == &**name));
-        traffic.edges.retain(|(name, _), _| only.is_none_or(|only| only == &**name));
+        traffic.groups.retain(|name, _| only.is_none() || only == name.as_deref());
+        traffic.edges.retain(|(name, _), _| only.is_none() || only == name.as_deref());
         traffic
     }
 
     /// Returns a place under the name that the sums have given its destination, so that their limit holds for the
     /// places too.
-    fn place(&self, group: &Arc<str>, destination: Option<&Arc<str>>, signal: Signal) -> FlowKey {
+    fn place(&self, group: Option<&Arc<str>>, destination: Option<&Arc<str>>, signal: Signal) -> FlowKey {
         let named = |name: &Arc<str>| match self.sums.destinations().get_key_value(name) {
             Some((name, _)) => Arc::clone(name),
             None => OTHER_DESTINATIONS.into(),
         };
-        FlowKey { destination: destination.map(named), signal, group: Arc::clone(group) }
+        FlowKey { destination: destination.map(named), signal, group: group.cloned() }
     }
 
     fn add_loss(&mut self, place: FlowKey, loss: SharedLoss) {

@@ -18,7 +18,7 @@ use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
 pub use self::archive::{Archive, Subject};
-pub use self::figures::{Figures, FlowKey, NO_GROUP, SharedLoss, Traffic};
+pub use self::figures::{Figures, FlowKey, SharedLoss, Traffic};
 pub use self::observations::{Observations, Refusal, SourceKey, SourceRate};
 pub use self::questions::{AgentFigures, Answer, HourSums, LogPage, PointFigures, Question};
 pub use self::status::{FlowStatus, FlowStatuses};

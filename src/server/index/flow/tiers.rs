@@ -45,9 +45,9 @@ impl Tiers {
 
     /// Returns the group that receives the data which the group `from` sends to `HOST:PORT`. A group of the same team
     /// precedes one without a team, and an address with the port precedes one without.
-    pub fn group_at(&self, from: &str, destination: &str) -> Option<&Arc<str>> {
+    pub fn group_at(&self, from: Option<&str>, destination: &str) -> Option<&Arc<str>> {
         let destination = destination.to_ascii_lowercase();
-        [self.teams.get(from).or(self.scope.as_ref()).cloned(), None].iter().find_map(|team| {
+        [from.and_then(|from| self.teams.get(from)).or(self.scope.as_ref()).cloned(), None].iter().find_map(|team| {
             let groups = self.receivers.get(team)?;
             groups.get(&destination).or_else(|| groups.get(destination.rsplit_once(':')?.0))
         })
@@ -55,19 +55,21 @@ impl Tiers {
 
     /// Returns the party that is charged for the series of a group, or `None` if no group has a team. All groups
     /// without a team count like one team, because the agents of any team may be in them.
-    pub(super) fn quota_key(&self, group: &Arc<str>) -> Option<QuotaKey> {
-        let team = self.teams.get(group).cloned().unwrap_or_default();
-        (!self.teams.is_empty()).then(|| QuotaKey::account(Arc::clone(group)).in_team(Some(team)))
+    pub(super) fn quota_key(&self, group: Option<&Arc<str>>) -> Option<QuotaKey> {
+        let team = group.and_then(|group| self.teams.get(group)).cloned().unwrap_or_default();
+        (!self.teams.is_empty()).then(|| QuotaKey::of(group.cloned(), None).in_team(Some(team)))
     }
 
     /// Returns the tier of each group to which another one sends.
     pub fn depths(&self, traffic: &Traffic) -> BTreeMap<Arc<str>, u32> {
-        let links = traffic.edges.keys().filter_map(|(from, to)| Some((from, self.group_at(from, to)?)));
-        let links: Vec<_> = links.filter(|(from, to)| from != to).collect();
-        let mut depths = BTreeMap::new();
+        let links =
+            traffic.edges.keys().filter_map(|(from, to)| Some((from.as_ref(), self.group_at(from.as_deref(), to)?)));
+        let links: Vec<_> = links.filter(|(from, to)| *from != Some(*to)).collect();
+        let mut depths = BTreeMap::<Arc<str>, u32>::new();
         for _ in 0..TIER_MAX {
             for (from, to) in &links {
-                let depth = TIER_MAX.min(depths.get(*from).unwrap_or(&0) + 1);
+                let depth_of_sender = from.and_then(|from| depths.get(from)).copied().unwrap_or(0);
+                let depth = TIER_MAX.min(depth_of_sender + 1);
                 let known = depths.entry(Arc::clone(to)).or_default();
                 *known = depth.max(*known);
             }
@@ -80,13 +82,15 @@ impl Tiers {
         let inflows = self.inflows(traffic);
         let shares: BTreeMap<_, _> = (inflows.iter())
             .filter_map(|(group, inflow)| {
-                let sums = traffic.groups.get(*group)?;
+                let sums = traffic.groups.get(&Some(Arc::clone(*group)))?;
                 let share = |signal| (sums[signal].rates.accepted - inflow[signal].sent) / inflow[signal].accepted;
                 Some((*group, PerSignal::from_fn(share)))
             })
             .collect();
         for ((from, destination), sums) in &mut traffic.edges {
-            let Some(shares) = self.group_at(from, destination).and_then(|group| shares.get(group)) else { continue };
+            let Some(shares) = self.group_at(from.as_deref(), destination).and_then(|group| shares.get(group)) else {
+                continue;
+            };
             for (signal, share) in shares.iter().filter(|(_, share)| share.is_finite()) {
                 let rates = &mut sums[signal].rates;
                 let confirmed = rates.accepted * if *share >= CONFIRMING_SHARE { 1.0 } else { share.max(0.0) };
@@ -103,7 +107,7 @@ impl Tiers {
     fn inflows(&self, traffic: &Traffic) -> BTreeMap<&Arc<str>, PerSignal<Rates>> {
         let mut inflows = BTreeMap::<_, PerSignal<Rates>>::new();
         for ((from, destination), sums) in &traffic.edges {
-            if let Some(group) = self.group_at(from, destination) {
+            if let Some(group) = self.group_at(from.as_deref(), destination) {
                 let inflow = inflows.entry(group).or_default();
                 Signal::ALL.into_iter().for_each(|signal| inflow[signal] += sums[signal].rates);
             }
@@ -119,7 +123,7 @@ impl Tiers {
             let mut total = Rates::default();
             for (name, sums) in &traffic.groups {
                 let rates = sums[signal].rates;
-                let inflow = inflows.get(name).map_or(0.0, |inflow| inflow[signal].sent);
+                let inflow = name.as_ref().and_then(|name| inflows.get(name)).map_or(0.0, |inflow| inflow[signal].sent);
                 total += Rates { accepted: (rates.accepted - inflow).max(0.0), sent: rates.sent - inflow, ..rates };
             }
             Rates { sent: total.sent.max(0.0), ..total }
@@ -145,11 +149,11 @@ mod tests {
             ..Tiers::default()
         };
         for (accepted, expected) in [(Some(95.0), 100.0), (Some(40.0), 40.0), (Some(0.0), 0.0), (None, 0.0)] {
-            let edges = [(("edge".into(), "gateway:4317".into()), logs(100.0, 0.0))].into();
-            let mut traffic = Traffic { groups: [("edge".into(), logs(100.0, 0.0))].into(), edges };
-            traffic.groups.extend(accepted.map(|accepted| ("gateways".into(), logs(accepted, accepted))));
+            let edges = [((Some("edge".into()), "gateway:4317".into()), logs(100.0, 0.0))].into();
+            let mut traffic = Traffic { groups: [(Some("edge".into()), logs(100.0, 0.0))].into(), edges };
+            traffic.groups.extend(accepted.map(|accepted| (Some("gateways".into()), logs(accepted, accepted))));
             tiers.confirm(&mut traffic);
-            assert_eq!(traffic.groups["edge"], logs(100.0, expected));
+            assert_eq!(traffic.groups[&Some("edge".into())], logs(100.0, expected));
             assert_eq!(Vec::from_iter(traffic.edges.into_values()), [logs(100.0 - expected, expected)]);
         }
     }
@@ -159,17 +163,17 @@ mod tests {
         let gateways = [("gateway.example.com".to_owned(), "gateways".into())].into();
         let tiers = Tiers { receivers: [(None, gateways)].into(), ..Tiers::default() };
         let mut traffic = Traffic {
-            groups: [("edge".into(), logs(100.0, 80.0)), ("gateways".into(), logs(90.0, 60.0))].into(),
+            groups: [(Some("edge".into()), logs(100.0, 80.0)), (Some("gateways".into()), logs(90.0, 60.0))].into(),
             edges: [
-                (("edge".into(), "Gateway.example.com:4317".into()), logs(0.0, 80.0)),
-                (("gateways".into(), "backend:443".into()), logs(0.0, 60.0)),
+                ((Some("edge".into()), "Gateway.example.com:4317".into()), logs(0.0, 80.0)),
+                ((Some("gateways".into()), "backend:443".into()), logs(0.0, 60.0)),
             ]
             .into(),
         };
         assert_eq!(tiers.end_to_end(&traffic).logs, logs(110.0, 60.0).logs.rates);
         assert_eq!(tiers.depths(&traffic), [("gateways".into(), 1)].into());
 
-        traffic.groups.remove("gateways");
+        traffic.groups.remove(&Some("gateways".into()));
         assert_eq!(tiers.end_to_end(&traffic).logs, logs(100.0, 80.0).logs.rates);
     }
 }

@@ -177,7 +177,7 @@ fn alert_for(context: &AlertContext<'_>, trouble: Trouble, affected: &[&IndexedA
         causes.extend(suspects.map(|rollout| rollouts::cause_of(rollout)));
     }
 
-    let members: usize = groups.iter().map(|group| context.survey.of_team(team, group).members).sum();
+    let members: usize = groups.iter().map(|group| context.survey.of_team(team, Some(&**group)).members).sum();
     let subject = agents(affected.len());
     let predicate = rule.predicates[usize::from(affected.len() > 1)];
     let title = match groups.first() {

@@ -11,7 +11,7 @@ use ampora_flow::{Rates, Signal};
 use ampora_text::pluralize;
 
 use super::wording::{self, NAMED_MAX, describe_affected, quoted, sentences};
-use super::{ActiveAlert, AlertContext, agent_count, group_name, rollouts, sorted_groups};
+use super::{ActiveAlert, AlertContext, agent_count, rollouts, sorted_groups};
 use crate::flow::SharedLoss;
 
 /// The maximum number of these alerts in one team.
@@ -24,14 +24,15 @@ const DESTINATIONS_MAX: usize = 64;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum LossPlace<'a> {
     Destination(&'a Arc<str>),
-    Group(&'a Arc<str>),
+    Group(Option<&'a Arc<str>>),
 }
 
 /// The agents that lose data at one place.
 #[derive(Default)]
 struct Losses<'a> {
     by_signal: BTreeMap<Signal, SharedLoss>,
-    groups: BTreeSet<&'a Arc<str>>,
+    /// `None` stands for the agents without a group.
+    groups: BTreeSet<Option<&'a Arc<str>>>,
     /// There are several only if one rollout may have caused their losses.
     destinations: BTreeSet<&'a Arc<str>>,
 }
@@ -42,7 +43,7 @@ impl<'a> Losses<'a> {
         if self.groups.len() != 1 {
             return None;
         }
-        let group = *self.groups.first()?;
+        let group = self.groups.first().copied().flatten()?;
         let started_at = fleet.open_rollout(group)?.started_at;
         self.by_signal.values().all(|loss| loss.since >= started_at).then_some(group)
     }
@@ -74,14 +75,15 @@ pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
     let fleet = &context.index.fleet;
     let mut teams = BTreeMap::<_, BTreeMap<_, Losses<'_>>>::new();
     for (key, loss) in &context.figures.losses {
-        if rollouts::explains_loss(fleet, &key.group, loss.since, context.now) {
+        let group = key.group.as_ref();
+        if group.is_some_and(|name| rollouts::explains_loss(fleet, name, loss.since, context.now)) {
             continue;
         }
-        let place = key.destination.as_ref().map_or(LossPlace::Group(&key.group), LossPlace::Destination);
-        let team = fleet.group(&key.group).and_then(|group| group.team.as_ref());
+        let place = key.destination.as_ref().map_or(LossPlace::Group(group), LossPlace::Destination);
+        let team = group.and_then(|name| fleet.group(name)).and_then(|group| group.team.as_ref());
         let losses = teams.entry(team).or_default().entry(place).or_default();
         losses.by_signal.entry(key.signal).and_modify(|known| known.merge(*loss)).or_insert(*loss);
-        losses.groups.insert(&key.group);
+        losses.groups.insert(group);
         losses.destinations.extend(&key.destination);
     }
     let mut alerts = Vec::new();
@@ -106,7 +108,7 @@ fn merge_by_cause<'a>(fleet: &Fleet, places: BTreeMap<LossPlace<'a>, Losses<'a>>
             continue;
         }
         // So is a revision that breaks several exporters.
-        let cause = losses.suspected_group(fleet).map_or(place, LossPlace::Group);
+        let cause = losses.suspected_group(fleet).map_or(place, |group| LossPlace::Group(Some(group)));
         merged.entry(cause).or_default().join(losses);
     }
     merged.into_values().collect()
@@ -119,19 +121,23 @@ fn alert_for(context: &AlertContext<'_>, losses: &Losses<'_>) -> Alert {
         losses.destinations.iter().take(DESTINATIONS_MAX).map(|name| quoted(name).into()).collect();
     let mut causes: Vec<_> = destinations.iter().cloned().map(Cause::LossTo).collect();
     let place = if destinations.is_empty() {
-        causes.extend(groups.iter().map(|group| Cause::LossWithin(group_name(group))));
+        causes.extend(groups.iter().map(|group| Cause::LossWithin(group.cloned())));
         "inside the collector".to_owned()
     } else {
         format!("on the way to {}", enumerated(&destinations[..destinations.len().min(NAMED_MAX)]))
     };
     // The gate may yet blame an open rollout.
-    let open = groups.iter().filter_map(|group| context.index.fleet.open_rollout(group));
+    let open = groups.iter().copied().flatten().filter_map(|group| context.index.fleet.open_rollout(group));
     causes.extend(open.map(|rollout| rollouts::cause_of(rollout)));
 
     let subject = agents(losses.agents());
     let verb = pluralize(losses.agents(), "loses", "lose");
-    let losing: Vec<_> =
-        groups.iter().filter_map(|group| context.survey.losing.get(&***group)).flatten().copied().collect();
+    let losing: Vec<_> = groups
+        .iter()
+        .filter_map(|group| context.survey.losing.get(&group.map(|name| &**name)))
+        .flatten()
+        .copied()
+        .collect();
     // Other agents of these groups may lose data elsewhere.
     let affected = if losing.len() == losses.agents() { describe_affected(context.index, &losing) } else { None };
     let LostShare { figure, baseline } = lost_share(context, groups, &signals)
@@ -139,7 +145,7 @@ fn alert_for(context: &AlertContext<'_>, losses: &Losses<'_>) -> Alert {
     Alert {
         is_error: true,
         causes,
-        groups: sorted_groups(groups.iter().copied()),
+        groups: sorted_groups(groups.iter().copied().flatten()),
         title: wording::about(groups, ["loses", "lose"], &wording::signals(&signals)),
         detail: sentences([Some(format!("{subject} {verb} {} {place}", wording::signals(&signals))), affected]),
         figure,
@@ -156,12 +162,12 @@ fn alert_for(context: &AlertContext<'_>, losses: &Losses<'_>) -> Alert {
 /// Returns the share that some groups lose of the worst of these signals, and its rates. A stuck queue has none yet.
 pub(super) fn lost_share(
     context: &AlertContext<'_>,
-    groups: &BTreeSet<&Arc<str>>,
+    groups: &BTreeSet<Option<&Arc<str>>>,
     signals: &BTreeSet<Signal>,
 ) -> Option<LostShare> {
     let rates = signals.iter().map(|signal| {
         let mut sum = Rates::default();
-        for figures in groups.iter().filter_map(|group| context.figures.of_group(group)) {
+        for figures in groups.iter().filter_map(|group| context.figures.of_group(*group)) {
             sum += figures[*signal].rates;
         }
         let lost = sum.refused + sum.failed;

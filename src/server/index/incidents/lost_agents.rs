@@ -10,7 +10,7 @@ use ampora_time::WallTime;
 
 use super::survey::{MissingAgent, TeamInGroup};
 use super::wording::{self, describe_affected, sentences};
-use super::{ActiveAlert, AlertContext, agent_count, group_name, sorted_groups};
+use super::{ActiveAlert, AlertContext, agent_count, sorted_groups};
 use crate::index::IndexedAgent;
 
 /// The time within which agents must vanish to have one cause, and by which a replacement may precede them.
@@ -54,7 +54,7 @@ pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
     for group in context.index.fleet.groups(None) {
         let mut silences = context.watches.silences(&group.name);
         if let Some(silence) = silences.find(|silence| *silence.source == WatchedSource::Agents) {
-            let place = TeamInGroup { team: group.team.clone(), group: Arc::clone(&group.name) };
+            let place = TeamInGroup { team: group.team.clone(), group: Some(Arc::clone(&group.name)) };
             let since = silence.since;
             let loss = losses.entry(place.clone());
             let loss =
@@ -73,12 +73,12 @@ pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
 /// Returns the ages of the connected agents in the groups that miss some, in milliseconds and youngest first.
 fn ages_of_connected_agents(context: &AlertContext<'_>) -> BTreeMap<TeamInGroup, Vec<u64>> {
     let mut ages = BTreeMap::<TeamInGroup, Vec<u64>>::new();
-    let groups: BTreeSet<_> = context.survey.missing.keys().map(|place| &*place.group).collect();
+    let groups: BTreeSet<_> = context.survey.missing.keys().map(|place| place.group.as_deref()).collect();
     if groups.is_empty() {
         return ages;
     }
     for agent in context.index.unordered().filter(|agent| agent.state == AgentState::Connected) {
-        if groups.contains(agent.assignment.group.as_deref().unwrap_or_default()) {
+        if groups.contains(&agent.assignment.group.as_deref()) {
             ages.entry(TeamInGroup::of(agent)).or_default().push(context.now.ms_since(agent.record.first_seen));
         }
     }
@@ -94,9 +94,9 @@ fn find_loss<'a>(
     missing: &[MissingAgent<'a>],
     ages: &[u64],
 ) -> Option<Loss<'a>> {
-    let group = context.index.fleet.group(&place.group);
+    let group = place.group.as_deref().and_then(|name| context.index.fleet.group(name));
     let silence_ms = u64::from(group.map_or(Group::SILENCE_SECONDS, |group| group.silence_seconds())) * 1000;
-    let connected = context.survey.of_team(place.team.as_ref(), &place.group).connected;
+    let connected = context.survey.of_team(place.team.as_ref(), place.group.as_deref()).connected;
     let Departure { agents, unreplaced } = worst_departure(missing, ages)?;
     if silence_ms == 0 || unreplaced * 100 < LOST_PERCENT_MIN * (connected + unreplaced) {
         return None;
@@ -130,13 +130,14 @@ fn worst_departure<'a>(missing: &[MissingAgent<'a>], ages: &[u64]) -> Option<Dep
 fn alert_for(context: &AlertContext<'_>, losses: &[Loss<'_>]) -> Option<ActiveAlert> {
     let first = losses.first()?;
     let team = &first.place.team;
-    let groups: BTreeSet<_> = losses.iter().map(|loss| &loss.place.group).collect();
+    let groups: BTreeSet<_> = losses.iter().map(|loss| loss.place.group.as_ref()).collect();
     let lost: Vec<_> = losses.iter().flat_map(|loss| &loss.agents).copied().collect();
     let connected: usize = losses.iter().map(|loss| loss.connected).sum();
     // In a group of several teams, only its owner learns that no agent is left.
     let is_empty = |loss: &Loss<'_>| {
-        let is_owner = context.index.fleet.group(&loss.place.group).is_some_and(|group| group.team == *team);
-        is_owner && context.survey.of_group(&loss.place.group).connected == 0
+        let Some(name) = &loss.place.group else { return false };
+        let is_owner = context.index.fleet.group(name).is_some_and(|group| group.team == *team);
+        is_owner && context.survey.of_group(name).connected == 0
     };
     let code = if losses.iter().any(is_empty) {
         AlertCode::Silence
@@ -154,9 +155,9 @@ fn alert_for(context: &AlertContext<'_>, losses: &[Loss<'_>]) -> Option<ActiveAl
         0 => "The last agent has shut down".to_owned(),
         count => format!("{} vanished without shutting down", agents(count)),
     };
-    let mut causes: Vec<_> = groups.iter().map(|group| Cause::AgentsLost(group_name(group))).collect();
-    for loss in losses.iter().filter(|loss| loss.is_silent) {
-        causes.push(Cause::SilentSource { group: Arc::clone(&loss.place.group), source: WatchedSource::Agents });
+    let mut causes: Vec<_> = groups.iter().map(|group| Cause::AgentsLost(group.cloned())).collect();
+    for group in losses.iter().filter(|loss| loss.is_silent).filter_map(|loss| loss.place.group.clone()) {
+        causes.push(Cause::SilentSource { group, source: WatchedSource::Agents });
     }
     let baseline =
         if lost.is_empty() { "connected".to_owned() } else { format!("of {}", number(connected + lost.len())) };
@@ -164,7 +165,7 @@ fn alert_for(context: &AlertContext<'_>, losses: &[Loss<'_>]) -> Option<ActiveAl
         is_error: code == AlertCode::Silence,
         team: team.clone(),
         causes,
-        groups: sorted_groups(groups.iter().copied()),
+        groups: sorted_groups(groups.iter().copied().flatten()),
         title: wording::about(&groups, ["has", "have"], &what),
         detail: sentences([Some(how), describe_affected(context.index, &lost)]),
         figure: agents(lost.len()).into(),

@@ -24,7 +24,7 @@ use ampora_time::WallTime;
 pub use self::recorder::Recorder;
 use self::survey::AgentSurvey;
 pub use self::watches::Watches;
-use crate::flow::{ClusterFlow, Figures, NO_GROUP};
+use crate::flow::{ClusterFlow, Figures};
 use crate::index::AgentIndex;
 use crate::state::StateContext;
 
@@ -106,15 +106,10 @@ impl Alerts {
     }
 }
 
-/// Returns the names for [`Alert::groups`]: sorted, without duplicates, and without [`NO_GROUP`].
+/// Returns the names for [`Alert::groups`]: sorted, and without duplicates.
 fn sorted_groups<'a>(groups: impl IntoIterator<Item = &'a Arc<str>>) -> Vec<Arc<str>> {
-    let sorted: BTreeSet<_> = groups.into_iter().filter_map(group_name).collect();
+    let sorted: BTreeSet<_> = groups.into_iter().cloned().collect();
     sorted.into_iter().collect()
-}
-
-/// Converts a key of the flow's figures into the name of a group.
-fn group_name(key: &Arc<str>) -> Option<Arc<str>> {
-    (**key != *NO_GROUP).then(|| Arc::clone(key))
 }
 
 /// Converts a number of agents for [`Alert::agents`].

@@ -105,7 +105,7 @@ fn blocked(fleet: &Fleet, group: &Group, quarantine: &Quarantined) -> Alert {
 fn paused(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> {
     let fleet = &context.index.fleet;
     let group = &rollout.group;
-    let is_losing = context.figures.losses.keys().any(|place| place.group == *group);
+    let is_losing = context.figures.losses.keys().any(|place| place.group.as_ref() == Some(group));
     if is_losing && verdict(rollout) == Some(Verdict::Backend) {
         return None;
     }
@@ -131,7 +131,7 @@ fn paused(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> {
     }
     let Some(loss) = &judgment.loss else { return Some(paused) };
     let signals = BTreeSet::from([loss.signal]);
-    let share = if is_losing { lost_share(context, &BTreeSet::from([group]), &signals) } else { None };
+    let share = if is_losing { lost_share(context, &BTreeSet::from([Some(group)]), &signals) } else { None };
     let LostShare { figure, baseline } = share
         .unwrap_or_else(|| LostShare { figure: Arc::clone(&paused.figure), baseline: Arc::clone(&paused.baseline) });
     Some(Alert {

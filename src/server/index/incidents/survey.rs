@@ -6,7 +6,6 @@ use std::sync::Arc;
 use ampora_api_types::agents::{AgentState, Condition, ConfigCondition, ConfigState};
 use ampora_api_types::flow::FlowState;
 
-use crate::flow::NO_GROUP;
 use crate::index::{AgentIndex, IndexedAgent};
 use crate::state::StateContext;
 
@@ -17,14 +16,12 @@ const MISSING_MS_MAX: u64 = 86_400_000;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TeamInGroup {
     pub(super) team: Option<Arc<str>>,
-    /// [`NO_GROUP`] for the agents without one.
-    pub(super) group: Arc<str>,
+    pub(super) group: Option<Arc<str>>,
 }
 
 impl TeamInGroup {
     pub(super) fn of(agent: &IndexedAgent) -> Self {
-        let group = agent.assignment.group.clone().unwrap_or_else(|| NO_GROUP.into());
-        Self { team: agent.record.team().cloned(), group }
+        Self { team: agent.record.team().cloned(), group: agent.assignment.group.clone() }
     }
 }
 
@@ -55,14 +52,14 @@ pub(super) enum UnrequestedMetrics {
 #[derive(Default)]
 pub(super) struct AgentSurvey<'a> {
     /// By group, and then by team.
-    counts: BTreeMap<&'a str, BTreeMap<Option<&'a str>, AgentCounts>>,
+    counts: BTreeMap<Option<&'a str>, BTreeMap<Option<&'a str>, AgentCounts>>,
     pub(super) missing: BTreeMap<TeamInGroup, Vec<MissingAgent<'a>>>,
     /// The agents that are not disconnected, and are unhealthy or lack their revision for a lasting reason.
     pub(super) troubled: Vec<&'a IndexedAgent>,
     /// By group.
     pub(super) unrequested_metrics: BTreeMap<&'a str, UnrequestedMetrics>,
     /// The agents that lose data, by group.
-    pub(super) losing: BTreeMap<&'a str, Vec<&'a IndexedAgent>>,
+    pub(super) losing: BTreeMap<Option<&'a str>, Vec<&'a IndexedAgent>>,
 }
 
 impl<'a> AgentSurvey<'a> {
@@ -82,7 +79,7 @@ impl<'a> AgentSurvey<'a> {
     }
 
     fn add(&mut self, index: &AgentIndex, agent: &'a IndexedAgent, context: StateContext) {
-        let group = agent.assignment.group.as_deref().unwrap_or(NO_GROUP);
+        let group = agent.assignment.group.as_deref();
         let counts = self.counts.entry(group).or_default().entry(agent.assignment.team.as_deref()).or_default();
         counts.members += 1;
         if agent.state == AgentState::Connected {
@@ -102,7 +99,10 @@ impl<'a> AgentSurvey<'a> {
         }
 
         let has_sent_metrics = agent.flow.state() != FlowState::Off;
-        if !agent.assignment.reports_own_metrics && (has_sent_metrics || !agent.assignment.accepts_config) {
+        if let Some(group) = group
+            && !agent.assignment.reports_own_metrics
+            && (has_sent_metrics || !agent.assignment.accepts_config)
+        {
             let own = if has_sent_metrics { UnrequestedMetrics::Sent } else { UnrequestedMetrics::Possible };
             let highest = self.unrequested_metrics.entry(group).or_default();
             *highest = own.max(*highest);
@@ -116,20 +116,20 @@ impl<'a> AgentSurvey<'a> {
         }
     }
 
-    /// Counts the members of a group, or the agents without one.
+    /// Counts the members of a group.
     pub(super) fn of_group(&self, group: &str) -> AgentCounts {
         let mut sum = AgentCounts::default();
-        for counts in self.counts.get(group).into_iter().flat_map(BTreeMap::values) {
+        for counts in self.counts.get(&Some(group)).into_iter().flat_map(BTreeMap::values) {
             sum.members += counts.members;
             sum.connected += counts.connected;
         }
         sum
     }
 
-    /// Like [`Self::of_group`], for the agents of one team. An alert of that team must not tell of others.
-    pub(super) fn of_team(&self, team: Option<&Arc<str>>, group: &str) -> AgentCounts {
+    /// Counts the agents that one team has in a group, or in none. An alert of that team must not tell of others.
+    pub(super) fn of_team(&self, team: Option<&Arc<str>>, group: Option<&str>) -> AgentCounts {
         let team = team.map(|name| &**name);
-        let mut teams = self.counts.get(group).into_iter().flatten();
+        let mut teams = self.counts.get(&group).into_iter().flatten();
         teams.find(|(name, _)| **name == team).map(|(_, counts)| *counts).unwrap_or_default()
     }
 }

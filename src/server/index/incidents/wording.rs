@@ -9,7 +9,6 @@ use ampora_fleet::state::Fleet;
 use ampora_flow::Signal;
 use ampora_text::truncate_bytes;
 
-use crate::flow::NO_GROUP;
 use crate::index::{AgentIndex, IndexedAgent};
 
 /// The maximum size of a quotation, and of a label that is named.
@@ -31,11 +30,10 @@ const AFFECTED_MAX: usize = 20_000;
 const COMPARED_MAX: usize = 2000;
 
 /// Returns a sentence that begins with some groups. Its verb has a form for one and for several.
-pub(super) fn about(groups: &BTreeSet<&Arc<str>>, [singular, plural]: [&str; 2], rest: &str) -> Arc<str> {
-    let names: Vec<_> =
-        groups.iter().map(|name| if &***name == NO_GROUP { "agents without a group" } else { name }).collect();
+pub(super) fn about(groups: &BTreeSet<Option<&Arc<str>>>, [singular, plural]: [&str; 2], rest: &str) -> Arc<str> {
+    let names: Vec<_> = groups.iter().map(|group| group.map_or("agents without a group", |name| &**name)).collect();
     match names[..] {
-        _ if groups.iter().all(|name| &***name == NO_GROUP) => format!("Agents without a group {plural} {rest}"),
+        _ if groups.iter().all(Option::is_none) => format!("Agents without a group {plural} {rest}"),
         [only] => format!("{only} {singular} {rest}"),
         [first, second] => format!("{first} and {second} {plural} {rest}"),
         _ => format!("{} groups {plural} {rest}", names.len()),
@@ -45,9 +43,9 @@ pub(super) fn about(groups: &BTreeSet<&Arc<str>>, [singular, plural]: [&str; 2],
 
 /// Returns a filter for the members of some groups that also meet `condition`. If the groups are too many to name, it
 /// has only the condition.
-pub(super) fn filter(condition: &str, groups: &BTreeSet<&Arc<str>>) -> Arc<str> {
-    let names: Vec<&str> = groups.iter().map(|name| &***name).collect();
-    if names.len() > FILTER_GROUPS_MAX || names.contains(&NO_GROUP) {
+pub(super) fn filter(condition: &str, groups: &BTreeSet<Option<&Arc<str>>>) -> Arc<str> {
+    let names: Vec<&str> = groups.iter().copied().flatten().map(|name| &**name).collect();
+    if names.len() > FILTER_GROUPS_MAX || groups.contains(&None) {
         return condition.into();
     }
     format!("{condition}, group in ({})", names.join(",")).into()

@@ -97,11 +97,11 @@ fn of_cluster_flow(
     if wants_means {
         archive.average(&mut overview.traffic, group.as_ref(), since, now);
     }
-    let points = archive.points(&group.clone().map_or(Subject::Fleet, Subject::Group), since, now);
+    let points = archive.points(&group.clone().map_or(Subject::Fleet, |name| Subject::Group(Some(name))), since, now);
     for name in overview.traffic.destinations().into_keys() {
         let subject = match &group {
             None => Subject::Destination(Arc::clone(&name)),
-            Some(group) => Subject::Edge(Arc::clone(group), Arc::clone(&name)),
+            Some(group) => Subject::Edge(Some(Arc::clone(group)), Arc::clone(&name)),
         };
         let known: BTreeMap<_, _> =
             archive.points(&subject, since, now).into_iter().map(|point| (point.at, point.signals)).collect();

@@ -13,7 +13,7 @@ use ampora_fleet::records::Role;
 use ampora_fleet::state::Fleet;
 use ampora_flow::{PerSignal, Rates, Signal, Sum};
 use ampora_ids::NodeId;
-use ampora_index::flow::{Figures, FlowKey, FlowStatus, NO_GROUP, SharedLoss, Tiers, Traffic};
+use ampora_index::flow::{Figures, FlowKey, FlowStatus, SharedLoss, Tiers, Traffic};
 use ampora_index::index::AgentIndex;
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
@@ -117,15 +117,19 @@ impl Overview {
     fn groups(&self, fleet: &Fleet, tiers: &Tiers) -> Vec<GroupFlow> {
         let depths = tiers.depths(&self.traffic);
         // Means also include groups that have lost their members since.
-        let names: BTreeSet<_> = self.agent_counts.groups.keys().chain(self.traffic.groups.keys()).collect();
-        let groups = names.into_iter().filter(|name| &***name != NO_GROUP).map(|name| {
-            let sums = self.traffic.groups.get(name).copied().unwrap_or_default();
+        let names: BTreeSet<_> = self.agent_counts.groups.keys().chain(self.traffic.groups.keys().flatten()).collect();
+        let groups = names.into_iter().map(|name| {
+            let key = Some(Arc::clone(name));
+            let sums = self.traffic.groups.get(&key).copied().unwrap_or_default();
             let agents = self.agent_counts.groups.get(name).copied().unwrap_or_default();
             // A team does not see the group without a team that its agents are in.
             let has_telemetry = fleet.group(name).map_or(agents.off < agents.total, |group| group.telemetry);
             let signals = values::signal_rates(&sums.rates(), |signal| queue_share(&sums[signal]));
-            let edges =
-                self.traffic.edges.range((Arc::clone(name), "".into())..).take_while(|((from, _), _)| from == name);
+            let edges = self
+                .traffic
+                .edges
+                .range((key, Arc::<str>::default())..)
+                .take_while(|((from, _), _)| from.as_ref() == Some(name));
             GroupFlow {
                 name: Arc::clone(name),
                 telemetry: telemetry_name(has_telemetry),
@@ -141,7 +145,7 @@ impl Overview {
     fn destinations(&self, index: &AgentIndex, figures: &Figures, tiers: &Tiers) -> Vec<DestinationFlow> {
         let mut rows = Vec::new();
         let mut leaving = self.traffic.clone();
-        leaving.edges.retain(|(from, to), _| tiers.group_at(from, to).is_none());
+        leaving.edges.retain(|(from, to), _| tiers.group_at(from.as_deref(), to).is_none());
         for (name, sums) in &leaving.destinations() {
             for (signal, sum) in self.listed(sums) {
                 let losses = self.at_destination(&figures.losses, tiers, name, signal);
@@ -178,19 +182,20 @@ impl Overview {
         destination: &'a Arc<str>,
         signal: Signal,
     ) -> impl Iterator<Item = &'a T> {
-        let first = FlowKey { destination: Some(Arc::clone(destination)), signal, group: NO_GROUP.into() };
+        let first = FlowKey { destination: Some(Arc::clone(destination)), signal, group: None };
         let places = values.range(first..);
         let places =
             places.take_while(move |(at, _)| at.destination.as_ref() == Some(destination) && at.signal == signal);
-        let places = places.filter(|(at, _)| tiers.group_at(&at.group, destination).is_none());
-        places.filter(|(at, _)| self.group.as_ref().is_none_or(|group| *group == at.group)).map(|(_, value)| value)
+        let places = places.filter(|(at, _)| tiers.group_at(at.group.as_deref(), destination).is_none());
+        places.filter(|(at, _)| self.group.is_none() || self.group == at.group).map(|(_, value)| value)
     }
 
     fn edges(&self, tiers: &Tiers) -> Vec<FlowEdge> {
         // Several addresses may lead to one group.
         let mut edges = BTreeMap::<_, PerSignal<Sum>>::new();
-        for ((from, destination), sums) in self.traffic.edges.iter().filter(|((from, _), _)| &**from != NO_GROUP) {
-            let group = tiers.group_at(from, destination);
+        for ((from, destination), sums) in &self.traffic.edges {
+            let Some(from) = from else { continue };
+            let group = tiers.group_at(Some(&**from), destination);
             edges.entry((from, group.unwrap_or(destination), group.is_some())).or_default().merge(sums);
         }
         let rows = edges.iter().flat_map(|((from, to, to_group), sums)| {
@@ -212,8 +217,9 @@ impl Overview {
 
     fn markers(&self, fleet: &Fleet) -> Vec<VersionMarker> {
         let rollouts = fleet.rollouts(None).filter(|rollout| rollout.changed_at >= self.since || rollout.is_open());
-        let rollouts =
-            rollouts.filter(|rollout| self.traffic.groups.contains_key(&rollout.group) && rollout.may_have_offered());
+        let rollouts = rollouts.filter(|rollout| {
+            self.traffic.groups.contains_key(&Some(Arc::clone(&rollout.group))) && rollout.may_have_offered()
+        });
         let markers = rollouts.take(MARKED_ROLLOUTS_MAX).flat_map(|rollout| {
             let offered_at = rollout.stages.first().map_or(rollout.started_at, |stage| stage.opened_at);
             // A rollout that continues another one changes no version by starting.

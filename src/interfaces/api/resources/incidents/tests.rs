@@ -153,7 +153,7 @@ async fn groups_that_lose_data_to_one_destination_are_one_incident() {
     node.app.set_group("lab", json!({"selector": "env=lab"})).await;
     let mut cluster_flow = ClusterFlow::default();
     for (group, signal) in [("prod", Signal::Logs), ("prod", Signal::Traces), ("lab", Signal::Logs)] {
-        let place = FlowKey { destination: Some("gw.example:443".into()), signal, group: group.into() };
+        let place = FlowKey { destination: Some("gw.example:443".into()), signal, group: Some(group.into()) };
         cluster_flow.figures.losses.insert(place, SharedLoss { agents: 2, since: node.app.memory.now().wall_time });
     }
     node.app.set_flow(cluster_flow);
@@ -173,7 +173,7 @@ async fn groups_that_lose_data_to_one_destination_are_one_incident() {
 async fn the_destinations_that_fail_during_a_rollout_are_one_incident() {
     let mut node = Watched::new().await;
     let lose = |node: &Watched, cluster_flow: &mut ClusterFlow, destination: &str, signal| {
-        let place = FlowKey { destination: Some(destination.into()), signal, group: "prod".into() };
+        let place = FlowKey { destination: Some(destination.into()), signal, group: Some("prod".into()) };
         cluster_flow.figures.losses.insert(place, SharedLoss { agents: 2, since: node.app.memory.now().wall_time });
     };
     let mut cluster_flow = ClusterFlow::default();

@@ -212,9 +212,9 @@ fn cluster_flow() -> ClusterFlow {
         PerSignal::from_fn(|_| Sum { rates: Rates { sent: 1.0, ..Rates::default() }, agents: 1, ..Sum::default() });
     for team in [OURS, THEIRS] {
         let (group, destination): (Arc<str>, Arc<str>) = (team.into(), format!("logs.{team}.example:443").into());
-        traffic.groups.insert(Arc::clone(&group), sums);
-        traffic.edges.insert((Arc::clone(&group), Arc::clone(&destination)), sums);
-        let place = FlowKey { destination: Some(destination), signal: Signal::Logs, group };
+        traffic.groups.insert(Some(Arc::clone(&group)), sums);
+        traffic.edges.insert((Some(Arc::clone(&group)), Arc::clone(&destination)), sums);
+        let place = FlowKey { destination: Some(destination), signal: Signal::Logs, group: Some(group) };
         cluster_flow.figures.losses.insert(place, SharedLoss { agents: 1, since: WALL_TIME });
     }
     cluster_flow.archive.write().record(WALL_TIME - 3_600_000, &traffic, &Tiers::default());

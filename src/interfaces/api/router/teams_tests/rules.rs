@@ -246,7 +246,8 @@ async fn a_team_that_takes_the_name_of_a_group_does_not_see_its_last_figures() {
     let app = TwoTeams::without_objects().await;
     send(&app, THEIRS, Method::PUT, "/groups/web", json!({"selector": "a=b"})).await;
     let mut cluster_flow = ClusterFlow::default();
-    let place = FlowKey { destination: Some("logs.example:443".into()), signal: Signal::Logs, group: "web".into() };
+    let place =
+        FlowKey { destination: Some("logs.example:443".into()), signal: Signal::Logs, group: Some("web".into()) };
     cluster_flow.figures.losses.insert(place, SharedLoss { agents: 1, since: WALL_TIME });
     cluster_flow.figures.note_teams(&app.memory.view().fleet);
     app.set_flow(cluster_flow);
