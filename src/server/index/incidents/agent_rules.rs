@@ -15,7 +15,7 @@ use super::wording::{describe_affected, quoted, sentences};
 use super::{ActiveAlert, AlertContext, agent_count, rollouts, sorted_groups};
 use crate::index::{IndexedAgent, error_filter, message_pattern};
 
-/// The maximum number of these alerts in one team.
+/// The maximum number of these alerts in one team. Further agents get one alert for each rule, whatever their errors.
 const TEAM_ALERTS_MAX: usize = 20;
 
 /// Only bad health comes and goes by itself. The alerts of the other rules are pending for this fraction of its time.
@@ -151,8 +151,15 @@ pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
     for troubles in teams.into_values() {
         let mut troubles = Vec::from_iter(troubles);
         troubles.sort_by_key(|(trouble, affected)| Reverse((RULES[trouble.rule].is_reported(), affected.len())));
-        let worst = troubles.into_iter().take(TEAM_ALERTS_MAX);
-        alerts.extend(worst.filter_map(|(trouble, affected)| alert_for(context, trouble, &affected)));
+        let further = troubles.split_off(troubles.len().min(TEAM_ALERTS_MAX));
+        for (Trouble { rule, .. }, affected) in further {
+            let any_error = Trouble { rule, error_pattern: None };
+            match troubles.iter_mut().find(|(trouble, _)| *trouble == any_error) {
+                Some((_, known)) => known.extend(affected),
+                None => troubles.push((any_error, affected)),
+            }
+        }
+        alerts.extend(troubles.into_iter().filter_map(|(trouble, affected)| alert_for(context, trouble, &affected)));
     }
     alerts
 }
@@ -161,11 +168,13 @@ fn alert_for(context: &AlertContext<'_>, trouble: Trouble, affected: &[&IndexedA
     let rule = &RULES[trouble.rule];
     let first = affected.iter().min_by_key(|agent| rule.began_at(agent))?;
     let team = first.record.team();
-    let message = if rule.is_reported() { first.error() } else { None };
+    let message = if trouble.error_pattern.is_some() { first.error() } else { None };
     let groups = sorted_groups(affected.iter().filter_map(|agent| agent.assignment.group.as_ref()));
     let filter = match message {
         Some(message) => format!("{}, {}", rule.filter, error_filter(message)),
-        None if rule.is_reported() => format!("{}, !error", rule.filter),
+        None if rule.is_reported() && affected.iter().all(|agent| agent.error().is_none()) => {
+            format!("{}, !error", rule.filter)
+        }
         None => rule.filter.to_owned(),
     };
 

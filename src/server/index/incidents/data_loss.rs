@@ -7,18 +7,19 @@ use std::sync::Arc;
 use ampora_api_types::sentences::{agents, enumerated};
 use ampora_fleet::records::{Alert, AlertCode, Cause};
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Rates, Signal};
+use ampora_flow::{MAX_DESTINATIONS, Rates, Signal};
 use ampora_text::pluralize;
 
 use super::wording::{self, NAMED_MAX, describe_affected, quoted, sentences};
 use super::{ActiveAlert, AlertContext, agent_count, rollouts, sorted_groups};
 use crate::flow::SharedLoss;
 
-/// The maximum number of these alerts in one team.
+/// The maximum number of these alerts in one team. The last one also has all further losses.
 const TEAM_ALERTS_MAX: usize = 10;
 
-/// The maximum number of destinations that are causes of one alert.
-const DESTINATIONS_MAX: usize = 64;
+/// The maximum number of destinations that are causes of one alert: all that the agents of a node can name. If the loss
+/// at a further one outlasts the others, it opens an incident of its own.
+const DESTINATIONS_MAX: usize = MAX_DESTINATIONS + 1;
 
 /// The place at which data is lost: on the way to a destination, or else inside the collectors of a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +34,7 @@ struct Losses<'a> {
     by_signal: BTreeMap<Signal, SharedLoss>,
     /// `None` stands for the agents without a group.
     groups: BTreeSet<Option<&'a Arc<str>>>,
-    /// There are several only if one rollout may have caused their losses.
+    /// There are several if one rollout may have caused their losses, or if the team has too many alerts.
     destinations: BTreeSet<&'a Arc<str>>,
 }
 
@@ -48,7 +49,7 @@ impl<'a> Losses<'a> {
         self.by_signal.values().all(|loss| loss.since >= started_at).then_some(group)
     }
 
-    /// Adds the losses of the same agents at another place.
+    /// Adds the losses at another place, which may be those of the same agents.
     fn join(&mut self, other: Self) {
         for (signal, loss) in other.by_signal {
             let known = self.by_signal.entry(signal).or_insert(loss);
@@ -90,7 +91,13 @@ pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
     for (team, places) in teams {
         let mut causes = merge_by_cause(fleet, places);
         causes.sort_by_key(|losses| Reverse(losses.agents()));
-        for losses in causes.iter().take(TEAM_ALERTS_MAX) {
+        let further = causes.split_off(causes.len().min(TEAM_ALERTS_MAX));
+        if let Some(last) = causes.last_mut() {
+            for losses in further {
+                last.join(losses);
+            }
+        }
+        for losses in &causes {
             let alert = Alert { team: team.cloned(), ..alert_for(context, losses) };
             alerts.push(context.firing_after(alert, context.pending_ms));
         }

@@ -1,7 +1,7 @@
 //! Tests incidents from their causes to the lists that show them.
 
 use ampora_fleet::proposal::{PutTeam, PutToken};
-use ampora_fleet::records::{ConfigStatus, ReleaseReason, Role, TEAM_LABEL, Token};
+use ampora_fleet::records::{Cause, ConfigStatus, ReleaseReason, Role, TEAM_LABEL, Token};
 use ampora_flow::Signal;
 use ampora_index::flow::{ClusterFlow, FlowKey, Observations, SharedLoss, SourceRate};
 use http::Method;
@@ -190,6 +190,58 @@ async fn the_destinations_that_fail_during_a_rollout_are_one_incident() {
         "prod loses logs. 2 agents lose logs on the way to earlier:443.",
     ];
     assert_eq!(node.texts().await, texts);
+}
+
+#[tokio::test]
+async fn each_of_many_destinations_is_a_cause_of_its_incident() {
+    let mut node = Watched::new().await;
+    node.app.upload_version("edge", "a: 2\n").await;
+    node.app.set_group("prod", json!({"configuration": {"name": "edge"}})).await;
+    let mut cluster_flow = ClusterFlow::default();
+    for number in 0..100 {
+        let destination = Some(format!("host-{number:02}:443").into());
+        let place = FlowKey { destination, signal: Signal::Logs, group: Some("prod".into()) };
+        cluster_flow.figures.losses.insert(place, SharedLoss { agents: 2, since: node.app.memory.now().wall_time });
+    }
+    node.app.set_flow(cluster_flow);
+    node.run(60);
+    let fleet = node.app.memory.view().fleet;
+    let last = Cause::LossTo("host-99:443".into());
+    assert_eq!(fleet.open_incidents().filter(|incident| incident.alert.causes.contains(&last)).count(), 1);
+}
+
+#[tokio::test]
+async fn a_loss_beyond_the_limit_of_alerts_still_has_an_incident() {
+    let mut node = Watched::new().await;
+    node.app.set_group("lab", json!({"selector": "env=lab"})).await;
+    let mut cluster_flow = ClusterFlow::default();
+    for number in 0..12 {
+        let group = if number < 11 { "prod" } else { "lab" };
+        let destination = Some(format!("host-{number}:443").into());
+        let place = FlowKey { destination, signal: Signal::Logs, group: Some(group.into()) };
+        let loss = SharedLoss { agents: 12 - number, since: node.app.memory.now().wall_time };
+        cluster_flow.figures.losses.insert(place, loss);
+    }
+    node.app.set_flow(cluster_flow);
+    node.run(60);
+    assert_eq!(node.column("/incidents?group=lab", "kind").await, ["data_loss"]);
+    assert_eq!(node.texts().await.len(), 10);
+}
+
+#[tokio::test]
+async fn an_error_beyond_the_limit_of_alerts_still_has_an_incident() {
+    let mut node = Watched::new().await;
+    node.app.set_group("lab", json!({"selector": "env=lab"})).await;
+    for (number, letter) in (100..).zip('g'..='z') {
+        for twin in [number, number + 100] {
+            let uid = node.app.add_agent(twin, &[("env", "other")]);
+            node.app.report_health(uid, &format!("the {letter}{letter}{letter} is broken"));
+        }
+    }
+    let in_lab = node.app.add_agent(300, &[("env", "lab")]);
+    node.app.report_health(in_lab, "something rare");
+    node.run(60);
+    assert_eq!(node.column("/incidents?group=lab", "title").await, ["1 agent of lab is unhealthy"]);
 }
 
 #[tokio::test]
