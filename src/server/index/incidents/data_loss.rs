@@ -111,7 +111,7 @@ fn merge_by_cause<'a>(fleet: &Fleet, places: BTreeMap<LossPlace<'a>, Losses<'a>>
     let mut merged = BTreeMap::<_, Losses<'_>>::new();
     for (place, losses) in places {
         // A full queue makes receivers refuse, which is the same cause.
-        if matches!(place, LossPlace::Group(group) if cannot_deliver.contains(group)) {
+        if matches!(place, LossPlace::Group(group) if cannot_deliver.contains(&group)) {
             continue;
         }
         // So is a revision that breaks several exporters.
