@@ -75,7 +75,9 @@ pub use change_request::{
     Approval, ApprovalCause, ApprovalReason, ChangeRequest, ChangeSummary, Decision, Ending, GroupsByTeam,
     Preconditions, Requester,
 };
-pub use classify::{ErrorClass, ErrorFact, HealthClass, SHUTDOWN_ERROR, is_error_status, pods};
+pub use classify::{
+    ErrorClass, ErrorFact, HealthClass, HostError, SHUTDOWN_ERROR, is_error_status, is_restart_status, pods,
+};
 pub use cluster_head::ClusterHead;
 pub use configuration::{BodyMeta, Configuration, FileMeta, Version};
 pub use credential::{AgentIdentity, Credential, CredentialSource, Principal, Proof, RuleGrant};
@@ -113,8 +115,8 @@ pub use release::{BlockedRevision, BlockedRevisions, NO_REASON, Release, Release
 pub use revision::{Explanation, Revision, RevisionName};
 pub use role_binding::{Claim, RoleBinding};
 pub use rollout::{
-    Obstacle, OpenedStage, PauseCause, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRules,
-    RolloutState, StageProgress, StageState, StoppedTeam,
+    AcceptedLoss, Obstacle, OpenedStage, PauseCause, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan,
+    RolloutRules, RolloutState, StageProgress, StageState, StoppedTeam,
 };
 pub use rollout_history::{Attempt, BadHealth, Failure, RolloutHistory};
 pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};

@@ -7,11 +7,12 @@ use std::any::type_name;
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, AuditRecord, BadHealth, BlockedRevision, CapabilityNames, ChangeRequest, ConfigState, ErrorClass,
-    Failure, FileRules, Gate, Group, Health, Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageAggregate,
-    Preconditions, Profile, Rollout, RolloutHistory, Unrenderable, UnrenderableCause,
+    AcceptedLoss, AgentRecord, AuditRecord, BadHealth, BlockedRevision, CapabilityNames, ChangeRequest, ConfigState,
+    Credential, CredentialSource, Enrollment, ErrorClass, Failure, FileRules, Gate, Group, Health, Incident, LabelUse,
+    LayerSource, NO_REASON, Overlay, PackageAggregate, Preconditions, Profile, Proof, Rollout, RolloutHistory,
+    Unrenderable, UnrenderableCause,
 };
-use ampora_time::{DeadlineTime, WallTime};
+use ampora_time::{DeadlineTime, FleetTime, WallTime};
 use serde::Deserializer;
 use serde::de::{DeserializeOwned, Visitor};
 
@@ -51,6 +52,8 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         BadHealth => bad_health,
         ChangeRequest => change_request,
         ConfigState => config_state,
+        Credential => credential,
+        Enrollment => enrollment,
         Failure => failure,
         Group => group,
         Health => health,
@@ -157,13 +160,40 @@ fn config_state(input: &mut Input<'_>) -> Result<ConfigState, CodecError> {
     Ok(config)
 }
 
+/// An empty id meant that the token had been revoked.
+fn enrollment(input: &mut Input<'_>) -> Result<Enrollment, CodecError> {
+    let agent = input.read()?;
+    let token: Arc<str> = input.read()?;
+    let token = if token.is_empty() { None } else { Some(token) };
+    Ok(Enrollment { agent, token, labels: input.read()?, enrolled_at: input.read()? })
+}
+
+/// An agent that had no token when it was revoked got one with an empty id.
+fn credential(input: &mut Input<'_>) -> Result<Credential, CodecError> {
+    let mut credential = Credential {
+        agent: input.read()?,
+        source: input.read()?,
+        labels: input.read()?,
+        granted: input.read()?,
+        proof: input.read()?,
+        previous: input.read()?,
+        issued_at: input.read()?,
+        expires_at: input.read()?,
+        revoked_at: input.read()?,
+    };
+    if credential.source.token().is_some_and(|id| id.is_empty()) {
+        credential.source = CredentialSource::Unknown;
+        credential.proof = Proof::Absent;
+    }
+    Ok(credential)
+}
+
 fn failure(input: &mut Input<'_>) -> Result<Failure, CodecError> {
-    Ok(Failure {
-        gate: input.read()?,
-        hash: input.read()?,
-        at: input.read()?,
-        message: with_present_fault(input.read()?),
-    })
+    let gate = input.read()?;
+    let hash = input.read()?;
+    let at = input.read()?;
+    let message = with_present_fault(input.read()?);
+    Ok(Failure { gate, hash, at, error_class: ErrorClass::of(&message), message })
 }
 
 /// An error of `ampora-supervisor` begins with its kind, and one kind had another name.
@@ -313,7 +343,7 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
         resource_version: input.read()?,
         failures_seen: input.read()?,
         counted_since: input.read()?,
-        loss_accepted_at: input.read()?,
+        accepted_loss: accepted_loss(input)?,
         offering_since: input.read()?,
         held_until: input.read()?,
         stages: input.read()?,
@@ -325,6 +355,13 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
         // A backup with an open rollout is refused.
         pause_cause: None,
     })
+}
+
+/// The time zero meant that only the loss of stuck queues was accepted.
+fn accepted_loss(input: &mut Input<'_>) -> Result<Option<AcceptedLoss>, CodecError> {
+    let accepted_at: Option<FleetTime> = input.read()?;
+    Ok(accepted_at
+        .map(|at| if at == FleetTime::ZERO { AcceptedLoss::StuckQueues } else { AcceptedLoss::FoundByGate { at } }))
 }
 
 fn preconditions(input: &mut Input<'_>) -> Result<Preconditions, CodecError> {
