@@ -341,7 +341,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'ampora_incidents{job="ampora",instance="a",kind="silence"}', values: '0x60 1x60'}
-      - {series: 'ampora_incidents{job="ampora",instance="a",kind="refused"}', values: '0x60 2x60'}
+      - {series: 'ampora_incidents{job="ampora",instance="a",kind="agents_refused"}', values: '0x60 2x60'}
       - {series: 'ampora_incidents{job="ampora",instance="a",kind="data_loss"}', values: '1x120'}
     alert_rule_test:
       - {eval_time: 1h, alertname: AmporaSilence, exp_alerts: []}
@@ -356,9 +356,9 @@ tests:
       - eval_time: 2h
         alertname: AmporaIncident
         exp_alerts:
-          - exp_labels: {job: ampora, kind: refused, severity: warning}
+          - exp_labels: {job: ampora, kind: agents_refused, severity: warning}
             exp_annotations:
-              summary: An incident of the kind refused is open.
+              summary: An incident of the kind agents_refused is open.
               action: ampora status describes it
 
   - name: AmporaVersionQuarantined

@@ -64,7 +64,7 @@ groups:
 
       # The other kinds of incident have alerts of their own.
       - alert: AmporaIncident
-        expr: max by (job, namespace, kind) (ampora_incidents{job="ampora",kind=~"refused|not_listening"}) > 0
+        expr: max by (job, namespace, kind) (ampora_incidents{job="ampora",kind=~"agents_refused|monitoring_gap"}) > 0
         labels: {severity: warning}
         annotations:
           summary: "An incident of the kind {{ $labels.kind }} is open."

@@ -31,13 +31,13 @@ named_enum! {
         /// Agents do not get their revision until someone acts.
         AgentsBlocked = "agents_blocked",
         /// Hosts or pods keep being refused, such as clones.
-        Refused = "refused",
+        AgentsRefused = "agents_refused",
         /// Groups or configurations that a source owns were changed by hand.
         Drift = "drift",
         /// A node of the cluster is down.
         NodeDown = "node_down",
         /// Ampora gets no figures, or was not running, and so cannot tell whether data arrives.
-        NotListening = "not_listening",
+        MonitoringGap = "monitoring_gap",
     }
 }
 

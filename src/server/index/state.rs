@@ -96,7 +96,7 @@ pub fn config_condition(record: &AgentRecord, desired: &Desired, state: AgentSta
         version if !is_assigned && version.as_ref().is_none_or(|rollback_target| record.runs(rollback_target)) => {
             ConfigCondition::Unmanaged
         }
-        _ if !record.accepts_config() => ConfigCondition::NoCapability,
+        _ if !record.accepts_config() => ConfigCondition::RemoteConfigUnsupported,
         _ if desired.has_failed() => ConfigCondition::Failed,
         Some(version) if record.runs(version) => {
             let condition = evidence(record, version);
@@ -186,8 +186,8 @@ pub fn is_stranded(record: &AgentRecord, desired: &Desired, fleet: &Fleet) -> bo
 }
 
 /// Returns `true` if the agent still runs a temporary part that has ended, because it can be offered nothing.
-pub fn keeps_ended_part(record: &AgentRecord, desired: &Desired) -> bool {
+pub fn runs_expired_part(record: &AgentRecord, desired: &Desired) -> bool {
     desired.has_nothing_to_offer()
         && record.running_hash().is_some()
-        && record.rollout_history.overlay.as_ref().is_some_and(|overlay| overlay.has_ended_part())
+        && record.rollout_history.overlay.as_ref().is_some_and(|overlay| overlay.has_expired_part())
 }

@@ -31,7 +31,7 @@ fn check_read_only_agent(transport: Transport) {
     testbed.deploy(&pipeline("first"));
     let agent = testbed.agent(&uid);
     assert_eq!(agent["group"], "everyone", "{agent:#}");
-    assert_eq!(agent["config"]["why"], "no_capability", "{agent:#}");
+    assert_eq!(agent["config"]["why"], "remote_config_unsupported", "{agent:#}");
     assert_eq!(agent["config"]["drifted"], false, "{agent:#}");
     for action in ["restart", "push_config"] {
         let body = json!({"action": {action: {}}, "target": {"agent": uid}});

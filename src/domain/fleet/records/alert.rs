@@ -102,9 +102,9 @@ pub enum AlertCode {
     /// A member of the cluster is down.
     NodeDown,
     /// The cluster had no leader, or gets no metrics from a group.
-    NotListening,
+    MonitoringGap,
     /// Hosts keep being refused.
-    Refused,
+    AgentsRefused,
     /// Objects were changed by hand, although a source owns them.
     Drift,
     /// A gate has blocked a revision.
@@ -124,7 +124,7 @@ pub enum AlertCode {
     /// Agents keep a withdrawn revision, because they have nothing to go back to.
     Stranded,
     /// Agents keep a temporary part that has ended.
-    EndedPart,
+    ExpiredPartRunning,
     /// Agents have failed to apply their configuration.
     ConfigFailed,
     /// Agents are unhealthy.
@@ -132,7 +132,7 @@ pub enum AlertCode {
     /// Agents lack pipelines of their configuration.
     Diverged,
     /// Agents do not accept remote configuration.
-    NoCapability,
+    RemoteConfigUnsupported,
     /// Agents keep their configuration until a rollout is started.
     Held,
     /// The files of agents cannot be rendered.
@@ -145,17 +145,17 @@ impl AlertCode {
         match self {
             Self::NoQuorum => AlertKind::NoQuorum,
             Self::NodeDown => AlertKind::NodeDown,
-            Self::NotListening => AlertKind::NotListening,
-            Self::Refused => AlertKind::Refused,
+            Self::MonitoringGap => AlertKind::MonitoringGap,
+            Self::AgentsRefused => AlertKind::AgentsRefused,
             Self::Drift => AlertKind::Drift,
             Self::RevisionBlocked | Self::TeamsLeftOut | Self::RolloutPaused => AlertKind::RolloutStopped,
             Self::DataLoss => AlertKind::DataLoss,
             Self::Silence => AlertKind::Silence,
             Self::AgentsLost | Self::AgentsStale => AlertKind::AgentsLost,
-            Self::Stranded | Self::EndedPart | Self::ConfigFailed | Self::Unhealthy | Self::Diverged => {
+            Self::Stranded | Self::ExpiredPartRunning | Self::ConfigFailed | Self::Unhealthy | Self::Diverged => {
                 AlertKind::AgentsFailing
             }
-            Self::NoCapability | Self::Held | Self::CannotRender => AlertKind::AgentsBlocked,
+            Self::RemoteConfigUnsupported | Self::Held | Self::CannotRender => AlertKind::AgentsBlocked,
         }
     }
 }
@@ -165,8 +165,8 @@ impl AlertCode {
 pub enum AlertKind {
     NoQuorum,
     NodeDown,
-    NotListening,
-    Refused,
+    MonitoringGap,
+    AgentsRefused,
     Drift,
     RolloutStopped,
     DataLoss,
@@ -182,8 +182,8 @@ impl AlertKind {
         match self {
             Self::NoQuorum => "no_quorum",
             Self::NodeDown => "node_down",
-            Self::NotListening => "not_listening",
-            Self::Refused => "refused",
+            Self::MonitoringGap => "monitoring_gap",
+            Self::AgentsRefused => "agents_refused",
             Self::Drift => "drift",
             Self::RolloutStopped => "rollout_stopped",
             Self::DataLoss => "data_loss",

@@ -190,7 +190,7 @@ impl Overlay {
     }
 
     /// Returns `true` if the files that the agent was sent last have a part that no longer applies to it.
-    pub fn has_ended_part(&self) -> bool {
+    pub fn has_expired_part(&self) -> bool {
         self.sent.iter().any(|sent| self.active().iter().all(|temporary| temporary.part.source.hash != *sent))
     }
 }

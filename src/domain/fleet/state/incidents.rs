@@ -89,13 +89,13 @@ impl Fleet {
     }
 
     /// Records that no node was serving from `since` until now, so that nobody mistakes the gap for silence.
-    pub(super) fn note_not_listening(&mut self, cx: &mut Context<'_>, since: WallTime, until: WallTime) {
+    pub(super) fn note_monitoring_gap(&mut self, cx: &mut Context<'_>, since: WallTime, until: WallTime) {
         let alert = Alert {
             is_for_all_teams: true,
             title: "Ampora was not listening".into(),
             detail: "The cluster had no leader, so it may have missed losses and silence.".into(),
             since,
-            ..Alert::new(AlertCode::NotListening)
+            ..Alert::new(AlertCode::MonitoringGap)
         };
         if let Some(mut incident) = self.new_incident(cx, alert) {
             incident.close(until, cx.fleet_time);

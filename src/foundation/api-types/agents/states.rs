@@ -51,7 +51,7 @@ closed_enum! {
         /// The agent is not connected. It is offered the desired version when it reconnects.
         Offline = "offline",
         /// The agent does not accept remote configuration.
-        NoCapability = "no_capability",
+        RemoteConfigUnsupported = "remote_config_unsupported",
         /// The version of the group is made for another kind of agent, and is not offered to this one.
         WrongKind = "wrong_kind",
         /// The agent was sent the desired version, but cannot report whether it runs it.
@@ -89,7 +89,7 @@ impl ConfigCondition {
             Self::Quarantined | Self::CannotRender | Self::Held | Self::WrongKind => ConfigState::Blocked,
             Self::Applying | Self::Downloading | Self::Waiting | Self::Offline => ConfigState::Updating,
             Self::Unknown | Self::Current => ConfigState::UpToDate,
-            Self::NoCapability | Self::Unmanaged => ConfigState::Unmanaged,
+            Self::RemoteConfigUnsupported | Self::Unmanaged => ConfigState::Unmanaged,
         }
     }
 

@@ -40,9 +40,9 @@ static RULES: [AgentAlertRule; 8] = [
         predicates: ["keeps a withdrawn revision and cannot go back", "keep a withdrawn revision and cannot go back"],
     },
     AgentAlertRule {
-        code: AlertCode::EndedPart,
-        applies: |agent| agent.assignment.keeps_ended_part,
-        filter: "config=ended_part, state!=disconnected",
+        code: AlertCode::ExpiredPartRunning,
+        applies: |agent| agent.assignment.runs_expired_part,
+        filter: "config=expired_part_running, state!=disconnected",
         predicates: ["keeps a temporary part that has ended", "keep a temporary part that has ended"],
     },
     AgentAlertRule {
@@ -64,9 +64,9 @@ static RULES: [AgentAlertRule; 8] = [
         predicates: ["lacks pipelines of its configuration", "lack pipelines of their configuration"],
     },
     AgentAlertRule {
-        code: AlertCode::NoCapability,
-        applies: |agent| agent.config == ConfigCondition::NoCapability,
-        filter: "config=no_capability, state in (healthy, unknown, stale)",
+        code: AlertCode::RemoteConfigUnsupported,
+        applies: |agent| agent.config == ConfigCondition::RemoteConfigUnsupported,
+        filter: "config=remote_config_unsupported, state in (healthy, unknown, stale)",
         predicates: ["does not accept remote configuration", "do not accept remote configuration"],
     },
     AgentAlertRule {

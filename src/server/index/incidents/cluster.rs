@@ -53,7 +53,7 @@ pub(super) fn refusals(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
             figure: format!("{} refusals", number(refusal.count as usize)).into(),
             filter: agent.map(|agent| format!("text={}", agent.uid()).into()),
             since: refusal.since,
-            ..Alert::new(AlertCode::Refused)
+            ..Alert::new(AlertCode::AgentsRefused)
         };
         alerts.push(ActiveAlert { alert, is_firing: refusal.lasted_ms >= context.pending_ms });
     }

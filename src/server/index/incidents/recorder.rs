@@ -112,7 +112,7 @@ impl Recorder {
 /// Returns `true` if an alert may take the place of the recorded one. A lack of figures neither brings a silence back nor
 /// takes its text, which is the only record of it.
 fn may_replace(active: &ActiveAlert, incident: &Incident) -> bool {
-    let knows_less = active.alert.code == AlertCode::NotListening && incident.alert.code != AlertCode::NotListening;
+    let knows_less = active.alert.code == AlertCode::MonitoringGap && incident.alert.code != AlertCode::MonitoringGap;
     active.is_firing && !knows_less
 }
 
@@ -130,7 +130,7 @@ fn wait_ms(incident: &Incident, is_partial: bool) -> Option<u64> {
     let prolonged_ms = (u64::from(incident.relapses) * WAIT_PER_RELAPSE_MS).min(RELAPSE_MS);
     match incident.alert.code.kind() {
         AlertKind::RolloutStopped | AlertKind::NodeDown | AlertKind::Drift => Some(0),
-        AlertKind::DataLoss | AlertKind::Refused if is_partial => None,
+        AlertKind::DataLoss | AlertKind::AgentsRefused if is_partial => None,
         AlertKind::DataLoss => Some(LOSS_OVER_MS + prolonged_ms),
         _ => Some(TROUBLE_OVER_MS + prolonged_ms),
     }

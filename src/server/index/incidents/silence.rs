@@ -41,7 +41,7 @@ fn alert_for(context: &AlertContext<'_>, group: &Group) -> Option<Alert> {
     if silences.iter().any(|silence| *silence.source == WatchedSource::OwnMetrics) {
         let detail = "Its agents are connected, but their own metrics do not arrive, so losses and silence go unseen.";
         return Some(Alert {
-            code: AlertCode::NotListening,
+            code: AlertCode::MonitoringGap,
             title: format!("Ampora gets no figures from {name}").into(),
             detail: detail.into(),
             figure: agents(connected).into(),

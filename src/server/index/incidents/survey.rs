@@ -110,7 +110,7 @@ impl<'a> AgentSurvey<'a> {
 
         let is_troubled = agent.condition == Condition::Unhealthy
             || matches!(agent.config_state(), ConfigState::Failed | ConfigState::Blocked)
-            || agent.config == ConfigCondition::NoCapability;
+            || agent.config == ConfigCondition::RemoteConfigUnsupported;
         if is_troubled && agent.state != AgentState::Disconnected {
             self.troubled.push(agent);
         }

@@ -13,7 +13,7 @@ use super::Trigrams;
 use super::redaction::redact_record;
 use crate::collector::agent_collector;
 use crate::flow::{FlowStatus, FlowStatuses};
-use crate::state::{StateContext, condition, config_condition, config_error, is_stranded, keeps_ended_part, withheld};
+use crate::state::{StateContext, condition, config_condition, config_error, is_stranded, runs_expired_part, withheld};
 
 /// An agent's record, together with the values that depend on the rest of the fleet, such as its group and state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub struct Assignment {
     /// Whether the agent keeps a withdrawn release for lack of a rollback target.
     pub is_stranded: bool,
     /// Whether the agent keeps a temporary part that has ended.
-    pub keeps_ended_part: bool,
+    pub runs_expired_part: bool,
     /// Why the agent does not run the target release of its group, although it accepts remote configuration.
     pub shortfall: Option<Shortfall>,
     /// The latest rollout of the group.
@@ -159,7 +159,7 @@ impl IndexedAgent {
                 withheld: withheld(record, &desired).cloned(),
                 has_failed: desired.has_failed(),
                 is_stranded: is_stranded(record, &desired, fleet),
-                keeps_ended_part: keeps_ended_part(record, &desired),
+                runs_expired_part: runs_expired_part(record, &desired),
                 shortfall: group.and_then(|group| Shortfall::of(fleet, group, record)),
                 collector: collector.map(Box::new),
                 desired: desired.version,
@@ -193,7 +193,7 @@ impl IndexedAgent {
 
     /// Returns the state of its configuration.
     pub fn config_state(&self) -> ConfigState {
-        self.config.state(self.assignment.is_stranded || self.assignment.keeps_ended_part)
+        self.config.state(self.assignment.is_stranded || self.assignment.runs_expired_part)
     }
 
     /// Returns how far it is with the collector of its group.

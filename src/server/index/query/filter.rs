@@ -24,7 +24,7 @@ const DRIFTED: &str = "drifted";
 const STRANDED: &str = "stranded";
 
 /// The value of `config` that matches every agent that keeps a temporary part after its end.
-const ENDED_PART: &str = "ended_part";
+const EXPIRED_PART_RUNNING: &str = "expired_part_running";
 
 /// A filter that is evaluated only on the data that one role is allowed to read.
 #[derive(Clone, Debug)]
@@ -152,8 +152,9 @@ impl AgentFilter {
                 .into_iter()
                 .any(|text| is_hit(Some(text)) || values(test).iter().any(|part| contains_ignoring_case(text, part)))
         } else {
-            let keeps_ended_part = column == Column::Reserved(ReservedKey::Config) && agent.assignment.keeps_ended_part;
-            keeps_ended_part && is_hit(Some(ENDED_PART))
+            let runs_expired_part =
+                column == Column::Reserved(ReservedKey::Config) && agent.assignment.runs_expired_part;
+            runs_expired_part && is_hit(Some(EXPIRED_PART_RUNNING))
                 || is_hit(broader_value(&column, agent))
                 || is_hit(column.value(agent, self.role).as_deref())
         };
@@ -197,9 +198,11 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
             let conditions = Condition::ALL.iter().map(|condition| condition.as_str());
             conditions.chain([AgentState::Connected.as_str()]).collect()
         }
-        Some(ReservedKey::Config) => {
-            ConfigCondition::ALL.iter().map(|config| config.as_str()).chain([DRIFTED, STRANDED, ENDED_PART]).collect()
-        }
+        Some(ReservedKey::Config) => ConfigCondition::ALL
+            .iter()
+            .map(|config| config.as_str())
+            .chain([DRIFTED, STRANDED, EXPIRED_PART_RUNNING])
+            .collect(),
         Some(ReservedKey::ConfigState) => ConfigState::ALL.iter().map(|state| state.as_str()).collect(),
         Some(ReservedKey::CollectorState) => CollectorState::ALL.iter().map(|state| state.as_str()).collect(),
         Some(ReservedKey::Flow) => FlowState::ALL.iter().map(|state| state.as_str()).collect(),

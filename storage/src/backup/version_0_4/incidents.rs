@@ -55,7 +55,7 @@ fn alert(input: &mut Input<'_>) -> Result<Alert, CodecError> {
         figure: input.read()?,
         baseline: input.read()?,
         agents: input.read()?,
-        filter: input.read()?,
+        filter: input.read::<Option<String>>()?.as_deref().map(present_filter),
         rollout: input.read()?,
         signals: input.read()?,
         destination: input.read()?,
@@ -63,22 +63,36 @@ fn alert(input: &mut Input<'_>) -> Result<Alert, CodecError> {
     })
 }
 
+/// The values of the filter key `config` that have a new name.
+const RENAMED_CONFIG_VALUES: [(&str, &str); 2] =
+    [("ended_part", "expired_part_running"), ("no_capability", "remote_config_unsupported")];
+
+/// Updates the filter of an incident. Only its first condition can have a renamed value.
+pub(super) fn present_filter(filter: &str) -> Arc<str> {
+    for (old, new) in RENAMED_CONFIG_VALUES {
+        if let Some(rest) = filter.strip_prefix(&format!("config={old},")) {
+            return format!("config={new},{rest}").into();
+        }
+    }
+    filter.into()
+}
+
 fn alert_code(name: &str) -> Option<AlertCode> {
     Some(match name {
         "node_down" => AlertCode::NodeDown,
-        "not_listening" => AlertCode::NotListening,
-        "refused" => AlertCode::Refused,
+        "not_listening" => AlertCode::MonitoringGap,
+        "refused" => AlertCode::AgentsRefused,
         "drift" => AlertCode::Drift,
         "rollout_paused" => AlertCode::RolloutPaused,
         "data_loss" => AlertCode::DataLoss,
         "silence" => AlertCode::Silence,
         "agents_lost" => AlertCode::AgentsLost,
         "stranded" => AlertCode::Stranded,
-        "ended_part" => AlertCode::EndedPart,
+        "ended_part" => AlertCode::ExpiredPartRunning,
         "config_failed" => AlertCode::ConfigFailed,
         "unhealthy" => AlertCode::Unhealthy,
         "diverged" => AlertCode::Diverged,
-        "no_capability" => AlertCode::NoCapability,
+        "no_capability" => AlertCode::RemoteConfigUnsupported,
         "held" => AlertCode::Held,
         "cannot_render" => AlertCode::CannotRender,
         "quarantined" => AlertCode::RevisionBlocked,

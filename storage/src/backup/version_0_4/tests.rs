@@ -29,6 +29,17 @@ fn every_kind_of_row_is_read_and_can_be_stored_again() {
 }
 
 #[test]
+fn the_filter_of_an_incident_gets_the_present_names() {
+    for (old, present) in [
+        ("config=ended_part, state!=disconnected", "config=expired_part_running, state!=disconnected"),
+        ("config=no_capability, state in (healthy)", "config=remote_config_unsupported, state in (healthy)"),
+        ("config=failed, error~\"config=ended_part, a\"", "config=failed, error~\"config=ended_part, a\""),
+    ] {
+        assert_eq!(&*incidents::present_filter(old), present);
+    }
+}
+
+#[test]
 fn an_open_rollout_or_request_is_an_obstacle() {
     let Row::Rollout(mut rollout) = sample("rollouts.0") else { panic!() };
     Arc::make_mut(&mut rollout).state = RolloutState::Succeeded;

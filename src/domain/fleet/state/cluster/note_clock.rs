@@ -37,7 +37,7 @@ impl Command for NoteClock {
             added_ms = wall_elapsed_ms.saturating_sub(fleet_elapsed_ms).min(DOWNTIME_MAX_MS);
         }
         if added_ms >= DOWNTIME_NOTED_MS && fleet.groups(None).next().is_some() {
-            fleet.note_not_listening(cx, self.wall_time - added_ms, self.wall_time);
+            fleet.note_monitoring_gap(cx, self.wall_time - added_ms, self.wall_time);
         }
         let downtime = Downtime {
             total_ms: previous.total_ms.saturating_add(added_ms),

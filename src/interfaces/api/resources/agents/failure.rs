@@ -7,7 +7,7 @@ use ampora_fleet::records::{AgentRecord, ErrorClass, ErrorFact, Gate, Health, Un
 use ampora_fleet::state::{Desired, Reason, SIGNAL_TEXT};
 use ampora_ids::InstanceUid;
 use ampora_index::collector::remedy;
-use ampora_index::state::{keeps_ended_part, withheld};
+use ampora_index::state::{runs_expired_part, withheld};
 use ampora_packaging::Fault;
 
 /// The hint for errors that do not include the collector's log.
@@ -120,7 +120,7 @@ pub(super) fn hint(
     code: Option<&ConfigErrorCode>,
 ) -> Cow<'static, str> {
     let hint = condition_hint(condition, record, desired, error, code);
-    if !keeps_ended_part(record, desired) {
+    if !runs_expired_part(record, desired) {
         return hint;
     }
     let separator = if hint.is_empty() { "" } else { "; " };
@@ -156,7 +156,7 @@ fn condition_hint(
         ConfigCondition::Offline | ConfigCondition::Applying if desired.reason == Some(Reason::Unverified) => {
             "the agent has not said what it runs since the restore, and is offered nothing until it does"
         }
-        ConfigCondition::NoCapability => {
+        ConfigCondition::RemoteConfigUnsupported => {
             "the agent does not announce AcceptsRemoteConfig: put `capabilities: accepts_remote_config: true` \
              into its supervisor's file and restart the supervisor, or take the agent out of the group"
         }

@@ -96,7 +96,8 @@ async fn a_search_finds_rare_agents_in_the_order_of_their_uids() {
 #[tokio::test]
 async fn invalid_queries_and_reserved_keys_in_groups_are_refused() {
     let app = app_with_agents().await;
-    for filter in ["state!=helthy", "config=none", "a=", "text in (a,b,c,d,e,f,g,h,i)"] {
+    let renamed = ["config=no_capability", "config=ended_part"];
+    for filter in ["state!=helthy", "config=none", "a=", "text in (a,b,c,d,e,f,g,h,i)"].into_iter().chain(renamed) {
         app.get(&format!("/agents?filter={}", encoded(filter))).await.problem(422, "invalid_selector");
     }
     for query in ["?sort=-", "?fields=all", "?uids=1", "/counts?by=a,b,c,d,e,f,g,h,i"] {
@@ -259,9 +260,9 @@ async fn keys_with_unique_values_are_suggested_only_when_typed() {
 async fn summary_groups_similar_errors_with_a_filter_for_their_agents() {
     let app = app_with_agents().await;
     app.record_incidents();
-    let silent = app.get("/summary").await.ok(200)["attention"][2].take();
-    assert_eq!((&silent["code"], &silent["agents"]), (&json!("silent"), &json!(1)));
-    // These agents take the place of the silent one.
+    let stale = app.get("/summary").await.ok(200)["attention"][2].take();
+    assert_eq!((&stale["code"], &stale["agents"]), (&json!("agents_stale"), &json!(1)));
+    // These agents take the place of the stale one.
     for number in 7..10 {
         let error = format!("dial \"10.0.0.{number}:4317\":\n{} bad token after {number}s", "é ".repeat(90));
         app.report_health(app.add_agent(number, &[]), &error);

@@ -12,7 +12,7 @@ use ampora_ids::{InstanceUid, NodeId};
 use ampora_index::collector::agent_collector;
 use ampora_index::index::{error_filter, redacted};
 use ampora_index::row::desired_version;
-use ampora_index::state::{StateContext, config_condition, config_error, is_stranded, keeps_ended_part, withheld};
+use ampora_index::state::{StateContext, config_condition, config_error, is_stranded, runs_expired_part, withheld};
 use ampora_proto::capabilities;
 use ampora_time::timestamp::rfc3339;
 
@@ -176,7 +176,7 @@ impl<'a> AgentPresenter<'a> {
             record.secrets_of(release).next().is_some()
                 && self.api.backend.vault().missing_key(&self.view.fleet).is_some()
         };
-        let keeps_withdrawn = is_stranded(record, &desired, &self.view.fleet) || keeps_ended_part(record, &desired);
+        let keeps_withdrawn = is_stranded(record, &desired, &self.view.fleet) || runs_expired_part(record, &desired);
         let revision = desired
             .group
             .as_ref()

@@ -54,7 +54,7 @@ fn released_agent_is_stale_only_after_a_drain() {
 
 #[tokio::test]
 async fn drift_follows_the_latest_status_report() {
-    use Condition::{Applying, Current, Failed, NoCapability, Offline, Unknown};
+    use Condition::{Applying, Current, Failed, Offline, RemoteConfigUnsupported, Unknown};
 
     let app = TestApp::new();
     app.upload_version("edge", "a: 1\n").await;
@@ -96,7 +96,7 @@ async fn drift_follows_the_latest_status_report() {
         (all, unreported(), gone, true, Offline),
         (all, failed.clone(), connected, true, Failed),
         (all, failed, gone, true, Failed),
-        (incapable, unreported(), connected, false, NoCapability),
+        (incapable, unreported(), connected, false, RemoteConfigUnsupported),
         (no_status, sent.clone(), connected, false, Unknown),
         (no_status, unreported(), connected, true, Applying),
         (all, sent, connected, true, Applying),

@@ -229,7 +229,7 @@ async fn a_silence_that_is_over_stays_closed_and_keeps_its_text() {
     node.run(30);
     assert!(node.texts().await.is_empty());
     node.run(900);
-    assert_eq!(node.column("/incidents?state=all", "kind").await, ["not_listening", "silence"]);
+    assert_eq!(node.column("/incidents?state=all", "kind").await, ["monitoring_gap", "silence"]);
 }
 
 #[tokio::test]
@@ -261,7 +261,7 @@ async fn missing_figures_are_not_called_silence() {
     let mut node = Watched::steady().await;
     node.receive(&[]);
     node.run(900);
-    assert_eq!(node.column("/incidents?state=all", "kind").await, ["not_listening"]);
+    assert_eq!(node.column("/incidents?state=all", "kind").await, ["monitoring_gap"]);
 }
 
 #[tokio::test]

@@ -94,23 +94,23 @@ fn code_of(code: AlertCode) -> ConcernCode {
     match code {
         AlertCode::NoQuorum => ConcernCode::NoQuorum,
         AlertCode::NodeDown => ConcernCode::NodeDown,
-        AlertCode::NotListening => ConcernCode::NotListening,
-        AlertCode::Refused => ConcernCode::Refused,
+        AlertCode::MonitoringGap => ConcernCode::MonitoringGap,
+        AlertCode::AgentsRefused => ConcernCode::AgentsRefused,
         AlertCode::Drift => ConcernCode::Drift,
         AlertCode::RolloutPaused => ConcernCode::RolloutPaused,
         AlertCode::DataLoss => ConcernCode::DataLoss,
         AlertCode::Silence => ConcernCode::Silence,
         AlertCode::AgentsLost => ConcernCode::AgentsLost,
         AlertCode::Stranded => ConcernCode::Stranded,
-        AlertCode::EndedPart => ConcernCode::EndedPart,
+        AlertCode::ExpiredPartRunning => ConcernCode::ExpiredPartRunning,
         AlertCode::ConfigFailed => ConcernCode::ConfigFailed,
         AlertCode::Unhealthy => ConcernCode::Unhealthy,
         AlertCode::Diverged => ConcernCode::Diverged,
-        AlertCode::NoCapability => ConcernCode::NoCapability,
+        AlertCode::RemoteConfigUnsupported => ConcernCode::RemoteConfigUnsupported,
         AlertCode::Held => ConcernCode::Held,
         AlertCode::CannotRender => ConcernCode::CannotRender,
         AlertCode::RevisionBlocked | AlertCode::TeamsLeftOut => ConcernCode::Quarantined,
-        AlertCode::AgentsStale => ConcernCode::Silent,
+        AlertCode::AgentsStale => ConcernCode::AgentsStale,
     }
 }
 

@@ -97,7 +97,7 @@ pub(super) fn config_state_text(config: &AgentConfig) -> String {
         ConfigCondition::Held => "waits for a rollout",
         ConfigCondition::CannotRender => "lacks something that its revision needs",
         ConfigCondition::WrongKind => "the files are for another kind of agent",
-        ConfigCondition::NoCapability => "accepts no configuration",
+        ConfigCondition::RemoteConfigUnsupported => "accepts no configuration",
     };
     format!("{}: {reason}", spaced(state))
 }
@@ -166,7 +166,12 @@ pub(super) mod tests {
         for (state, why, is_withheld, expected) in [
             (ConfigState::UpToDate, ConfigCondition::Current, false, "up to date"),
             (ConfigState::UpToDate, ConfigCondition::Unknown, false, "up to date: cannot confirm"),
-            (ConfigState::Unmanaged, ConfigCondition::NoCapability, false, "unmanaged: accepts no configuration"),
+            (
+                ConfigState::Unmanaged,
+                ConfigCondition::RemoteConfigUnsupported,
+                false,
+                "unmanaged: accepts no configuration",
+            ),
             (ConfigState::Updating, ConfigCondition::Waiting, true, "updating: waits for its stage"),
             (ConfigState::Blocked, ConfigCondition::Quarantined, true, "blocked: a gate has stopped the new revision"),
             (ConfigState::Failed, ConfigCondition::Quarantined, false, "failed: cannot leave a blocked revision"),

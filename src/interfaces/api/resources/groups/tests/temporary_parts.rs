@@ -158,7 +158,7 @@ async fn an_agent_that_was_failing_gets_a_part_last_and_does_not_end_it() {
 }
 
 #[tokio::test]
-async fn an_agent_that_cannot_be_rid_of_an_ended_part_is_shown() {
+async fn an_agent_that_cannot_be_rid_of_an_expired_part_is_shown() {
     let ((app, agents), mut planner) = (zoned_app().await, OverlayPlanner::default());
     let late = app.add_agent(4, &[("env", "prod")]);
     set_labels(&app, late, json!({"zone": "c"})).await;
@@ -178,7 +178,7 @@ async fn an_agent_that_cannot_be_rid_of_an_ended_part_is_shown() {
     let concern = async || {
         app.record_incidents();
         let attention = app.get("/summary").await.ok(200)["attention"].clone();
-        attention.as_array().unwrap().iter().find(|it| it["code"] == "ended_part").cloned()
+        attention.as_array().unwrap().iter().find(|it| it["code"] == "expired_part_running").cloned()
     };
     assert_eq!(concern().await, None);
 

@@ -91,7 +91,7 @@ it('states a silence of the signal and the focus, instead of saying that the sig
 })
 
 it('calls no signal fine while Ampora does not listen', () => {
-  const deaf = incident({ kind: 'not_listening', severity: 'warning', title: 'No figures', groups: [], signals: [] })
+  const deaf = incident({ kind: 'monitoring_gap', severity: 'warning', title: 'No figures', groups: [], signals: [] })
   expect(logsOf('dev', deaf)).toEqual(['warn', 'No figures.'])
 })
 

@@ -12,7 +12,7 @@ export const concernsGroup = ({ group, groups }: Incident, name: string) => grou
 
 /** Whether an incident says that a signal has stopped, or cannot be seen. One that names no signal concerns all. */
 export const silences = ({ kind, signals }: Incident, signal: Signal) =>
-  ['silence', 'not_listening'].includes(kind) && (!signals.length || signals.includes(signal))
+  ['silence', 'monitoring_gap'].includes(kind) && (!signals.length || signals.includes(signal))
 
 /** Whether a concern belongs on the page Admin. */
 export const isChore = ({ code, incident }: Concern) => !incident && /^(secrets_|backup_|notification_)/.test(code)

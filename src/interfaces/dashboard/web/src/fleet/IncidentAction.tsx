@@ -18,7 +18,7 @@ function targetOf({ kind, group, groups, rollout, filter, signals }: Incident, i
   if (rollout && isOpenRollout) return { label: 'Show rollout', to: '/rollouts/$id', params: { id: rollout } }
   if (['no_quorum', 'node_down'].includes(kind))
     return { label: 'Show cluster', to: '/admin/$subject', params: { subject: 'cluster' } }
-  if (kind === 'not_listening' || signals.length || kind === 'data_loss')
+  if (kind === 'monitoring_gap' || signals.length || kind === 'data_loss')
     return { label: 'Show flow', to: '/flow', search: { focus: group ?? undefined, signal: signals[0] } }
   if (group && (!filter || kind === 'rollout_stopped' || kind === 'agents_blocked'))
     return { label: 'Review', to: '/groups/$name', params: { name: group } }
