@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::flow::Signal;
-use crate::summary::ConcernSeverity;
 
 endpoints! {
     /// List incidents
@@ -14,7 +13,7 @@ endpoints! {
 }
 
 named_enum! {
-    /// The kind of an incident.
+    /// The kind of an incident: a class of its codes.
     IncidentKind {
         /// This node cannot reach a majority. Only this node knows the incident.
         NoQuorum = "no_quorum",
@@ -41,6 +40,61 @@ named_enum! {
     }
 }
 
+named_enum! {
+    /// What exactly is wrong in an incident.
+    IncidentCode {
+        /// The cluster has no quorum.
+        NoQuorum = "no_quorum",
+        /// A member of the cluster is down.
+        NodeDown = "node_down",
+        /// The cluster had no leader, or gets no metrics from a group, so loss and silence go unseen.
+        MonitoringGap = "monitoring_gap",
+        /// Hosts or pods, such as clones, keep being refused when they connect or enroll.
+        AgentsRefused = "agents_refused",
+        /// Groups or configurations were changed by hand, although a source owns them.
+        Drift = "drift",
+        /// A gate has blocked a revision.
+        RevisionBlocked = "revision_blocked",
+        /// A gate has kept a revision from some teams of a group.
+        TeamsLeftOut = "teams_left_out",
+        /// A gate has paused a rollout.
+        RolloutPaused = "rollout_paused",
+        /// Agents lose data.
+        DataLoss = "data_loss",
+        /// A steady signal or receiver has stopped, or a group has no agent left.
+        Silence = "silence",
+        /// Agents have vanished without a goodbye.
+        AgentsLost = "agents_lost",
+        /// Connected agents no longer send heartbeats.
+        AgentsStale = "agents_stale",
+        /// Agents keep a withdrawn revision, because they have nothing to go back to.
+        Stranded = "stranded",
+        /// Agents still run a temporary part after its end.
+        ExpiredPartRunning = "expired_part_running",
+        /// Agents have failed to apply their configuration.
+        ConfigFailed = "config_failed",
+        /// Agents are unhealthy.
+        Unhealthy = "unhealthy",
+        /// Agents lack pipelines of their configuration.
+        Diverged = "diverged",
+        /// Agents do not accept remote configuration.
+        RemoteConfigUnsupported = "remote_config_unsupported",
+        /// Agents keep their configuration until a rollout is started.
+        Held = "held",
+        /// The files of agents cannot be rendered.
+        CannotRender = "cannot_render",
+    }
+}
+
+named_enum! {
+    /// How urgent an incident or a warning is.
+    IncidentSeverity {
+        /// Data or agents are harmed now.
+        Error = "error",
+        Warning = "warning",
+    }
+}
+
 /// The query of `GET /incidents`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -63,10 +117,11 @@ pub struct Incident {
     #[schema(example = "12")]
     pub id: String,
     pub kind: IncidentKind,
-    pub severity: ConcernSeverity,
+    pub code: IncidentCode,
+    pub severity: IncidentSeverity,
     /// The affected group. Null if there are several, or none.
     pub group: Option<Arc<str>>,
-    /// At most 32 of the affected groups.
+    /// All affected groups.
     pub groups: Vec<Arc<str>>,
     /// `title` and `detail` together, as notifications and the command line show them.
     pub text: String,
@@ -74,6 +129,9 @@ pub struct Incident {
     pub title: Arc<str>,
     /// Further sentences, which may quote an agent.
     pub detail: Arc<str>,
+    /// The reason of a gate, or the redacted error of one agent. The errors of the other agents differ from it only in
+    /// numbers, uids and addresses.
+    pub message: Option<Arc<str>>,
     /// The most important figure, such as `20 % lost`; may be empty.
     pub figure: Arc<str>,
     /// The figure to compare it with, such as `usually 41 k/s`; may be empty.
@@ -90,4 +148,8 @@ pub struct Incident {
     pub since: String,
     /// The time at which the cause ended. Null while the incident is open.
     pub until: Option<String>,
+    /// In a summary with `region`: the name of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub region: Option<Arc<str>>,
 }

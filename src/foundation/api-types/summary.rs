@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::incidents::{Incident, IncidentSeverity};
 use crate::paging::NoQuery;
 use crate::regions::MissingRegion;
 
@@ -15,43 +16,26 @@ endpoints! {
 }
 
 named_enum! {
-    /// How urgent a problem is.
-    ConcernSeverity {
-        Error = "error",
-        Warning = "warning",
-    }
-}
-
-named_enum! {
-    /// The kind of a problem.
-    ConcernCode {
-        NoQuorum = "no_quorum",
-        ConfigFailed = "config_failed",
-        Unhealthy = "unhealthy",
-        NodeDown = "node_down",
-        Quarantined = "quarantined",
-        RolloutPaused = "rollout_paused",
-        ChangeRequest = "change_request",
-        AgentsStale = "agents_stale",
+    /// What a warning is about.
+    WarningCode {
+        /// The scheduled backup is overdue.
         BackupOverdue = "backup_overdue",
-        RemoteConfigUnsupported = "remote_config_unsupported",
-        Diverged = "diverged",
-        Held = "held",
-        CannotRender = "cannot_render",
-        Stranded = "stranded",
-        ExpiredPartRunning = "expired_part_running",
-        DataLoss = "data_loss",
-        Silence = "silence",
-        AgentsLost = "agents_lost",
-        AgentsRefused = "agents_refused",
-        MonitoringGap = "monitoring_gap",
+        /// This node lacks the secrets key.
         SecretsKeyMissing = "secrets_key_missing",
+        /// The secrets key has not been exported, and no backup contains it.
         SecretsKeyNotExported = "secrets_key_not_exported",
+        /// Secrets must be set again, because their key is gone.
         SecretsLost = "secrets_lost",
+        /// Agents keep a revoked value of a secret.
         SecretsRevoked = "secrets_revoked",
+        /// Agents have returned to an earlier value of a secret.
         SecretsOutdated = "secrets_outdated",
+        /// A notification cannot deliver its messages.
         NotificationFailing = "notification_failing",
-        Drift = "drift",
+        /// A rollout is paused, and not by a gate.
+        RolloutPaused = "rollout_paused",
+        /// A change request waits for approval.
+        ChangeRequest = "change_request",
     }
 }
 
@@ -67,8 +51,10 @@ pub struct FleetSummary {
     /// The number of open change requests.
     pub change_requests: usize,
     pub cluster: ClusterSummary,
-    /// At most 50 open incidents, and other things that wait for an operator. The most severe come first.
-    pub attention: Vec<Concern>,
+    /// At most 50 open incidents. The most severe come first.
+    pub incidents: Vec<Incident>,
+    /// At most 50 other things that wait for an operator. The most severe come first.
+    pub warnings: Vec<Warning>,
     /// Data points for the last 24 hours, or since this node started if that is shorter. Empty in the event stream.
     pub trend: Vec<TrendPoint>,
     pub applied_index: u64,
@@ -110,26 +96,18 @@ pub struct ClusterSummary {
     pub leader: Option<Arc<str>>,
 }
 
-/// A problem that an operator has to solve.
+/// Something that waits for an operator, and is no incident.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct Concern {
-    pub code: ConcernCode,
-    pub severity: ConcernSeverity,
-    /// The problem in one sentence.
+pub struct Warning {
+    pub code: WarningCode,
+    pub severity: IncidentSeverity,
+    /// The warning in one sentence.
     pub text: String,
-    /// The reason of a pause, or the redacted message of one agent. The messages of the other agents differ from it only
-    /// in numbers, uids and addresses.
+    /// More about it, such as the reason of a pause or the title of a change request.
     pub message: Option<Arc<str>>,
-    pub agents: usize,
     /// At most 10 of the affected groups.
     pub groups: Vec<Arc<str>>,
     pub since: String,
-    /// A filter for the affected agents.
-    pub filter: Option<String>,
-    /// The incident. Omitted for anything else, such as a change request or an overdue backup.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub incident: Option<crate::incidents::Incident>,
     /// The id of the change request that waits for approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -13,6 +13,9 @@ const OTHERS: &str = "others";
 
 type Counts = BTreeMap<String, u64>;
 
+/// An incident or a warning, with the fields that this version does not know.
+type Problem = Map<String, Value>;
+
 fn add_counts(sum: &mut Counts, numbers: impl IntoIterator<Item = (String, u64)>) {
     for (key, number) in numbers {
         let total = sum.entry(key).or_default();
@@ -62,8 +65,8 @@ pub struct SummaryTotals {
     #[serde(default)]
     change_requests: u64,
     cluster: Map<String, Value>,
-    /// The problems that need an operator's attention.
-    attention: Vec<Map<String, Value>>,
+    incidents: Vec<Problem>,
+    warnings: Vec<Problem>,
     trend: Vec<Value>,
 }
 
@@ -80,10 +83,8 @@ impl SummaryTotals {
             add_counts(&mut sum.config_states, part.config_states);
             add_counts(&mut sum.rollouts, part.rollouts);
             sum.change_requests = sum.change_requests.saturating_add(part.change_requests);
-            for mut problem in part.attention.into_iter().take(LISTED_MAX) {
-                problem.insert("region".to_owned(), region.as_ref().into());
-                sum.attention.push(problem);
-            }
+            add_problems(&mut sum.incidents, part.incidents, region.as_ref());
+            add_problems(&mut sum.warnings, part.warnings, region.as_ref());
             if index == 0 {
                 sum.cluster = part.cluster;
                 sum.trend = part.trend;
@@ -91,19 +92,34 @@ impl SummaryTotals {
                 sum.trend.clear();
             }
         }
-        // Errors come first. Within a severity, cluster-wide problems (without agents) come first, then the others by
-        // descending number of agents.
-        sum.attention.sort_by_key(|problem| {
-            let agents = problem.get("agents").and_then(Value::as_u64).filter(|agents| *agents > 0);
-            (problem.get("severity").is_none_or(|severity| severity != "error"), agents.map(Reverse))
-        });
-        sum.attention.truncate(LISTED_MAX);
+        keep_most_urgent(&mut sum.incidents);
+        keep_most_urgent(&mut sum.warnings);
         sum
     }
 }
 
+/// Appends the incidents or the warnings of a region, each with the region's name.
+fn add_problems(sum: &mut Vec<Problem>, problems: Vec<Problem>, region: &str) {
+    for mut problem in problems.into_iter().take(LISTED_MAX) {
+        problem.insert("region".to_owned(), region.into());
+        sum.push(problem);
+    }
+}
+
+/// Errors come first. Within a severity, cluster-wide problems (without agents) come first, then the others by
+/// descending number of agents.
+fn keep_most_urgent(problems: &mut Vec<Problem>) {
+    problems.sort_by_key(|problem| {
+        let agents = problem.get("agents").and_then(Value::as_u64).filter(|agents| *agents > 0);
+        (problem.get("severity").is_none_or(|severity| severity != "error"), agents.map(Reverse))
+    });
+    problems.truncate(LISTED_MAX);
+}
+
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -117,5 +133,20 @@ mod tests {
         // two (1 and 2) are added to the 200 others.
         let sites = &sum.by["site"];
         assert_eq!((sum.total, sites.len(), sites["30"], sites[OTHERS]), (u64::MAX, 51, 60, 203));
+    }
+
+    #[test]
+    fn the_incidents_and_warnings_of_all_regions_are_listed_by_urgency() {
+        let part = |severity: &str, agents: u64| {
+            let summary = json!({"agents": {}, "config": {}, "rollouts": {}, "cluster": {}, "trend": [],
+                "incidents": [{"severity": severity, "agents": agents}], "warnings": [{"severity": severity}]});
+            serde_json::from_value::<SummaryTotals>(summary).unwrap()
+        };
+        let parts = [("eu", part("warning", 9)), ("us", part("error", 1)), ("asia", part("error", 2))];
+        let sum = SummaryTotals::sum(parts.into_iter());
+        let regions =
+            |problems: &[Problem]| -> Value { problems.iter().map(|problem| problem["region"].clone()).collect() };
+        assert_eq!(regions(&sum.incidents), json!(["asia", "us", "eu"]));
+        assert_eq!(regions(&sum.warnings), json!(["us", "asia", "eu"]));
     }
 }

@@ -5,7 +5,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
 use ampora_api_types::agents::AgentListQuery;
-use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_api_types::incidents::IncidentCode;
+use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_api_types::tokens::{DELETE_TOKEN, LIST_TOKENS, Role};
 use ampora_test_kit::{Agent, Cluster, Node, TIMEOUT, eventually, requests};
 use serde_json::{Value, json};
@@ -128,7 +129,7 @@ fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
     }
     events.expect(&expected);
     cluster[other].call_until(&SHOW_SUMMARY.call(), "the incident", |summary| {
-        summary.attention.iter().any(|concern| concern.code == ConcernCode::NodeDown)
+        summary.incidents.iter().any(|incident| incident.code == IncidentCode::NodeDown)
     });
 
     cluster[other].call(&DELETE_TOKEN.at([&token_id]));

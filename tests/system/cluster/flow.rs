@@ -12,7 +12,8 @@ use ampora_api_types::flow::{
     STREAM_AGENT_LOGS, SilenceCause, Telemetry,
 };
 use ampora_api_types::groups::PutGroup;
-use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_api_types::incidents::IncidentCode;
+use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_proto::capabilities::agent::{REPORTS_OWN_LOGS, REPORTS_OWN_METRICS};
 use ampora_test_kit::proxy::cluster::{haproxy, nginx};
 use ampora_test_kit::{Agent, Node, TIMEOUT, eventually, requests, runs_desired, source};
@@ -122,10 +123,8 @@ fn every_node_shows_a_loss_and_the_series_outlive_a_node() {
         let rows = node.read(&requests::list_rows().query(&query)).items;
         assert_eq!(rows.iter().map(|row| row.instance_uid).collect::<Vec<_>>(), [stuck.agent.uid]);
         node.call_until(&SHOW_SUMMARY.call(), "the incident", |summary| {
-            let losses = summary.attention.iter().filter(|concern| concern.code == ConcernCode::DataLoss);
-            losses
-                .filter_map(|concern| concern.incident.as_ref())
-                .any(|loss| loss.text.contains("1 agent loses traces on the way to backend.example.com:443"))
+            let mut losses = summary.incidents.iter().filter(|incident| incident.code == IncidentCode::DataLoss);
+            losses.any(|loss| loss.text.contains("1 agent loses traces on the way to backend.example.com:443"))
         });
     }
     let flow = flow_until(&cluster[3], Some("flow=flowing"), |flow| flow.missing_nodes.is_empty());

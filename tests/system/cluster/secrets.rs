@@ -7,7 +7,7 @@ use ampora_api_types::flow::{NewLogStream, SHOW_AGENT_LOGS, STREAM_AGENT_LOGS, T
 use ampora_api_types::groups::PutGroup;
 use ampora_api_types::problem::Code;
 use ampora_api_types::secrets::{LIST_SECRETS, PUT_SECRET, PutSecret, ROTATE_SECRETS_KEY, RotateKey, SHOW_SECRETS_KEY};
-use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_api_types::summary::{SHOW_SUMMARY, WarningCode};
 use ampora_proto::capabilities::agent::{REPORTS_OWN_LOGS, REPORTS_OWN_METRICS};
 use ampora_test_kit::{Agent, Node, eventually, http_client, refusal, requests, runs_desired, send};
 
@@ -31,11 +31,11 @@ fn apply(agent: &mut Agent, value: &str) {
 }
 
 /// Waits until the summary, which trails the fleet, lists this problem of secrets and no other.
-fn wait_for_concern(node: &Node, expected: Option<ConcernCode>) {
-    let codes = [ConcernCode::SecretsKeyMissing, ConcernCode::SecretsKeyNotExported, ConcernCode::SecretsLost];
+fn wait_for_warning(node: &Node, expected: Option<WarningCode>) {
+    let codes = [WarningCode::SecretsKeyMissing, WarningCode::SecretsKeyNotExported, WarningCode::SecretsLost];
     let applied_index = node.call(&LIST_SECRETS.call()).applied_index;
     node.call_until(&SHOW_SUMMARY.call(), "the problem of secrets", |summary| {
-        let listed = summary.attention.iter().map(|concern| &concern.code);
+        let listed = summary.warnings.iter().map(|warning| &warning.code);
         summary.applied_index >= applied_index && listed.filter(|code| codes.contains(code)).eq(&expected)
     });
 }
@@ -51,13 +51,13 @@ fn joining_nodes_get_the_key_and_a_rotation_outlives_the_node_that_made_it() {
     cluster[1].assign_to("edge", "*", CONFIG);
     cluster.join_two();
     apply(&mut Agent::connected("early", cluster[2].opamp_addr), "first value");
-    wait_for_concern(&cluster[1], Some(ConcernCode::SecretsKeyNotExported));
+    wait_for_warning(&cluster[1], Some(WarningCode::SecretsKeyNotExported));
     let old_key = cluster[1].run(&["secrets", "key", "export"]);
-    wait_for_concern(&cluster[1], None);
+    wait_for_warning(&cluster[1], None);
 
     cluster.stop(3);
     cluster[1].run(&["secrets", "key", "rotate"]);
-    wait_for_concern(&cluster[1], Some(ConcernCode::SecretsKeyNotExported));
+    wait_for_warning(&cluster[1], Some(WarningCode::SecretsKeyNotExported));
     assert_ne!(cluster[1].run(&["secrets", "key", "export"]), old_key);
     put(&cluster[2], "second value");
     cluster.kill(1);
@@ -96,7 +96,7 @@ fn a_given_key_is_rotated_in_its_file() {
     let mut node = AMPORA.start_in(home.path(), &[&format!("secrets.key_file={}", file.display())]);
     put(&node, "first value");
     node.assign_to("edge", "*", CONFIG);
-    wait_for_concern(&node, None);
+    wait_for_warning(&node, None);
     assert!(!node.data_dir().join("secrets.key").try_exists().unwrap());
     assert!(node.try_run(&["secrets", "key", "export"]).failed(1).contains("never leaves the node"));
     assert!(node.try_run(&["secrets", "key", "rotate"]).failed(1).contains("first line"));
@@ -121,7 +121,7 @@ fn a_restore_needs_the_key_or_new_values() {
         assert!(printed.contains("set these secrets again: note"), "{printed}");
         AMPORA.start_in(home.path(), &[])
     });
-    wait_for_concern(&with_key, Some(ConcernCode::SecretsKeyMissing));
+    wait_for_warning(&with_key, Some(WarningCode::SecretsKeyMissing));
     let (status, report) = with_key.readiness();
     assert!(status == 200 && report.parts.opamp.reason.contains("lacks the secrets key"), "{report:?}");
     fs::write(with_key.data_dir().join("secrets.key"), node.run(&["secrets", "key", "export"])).unwrap();
@@ -130,14 +130,14 @@ fn a_restore_needs_the_key_or_new_values() {
 
     without_key.run(&["secrets", "key", "rotate", "--discard-values"]);
     without_key.run(&["secrets", "key", "export"]);
-    wait_for_concern(&without_key, Some(ConcernCode::SecretsLost));
+    wait_for_warning(&without_key, Some(WarningCode::SecretsLost));
     let mut agent = Agent::connected("edge", without_key.opamp_addr);
     let file = without_key.home().join("value.txt");
     fs::write(&file, "second value\n").unwrap();
     without_key.run(&["secrets", "put", "note", "--file", file.to_str().unwrap()]);
     apply(&mut agent, "second value");
     assert_eq!(agent.offers.len(), 1);
-    wait_for_concern(&without_key, None);
+    wait_for_warning(&without_key, None);
 }
 
 #[test]

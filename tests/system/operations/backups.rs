@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_api_types::summary::{SHOW_SUMMARY, WarningCode};
 use ampora_test_kit::{TIMEOUT, within};
 
 use super::runbook::Runbook;
@@ -22,7 +22,7 @@ fn a_failing_schedule_is_reported_and_a_working_one_keeps_the_newest_backups() {
     let (home, mut runbook) = (cluster.home_of(1), Runbook::open("backup-overdue.md", &[]));
     cluster[1].put_group("saved");
     wait_for(&cluster[1], &SHOW_SUMMARY.call(), |summary| {
-        summary.attention.first().is_some_and(|concern| concern.code == ConcernCode::BackupOverdue)
+        summary.warnings.first().is_some_and(|warning| warning.code == WarningCode::BackupOverdue)
     });
     assert!(cluster[1].metric("ampora_backup_age_seconds") >= 2.0);
     within(2 * TIMEOUT).until("the failure is logged", || cluster[1].log().find("cannot write to"));

@@ -4,9 +4,10 @@ use std::path::Path;
 
 use ampora_api_types::agents::ConfigCondition;
 use ampora_api_types::groups::PutGroup;
+use ampora_api_types::incidents::IncidentCode;
 use ampora_api_types::rollout_plans::NewRollout;
 use ampora_api_types::rollouts::{RolloutState, START_ROLLOUT};
-use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_test_kit::{Agent, Node, requests, runs};
 
 use crate::AMPORA;
@@ -82,7 +83,7 @@ fn a_restore_pauses_rollouts_and_holds_agents_that_have_moved_on() {
     agent.connect(node.opamp_addr);
     agent.hello();
     node.call_until(&SHOW_SUMMARY.call(), "the agent is held", |summary| {
-        summary.attention.iter().any(|concern| concern.code == ConcernCode::Held)
+        summary.incidents.iter().any(|incident| incident.code == IncidentCode::Held)
     });
     agent.send_heartbeat();
     agent.wait_for_offers(2);

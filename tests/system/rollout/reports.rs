@@ -2,9 +2,10 @@
 
 use ampora_api_types::agents::{AgentListQuery, ConfigCondition};
 use ampora_api_types::groups::{Pace, PutGroup};
+use ampora_api_types::incidents::IncidentCode;
 use ampora_api_types::rollout_plans::{NewRollout, NewStage};
 use ampora_api_types::rollouts::{Gate, START_ROLLOUT};
-use ampora_api_types::summary::{ConcernCode, SHOW_SUMMARY};
+use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_test_kit::{Agent, Node, eventually, requests};
 
 use crate::AMPORA;
@@ -112,9 +113,9 @@ fn an_agent_that_loses_the_pipelines_of_its_version_has_drifted() {
         node.call_until(&requests::list_agents().query(&query), "the filter", |list| list.items.len() == drifted);
     }
     let summary = node.call_until(&SHOW_SUMMARY.call(), "the count and the incident", |summary| {
-        summary.config.get("diverged") == Some(&1) && !summary.attention.is_empty()
+        summary.config.get("diverged") == Some(&1) && !summary.incidents.is_empty()
     });
-    assert_eq!(summary.attention[0].code, ConcernCode::Diverged);
+    assert_eq!(summary.incidents[0].code, IncidentCode::Diverged);
 }
 
 #[test]

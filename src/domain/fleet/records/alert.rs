@@ -94,18 +94,19 @@ impl Alert {
     }
 }
 
-/// The rule that has found an alert. New variants must be added at the end.
+/// The rule that has found an alert. The API's `IncidentCode` has the same names.
+/// New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum AlertCode {
     /// The cluster has no quorum.
     NoQuorum,
     /// A member of the cluster is down.
     NodeDown,
-    /// The cluster had no leader, or gets no metrics from a group.
+    /// The cluster had no leader, or gets no metrics from a group, so loss and silence go unseen.
     MonitoringGap,
-    /// Hosts keep being refused.
+    /// Hosts or pods, such as clones, keep being refused when they connect or enroll.
     AgentsRefused,
-    /// Objects were changed by hand, although a source owns them.
+    /// Groups or configurations were changed by hand, although a source owns them.
     Drift,
     /// A gate has blocked a revision.
     RevisionBlocked,
@@ -115,7 +116,7 @@ pub enum AlertCode {
     RolloutPaused,
     /// Agents lose data.
     DataLoss,
-    /// A steady source has stopped, or a group has no agent left.
+    /// A steady signal or receiver has stopped, or a group has no agent left.
     Silence,
     /// Agents have vanished without a goodbye.
     AgentsLost,
@@ -123,7 +124,7 @@ pub enum AlertCode {
     AgentsStale,
     /// Agents keep a withdrawn revision, because they have nothing to go back to.
     Stranded,
-    /// Agents keep a temporary part that has ended.
+    /// Agents still run a temporary part after its end.
     ExpiredPartRunning,
     /// Agents have failed to apply their configuration.
     ConfigFailed,

@@ -6,7 +6,7 @@ use ampora_api_types::groups::{Group, LIST_GROUPS};
 use ampora_api_types::incidents::{Incident, IncidentKind};
 use ampora_api_types::probes::{HealthReport, HealthStatus, READY, Subsystems};
 use ampora_api_types::problem::Code;
-use ampora_api_types::summary::{Concern, ConcernCode, SHOW_SUMMARY};
+use ampora_api_types::summary::{SHOW_SUMMARY, Warning};
 use ampora_text::counted;
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ const UNREACHABLE_LISTED_MAX: usize = 7;
 /// Maximum number of groups listed.
 const GROUPS_LISTED_MAX: u32 = 30;
 
-/// The answers of `/health/ready` and `/cluster`, the problems in `/summary`, and the first groups.
+/// The answers of `/health/ready` and `/cluster`, the incidents and warnings in `/summary`, and the first groups.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Status {
     url: String,
@@ -33,12 +33,9 @@ struct Status {
     cluster: Option<Cluster>,
     /// Why `cluster` is missing, such as for lack of a valid token.
     cluster_error: Option<String>,
-    /// One sentence for each place where data is lost.
-    data_loss: Vec<String>,
-    /// One sentence for each other problem.
-    concerns: Vec<String>,
-    /// The open incidents. Their sentences are also in one of the two fields above.
+    /// The open incidents.
     incidents: Vec<Incident>,
+    warnings: Vec<Warning>,
     groups: Vec<Group>,
     has_more_groups: bool,
 }
@@ -77,14 +74,12 @@ async fn fetch_status(context: &CommandContext) -> Result<(Reply<Status>, bool),
         }
         Err(error) => return Err(error),
     };
-    let concerns = if may_read { fetch_concerns(context).await } else { Vec::new() };
-    let incidents = concerns.iter().filter_map(|concern| concern.incident.clone()).collect();
+    // A failure of these calls is not an error, because the status is needed most when calls fail.
+    let summary = if may_read { client.call(SHOW_SUMMARY.call()).await.ok() } else { None };
+    let (incidents, warnings) = summary.map(|reply| (reply.body.incidents, reply.body.warnings)).unwrap_or_default();
     let list = if may_read { client.list(LIST_GROUPS.call(), Some(GROUPS_LISTED_MAX)).await.ok() } else { None };
     let (groups, has_more_groups) =
         list.map(|list| (list.body.items, list.body.r#continue.is_some())).unwrap_or_default();
-    let (data_loss, concerns): (Vec<_>, _) =
-        concerns.into_iter().partition(|concern| concern.code == ConcernCode::DataLoss);
-    let [data_loss, concerns] = [data_loss, concerns].map(|all| all.into_iter().map(text_of).collect());
     let (ready, ready_json) = health.map(|reply| (reply.body, reply.json)).unzip();
     let (cluster, cluster_json) = cluster.map(|reply| (reply.body, reply.json)).unzip();
     let mut status = Reply::from(Status {
@@ -92,9 +87,8 @@ async fn fetch_status(context: &CommandContext) -> Result<(Reply<Status>, bool),
         ready,
         cluster,
         cluster_error,
-        data_loss,
-        concerns,
         incidents,
+        warnings,
         groups,
         has_more_groups,
     });
@@ -104,22 +98,13 @@ async fn fetch_status(context: &CommandContext) -> Result<(Reply<Status>, bool),
     Ok((status, is_ready))
 }
 
-fn text_of(concern: Concern) -> String {
-    concern.incident.map_or(concern.text, |incident| incident.text)
-}
-
-/// Returns the problems of the fleet. A failure is not an error, because the status is needed most when calls fail.
-async fn fetch_concerns(context: &CommandContext) -> Vec<Concern> {
-    context.client.call(SHOW_SUMMARY.call()).await.map(|reply| reply.body.attention).unwrap_or_default()
-}
-
 fn status_text(status: &Status, options: &RenderOptions) -> String {
     let more = if status.has_more_groups { "there are more: `ampora groups list` shows all groups\n" } else { "" };
     let lines = [problem_lines(status), node_lines(status)].concat();
     card(&lines) + &groups::overview(&status.groups, options) + more
 }
 
-/// Returns one line for each incident, and then for everything else that needs an operator.
+/// Returns one line for each incident, and then for each warning.
 fn problem_lines(status: &Status) -> Vec<(&'static str, String)> {
     let incidents = || status.incidents.iter();
     let mut lines: Vec<_> = incidents().map(|incident| ("incident", cell(&incident.text))).collect();
@@ -128,15 +113,10 @@ fn problem_lines(status: &Status) -> Vec<(&'static str, String)> {
         && incidents().all(|incident| incident.kind != IncidentKind::NodeDown)
     {
         for node in cluster.nodes.iter().filter(|node| !node.live).take(UNREACHABLE_LISTED_MAX) {
-            lines.push(("attention", format!("node {} ({}) does not answer", node.id, cell(&node.name))));
+            lines.push(("warning", format!("node {} ({}) does not answer", node.id, cell(&node.name))));
         }
     }
-    let others = status
-        .data_loss
-        .iter()
-        .chain(&status.concerns)
-        .filter(|text| incidents().all(|incident| incident.text != **text));
-    lines.extend(others.map(|text| ("attention", cell(text))));
+    lines.extend(status.warnings.iter().map(|warning| ("warning", cell(&warning.text))));
     lines
 }
 
@@ -225,15 +205,17 @@ mod tests {
     #[test]
     fn each_incident_is_shown_once_and_before_the_groups() {
         let incident = |kind: &str, text: &str| {
-            let incident = serde_json::json!({"id": "1", "kind": kind, "severity": "error", "groups": [], "text": text,
-                "title": "", "detail": "", "figure": "", "baseline": "", "agents": 2, "signals": [], "since": ""});
+            let incident = serde_json::json!({"id": "1", "kind": kind, "code": kind, "severity": "error", "groups": [],
+                "text": text, "title": "", "detail": "", "figure": "", "baseline": "", "agents": 2, "signals": [],
+                "since": ""});
             serde_json::from_value(incident).unwrap()
         };
+        let warning = serde_json::json!({"code": "backup_overdue", "severity": "warning",
+            "text": "A backup is overdue.", "groups": [], "since": ""});
         let status = Status {
             cluster: Some(cluster_of(&[true, false])),
             incidents: vec![incident("data_loss", "prod loses logs."), incident("node_down", "Node 2 is down.")],
-            data_loss: vec!["prod loses logs.".to_owned()],
-            concerns: vec!["Node 2 is down.".to_owned(), "A backup is overdue.".to_owned()],
+            warnings: vec![serde_json::from_value(warning).unwrap()],
             groups: vec![groups::tests::rolling_out()],
             has_more_groups: true,
             ..Status::default()

@@ -46,13 +46,13 @@ async fn rollout_history(app: &TestApp, number: u128) -> Value {
     of_agent
 }
 
-/// Returns the agents that the filter of a concern lists, or `None` if the summary has no such concern.
-async fn concerned(app: &TestApp, code: &str) -> Option<Vec<u128>> {
+/// Returns the agents that the filter of an incident lists, or `None` if the summary has no such incident.
+async fn agents_of_incident(app: &TestApp, code: &str) -> Option<Vec<u128>> {
     app.record_incidents();
     let summary = app.get("/summary").await.ok(200);
-    let concern = summary["attention"].as_array().unwrap().iter().find(|concern| concern["code"] == code)?;
-    let agents = app.filter_agents(concern["filter"].as_str().unwrap()).await;
-    assert_eq!(concern["agents"], agents.len(), "{concern}");
+    let incident = summary["incidents"].as_array().unwrap().iter().find(|incident| incident["code"] == code)?;
+    let agents = app.filter_agents(incident["filter"].as_str().unwrap()).await;
+    assert_eq!(incident["agents"], agents.len(), "{incident}");
     Some(agents)
 }
 
@@ -75,7 +75,7 @@ async fn a_failure_stays_visible_after_the_agent_has_returned() {
     assert_eq!([&config["error"], &row["error"]], ["refused: password=[REDACTED]"; 2]);
     let hint = config["hint"].as_str().unwrap();
     assert!(hint.contains("has returned to edge@1") && hint.contains("agents push"), "{hint}");
-    assert_eq!(concerned(&app, "config_failed").await, Some(vec![1]));
+    assert_eq!(agents_of_incident(&app, "config_failed").await, Some(vec![1]));
 
     app.plan_rollouts();
     let group = app.get("/groups/prod").await.ok(200);
@@ -97,10 +97,10 @@ async fn a_quarantine_leads_to_the_agents_that_failed() {
         app.report_config(uid(number), &old, ConfigStatus::Applied, "");
     }
     app.plan_rollouts();
-    assert_eq!(concerned(&app, "quarantined").await, Some(vec![1, 2, 3]));
+    assert_eq!(agents_of_incident(&app, "revision_blocked").await, Some(vec![1, 2, 3]));
     assert_eq!(rollout_history(&app, 4).await, json!(["quarantined", 1, 2]));
     assert_eq!(app.write(Method::POST, "/groups/prod/revert").send().await.ok(200)["failed"], 0);
-    assert_eq!(concerned(&app, "quarantined").await, None);
+    assert_eq!(agents_of_incident(&app, "revision_blocked").await, None);
     assert_eq!(rollout_history(&app, 4).await, json!(["current", 1, null]));
 }
 
@@ -120,9 +120,9 @@ async fn an_agent_that_has_left_the_group_follows_its_rollback() {
 #[tokio::test]
 async fn agents_without_a_rollback_target_are_stranded_until_they_get_another_version() {
     let (app, _, rollout) = running_fleet().await;
-    assert_eq!(concerned(&app, "stranded").await, None);
+    assert_eq!(agents_of_incident(&app, "stranded").await, None);
     steer(&app, &rollout, "rollback").await;
-    assert_eq!(concerned(&app, "stranded").await, Some(vec![1, 2, 3, 4]));
+    assert_eq!(agents_of_incident(&app, "stranded").await, Some(vec![1, 2, 3, 4]));
     app.advance_fleet_time(5_000);
     app.plan_rollouts();
     let ended = app.get(&format!("/rollouts/{rollout}")).await.ok(200);
@@ -132,7 +132,7 @@ async fn agents_without_a_rollback_target_are_stranded_until_they_get_another_ve
     assert_eq!([&event["action"], &event["severity"]], ["rollout.failed", "error"]);
     assert_eq!(event["by"], Value::Null);
     assign(&app, "a: 2\n").await;
-    assert_eq!(concerned(&app, "stranded").await, None);
+    assert_eq!(agents_of_incident(&app, "stranded").await, None);
 }
 
 #[tokio::test]
@@ -155,10 +155,10 @@ async fn an_agent_that_was_moved_in_waits_for_a_rollout_and_is_held_without_one(
     app.report_config(app.add_agent(5, &[("env", "lab")]), "ab", ConfigStatus::Applied, "");
     let group = app.set_group("prod", json!({"selector": "env", "pace": "slow-start"})).await;
     assert_eq!(rollout_history(&app, 5).await, json!(["waiting", null, 1]));
-    assert_eq!(concerned(&app, "held").await, None);
+    assert_eq!(agents_of_incident(&app, "held").await, None);
     steer(&app, group["rollout"].as_str().unwrap(), "cancel").await;
     assert_eq!(rollout_history(&app, 5).await, json!(["held", null, 1]));
-    assert_eq!(concerned(&app, "held").await, Some(vec![5]));
+    assert_eq!(agents_of_incident(&app, "held").await, Some(vec![5]));
 }
 
 #[tokio::test]
@@ -201,5 +201,5 @@ async fn an_agent_stays_stranded_during_a_rollout_that_cannot_reach_it() {
     app.set_group("prod", json!({"configuration": {"name": "edge"}, "pace": "slow-start"})).await;
     assert_eq!(rollout_history(&app, 1).await[0], "waiting");
     assert_eq!(rollout_history(&app, 2).await[0], "cannot_render");
-    assert_eq!(concerned(&app, "stranded").await, Some(vec![2, 3, 4]));
+    assert_eq!(agents_of_incident(&app, "stranded").await, Some(vec![2, 3, 4]));
 }

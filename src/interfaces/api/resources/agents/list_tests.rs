@@ -260,7 +260,7 @@ async fn keys_with_unique_values_are_suggested_only_when_typed() {
 async fn summary_groups_similar_errors_with_a_filter_for_their_agents() {
     let app = app_with_agents().await;
     app.record_incidents();
-    let stale = app.get("/summary").await.ok(200)["attention"][2].take();
+    let stale = app.get("/summary").await.ok(200)["incidents"][2].take();
     assert_eq!((&stale["code"], &stale["agents"]), (&json!("agents_stale"), &json!(1)));
     // These agents take the place of the stale one.
     for number in 7..10 {
@@ -274,10 +274,10 @@ async fn summary_groups_similar_errors_with_a_filter_for_their_agents() {
     assert_eq!(summary["agents"], agents);
     assert_eq!(summary["config"]["unmanaged"], 5);
     let mut found = Vec::new();
-    for concern in summary["attention"].as_array().unwrap() {
-        let agents = app.filter_agents(concern["filter"].as_str().unwrap()).await;
-        assert_eq!(concern["agents"], agents.len());
-        found.push(json!([concern["code"], agents, concern["groups"]]));
+    for incident in summary["incidents"].as_array().unwrap() {
+        let agents = app.filter_agents(incident["filter"].as_str().unwrap()).await;
+        assert_eq!(incident["agents"], agents.len());
+        found.push(json!([incident["code"], agents, incident["groups"]]));
     }
     // The newest comes first, and bad health takes longer to open an incident than a failure does.
     let expected =

@@ -160,7 +160,7 @@ async fn a_change_waits_for_a_second_person_and_is_then_made_as_shown() {
     assert_eq!(request["edits"][0]["details"], json!(["configuration: edge@2 -> edge@3"]));
     assert_eq!(request["effect"], dry_run["effect"]);
     let summary = site.app.get("/summary").await.ok(200);
-    assert_eq!((&summary["change_requests"], &summary["attention"][0]["change_request"]), (&json!(1), &request["id"]));
+    assert_eq!((&summary["change_requests"], &summary["warnings"][0]["change_request"]), (&json!(1), &request["id"]));
 
     // The request has pinned the version that was the newest.
     site.app.upload_version("edge", &sending_to("other.example")).await;
@@ -172,7 +172,8 @@ async fn a_change_waits_for_a_second_person_and_is_then_made_as_shown() {
     let approval = ["jonas change_request.approve", "jonas group.put", "jonas change.comment"];
     let actions = [&["mara change_request.open", "operator version.create"][..], &approval].concat();
     assert_eq!(site.audit(5).await, actions);
-    assert_eq!(site.app.get("/summary").await.ok(200)["attention"], json!([]));
+    let summary = site.app.get("/summary").await.ok(200);
+    assert_eq!([&summary["incidents"], &summary["warnings"]], [&json!([]); 2]);
     site.answer("jonas", "approve", &request).await.problem(409, "change_request_closed");
 }
 

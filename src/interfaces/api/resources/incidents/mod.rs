@@ -5,8 +5,9 @@ mod tests;
 
 use std::sync::Arc;
 
-use ampora_api_types::incidents::{self as rest, IncidentKind, IncidentList, IncidentQuery, LIST_INCIDENTS};
-use ampora_api_types::summary::ConcernSeverity;
+use ampora_api_types::incidents::{
+    self as rest, IncidentCode, IncidentKind, IncidentList, IncidentQuery, IncidentSeverity, LIST_INCIDENTS,
+};
 use ampora_base::observability::names;
 use ampora_fleet::records::{Alert, AlertCode, Incident};
 use ampora_fleet::state::Fleet;
@@ -69,12 +70,14 @@ impl IncidentView {
         rest::Incident {
             id: self.id.map_or_else(|| format!("{kind}-{}", alert.since.as_ms()), |id| id.to_string()),
             kind: IncidentKind::from(kind),
-            severity: if alert.is_error { ConcernSeverity::Error } else { ConcernSeverity::Warning },
+            code: code_of(alert.code),
+            severity: if alert.is_error { IncidentSeverity::Error } else { IncidentSeverity::Warning },
             group: alert.only_group().cloned(),
             groups: alert.groups.clone(),
             text: format!("{}. {}", alert.title, alert.detail).trim_end().to_owned(),
             title: Arc::clone(&alert.title),
             detail: Arc::clone(&alert.detail),
+            message: alert.message.clone(),
             figure: Arc::clone(&alert.figure),
             baseline: Arc::clone(&alert.baseline),
             agents: alert.agents,
@@ -83,7 +86,33 @@ impl IncidentView {
             signals: alert.signals.iter().copied().map(signal_name).collect(),
             since: rfc3339(alert.since),
             until: self.until.map(rfc3339),
+            region: None,
         }
+    }
+}
+
+fn code_of(code: AlertCode) -> IncidentCode {
+    match code {
+        AlertCode::NoQuorum => IncidentCode::NoQuorum,
+        AlertCode::NodeDown => IncidentCode::NodeDown,
+        AlertCode::MonitoringGap => IncidentCode::MonitoringGap,
+        AlertCode::AgentsRefused => IncidentCode::AgentsRefused,
+        AlertCode::Drift => IncidentCode::Drift,
+        AlertCode::RevisionBlocked => IncidentCode::RevisionBlocked,
+        AlertCode::TeamsLeftOut => IncidentCode::TeamsLeftOut,
+        AlertCode::RolloutPaused => IncidentCode::RolloutPaused,
+        AlertCode::DataLoss => IncidentCode::DataLoss,
+        AlertCode::Silence => IncidentCode::Silence,
+        AlertCode::AgentsLost => IncidentCode::AgentsLost,
+        AlertCode::AgentsStale => IncidentCode::AgentsStale,
+        AlertCode::Stranded => IncidentCode::Stranded,
+        AlertCode::ExpiredPartRunning => IncidentCode::ExpiredPartRunning,
+        AlertCode::ConfigFailed => IncidentCode::ConfigFailed,
+        AlertCode::Unhealthy => IncidentCode::Unhealthy,
+        AlertCode::Diverged => IncidentCode::Diverged,
+        AlertCode::RemoteConfigUnsupported => IncidentCode::RemoteConfigUnsupported,
+        AlertCode::Held => IncidentCode::Held,
+        AlertCode::CannotRender => IncidentCode::CannotRender,
     }
 }
 

@@ -55,7 +55,9 @@ async fn agents_with_one_error_are_one_incident_that_names_their_label() {
     node.run(600);
     let text = "3 agents of prod are unhealthy. All have rack=a. The error is: cannot bind port 4317.";
     assert_eq!((node.texts().await, node.steps), (vec![json!(text)], 1));
-    assert_eq!(node.app.get("/summary").await.ok(200)["attention"][0]["incident"]["text"], text);
+    let listed = node.app.get("/incidents").await.ok(200);
+    assert_eq!(node.app.get("/summary").await.ok(200)["incidents"], listed["items"]);
+    assert_eq!(listed["items"][0]["code"], "unhealthy");
     let filter = node.column("/incidents", "filter").await.remove(0);
     assert_eq!(node.app.filter_agents(filter.as_str().unwrap()).await, [1, 2, 3]);
 

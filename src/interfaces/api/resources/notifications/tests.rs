@@ -77,11 +77,10 @@ async fn no_answer_and_no_row_has_a_credential() {
 }
 
 #[tokio::test]
-async fn a_lasting_failure_needs_attention() {
+async fn a_lasting_failure_is_a_warning() {
     let app = TestApp::new();
     put(&app, json!({"url": URL})).await.ok(201);
-    let is_listed =
-        async || app.get("/summary").await.ok(200)["attention"].to_string().contains("notification_failing");
+    let is_listed = async || app.get("/summary").await.ok(200)["warnings"].to_string().contains("notification_failing");
     let revision = app.memory.view().fleet.notification("chat").unwrap().revision;
     let attempt = |error: Option<&str>| NoteAttempt {
         notification: "chat".into(),

@@ -1,15 +1,17 @@
 //! `GET /summary`: an overview of the fleet. The handler reads precomputed counts from the agent index, and never scans
 //! the agents.
 
-mod attention;
 mod secrets;
+mod warnings;
 
 use std::sync::Arc;
 
 use ampora_api_types::agents::{Condition, ConfigCondition, ConfigState};
+use ampora_api_types::incidents::Incident;
 use ampora_api_types::paging::NoQuery;
-use ampora_api_types::summary::{AgentTotals, ClusterSummary, FleetSummary, RolloutTotals, SHOW_SUMMARY};
+use ampora_api_types::summary::{AgentTotals, ClusterSummary, FleetSummary, RolloutTotals, SHOW_SUMMARY, Warning};
 use ampora_fleet::records::RolloutState;
+use ampora_fleet::state::Fleet;
 use ampora_index::index::AgentIndex;
 use ampora_index::trend::Trend;
 use axum::Json;
@@ -21,7 +23,10 @@ use crate::http::extract::QueryParams;
 use crate::http::problem::Problem;
 use crate::http::route::{AcrossRegions, Route, VIEWER};
 use crate::resources::backup_age::BackupAge;
-use crate::resources::cluster;
+use crate::resources::{cluster, incidents};
+
+/// The maximum number of incidents in the summary of one cluster.
+const INCIDENTS_MAX: usize = 40;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -69,11 +74,20 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
             live: nodes.iter().filter(|id| !is_down(id)).count(),
             leader: leader.map(|node| Arc::clone(&node.name)),
         },
-        attention: attention::concerns(api, fleet, status, backup_overdue),
+        incidents: open_incidents(api, fleet, status),
+        warnings: warnings::list(api, fleet, backup_overdue),
         trend: Vec::new(),
         applied_index: index.applied_index,
         incomplete: None,
     }
+}
+
+/// Lists the open incidents, errors first.
+fn open_incidents(api: &Api, fleet: &Fleet, status: &RaftStatus) -> Vec<Incident> {
+    let mut open = incidents::open(api, fleet, status, INCIDENTS_MAX);
+    // An incident may have become an error, or ceased to be one, since it was recorded.
+    open.sort_by_key(|incident| !incident.alert.is_error);
+    open.iter().map(incidents::IncidentView::body).collect()
 }
 
 /// Returns `true` if the summaries differ in anything other than timestamps, the trend and the log index.
@@ -81,9 +95,19 @@ pub(crate) fn differ(one: &FleetSummary, other: &FleetSummary) -> bool {
     let [own_totals, other_totals] = [one, other].map(|summary| {
         (&summary.agents, &summary.config, &summary.rollouts, summary.change_requests, &summary.cluster)
     });
-    let [own_concerns, other_concerns] =
-        [one, other].map(|summary| summary.attention.iter().map(attention::compared_fields));
-    own_totals != other_totals || own_concerns.ne(other_concerns)
+    let [own_incidents, other_incidents] =
+        [one, other].map(|summary| summary.incidents.iter().map(compared_fields_of_incident));
+    let [own_warnings, other_warnings] =
+        [one, other].map(|summary| summary.warnings.iter().map(compared_fields_of_warning));
+    own_totals != other_totals || own_incidents.ne(other_incidents) || own_warnings.ne(other_warnings)
+}
+
+fn compared_fields_of_incident(incident: &Incident) -> impl PartialEq {
+    (&incident.title, &incident.message, incident.agents, &incident.groups, &incident.figure)
+}
+
+fn compared_fields_of_warning(warning: &Warning) -> impl PartialEq {
+    (&warning.text, &warning.message, &warning.groups)
 }
 
 /// `GET /summary`.

@@ -1,43 +1,44 @@
-//! The problems of secrets and their key that a summary lists.
+//! The warnings about secrets and their key that a summary lists.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_api_types::summary::{Concern, ConcernCode, ConcernSeverity};
+use ampora_api_types::incidents::IncidentSeverity;
+use ampora_api_types::summary::{Warning, WarningCode};
 use ampora_changes::secrets::outdated_secrets;
 use ampora_fleet::records::ReleaseRef;
 use ampora_fleet::state::Fleet;
 use ampora_secrets::Vault;
 
-use super::attention::warning;
+use super::warnings::warning;
 
-/// The maximum number of secrets or groups that a problem names.
+/// The maximum number of secrets or groups that a warning names.
 const NAMED_MAX: usize = 10;
 
-/// Lists the problems. There are none without secrets and notifications.
-pub(super) fn concerns(fleet: &Fleet, vault: &Vault) -> Vec<Concern> {
+/// Lists the warnings. There are none without secrets and notifications.
+pub(super) fn warnings(fleet: &Fleet, vault: &Vault) -> Vec<Warning> {
     let keyring = fleet.keyring();
-    let error = |code, text| Concern { severity: ConcernSeverity::Error, ..warning(code, text, keyring.since) };
+    let error = |code, text| Warning { severity: IncidentSeverity::Error, ..warning(code, text, keyring.since) };
     if fleet.secrets(None).next().is_none() && fleet.notifications(None).next().is_none() {
         return Vec::new();
     } else if vault.missing_key(fleet).is_some() {
         let urls = fleet.notifications(None).next().map(|_| "the URLs of notifications".to_owned());
         let unreadable = names(urls.into_iter().chain(fleet.secrets(None).map(|secret| secret.display_name())));
         let text = format!("This node lacks the secrets key, and cannot read {unreadable}");
-        return vec![error(ConcernCode::SecretsKeyMissing, text)];
+        return vec![error(WarningCode::SecretsKeyMissing, text)];
     }
     let lost = names(fleet.secrets(None).filter(|secret| fleet.is_lost(secret)).map(|secret| secret.display_name()));
     let lost =
-        (!lost.is_empty()).then(|| error(ConcernCode::SecretsLost, format!("These secrets must be set again: {lost}")));
+        (!lost.is_empty()).then(|| error(WarningCode::SecretsLost, format!("These secrets must be set again: {lost}")));
     let unexported = (vault.is_managed() && !keyring.is_exported && fleet.scope().is_none()).then(|| {
         let text = "The secrets key has not been exported, and no backup contains it".to_owned();
-        warning(ConcernCode::SecretsKeyNotExported, text, keyring.since)
+        warning(WarningCode::SecretsKeyNotExported, text, keyring.since)
     });
     lost.into_iter().chain(of_revoked_values(fleet)).chain(of_outdated_values(fleet)).chain(unexported).collect()
 }
 
-/// Returns a concern if groups or stopped teams keep a revoked value. It is an error unless rollouts replace them all.
-fn of_revoked_values(fleet: &Fleet) -> Option<Concern> {
+/// Returns a warning if groups or stopped teams keep a revoked value. It is severe unless rollouts replace them all.
+fn of_revoked_values(fleet: &Fleet) -> Option<Warning> {
     let revoked = |release: Option<&ReleaseRef>| -> Vec<_> {
         let values = release.into_iter().flat_map(ReleaseRef::secret_values).filter_map(|id| fleet.secret_value(id));
         values.filter(|value| value.is_revoked).map(|value| (&*value.secret, value.team.as_ref())).collect()
@@ -56,19 +57,19 @@ fn of_revoked_values(fleet: &Fleet) -> Option<Concern> {
     let stored = secrets.iter().filter_map(|(name, team)| fleet.secret(*team, name));
     let since = stored.map(|secret| secret.changed_at).min()?;
     let (severity, remedy) = if is_stuck {
-        (ConcernSeverity::Error, "their group has a revision that works with another value")
+        (IncidentSeverity::Error, "their group has a revision that works with another value")
     } else {
-        (ConcernSeverity::Warning, "a rollout reaches them")
+        (IncidentSeverity::Warning, "a rollout reaches them")
     };
     let secrets = names(secrets.into_iter().map(|(name, _)| name.to_owned()));
     let text = format!("Agents keep a revoked value of {secrets}");
     let message = Some(format!("New agents get nothing until {remedy}.").into());
     let groups = groups.into_iter().take(NAMED_MAX).map(Arc::clone).collect();
-    Some(Concern { severity, message, groups, ..warning(ConcernCode::SecretsRevoked, text, since) })
+    Some(Warning { severity, message, groups, ..warning(WarningCode::SecretsRevoked, text, since) })
 }
 
-/// Returns a concern if a rollback or a revert has left groups with an earlier value, which its issuer may soon end.
-fn of_outdated_values(fleet: &Fleet) -> Option<Concern> {
+/// Returns a warning if a rollback or a revert has left groups with an earlier value, which its issuer may soon end.
+fn of_outdated_values(fleet: &Fleet) -> Option<Warning> {
     let uses = fleet.groups(None).flat_map(|group| outdated_secrets(fleet, group).map(|secret| (&group.name, secret)));
     let (groups, secrets): (BTreeSet<_>, Vec<_>) = uses.unzip();
     let since = secrets.iter().map(|secret| secret.changed_at).min()?;
@@ -76,7 +77,7 @@ fn of_outdated_values(fleet: &Fleet) -> Option<Concern> {
     let text = format!("Agents have returned to an earlier value of {}", names(secrets.into_iter()));
     let message = Some("Their next version brings the current value again. If that is wrong, store another.".into());
     let groups = groups.into_iter().take(NAMED_MAX).map(Arc::clone).collect();
-    Some(Concern { message, groups, ..warning(ConcernCode::SecretsOutdated, text, since) })
+    Some(Warning { message, groups, ..warning(WarningCode::SecretsOutdated, text, since) })
 }
 
 fn names(mut all: impl Iterator<Item = String>) -> String {

@@ -203,9 +203,9 @@ async fn the_summary_names_the_teams_of_secrets_that_cannot_be_read() {
     let TwoTeams { app, .. } = TwoTeams::new().await;
     let keyring = app.memory.view().fleet.keyring().clone();
     app.apply(PutKeyring { replaces: keyring.key, key: KeyId([9; 16]), data_keys: keyring.data_keys.clone() }.into());
-    let attention = read(&app, "admin", "/summary").await["attention"].to_string();
+    let warnings = read(&app, "admin", "/summary").await["warnings"].to_string();
     for team in [OURS, THEIRS] {
-        assert!(attention.contains(&format!("level (team {team})")), "{attention}");
+        assert!(warnings.contains(&format!("level (team {team})")), "{warnings}");
     }
 }
 

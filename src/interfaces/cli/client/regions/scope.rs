@@ -1,6 +1,7 @@
 //! Implements `--region`, which directs a command to another cluster (a region) or to all of them, and formats
 //! responses that combine several clusters.
 
+use ampora_api_types::incidents::IncidentSeverity;
 use ampora_api_types::regions::MissingRegion;
 use ampora_api_types::summary::{AgentTotals, FleetSummary};
 use serde::Deserialize;
@@ -21,15 +22,38 @@ pub(in crate::client) const SUMMARY: Renderers<FleetSummary> = Renderers {
         );
         let rollouts = format!("{} running, {} paused", summary.rollouts.running, summary.rollouts.paused);
         let mut lines = vec![("agents", agents), ("rollouts", rollouts)];
-        for concern in &summary.attention {
-            let (title, text) =
-                concern.incident.as_ref().map_or(("attention", &concern.text), |incident| ("incident", &incident.text));
-            lines.push((title, format!("{}: {}", optional(concern.region.as_ref()), cell(text))));
-        }
+        lines.extend(problem_lines(summary));
         card(&lines) + &missing_regions_lines(summary.incomplete.as_deref().unwrap_or_default())
     },
     names: |summary| vec![optional(summary.cluster.name.as_ref())],
 };
+
+/// An incident or a warning of a region.
+struct ProblemLine<'a> {
+    severity: &'a IncidentSeverity,
+    affects_agents: bool,
+    title: &'static str,
+    text: String,
+}
+
+/// Returns one line for each incident and warning. Errors come first, and within a severity those without agents.
+fn problem_lines(summary: &FleetSummary) -> Vec<(&'static str, String)> {
+    let incidents = summary.incidents.iter().map(|incident| ProblemLine {
+        severity: &incident.severity,
+        affects_agents: incident.agents > 0,
+        title: "incident",
+        text: format!("{}: {}", optional(incident.region.as_ref()), cell(&incident.text)),
+    });
+    let warnings = summary.warnings.iter().map(|warning| ProblemLine {
+        severity: &warning.severity,
+        affects_agents: false,
+        title: "warning",
+        text: format!("{}: {}", optional(warning.region.as_ref()), cell(&warning.text)),
+    });
+    let mut lines: Vec<_> = incidents.chain(warnings).collect();
+    lines.sort_by_key(|line| (line.severity, line.affects_agents));
+    lines.into_iter().map(|line| (line.title, line.text)).collect()
+}
 
 impl CommandContext {
     /// Directs all further calls to a region. The node rejects calls that do not support regions.

@@ -158,8 +158,8 @@ async fn an_agent_without_a_label_keeps_what_it_runs_until_it_gets_one() {
     let warnings = app.get("/groups/prod").await.ok(200)["warnings"].to_string();
     assert!(warnings.contains("revision 2 cannot be rendered for 1 member"), "{warnings}");
     app.record_incidents();
-    let concern = app.get("/summary").await.ok(200)["attention"][0].clone();
-    assert_eq!((&concern["code"], &concern["agents"]), (&json!("cannot_render"), &json!(1)), "{concern}");
+    let incident = app.get("/summary").await.ok(200)["incidents"][0].clone();
+    assert_eq!((&incident["code"], &incident["agents"]), (&json!("cannot_render"), &json!(1)), "{incident}");
     assert_ne!(config(&app, first).await["desired_hash"], config(&app, second).await["desired_hash"]);
     app.answer_offers(&[first, second], ConfigStatus::Applied, "");
     app.plan_rollouts();

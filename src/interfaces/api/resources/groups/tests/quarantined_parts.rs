@@ -36,8 +36,8 @@ async fn a_new_version_of_a_part_skips_a_group_whose_configuration_is_quarantine
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!([&group["quarantined"]["parts"], &group["running"][0]["parts"]], [&json!(["export@1"]); 2]);
     app.record_incidents();
-    let attention = app.get("/summary").await.ok(200)["attention"].to_string();
-    assert!(attention.contains("prod could not roll out revision 3"), "{attention}");
+    let incidents = app.get("/summary").await.ok(200)["incidents"].to_string();
+    assert!(incidents.contains("prod could not roll out revision 3"), "{incidents}");
 
     let moved = roll_out_new_version(&app, "export", "exporters: {nop: }\n").await;
     assert_eq!([&moved["groups"], &moved["effect"]["starts"]], [&json!([]); 2]);

@@ -175,19 +175,19 @@ async fn an_agent_that_cannot_be_rid_of_an_expired_part_is_shown() {
     assert!(!app.memory.view().fleet.agent(agents[2]).unwrap().temporary_parts().is_empty());
     app.answer_offers(&[late], ConfigStatus::Applied, "");
     set_labels(&app, late, json!({})).await;
-    let concern = async || {
+    let incident = async || {
         app.record_incidents();
-        let attention = app.get("/summary").await.ok(200)["attention"].clone();
-        attention.as_array().unwrap().iter().find(|it| it["code"] == "expired_part_running").cloned()
+        let incidents = app.get("/summary").await.ok(200)["incidents"].clone();
+        incidents.as_array().unwrap().iter().find(|incident| incident["code"] == "expired_part_running").cloned()
     };
-    assert_eq!(concern().await, None);
+    assert_eq!(incident().await, None);
 
     app.advance_wall_time(LIFETIME_MS);
     plan_all_batches();
-    assert_eq!(app.filter_agents(concern().await.unwrap()["filter"].as_str().unwrap()).await, [4]);
+    assert_eq!(app.filter_agents(incident().await.unwrap()["filter"].as_str().unwrap()).await, [4]);
     let hint = config(&app, late).await["hint"].to_string();
     assert!(hint.contains("a temporary part has ended") && hint.contains("change its labels"), "{hint}");
     set_labels(&app, late, json!({"zone": "c"})).await;
-    assert_eq!(concern().await, None);
+    assert_eq!(incident().await, None);
     assert_eq!(desired(&app, late).await["sources"], json!(["edge@2"]));
 }

@@ -16,12 +16,12 @@ async fn start_canary(app: &TestApp, text: &str) -> String {
     group["rollout"].as_str().unwrap().to_owned()
 }
 
-/// Returns the severity of the concern about revoked values in `prod`.
-async fn revoked_concern(app: &TestApp) -> Option<String> {
+/// Returns the severity of the warning about revoked values in `prod`.
+async fn revoked_warning(app: &TestApp) -> Option<String> {
     let summary = app.get("/summary").await.ok(200);
-    let concern = summary["attention"].as_array().unwrap().iter().find(|it| it["code"] == "secrets_revoked")?;
-    assert_eq!(concern["groups"], json!(["prod"]));
-    concern["severity"].as_str().map(str::to_owned)
+    let warning = summary["warnings"].as_array().unwrap().iter().find(|it| it["code"] == "secrets_revoked")?;
+    assert_eq!(warning["groups"], json!(["prod"]));
+    warning["severity"].as_str().map(str::to_owned)
 }
 
 fn leak() -> Value {
@@ -59,18 +59,18 @@ async fn revoking_a_value_that_an_open_rollout_drops_needs_that_rollout_and_a_ro
     for query in ["", "?now=leak"] {
         put(&app, query, leak()).await.problem(409, "rollout_open");
     }
-    assert_eq!(revoked_concern(&app).await, None);
+    assert_eq!(revoked_warning(&app).await, None);
     let named = put(&app, &format!("?now=leak&replaces={id}"), leak()).await.ok(200);
     assert_eq!(named["effect"]["changed"], 1);
-    assert_eq!(revoked_concern(&app).await.unwrap(), "warning");
+    assert_eq!(revoked_warning(&app).await.unwrap(), "warning");
 
     stop_after_revocation(&app).await;
-    assert_eq!(revoked_concern(&app).await.unwrap(), "error");
+    assert_eq!(revoked_warning(&app).await.unwrap(), "error");
     put(&app, "?now=leak", json!({"value": "second value"})).await.ok(200);
     app.open_to_all("prod", 1);
     assert_eq!(desired_values(&app, agent), [2]);
     app.take_step("prod", Step::Settle);
-    assert_eq!(revoked_concern(&app).await, None);
+    assert_eq!(revoked_warning(&app).await, None);
 }
 
 #[tokio::test]
@@ -118,13 +118,13 @@ async fn another_cluster_can_use_only_the_secrets_that_the_group_has() {
 }
 
 #[tokio::test]
-async fn a_value_that_was_rolled_back_needs_attention_and_no_revert_brings_it_back() {
+async fn a_value_that_was_rolled_back_is_a_warning_and_no_revert_brings_it_back() {
     let (app, _) = app().await;
-    let is_concern = async || app.get("/summary").await.ok(200)["attention"].to_string().contains("secrets_outdated");
+    let has_warning = async || app.get("/summary").await.ok(200)["warnings"].to_string().contains("secrets_outdated");
     put(&app, "?now=routine", json!({"value": "second value"})).await.ok(200);
-    assert!(!is_concern().await);
+    assert!(!has_warning().await);
     super::roll_back(&app).await;
-    assert!(is_concern().await);
+    assert!(has_warning().await);
 
     app.upload_version("prod", &format!("# new\n{EXPORTER}")).await;
     let next = app.write(Method::PUT, "/groups/prod?dry_run=true").json(&json!({"configuration": {"name": "prod"}}));
@@ -133,7 +133,7 @@ async fn a_value_that_was_rolled_back_needs_attention_and_no_revert_brings_it_ba
     assert!(app.memory.view().fleet.open_rollout("prod").unwrap().renewed_secrets().is_empty());
 
     let mended = put(&app, "", json!({"value": "third value"})).await.ok(200);
-    assert!(!mended["effect"]["notes"].to_string().contains("rolled back") && !is_concern().await);
+    assert!(!mended["effect"]["notes"].to_string().contains("rolled back") && !has_warning().await);
 }
 
 #[tokio::test]

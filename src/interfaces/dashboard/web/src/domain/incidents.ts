@@ -1,8 +1,6 @@
-/** Separates the incidents in a summary from the other things that wait for a person. */
-import type { Concern, Incident, Signal } from '~/api/types'
+/** Classifies the incidents and the warnings of a summary. */
+import type { Incident, Signal, Warning } from '~/api/types'
 import type { Tone } from './tones'
-
-export type OpenIncident = Incident & { region?: string }
 
 export const severityTone = ({ severity }: Pick<Incident, 'severity'>): Tone => (severity === 'error' ? 'bad' : 'warn')
 
@@ -14,9 +12,5 @@ export const concernsGroup = ({ group, groups }: Incident, name: string) => grou
 export const silences = ({ kind, signals }: Incident, signal: Signal) =>
   ['silence', 'monitoring_gap'].includes(kind) && (!signals.length || signals.includes(signal))
 
-/** Whether a concern belongs on the page Admin. */
-export const isChore = ({ code, incident }: Concern) => !incident && /^(secrets_|backup_|notification_)/.test(code)
-
-/** Returns the open incidents, worst first. */
-export const incidentsOf = (attention: Concern[] = []): OpenIncident[] =>
-  attention.flatMap(({ incident, region }) => (incident ? [{ ...incident, region }] : []))
+/** Whether a warning belongs on the page Admin. */
+export const isForAdmin = ({ code }: Pick<Warning, 'code'>) => /^(secrets_|backup_|notification_)/.test(code)

@@ -10,7 +10,7 @@ import { rate } from '~/domain/figures'
 import { hasTraffic, isStale } from '~/domain/flow'
 import { capitalize, count, versionName } from '~/domain/format'
 import { blockOf, teamText } from '~/domain/group'
-import { concernsGroup, incidentsOf, isAboutData, severityTone, silences } from '~/domain/incidents'
+import { concernsGroup, isAboutData, severityTone, silences } from '~/domain/incidents'
 import { rolloutView } from '~/domain/rollout'
 import { useOpenRollouts } from '~/flow/GateNote'
 import { ClusterLink } from '~/regions/ClusterLink'
@@ -34,8 +34,7 @@ const COLUMNS: Signal[] = ['logs', 'traces', 'metrics']
 
 /** Groups with their revisions and open rollouts. An incident is only a mark here. */
 export function GroupsTable({ groups, totals }: Props) {
-  const attention = useQuery(summaryQuery).data?.attention ?? []
-  const incidents = incidentsOf(attention)
+  const { incidents = [], warnings = [] } = useQuery(summaryQuery).data ?? {}
   const rollouts = useOpenRollouts()
   // The counts of several clusters cannot be told apart.
   const away = useQuery({ ...groupCountsQuery(usePresent('state=disconnected')), enabled: !IS_ALL }).data
@@ -50,7 +49,7 @@ export function GroupsTable({ groups, totals }: Props) {
           const { name, region } = group
           const open = incidents.filter((one) => one.region === region && concernsGroup(one, name))
           const [incident] = open
-          const request = attention.find((one) => one.change_request && one.groups.includes(name))?.change_request
+          const request = warnings.find((one) => one.change_request && one.groups.includes(name))?.change_request
           const own = flow?.groups.find((one) => one.name === name && one.region === region)
           return (
             <tr key={`${region} ${name}`}>

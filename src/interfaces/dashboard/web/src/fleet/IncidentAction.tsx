@@ -4,7 +4,6 @@ import { lazy, Suspense } from 'react'
 import { SCOPE } from '~/api/scope'
 import type { Incident } from '~/api/types'
 import { isHeld } from '~/domain/data-gate'
-import type { OpenIncident } from '~/domain/incidents'
 import { useOpenRollouts } from '~/flow/GateNote'
 import { ClusterLink } from '~/regions/ClusterLink'
 import { useCanOpenGroup, useTeam } from '~/session/team'
@@ -30,7 +29,7 @@ function targetOf({ kind, group, groups, rollout, filter, signals }: Incident, i
 }
 
 /** The one action of an incident. */
-export function IncidentAction({ incident }: { incident: OpenIncident }) {
+export function IncidentAction({ incident }: { incident: Incident }) {
   const { region, group } = incident
   const team = useTeam()
   const canOpenGroup = useCanOpenGroup()

@@ -1,6 +1,5 @@
 import { useQuery } from '@tanstack/react-query'
 import { summaryQuery } from '~/api/summary'
-import { incidentsOf } from '~/domain/incidents'
 
 /** Returns the open incidents, worst first. */
-export const useIncidents = () => incidentsOf(useQuery(summaryQuery).data?.attention)
+export const useIncidents = () => useQuery(summaryQuery).data?.incidents ?? []

@@ -3,8 +3,8 @@ import { Link, useParams } from '@tanstack/react-router'
 import type { ReactNode } from 'react'
 import { clusterQuery } from '~/api/cluster'
 import { summaryQuery } from '~/api/summary'
-import type { Concern } from '~/api/types'
-import { isChore, severityTone } from '~/domain/incidents'
+import type { Warning } from '~/api/types'
+import { isForAdmin, severityTone } from '~/domain/incidents'
 import { useIsAtLeast } from '~/session/permission'
 import { useTeam } from '~/session/team'
 import { Coded } from '~/ui/Coded'
@@ -55,7 +55,7 @@ export function AdminPage() {
   const subjects = useSubjects()
   const sections = subject
     ? Object.hasOwn(subjects, subject) && subjects[subject]!.sections
-    : [Chores, ThisBrowser, About]
+    : [Warnings, ThisBrowser, About]
   return (
     <Page title="Admin">
       <nav className={tabs.tabs} aria-label="Subjects">
@@ -80,9 +80,9 @@ export function AdminPage() {
 }
 
 /** The work that waits for an administrator, but is no incident. */
-function Chores() {
-  const chores = useQuery(summaryQuery).data?.attention.filter(isChore) ?? []
-  const actionFor = ({ code }: Concern) =>
+function Warnings() {
+  const warnings = useQuery(summaryQuery).data?.warnings.filter(isForAdmin) ?? []
+  const actionFor = ({ code }: Warning) =>
     code.startsWith('secrets_') ? (
       <LinkButton to="/configurations" search={{ tab: 'secrets' }}>
         Show secrets
@@ -94,17 +94,17 @@ function Chores() {
         </LinkButton>
       )
     )
-  if (!chores.length) return null
+  if (!warnings.length) return null
   return (
     <div>
-      {chores.map((chore) => (
+      {warnings.map((warning) => (
         <Note
-          key={chore.text}
-          tone={severityTone(chore)}
-          title={<Coded text={chore.text} />}
-          actions={actionFor(chore)}
+          key={warning.text}
+          tone={severityTone(warning)}
+          title={<Coded text={warning.text} />}
+          actions={actionFor(warning)}
         >
-          <Coded text={chore.message ?? ''} />
+          <Coded text={warning.message ?? ''} />
         </Note>
       ))}
     </div>

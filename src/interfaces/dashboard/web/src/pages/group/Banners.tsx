@@ -4,13 +4,13 @@ import { changeRequestsQuery } from '~/api/change-requests'
 import { policiesQuery } from '~/api/policies'
 import { rolloutQuery, startRollout } from '~/api/rollouts'
 import { SCOPE } from '~/api/scope'
-import type { Group, Rollout } from '~/api/types'
+import type { Group, Incident, Rollout } from '~/api/types'
 import { BlockedNote } from '~/changes/BlockedNote'
 import { ChangeDialog } from '~/changes/ChangeDialog'
 import { Violations } from '~/changes/Violations'
 import { capitalize, leading, plural, revisionName, sentence } from '~/domain/format'
 import { blockOf, runningVersion } from '~/domain/group'
-import { concernsGroup, severityTone, type OpenIncident } from '~/domain/incidents'
+import { concernsGroup, severityTone } from '~/domain/incidents'
 import { isOpen, losingOf, progressText, rolloutView, sharesOf, stagePosition, strandedText } from '~/domain/rollout'
 import type { Tone } from '~/domain/tones'
 import { IncidentAction } from '~/fleet/IncidentAction'
@@ -53,7 +53,7 @@ export function Banners({ group }: { group: Group }) {
   )
 }
 
-const IncidentNote = ({ incident }: { incident: OpenIncident }) => (
+const IncidentNote = ({ incident }: { incident: Incident }) => (
   <Note
     tone={severityTone(incident)}
     title={<Coded text={incident.title} />}

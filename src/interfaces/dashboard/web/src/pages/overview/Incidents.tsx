@@ -6,7 +6,7 @@ import { IS_ALL, SCOPE } from '~/api/scope'
 import type { Incident, Summary } from '~/api/types'
 import { timesOf, valuesOf } from '~/charts/series'
 import { count, plural } from '~/domain/format'
-import { incidentsOf, isAboutData, severityTone, type OpenIncident } from '~/domain/incidents'
+import { isAboutData, severityTone } from '~/domain/incidents'
 import { areaPath, linePath, type Point } from '~/domain/paths'
 import { is, printFilter } from '~/filter/terms'
 import { IncidentAction } from '~/fleet/IncidentAction'
@@ -23,7 +23,7 @@ const SHOWN = 5
 /** Each open incident once, with a sentence, a figure and an action. */
 export function Incidents({ summary }: { summary: Summary }) {
   const [isExpanded, setExpanded] = useState(false)
-  const incidents = incidentsOf(summary.attention)
+  const { incidents } = summary
   const isPartial = Boolean(summary.incomplete?.length)
   const rest = isExpanded ? 0 : incidents.length - SHOWN
   return (
@@ -59,7 +59,7 @@ export function Incidents({ summary }: { summary: Summary }) {
   )
 }
 
-function Row({ incident }: { incident: OpenIncident }) {
+function Row({ incident }: { incident: Incident }) {
   const { region, group, title, detail, figure, baseline, since, rollout } = incident
   const canOpenGroup = useCanOpenGroup()
   const tone = severityTone(incident)
