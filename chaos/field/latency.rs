@@ -1,4 +1,4 @@
-//! Reads from the nodes' histograms how long a dispatch (an operator's instruction to agents) takes from being accepted
+//! Reads from the nodes' histograms how long a dispatch (such as a restart of agents) takes from being accepted
 //! to being written to the agent's socket.
 
 use crate::operator::Operator;

@@ -145,7 +145,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: ampora, severity: warning}
             exp_annotations:
-              summary: Instructions keep targeting agents that are offline.
+              summary: Dispatches keep targeting agents that are offline.
               action: ampora timeline --kind agent; ampora agents list --state disconnected
 
   - name: AmporaReportsDelayed

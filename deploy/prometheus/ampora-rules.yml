@@ -166,7 +166,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Instructions keep targeting agents that are offline.
+          summary: Dispatches keep targeting agents that are offline.
           action: ampora timeline --kind agent; ampora agents list --state disconnected
 
       - alert: AmporaReportsDelayed

@@ -211,7 +211,7 @@ impl Server {
         self.delete(&path).expect_status(204);
     }
 
-    /// Sends an instruction to an agent. Returns the status and the dispatch.
+    /// Sends a dispatch to an agent. Returns the status and the body of the response.
     pub(crate) fn dispatch(&self, action: &str, uid: Uuid) -> Response {
         let body = json!({"action": {action: {}}, "target": {"agent": uid.to_string()}});
         self.post("/dispatches", &body)

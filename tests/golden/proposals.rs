@@ -97,11 +97,15 @@ pub(crate) fn errors() -> [DeliveryError; 7] {
     ]
 }
 
-pub(crate) fn actions() -> [Action; 3] {
+pub(crate) fn actions() -> [DispatchAction; 3] {
     [
-        Action::Restart,
-        Action::PushConfig,
-        Action::CustomMessage { capability: "io.example".into(), message_type: "hello".into(), data: vec![0, 255, 7] },
+        DispatchAction::Restart,
+        DispatchAction::PushConfig,
+        DispatchAction::CustomMessage {
+            capability: "io.example".into(),
+            message_type: "hello".into(),
+            data: vec![0, 255, 7],
+        },
     ]
 }
 
@@ -185,7 +189,7 @@ fn dispatches() -> Vec<Proposal> {
     };
     let mut samples: Vec<_> =
         actions().into_iter().map(|action| create_dispatch(action, Target::Agent(uid(1)))).collect();
-    samples.push(create_dispatch(Action::Restart, Target::Selector(selector())));
+    samples.push(create_dispatch(DispatchAction::Restart, Target::Selector(selector())));
     for cursor in [None, Some(uid(7))] {
         samples.push(Proposal::ExpandDispatch(ExpandDispatch { dispatch: DispatchId(3), cursor }));
     }

@@ -1,4 +1,4 @@
-//! Tests that a dispatch (an instruction to an agent, such as a restart) arrives exactly once, even if the leader
+//! Tests that a dispatch (such as a restart of an agent) arrives exactly once, even if the leader
 //! crashes right after accepting it.
 
 use ampora_test_kit::{Agent, TIMEOUT};

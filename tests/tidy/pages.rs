@@ -6,7 +6,7 @@ const INDEX: &str = "docs/README.md";
 
 /// Words that the glossary has replaced. Names of fields and the like may still have them, between backticks.
 const GONE: &str = "release, releases, way back, pace, standing plan, batch, batches, revert, reverted, quarantine, \
-                    quarantined, quarantines, lift, settled, dispatch, dispatches";
+                    quarantined, quarantines, lift, settled";
 
 fn is_page(path: &str) -> bool {
     path.starts_with("docs/") && path.ends_with(".md") && !path.starts_with("docs/adr/")

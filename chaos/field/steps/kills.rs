@@ -11,7 +11,7 @@ use crate::report::note;
 use crate::testbed::{Testbed, WAIT_LIMIT};
 use crate::wait::{seconds, until};
 
-/// Number of the killed node's agents that are sent a restart instruction after they reconnect.
+/// Number of the killed node's agents that are sent a restart after they reconnect.
 const RESTARTED_AGENTS: usize = 20;
 
 /// Number of times that the leader is killed.

@@ -1,6 +1,6 @@
 //! Simulated operators.
 //!
-//! They send requests to random nodes to create and assign configurations, to instruct agents, and to update registers
+//! They send requests to random nodes to create and assign configurations, to send dispatches, and to update registers
 //! by compare-and-set. A *register* is a group whose priority serves as a stored value. A request that receives no
 //! response is retried with the same idempotency key.
 
@@ -15,7 +15,7 @@ use ampora_fleet::proposal::{
     Assign, Change, CreateDispatch, CreateVersion, Edit, ExpectedRevision, Idempotency, Origin, Proposal, ProposerKind,
     PutGroup, StageBody, StageEdits,
 };
-use ampora_fleet::records::{Action, FileMeta, Pace, Synopsis, Target};
+use ampora_fleet::records::{DispatchAction, FileMeta, Pace, Synopsis, Target};
 use ampora_fleet::selector::Selector;
 use ampora_ids::{ConfigHash, InstanceUid};
 use ampora_proto::config::{File, Files, encode_files, hash};
@@ -43,7 +43,7 @@ const REGISTERS: u64 = 2;
 pub(super) enum Role {
     /// Creates versions and assigns them.
     Configurations,
-    /// Instructs agents.
+    /// Creates dispatches.
     Dispatches,
     /// Reads and changes registers.
     Registers,
@@ -75,7 +75,7 @@ pub(super) async fn run(clients: Clients, number: u64, role: Role, rng: Rng) {
         round += 1;
         match role {
             Role::Configurations => operator.roll_out_new_version(round).await,
-            Role::Dispatches => operator.instruct(round).await,
+            Role::Dispatches => operator.create_dispatch(round).await,
             Role::Registers => operator.compare_and_set().await,
             Role::LinkedGroups => operator.change_linked_groups(round).await,
             Role::Objects => operator.change_objects(round).await,
@@ -217,11 +217,11 @@ impl Operator {
         None
     }
 
-    async fn instruct(&mut self, round: u64) {
+    async fn create_dispatch(&mut self, round: u64) {
         let action = match self.rng.below(3) {
-            0 => Action::Restart,
-            1 => Action::PushConfig,
-            _ => Action::CustomMessage {
+            0 => DispatchAction::Restart,
+            1 => DispatchAction::PushConfig,
+            _ => DispatchAction::CustomMessage {
                 capability: CAPABILITY.into(),
                 message_type: "say".into(),
                 data: format!("message {round}").into_bytes(),

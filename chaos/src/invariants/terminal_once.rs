@@ -1,4 +1,4 @@
-//! The invariant `terminal_once`: a delivery (an operator's instruction for one agent) reaches exactly one final state,
+//! The invariant `terminal_once`: a delivery (one agent's share of a dispatch) reaches exactly one final state,
 //! and an agent receives a restart or message at most once.
 //!
 //! In the log, no delivery leaves a final state or returns to the queue. Each custom message has unique content, so
@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ampora_fleet::records::{Action, DeliveryState};
+use ampora_fleet::records::{DeliveryState, DispatchAction};
 use ampora_fleet::rows::Row;
 use ampora_ids::InstanceUid;
 
@@ -55,13 +55,13 @@ impl Check {
         if after.state == DeliveryState::Sent && before != Some(&DeliveryState::Sent) {
             let dispatch = changed.fleet_before.dispatch(after.dispatch);
             match dispatch.map(|dispatch| &dispatch.action) {
-                Some(Action::Restart) => {
+                Some(DispatchAction::Restart) => {
                     *self.restarts_marked.entry(after.agent).or_default() += 1;
                 }
-                Some(Action::CustomMessage { data, .. }) => {
+                Some(DispatchAction::CustomMessage { data, .. }) => {
                     self.messages_marked.insert((after.agent, data.clone()));
                 }
-                Some(Action::PushConfig) | None => {}
+                Some(DispatchAction::PushConfig) | None => {}
             }
         }
     }

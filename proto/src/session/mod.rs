@@ -13,7 +13,7 @@
 //! Methods such as `set_owned`, `set_desired`, `restart` and `push_config` send nothing. After each of them, call
 //! [`Session::next_unsolicited`] until it returns `None`.
 
-mod instructions;
+mod deliveries;
 mod offers;
 mod outgoing;
 mod packages;
@@ -31,10 +31,9 @@ use bytes::Bytes;
 pub use offers::{OFFER_RETRY_FIRST_MS, OFFER_RETRY_MAX_MS, OFFER_RETRY_POLL_MS, RECOVERED_AFTER_MS, SharedHash};
 use offers::{OfferState, Recipient};
 pub use outgoing::{MessageOutcome, Outgoing, SessionEvent, full_state_request};
-use queue::InstructionQueue;
+use queue::DeliveryQueue;
 pub use queue::{
-    InstructionError, InstructionId, OUTSTANDING_MAX, PUSH_CONFIRM_MS, RESTART_CONFIRM_MS, TURN_WAIT_MS,
-    still_unhealthy,
+    DeliveryId, DeliveryRefusal, OUTSTANDING_MAX, PUSH_CONFIRM_MS, RESTART_CONFIRM_MS, TURN_WAIT_MS, still_unhealthy,
 };
 pub use report::Report;
 pub use sequence::{FULL_STATE_FIRST_MS, FULL_STATE_MAX_MS};
@@ -113,8 +112,8 @@ pub struct Session {
     telemetry: TelemetryState,
     /// Most agents take no packages.
     packages: Option<Box<packages::PackageOffers>>,
-    /// Instructions that are queued or await their result. Most agents never have any.
-    instructions: Option<Box<InstructionQueue>>,
+    /// Deliveries that are queued or await their result. Most agents never have any.
+    deliveries: Option<Box<DeliveryQueue>>,
 }
 
 impl Session {
@@ -138,7 +137,7 @@ impl Session {
             offers: OfferState::new(stored),
             telemetry: TelemetryState::new(stored.sent_telemetry),
             packages: None,
-            instructions: None,
+            deliveries: None,
         }
     }
 
@@ -177,8 +176,8 @@ impl Session {
         if reconnected || step == SequenceStep::Restart {
             self.offers.agent_reconnected();
             self.doubt_packages();
-            if let Some(instructions) = &mut self.instructions {
-                instructions.confirm_written_restarts();
+            if let Some(deliveries) = &mut self.deliveries {
+                deliveries.confirm_written_restarts();
             }
         }
 
@@ -221,7 +220,7 @@ impl Session {
         if let Some((id, custom)) = self.next_custom_message() {
             let mut message = outgoing::ack(uid);
             message.custom_message = Some(custom);
-            return Some(Outgoing { message, offer: None, telemetry: None, instruction_ids: vec![id] });
+            return Some(Outgoing { message, offer: None, telemetry: None, delivery_ids: vec![id] });
         }
         if std::mem::take(&mut self.full_state_due) && self.sequence.needs_full_state() {
             return Some(outgoing::full_state_request(uid));
@@ -231,9 +230,9 @@ impl Session {
         }
         let offer = self.take_offer(now);
         let telemetry = self.take_telemetry(offer.is_some());
-        let instruction_ids = offer.map(|hash| self.attach_pushes(hash, now)).unwrap_or_default();
+        let delivery_ids = offer.map(|hash| self.attach_pushes(hash, now)).unwrap_or_default();
         let message = wire::ServerToAgent { packages_available: self.take_packages(), ..outgoing::ack(uid) };
-        Some(Outgoing { message, offer, telemetry, instruction_ids }).filter(Outgoing::has_offers)
+        Some(Outgoing { message, offer, telemetry, delivery_ids }).filter(Outgoing::has_offers)
     }
 
     /// Queues a request for the full state, to be sent by [`Self::next_unsolicited`]. Returns `false` if the request
@@ -257,8 +256,8 @@ impl Session {
     /// Notes that an offer was omitted because it exceeds the outbound limit. This hash is not offered again.
     pub fn offer_discarded(&mut self, hash: [u8; 32]) {
         self.offers.discard(hash);
-        if let Some(instructions) = &mut self.instructions {
-            instructions.offer_discarded(hash);
+        if let Some(deliveries) = &mut self.deliveries {
+            deliveries.offer_discarded(hash);
         }
     }
 
@@ -268,12 +267,12 @@ impl Session {
     }
 
     /// Notes that a message was written completely. `offer` and `ids` are those of its [`Outgoing`].
-    pub fn record_written(&mut self, offer: Option<[u8; 32]>, ids: &[InstructionId], now: BootTime) {
+    pub fn record_written(&mut self, offer: Option<[u8; 32]>, ids: &[DeliveryId], now: BootTime) {
         if let Some(hash) = offer {
             self.offers.record_written(hash, now);
         }
-        if let Some(instructions) = &mut self.instructions {
-            instructions.record_written(ids, now);
+        if let Some(deliveries) = &mut self.deliveries {
+            deliveries.record_written(ids, now);
         }
     }
 
@@ -285,36 +284,36 @@ impl Session {
         self.is_attached = false;
         self.offers.connection_lost();
         self.telemetry.messages_lost();
-        if let Some(instructions) = &mut self.instructions {
-            instructions.connection_lost();
+        if let Some(deliveries) = &mut self.deliveries {
+            deliveries.connection_lost();
         }
         self.drop_unassigned_pushes();
     }
 
     /// When to call [`Self::handle_timeout`] and then [`Self::next_unsolicited`]. A time in the past means immediately.
     pub fn poll_timeout(&self) -> Option<BootTime> {
-        let instructions = self.instructions.as_ref();
-        let has_push = instructions.is_some_and(|queue| queue.has_pushes());
-        let instruction_due_at = instructions.and_then(|queue| queue.next_deadline());
+        let deliveries = self.deliveries.as_ref();
+        let has_push = deliveries.is_some_and(|queue| queue.has_pushes());
+        let delivery_due_at = deliveries.and_then(|queue| queue.next_deadline());
         let order_due_at = if !self.can_initiate() {
             None
-        } else if instructions.is_some_and(|queue| queue.has_restarts()) {
+        } else if deliveries.is_some_and(|queue| queue.has_restarts()) {
             Some(self.offers.applying_until(self.recipient()).unwrap_or(BootTime::ZERO))
         } else {
-            let earliest = instructions.and_then(|queue| queue.restarting_until()).unwrap_or(BootTime::ZERO);
+            let earliest = deliveries.and_then(|queue| queue.restarting_until()).unwrap_or(BootTime::ZERO);
             self.offers.due_at(self.recipient(), has_push).map(|at| at.max(earliest))
         };
-        instruction_due_at.into_iter().chain(self.startup.due_at().or(order_due_at)).min()
+        delivery_due_at.into_iter().chain(self.startup.due_at().or(order_due_at)).min()
     }
 
-    /// Ends instructions whose deadline has passed.
+    /// Ends deliveries whose deadline has passed.
     pub fn handle_timeout(&mut self, now: BootTime) -> Vec<SessionEvent> {
         self.startup.handle_timeout(now);
         let mut events = Vec::new();
-        if let Some(instructions) = &mut self.instructions {
+        if let Some(deliveries) = &mut self.deliveries {
             let reports_status = self.capabilities & agent::REPORTS_REMOTE_CONFIG != 0;
             let is_in_use = |hash| !reports_status || self.offers.is_in_use(hash);
-            instructions.expire(now, is_in_use, self.health_error.as_deref());
+            deliveries.expire(now, is_in_use, self.health_error.as_deref());
         }
         self.drain_events(&mut events);
         events
@@ -340,12 +339,12 @@ impl Session {
         if self.is_attached { self.connection } else { None }
     }
 
-    /// Returns `true` if no instruction is queued or awaits its result.
+    /// Returns `true` if no delivery is queued or awaits its result.
     pub fn is_idle(&self) -> bool {
-        self.instructions.is_none()
+        self.deliveries.is_none()
     }
 
-    /// Returns `true` if the session can be dropped: it has no connection and no open instruction.
+    /// Returns `true` if the session can be dropped: it has no connection and no open delivery.
     pub fn can_drop(&self) -> bool {
         !self.is_attached && self.is_idle()
     }
@@ -360,8 +359,8 @@ impl Session {
             self.full_state_due = false;
             self.offers.connection_lost();
             self.telemetry.messages_lost();
-            if let Some(instructions) = &mut self.instructions {
-                instructions.connection_replaced();
+            if let Some(deliveries) = &mut self.deliveries {
+                deliveries.connection_replaced();
             }
             self.drop_unassigned_pushes();
         }
@@ -370,8 +369,8 @@ impl Session {
 
     fn change_capabilities(&mut self, capabilities: u64) {
         self.capabilities = capabilities;
-        if let Some(instructions) = &mut self.instructions {
-            instructions.drop_unsupported(capabilities);
+        if let Some(deliveries) = &mut self.deliveries {
+            deliveries.drop_unsupported(capabilities);
         }
     }
 
@@ -384,9 +383,9 @@ impl Session {
         events: &mut Vec<SessionEvent>,
     ) -> Outgoing {
         let now = context.now;
-        let may_instruct = self.is_owned && self.is_attached && self.startup.is_over(now);
-        let reply_may_instruct = may_instruct && self.transport == Transport::Http && context.new_uid.is_none();
-        if reply_may_instruct && let Some(command) = self.next_restart(&uid, now) {
+        let may_deliver = self.is_owned && self.is_attached && self.startup.is_over(now);
+        let reply_may_deliver = may_deliver && self.transport == Transport::Http && context.new_uid.is_none();
+        if reply_may_deliver && let Some(command) = self.next_restart(&uid, now) {
             self.reply_had_offer = false;
             return command;
         }
@@ -405,12 +404,12 @@ impl Session {
         message.agent_identification = context
             .new_uid
             .map(|new_uid| wire::AgentIdentification { new_instance_uid: Bytes::copy_from_slice(new_uid.as_bytes()) });
-        let mut instruction_ids = Vec::new();
-        if reply_may_instruct && let Some((id, custom)) = self.next_custom_message() {
+        let mut delivery_ids = Vec::new();
+        if reply_may_deliver && let Some((id, custom)) = self.next_custom_message() {
             message.custom_message = Some(custom);
-            instruction_ids.push(id);
+            delivery_ids.push(id);
         }
-        let may_offer = may_instruct && !self.awaits_restart(now);
+        let may_offer = may_deliver && !self.awaits_restart(now);
         let offer = if !may_offer {
             None
         } else if repeated && self.reply_had_offer {
@@ -420,11 +419,11 @@ impl Session {
         };
         self.reply_had_offer = offer.is_some();
         if let Some(hash) = offer {
-            instruction_ids.extend(self.attach_pushes(hash, now));
+            delivery_ids.extend(self.attach_pushes(hash, now));
         }
         let telemetry = if may_offer { self.take_telemetry(offer.is_some()) } else { None };
         message.packages_available = if may_offer { self.take_packages() } else { None };
-        Outgoing { message, offer, telemetry, instruction_ids }
+        Outgoing { message, offer, telemetry, delivery_ids }
     }
 
     /// Returns `true` if messages other than replies can be sent.
@@ -434,7 +433,7 @@ impl Session {
 
     /// Returns `true` while offers wait for a restart that is queued or under way.
     fn awaits_restart(&self, now: BootTime) -> bool {
-        let queue = self.instructions.as_ref();
+        let queue = self.deliveries.as_ref();
         queue.is_some_and(|queue| queue.has_restarts() || queue.restarting_until().is_some_and(|until| now < until))
     }
 
@@ -442,18 +441,18 @@ impl Session {
         if self.offers.applying_until(self.recipient()).is_some_and(|until| now < until) {
             return None;
         }
-        let id = self.instructions.as_mut()?.next_restart(now)?;
+        let id = self.deliveries.as_mut()?.next_restart(now)?;
         let mut message = outgoing::ack(uid.clone());
         message.command = Some(wire::ServerToAgentCommand { r#type: wire::CommandType::Restart.into() });
-        Some(Outgoing { message, offer: None, telemetry: None, instruction_ids: vec![id] })
+        Some(Outgoing { message, offer: None, telemetry: None, delivery_ids: vec![id] })
     }
 
-    fn next_custom_message(&mut self) -> Option<(InstructionId, wire::CustomMessage)> {
-        self.instructions.as_mut()?.next_message()
+    fn next_custom_message(&mut self) -> Option<(DeliveryId, wire::CustomMessage)> {
+        self.deliveries.as_mut()?.next_message()
     }
 
     fn take_offer(&mut self, now: BootTime) -> Option<[u8; 32]> {
-        let has_push = self.instructions.as_ref().is_some_and(|queue| queue.has_pushes());
+        let has_push = self.deliveries.as_ref().is_some_and(|queue| queue.has_pushes());
         self.offers.take_due(now, self.recipient(), has_push)
     }
 
@@ -461,19 +460,19 @@ impl Session {
         Recipient { capabilities: self.capabilities, transport: self.transport }
     }
 
-    fn attach_pushes(&mut self, hash: [u8; 32], now: BootTime) -> Vec<InstructionId> {
-        match &mut self.instructions {
-            Some(instructions) => instructions.attach_pushes(hash, now),
+    fn attach_pushes(&mut self, hash: [u8; 32], now: BootTime) -> Vec<DeliveryId> {
+        match &mut self.deliveries {
+            Some(deliveries) => deliveries.attach_pushes(hash, now),
             None => Vec::new(),
         }
     }
 
-    /// Moves the instruction queue's events to `events`, and frees the queue if it is empty.
+    /// Moves the delivery queue's events to `events`, and frees the queue if it is empty.
     fn drain_events(&mut self, events: &mut Vec<SessionEvent>) {
-        if let Some(instructions) = &mut self.instructions {
-            events.append(instructions.events_mut());
-            if instructions.is_empty() {
-                self.instructions = None;
+        if let Some(deliveries) = &mut self.deliveries {
+            events.append(deliveries.events_mut());
+            if deliveries.is_empty() {
+                self.deliveries = None;
             }
         }
     }

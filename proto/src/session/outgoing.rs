@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{InstructionId, Report, TelemetryChange};
+use super::{DeliveryId, Report, TelemetryChange};
 use crate::capabilities::server;
 use crate::wire;
 
@@ -21,9 +21,9 @@ pub struct Outgoing {
     /// The settings for own telemetry to add to the message. Pass them to
     /// [`super::Session::record_telemetry_written`] once the message is written.
     pub telemetry: Option<TelemetryChange>,
-    /// The instructions that this message carries or that its offer fulfils. Pass them to
+    /// The deliveries that this message carries or that its offer fulfils. Pass them to
     /// [`super::Session::record_written`] once the message is written.
-    pub instruction_ids: Vec<InstructionId>,
+    pub delivery_ids: Vec<DeliveryId>,
 }
 
 impl Outgoing {
@@ -56,25 +56,25 @@ pub enum SessionEvent {
     ComponentsRequested,
     /// After the restart command was written, the agent reconnected, began a new sequence, or became unhealthy and then
     /// healthy again (C-243).
-    RestartConfirmed(InstructionId),
+    RestartConfirmed(DeliveryId),
     /// No sign of a restart was seen in time.
-    RestartTimedOut(InstructionId),
+    RestartTimedOut(DeliveryId),
     /// The connection closed before the restart command was written completely, or another node acts for the agent.
-    RestartUnconfirmed(InstructionId),
+    RestartUnconfirmed(DeliveryId),
     /// The agent uses the pushed configuration.
-    PushSucceeded(InstructionId),
+    PushSucceeded(DeliveryId),
     /// The agent rejected the configuration, or it is too large to send. The text is an excerpt of the error.
-    PushFailed(InstructionId, String),
+    PushFailed(DeliveryId, String),
     /// The agent did not report a result in time.
-    PushUnconfirmed(InstructionId),
+    PushUnconfirmed(DeliveryId),
     /// The push was never sent, because no configuration is assigned any more.
-    PushUnassigned(InstructionId),
+    PushUnassigned(DeliveryId),
     /// A custom message was written completely.
-    MessageWritten(InstructionId),
+    MessageWritten(DeliveryId),
     /// The connection closed before a custom message was confirmed as written.
-    MessageLost(InstructionId),
-    /// The instruction was never sent, because the agent no longer has the capability.
-    Unsupported(InstructionId),
+    MessageLost(DeliveryId),
+    /// The delivery was never sent, because the agent no longer has the capability.
+    Unsupported(DeliveryId),
 }
 
 /// The smallest complete reply (C-083): the uid as the agent sent it, and the server's capabilities (C-074).
@@ -86,5 +86,5 @@ pub(super) fn ack(uid: Bytes) -> wire::ServerToAgent {
 pub fn full_state_request(uid: Bytes) -> Outgoing {
     let mut message = ack(uid);
     message.flags |= REPORT_FULL_STATE;
-    Outgoing { message, offer: None, telemetry: None, instruction_ids: Vec::new() }
+    Outgoing { message, offer: None, telemetry: None, delivery_ids: Vec::new() }
 }

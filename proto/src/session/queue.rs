@@ -1,4 +1,4 @@
-//! Queues and tracks operators' instructions for one agent.
+//! Queues and tracks one agent's deliveries: its shares of operators' restarts, pushes and custom messages.
 //!
 //! Restarts and custom messages are sent at most once. Pushes of the desired configuration are sent at least once.
 
@@ -12,7 +12,7 @@ use crate::capabilities::agent;
 use crate::excerpt::excerpt;
 use crate::wire;
 
-/// The maximum number of queued or unconfirmed instructions of each kind.
+/// The maximum number of queued or unconfirmed deliveries of each kind.
 pub const OUTSTANDING_MAX: usize = 16;
 /// After a restart command was written, its effect must be visible within this time.
 pub const RESTART_CONFIRM_MS: u64 = 120_000;
@@ -29,15 +29,15 @@ const TEXT_BYTES_MAX: usize = 8 * 1024;
 /// The error that operators see when an offer exceeds the outbound limit.
 const TOO_LARGE: &str = "the configuration exceeds the message limit";
 
-/// Identifies an instruction. The caller maps it to a delivery.
+/// Identifies a delivery within its session. The caller chooses the number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct InstructionId(pub u64);
+pub struct DeliveryId(pub u64);
 
-/// Why an instruction was rejected.
+/// Why a delivery was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum InstructionError {
-    /// Too many instructions of this kind are open.
-    #[error("the limit of {OUTSTANDING_MAX} open instructions of this kind is reached")]
+pub enum DeliveryRefusal {
+    /// Too many deliveries of this kind are open.
+    #[error("the limit of {OUTSTANDING_MAX} open deliveries of this kind is reached")]
     MailboxFull,
     /// The agent lacks the capability.
     #[error("the agent lacks the capability")]
@@ -49,7 +49,7 @@ pub enum InstructionError {
 
 #[derive(Debug)]
 struct SentRestart {
-    id: InstructionId,
+    id: DeliveryId,
     /// The time at which it was written, or taken from the queue if it is not written yet.
     since: BootTime,
     written: bool,
@@ -61,7 +61,7 @@ struct SentRestart {
 
 #[derive(Debug)]
 struct SentPush {
-    id: InstructionId,
+    id: DeliveryId,
     hash: [u8; 32],
     /// The time at which it was written, or taken from the queue if it is not written yet.
     since: BootTime,
@@ -77,25 +77,25 @@ pub fn still_unhealthy(last_error: &str, status: &str) -> String {
     truncate_bytes(&format!("still unhealthy: {text}"), TEXT_BYTES_MAX).to_owned()
 }
 
-/// The instructions of one agent. The size of each list is limited by [`OUTSTANDING_MAX`].
+/// The deliveries of one agent. The size of each list is limited by [`OUTSTANDING_MAX`].
 #[derive(Debug, Default)]
-pub(super) struct InstructionQueue {
-    restarts: VecDeque<InstructionId>,
+pub(super) struct DeliveryQueue {
+    restarts: VecDeque<DeliveryId>,
     /// Restarts that were sent and await confirmation.
     sent_restarts: Vec<SentRestart>,
-    pushes: Vec<InstructionId>,
+    pushes: Vec<DeliveryId>,
     /// Pushes that were sent and await a result.
     sent_pushes: Vec<SentPush>,
-    messages: VecDeque<(InstructionId, wire::CustomMessage)>,
+    messages: VecDeque<(DeliveryId, wire::CustomMessage)>,
     /// Messages that were returned for sending, but are not yet confirmed as written.
-    unwritten_messages: Vec<InstructionId>,
+    unwritten_messages: Vec<DeliveryId>,
     events: Vec<SessionEvent>,
 }
 
-impl InstructionQueue {
-    pub(super) fn queue_restart(&mut self, id: InstructionId) -> Result<(), InstructionError> {
+impl DeliveryQueue {
+    pub(super) fn queue_restart(&mut self, id: DeliveryId) -> Result<(), DeliveryRefusal> {
         if self.restarts.len() + self.sent_restarts.len() >= OUTSTANDING_MAX {
-            return Err(InstructionError::MailboxFull);
+            return Err(DeliveryRefusal::MailboxFull);
         }
         self.restarts.push_back(id);
         Ok(())
@@ -103,11 +103,11 @@ impl InstructionQueue {
 
     pub(super) fn queue_message(
         &mut self,
-        id: InstructionId,
+        id: DeliveryId,
         message: wire::CustomMessage,
-    ) -> Result<(), InstructionError> {
+    ) -> Result<(), DeliveryRefusal> {
         if !self.can_queue_message() {
-            return Err(InstructionError::MailboxFull);
+            return Err(DeliveryRefusal::MailboxFull);
         }
         self.messages.push_back((id, message));
         Ok(())
@@ -118,7 +118,7 @@ impl InstructionQueue {
     }
 
     /// Takes the next custom message. It is never sent again, whatever happens (C-251).
-    pub(super) fn next_message(&mut self) -> Option<(InstructionId, wire::CustomMessage)> {
+    pub(super) fn next_message(&mut self) -> Option<(DeliveryId, wire::CustomMessage)> {
         let (id, message) = self.messages.pop_front()?;
         self.unwritten_messages.push(id);
         Some((id, message))
@@ -137,10 +137,10 @@ impl InstructionQueue {
     }
 
     /// Queues a push. Unfetched events count towards the limit, so that the events of failed pushes cannot pile up.
-    pub(super) fn queue_push(&mut self, id: InstructionId) -> Result<(), InstructionError> {
+    pub(super) fn queue_push(&mut self, id: DeliveryId) -> Result<(), DeliveryRefusal> {
         let open_count = self.pushes.len() + self.sent_pushes.len() + self.events.len();
         if open_count >= OUTSTANDING_MAX {
-            return Err(InstructionError::MailboxFull);
+            return Err(DeliveryRefusal::MailboxFull);
         }
         self.pushes.push(id);
         Ok(())
@@ -152,13 +152,13 @@ impl InstructionQueue {
     }
 
     /// Fails a push whose offer is too large for a message.
-    pub(super) fn fail_oversized_push(&mut self, id: InstructionId) {
+    pub(super) fn fail_oversized_push(&mut self, id: DeliveryId) {
         self.events.push(SessionEvent::PushFailed(id, TOO_LARGE.to_owned()));
     }
 
-    pub(super) fn cancel(&mut self, id: InstructionId) -> bool {
+    pub(super) fn cancel(&mut self, id: DeliveryId) -> bool {
         let queued_len =
-            |instructions: &Self| instructions.restarts.len() + instructions.pushes.len() + instructions.messages.len();
+            |deliveries: &Self| deliveries.restarts.len() + deliveries.pushes.len() + deliveries.messages.len();
         let len_before = queued_len(self);
         self.restarts.retain(|queued| *queued != id);
         self.pushes.retain(|queued| *queued != id);
@@ -167,7 +167,7 @@ impl InstructionQueue {
     }
 
     /// Takes the next restart. It is never sent again, whatever happens (C-242).
-    pub(super) fn next_restart(&mut self, now: BootTime) -> Option<InstructionId> {
+    pub(super) fn next_restart(&mut self, now: BootTime) -> Option<DeliveryId> {
         let id = self.restarts.pop_front()?;
         self.sent_restarts.push(SentRestart {
             id,
@@ -193,13 +193,13 @@ impl InstructionQueue {
     }
 
     /// Assigns all waiting pushes to an offer of `hash` that is about to be sent.
-    pub(super) fn attach_pushes(&mut self, hash: [u8; 32], now: BootTime) -> Vec<InstructionId> {
+    pub(super) fn attach_pushes(&mut self, hash: [u8; 32], now: BootTime) -> Vec<DeliveryId> {
         let ids = std::mem::take(&mut self.pushes);
         self.sent_pushes.extend(ids.iter().map(|id| SentPush { id: *id, hash, since: now, written: false }));
         ids
     }
 
-    pub(super) fn record_written(&mut self, ids: &[InstructionId], now: BootTime) {
+    pub(super) fn record_written(&mut self, ids: &[DeliveryId], now: BootTime) {
         let events = &mut self.events;
         self.unwritten_messages.retain(|id| {
             let written = ids.contains(id);
@@ -226,7 +226,7 @@ impl InstructionQueue {
         self.connection_lost();
     }
 
-    /// Handles instructions that were being written when the connection closed. Pushes are queued again. Restarts and
+    /// Handles deliveries that were being written when the connection closed. Pushes are queued again. Restarts and
     /// custom messages are not, because they may have reached the agent.
     pub(super) fn connection_lost(&mut self) {
         let events = &mut self.events;
@@ -247,7 +247,7 @@ impl InstructionQueue {
         });
     }
 
-    /// Ends all waiting instructions and reports their results, because another node may act for the agent from now
+    /// Ends all waiting deliveries and reports their results, because another node may act for the agent from now
     /// on.
     pub(super) fn abandon_unsent(&mut self) {
         self.connection_lost();
@@ -304,7 +304,7 @@ impl InstructionQueue {
         });
     }
 
-    /// Drops instructions that the agent no longer supports (C-244).
+    /// Drops deliveries that the agent no longer supports (C-244).
     pub(super) fn drop_unsupported(&mut self, capabilities: u64) {
         if capabilities & agent::ACCEPTS_RESTART_COMMAND == 0 {
             self.events.extend(self.restarts.drain(..).map(SessionEvent::Unsupported));

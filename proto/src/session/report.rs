@@ -74,8 +74,8 @@ impl Session {
         if let Some(custom) = &message.custom_capabilities {
             self.custom_capabilities = box_if_not_empty(&custom.capabilities);
             self.has_more_custom_capabilities = false;
-            if let Some(instructions) = &mut self.instructions {
-                instructions.drop_unsupported_messages(&custom.capabilities);
+            if let Some(deliveries) = &mut self.deliveries {
+                deliveries.drop_unsupported_messages(&custom.capabilities);
             }
         }
         if let Some(statuses) = &message.package_statuses {
@@ -89,8 +89,8 @@ impl Session {
         if let Some(status) = &message.remote_config_status {
             let is_unhealthy = self.health_error.is_some();
             let failed_hash = self.offers.record_status(status, is_unhealthy);
-            if let (Some(hash), Some(instructions)) = (failed_hash, &mut self.instructions) {
-                instructions.config_failed(hash, &status.error_message);
+            if let (Some(hash), Some(deliveries)) = (failed_hash, &mut self.deliveries) {
+                deliveries.config_failed(hash, &status.error_message);
             }
         }
         if let Some(health) = &message.health {
@@ -99,8 +99,8 @@ impl Session {
             } else if was_unhealthy || message.remote_config_status.is_none() {
                 self.offers.record_healthy(now);
             }
-            if let Some(instructions) = &mut self.instructions {
-                instructions.record_health(health.healthy);
+            if let Some(deliveries) = &mut self.deliveries {
+                deliveries.record_health(health.healthy);
             }
         }
         extract(message)

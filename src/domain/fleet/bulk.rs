@@ -1,4 +1,4 @@
-//! Plans the next step of a bulk action, such as a restart of many agents. The plan is a pure function of the
+//! Plans the next step of a bulk dispatch, such as a restart of many agents. The plan is a pure function of the
 //! replicated state (the fleet) and the time.
 //!
 //! A restart begins with [`FIRST_BATCH`] agents. Each batch is twice as large as the one before, up to a quarter of
@@ -23,16 +23,16 @@ pub const FIRST_BATCH: u32 = 10;
 /// A restart is confirmed before the new process's health reaches the log, so an agent may briefly seem healthy.
 pub const SETTLE_MS: u64 = 2_000;
 
-/// How long an action for a fixed set of agents waits for disconnected ones before it skips them. Agents disconnect
+/// How long a dispatch for a fixed set of agents waits for disconnected ones before it skips them. Agents disconnect
 /// briefly when their node fails.
 pub const RECONNECT_MS: u64 = 30_000;
 
-/// How long an action for a fixed set of agents may remain incomplete before it is stopped.
+/// How long a dispatch for a fixed set of agents may remain incomplete before it is stopped.
 ///
 /// The agents of a large set are added by several entries.
 pub const INCOMPLETE_MS: u64 = 60_000;
 
-/// The next step of a bulk action.
+/// The next step of a bulk dispatch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BulkStep {
     /// The step is taken once [`plan`] has returned the same kind of step for this long.
@@ -41,7 +41,7 @@ pub struct BulkStep {
     pub moves: Vec<DispatchMove>,
 }
 
-/// Returns the next step at fleet time `now`; `None` while the action waits for agents.
+/// Returns the next step at fleet time `now`; `None` while the dispatch waits for agents.
 pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now: FleetTime) -> Option<BulkStep> {
     let bulk = dispatch.target.bulk()?;
     let has_selector = dispatch.target.selector().is_some();

@@ -140,7 +140,7 @@ codes! {
     IssuerUnavailable = "issuer_unavailable", BAD_GATEWAY, true, "the issuer cannot be reached";
     /// The other cluster rejected this node; `detail` gives the reason.
     JoinRefused = "join_refused", CONFLICT, false, "the cluster rejected this node";
-    /// The agent does not announce the capability that the action requires.
+    /// The agent does not announce the capability that the dispatch requires.
     LacksCapability = "lacks_capability", CONFLICT, false, "the agent lacks a required capability";
     /// Revoking this token would leave no admin token with which to create new tokens.
     LastAdminToken = "last_admin_token", CONFLICT, false, "the last admin token cannot be revoked";

@@ -1,4 +1,4 @@
-//! The `deliveries` task: advances dispatches (operators' instructions to agents) and their deliveries (one per agent).
+//! The `deliveries` task: advances dispatches and their deliveries (one per agent).
 //!
 //! It runs on the node that holds the `deliveries` lease. It creates the deliveries of dispatches that have a selector,
 //! expires overdue deliveries, and finishes deliveries whose sending node has failed.
@@ -29,13 +29,13 @@ pub async fn perform(lease: LeaseGuard) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // The previous lease holder may have left work unfinished.
     let mut has_work = true;
-    let mut bulk_actions = bulk::BulkActions::default();
+    let mut bulk_dispatches = bulk::BulkDispatches::default();
     loop {
         if has_work {
             has_work = !(expand(&lease).await && finish_orphaned(&lease).await);
         }
         expire(&lease).await;
-        bulk_actions.advance(&lease).await;
+        bulk_dispatches.advance(&lease).await;
         tokio::select! {
             () = node.changes.next_deliveries_work() => has_work = true,
             _ = tick.tick() => {}

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::observability::history::DropReason;
-use ampora_fleet::records::{Action, Delivery, Dispatch, DispatchState};
+use ampora_fleet::records::{Delivery, Dispatch, DispatchAction, DispatchState};
 use ampora_fleet::state::Fleet;
 use ampora_history::names::{delivery_error, delivery_state};
 use ampora_history::postgres::backoff::Backoff;
@@ -342,9 +342,9 @@ fn to_row(dispatch: &Dispatch, delivery: &Delivery) -> Option<FinishedDelivery> 
         dispatch: dispatch.id,
         agent: delivery.agent,
         action: match &dispatch.action {
-            Action::Restart => "restart",
-            Action::PushConfig => "push_config",
-            Action::CustomMessage { .. } => "custom_message",
+            DispatchAction::Restart => "restart",
+            DispatchAction::PushConfig => "push_config",
+            DispatchAction::CustomMessage { .. } => "custom_message",
         }
         .to_owned(),
         created_by: dispatch.created_by.as_ref().to_owned(),

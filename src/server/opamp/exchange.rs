@@ -134,7 +134,7 @@ impl CloseReason {
     }
 }
 
-/// A server-initiated action on a socket. This is more general than the instruction that operators call a push.
+/// A server-initiated action on a socket. This is more general than the dispatch that operators call a push.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Push {
     /// Sends a complete OpAMP message, including the header byte that precedes each message on a WebSocket.

@@ -5,7 +5,7 @@ use ampora_fleet::proposal::{
     Assign, CreateDispatch, CreateVersion, Edit, Entry, NodeBatch, Origin, Proposal, PutGroup, RegisterNode, SessionOp,
     StageBody,
 };
-use ampora_fleet::records::{Action, Synopsis, Target, Transport};
+use ampora_fleet::records::{DispatchAction, Synopsis, Target, Transport};
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 use ampora_ids::{ConfigHash, InstanceUid, NodeId};
@@ -115,7 +115,7 @@ fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
             ..PutGroup::default()
         })),
         5 => Proposal::CreateDispatch(CreateDispatch {
-            action: Action::CustomMessage {
+            action: DispatchAction::CustomMessage {
                 capability: "c".into(),
                 message_type: "t".into(),
                 data: noise(n, usize::try_from(rng.below(16_000)).unwrap_or(0)),

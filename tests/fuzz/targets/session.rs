@@ -1,10 +1,10 @@
-//! Fuzz target: runs a session with arbitrary messages, times, instructions and lost connections in any order.
+//! Fuzz target: runs a session with arbitrary messages, times, deliveries and lost connections in any order.
 //!
 //! These guarantees are checked:
 //! - Each message has exactly one reply.
 //! - Only allowed requests are sent.
 //! - No command or custom message is sent twice.
-//! - Every instruction finishes exactly once.
+//! - Every delivery finishes exactly once.
 //! - The session never makes its caller busy-loop.
 
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ use ampora_proto::InstanceUid;
 use ampora_proto::capabilities::{agent, server};
 use ampora_proto::frame::{decode_http, encode_websocket};
 use ampora_proto::session::{
-    ConnectionKey, InstructionId, MessageContext, MessageOutcome, OUTSTANDING_MAX, Outgoing, Session, SessionEvent,
+    ConnectionKey, DeliveryId, MessageContext, MessageOutcome, OUTSTANDING_MAX, Outgoing, Session, SessionEvent,
     StoredState, Transport,
 };
 use ampora_proto::wire;
@@ -91,13 +91,13 @@ struct Harness {
     full_state_budget: bool,
     sequence: u64,
     last_message: Vec<u8>,
-    instruction_count: u64,
-    /// Accepted instructions that have not finished.
-    unfinished: BTreeSet<InstructionId>,
+    delivery_count: u64,
+    /// Accepted deliveries that have not finished.
+    unfinished: BTreeSet<DeliveryId>,
     /// Restarts and custom messages that were sent.
-    sent: BTreeSet<InstructionId>,
+    sent: BTreeSet<DeliveryId>,
     /// The custom message that was sent last.
-    last_custom_id: InstructionId,
+    last_custom_id: DeliveryId,
     /// The custom capabilities that the agent has announced.
     announced: Vec<String>,
 }
@@ -133,10 +133,10 @@ impl Harness {
             full_state_budget: true,
             sequence: 0,
             last_message: Vec::new(),
-            instruction_count: 0,
+            delivery_count: 0,
             unfinished: BTreeSet::new(),
             sent: BTreeSet::new(),
-            last_custom_id: InstructionId(0),
+            last_custom_id: DeliveryId(0),
             announced,
         }
     }
@@ -186,7 +186,7 @@ impl Harness {
                 }
             }
             15 => {
-                let id = InstructionId(u64::from(input.byte()));
+                let id = DeliveryId(u64::from(input.byte()));
                 if self.session.cancel(id) {
                     assert!(!self.sent.contains(&id), "a sent command was cancelled");
                     assert!(self.unfinished.remove(&id), "{id:?} was not open");
@@ -217,9 +217,9 @@ impl Harness {
         self.unfinished.extend(result.map(|()| id));
     }
 
-    fn next_id(&mut self) -> InstructionId {
-        self.instruction_count += 1;
-        InstructionId(self.instruction_count)
+    fn next_id(&mut self) -> DeliveryId {
+        self.delivery_count += 1;
+        DeliveryId(self.delivery_count)
     }
 
     fn message(&mut self, input: &mut Input<'_>) -> Vec<u8> {
@@ -311,8 +311,8 @@ impl Harness {
             assert!(self.owned && self.session.connection().is_some());
             assert!(supports(agent::ACCEPTS_RESTART_COMMAND));
             assert_eq!((outgoing.offer, outgoing.message.flags), (None, 0));
-            let [id] = outgoing.instruction_ids[..] else {
-                panic!("a command should have exactly one instruction ID: {outgoing:?}");
+            let [id] = outgoing.delivery_ids[..] else {
+                panic!("a command should have exactly one delivery ID: {outgoing:?}");
             };
             assert!(self.sent.insert(id), "a command was sent twice");
         }
@@ -320,13 +320,13 @@ impl Harness {
             assert!(self.owned && self.session.connection().is_some());
             assert!(outgoing.message.command.is_none());
             assert!(self.announced.contains(&custom.capability));
-            let id = *outgoing.instruction_ids.first().expect("the message should have an ID");
+            let id = *outgoing.delivery_ids.first().expect("the message should have an ID");
             assert!(self.sent.insert(id) && id > self.last_custom_id, "a message was sent twice or out of order");
             self.last_custom_id = id;
         }
-        assert!(outgoing.instruction_ids.iter().all(|id| self.unfinished.contains(id)), "{outgoing:?}");
+        assert!(outgoing.delivery_ids.iter().all(|id| self.unfinished.contains(id)), "{outgoing:?}");
         if self.writes_succeed {
-            self.session.record_written(outgoing.offer, &outgoing.instruction_ids, self.now);
+            self.session.record_written(outgoing.offer, &outgoing.delivery_ids, self.now);
         }
     }
 
@@ -375,7 +375,7 @@ impl Harness {
         }
     }
 
-    /// Finishes all instructions: sent ones by their timeout, the others by cancelling them.
+    /// Finishes all deliveries: sent ones by their timeout, the others by cancelling them.
     fn finish(&mut self) {
         self.session.set_owned(false);
         self.session.connection_lost(self.last_connection);

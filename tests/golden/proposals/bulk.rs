@@ -1,7 +1,7 @@
-//! Samples of bulk actions and their steps.
+//! Samples of bulk dispatches and their steps.
 
 use ampora_fleet::proposal::{CreateDispatch, DispatchMove, MoveDispatch, Proposal};
-use ampora_fleet::records::{Action, Bulk, BulkProgress, Selection, StopReason, Target};
+use ampora_fleet::records::{Bulk, BulkProgress, DispatchAction, Selection, StopReason, Target};
 use ampora_ids::DispatchId;
 use ampora_time::FleetTime;
 
@@ -19,7 +19,7 @@ pub(super) fn proposals() -> Vec<Proposal> {
             BulkProgress { batch: 5, opened_at: FleetTime::from_ms(6), unhealthy: vec![uid(7)], stopped: Some(reason) };
         let bulk = Bulk { selection, eligible: 300, offline: 3, incapable: 4, in_batches: true, progress };
         Proposal::CreateDispatch(CreateDispatch {
-            action: Action::Restart,
+            action: DispatchAction::Restart,
             target: Target::Bulk(Box::new(bulk)),
             requires: 1,
             expires_in_ms: 2,

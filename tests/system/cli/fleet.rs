@@ -186,7 +186,7 @@ fn an_interrupted_command_reports_that_the_dispatch_continues() {
 }
 
 #[test]
-fn a_command_fails_if_an_instruction_does_not_succeed_everywhere() {
+fn a_command_fails_if_a_dispatch_does_not_succeed_everywhere() {
     let node = AMPORA.start(&[]);
     let incapable = connect_agent(&node, 1, REPORTS_STATUS);
     let refused = run_line(&node, &format!("agents restart {}", incapable.uid)).failed(1);

@@ -1,4 +1,4 @@
-//! Tests the commands for configurations, groups and dispatches (instructions to agents), in every output format.
+//! Tests the commands for configurations, groups and dispatches, in every output format.
 
 use ampora_test_kit::eventually;
 

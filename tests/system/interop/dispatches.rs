@@ -1,4 +1,4 @@
-//! Tests dispatches with a real supervisor. A dispatch is an instruction, such as a restart, with one delivery for each
+//! Tests dispatches with a real supervisor. A dispatch, such as a restart, has one delivery for each
 //! targeted agent.
 
 use std::time::Duration;
@@ -38,7 +38,7 @@ fn check_restart(transport: Transport, target: impl Fn(&str) -> NewTarget) {
     let after = supervisor.collector().unwrap();
     assert_ne!(before, after, "the collector is the same process");
     testbed.wait_applied(&uid, POLL_TIMEOUT);
-    // the instruction is carried out once
+    // the dispatch is carried out once
     assert_eq!(supervisor.restarts(), 1);
 }
 

@@ -1,6 +1,6 @@
 //! Tests a collector that connects through its own `opamp` extension, without a supervisor.
 //!
-//! Such a collector reports its state but accepts no instructions.
+//! Such a collector reports its state but accepts no dispatches.
 
 use ampora_test_kit::{Node, TIMEOUT, eventually};
 use serde_json::{Value, json};
@@ -40,12 +40,12 @@ fn check_read_only_agent(transport: Transport) {
 }
 
 #[test]
-fn a_collector_with_the_extension_is_visible_but_accepts_no_instructions() {
+fn a_collector_with_the_extension_is_visible_but_accepts_no_dispatches() {
     check_read_only_agent(Transport::WebSocket);
 }
 
 #[test]
-fn a_collector_with_the_extension_is_visible_but_accepts_no_instructions_over_http() {
+fn a_collector_with_the_extension_is_visible_but_accepts_no_dispatches_over_http() {
     check_read_only_agent(Transport::Http);
 }
 

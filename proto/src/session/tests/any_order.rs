@@ -63,9 +63,9 @@ fn step() -> impl Strategy<Value = Step> {
 #[derive(Default)]
 struct Observations {
     /// IDs of restarts and custom messages that were sent.
-    sent_ids: Vec<InstructionId>,
-    /// IDs of instructions whose result was reported.
-    ended_ids: Vec<InstructionId>,
+    sent_ids: Vec<DeliveryId>,
+    /// IDs of deliveries whose result was reported.
+    ended_ids: Vec<DeliveryId>,
     /// Time of the last unanswered request for the full state, and the delay before the next one.
     full_state_request: Option<(BootTime, u64)>,
     offer_count: usize,
@@ -85,7 +85,7 @@ struct Scenario {
     /// Whether the agent announced the custom capability.
     accepts_custom: bool,
     /// IDs of accepted custom messages, in order.
-    custom_ids: Vec<InstructionId>,
+    custom_ids: Vec<DeliveryId>,
     observed: Observations,
 }
 
@@ -130,21 +130,21 @@ impl Scenario {
             Step::SetsOwned(owned) => self.test.session.set_owned(owned),
             Step::QueuesRestart => {
                 self.last_id += 1;
-                let _ = self.test.session.restart(InstructionId(self.last_id));
+                let _ = self.test.session.restart(DeliveryId(self.last_id));
             }
             Step::QueuesPush => {
                 self.last_id += 1;
-                self.push_count += u64::from(self.test.session.push_config(InstructionId(self.last_id)).is_ok());
+                self.push_count += u64::from(self.test.session.push_config(DeliveryId(self.last_id)).is_ok());
             }
             Step::QueuesMessage => {
                 self.last_id += 1;
                 let custom = wire::CustomMessage { capability: "a".to_owned(), ..Default::default() };
                 let accepts_custom = self.accepts_custom;
                 let session = &mut self.test.session;
-                let queued = session.custom_message(InstructionId(self.last_id), custom);
-                assert!(accepts_custom || queued == Err(InstructionError::Unsupported), "{queued:?}");
+                let queued = session.custom_message(DeliveryId(self.last_id), custom);
+                assert!(accepts_custom || queued == Err(DeliveryRefusal::Unsupported), "{queued:?}");
                 if queued.is_ok() {
-                    self.custom_ids.push(InstructionId(self.last_id));
+                    self.custom_ids.push(DeliveryId(self.last_id));
                 }
             }
             Step::Discards(hash) => self.test.session.offer_discarded([hash; 32]),
@@ -230,8 +230,8 @@ impl Scenario {
     fn check_outgoing(&mut self, outgoing: &Outgoing) {
         let session = &mut self.test.session;
         if outgoing.message.command.is_some() {
-            let [id] = outgoing.instruction_ids.as_slice() else {
-                panic!("a command must have exactly one instruction id");
+            let [id] = outgoing.delivery_ids.as_slice() else {
+                panic!("a command must have exactly one delivery id");
             };
             assert!(!self.observed.sent_ids.contains(id), "a command was sent twice");
             assert_eq!((outgoing.offer, outgoing.message.flags), (None, 0));
@@ -239,12 +239,12 @@ impl Scenario {
             self.observed.sent_ids.push(*id);
         }
         if outgoing.message.custom_message.is_some() {
-            let id = outgoing.instruction_ids[0];
+            let id = outgoing.delivery_ids[0];
             assert!(!self.observed.sent_ids.contains(&id), "a custom message was sent twice");
             assert!(self.accepts_custom, "an unsupported custom message was sent");
             let earlier_ids = self.custom_ids.iter().take_while(|other| **other != id);
             let is_sent_or_ended =
-                |id: &InstructionId| self.observed.sent_ids.contains(id) || self.observed.ended_ids.contains(id);
+                |id: &DeliveryId| self.observed.sent_ids.contains(id) || self.observed.ended_ids.contains(id);
             assert!(
                 earlier_ids.copied().all(|other| is_sent_or_ended(&other)),
                 "custom messages were sent out of order"
@@ -257,7 +257,7 @@ impl Scenario {
             self.observed.offer_count += 1;
         }
         if self.test.confirms_writes {
-            session.record_written(outgoing.offer, &outgoing.instruction_ids, self.test.now);
+            session.record_written(outgoing.offer, &outgoing.delivery_ids, self.test.now);
         }
     }
 
@@ -318,7 +318,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, ..ProptestConfig::default() })]
 
     /// C-083, C-100, C-242: one reply per message, delays between requests, no repeated command, and one result for
-    /// each instruction.
+    /// each delivery.
     #[test]
     fn any_session_preserves_the_invariants(steps in prop::collection::vec(step(), 1..120)) {
         let mut scenario = Scenario::new();
@@ -327,9 +327,9 @@ proptest! {
         }
     }
 
-    /// After enough time, every instruction that was sent has a result.
+    /// After enough time, every delivery that was sent has a result.
     #[test]
-    fn every_sent_instruction_has_a_result(steps in prop::collection::vec(step(), 1..80)) {
+    fn every_sent_delivery_has_a_result(steps in prop::collection::vec(step(), 1..80)) {
         let mut scenario = Scenario::new();
         for step in steps {
             scenario.apply(step);

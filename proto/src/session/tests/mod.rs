@@ -209,7 +209,7 @@ impl TestSession {
     /// Checks the fields that all messages have in common, and the encoding (C-064, C-073, C-086, C-240).
     fn check_and_summarize(&mut self, outgoing: Outgoing, uid: InstanceUid) -> Reply {
         if self.confirms_writes {
-            self.session.record_written(outgoing.offer, &outgoing.instruction_ids, self.now);
+            self.session.record_written(outgoing.offer, &outgoing.delivery_ids, self.now);
             if let Some(change) = outgoing.telemetry {
                 self.session.record_telemetry_written(change);
             }

@@ -1,22 +1,22 @@
 //! Tests of restarts, pushes and custom messages (conformance group R).
 //!
-//! A *push* is an operator's instruction to offer the desired configuration again.
+//! A *push* is an operator's request to offer the desired configuration again.
 
 use ampora_time::BootTime;
 
 use super::*;
 
-const FIRST_ID: InstructionId = InstructionId(1);
-const SECOND_ID: InstructionId = InstructionId(2);
+const FIRST_ID: DeliveryId = DeliveryId(1);
+const SECOND_ID: DeliveryId = DeliveryId(2);
 
 /// C-239.
 #[test]
 fn an_agent_without_the_capability_gets_no_command() {
     let mut test = TestSession::with_unknown_agent();
     test.reply_to(full_report(0).capabilities(0x1));
-    assert_eq!(test.session.restart(FIRST_ID), Err(InstructionError::Unsupported));
-    assert_eq!(test.session.push_config(FIRST_ID), Err(InstructionError::Unsupported));
-    assert_eq!(TestSession::with_known_agent().session.push_config(FIRST_ID), Err(InstructionError::NothingDesired));
+    assert_eq!(test.session.restart(FIRST_ID), Err(DeliveryRefusal::Unsupported));
+    assert_eq!(test.session.push_config(FIRST_ID), Err(DeliveryRefusal::Unsupported));
+    assert_eq!(TestSession::with_known_agent().session.push_config(FIRST_ID), Err(DeliveryRefusal::NothingDesired));
 }
 
 /// Without an assignment, there will be no offer that could carry the push.
@@ -52,11 +52,8 @@ fn commands_are_sent_in_order_and_separately_from_the_offer() {
     test.session.restart(FIRST_ID).unwrap();
     test.session.restart(SECOND_ID).unwrap();
     test.session.set_desired(Some(A));
-    assert_eq!(test.session.next_unsolicited(BootTime::ZERO).map(|first| first.instruction_ids), Some(vec![FIRST_ID]));
-    assert_eq!(
-        test.session.next_unsolicited(BootTime::ZERO).map(|second| second.instruction_ids),
-        Some(vec![SECOND_ID])
-    );
+    assert_eq!(test.session.next_unsolicited(BootTime::ZERO).map(|first| first.delivery_ids), Some(vec![FIRST_ID]));
+    assert_eq!(test.session.next_unsolicited(BootTime::ZERO).map(|second| second.delivery_ids), Some(vec![SECOND_ID]));
     test.advance(TURN_WAIT_MS);
     assert_eq!(test.next_unsolicited(), Some(offer(A)));
     assert_eq!(test.next_unsolicited(), None);
@@ -200,29 +197,29 @@ fn a_restart_without_effect_times_out_after_two_minutes() {
 }
 
 #[test]
-fn instructions_are_limited_and_waiting_ones_can_be_cancelled() {
+fn deliveries_are_limited_and_waiting_ones_can_be_cancelled() {
     let mut test = TestSession::with_known_agent();
     test.session.set_desired(Some(A));
     for number in 0..16 {
-        test.session.restart(InstructionId(number)).unwrap();
-        test.session.push_config(InstructionId(100 + number)).unwrap();
+        test.session.restart(DeliveryId(number)).unwrap();
+        test.session.push_config(DeliveryId(100 + number)).unwrap();
     }
-    assert_eq!(test.session.restart(InstructionId(16)), Err(InstructionError::MailboxFull));
-    assert_eq!(test.session.push_config(InstructionId(116)), Err(InstructionError::MailboxFull));
+    assert_eq!(test.session.restart(DeliveryId(16)), Err(DeliveryRefusal::MailboxFull));
+    assert_eq!(test.session.push_config(DeliveryId(116)), Err(DeliveryRefusal::MailboxFull));
     assert_eq!(test.next_unsolicited(), Some(RESTART));
     assert_eq!(
-        test.session.restart(InstructionId(16)),
-        Err(InstructionError::MailboxFull),
+        test.session.restart(DeliveryId(16)),
+        Err(DeliveryRefusal::MailboxFull),
         "sent restarts should count toward the limit"
     );
-    assert!(!test.session.cancel(InstructionId(0)), "a sent restart cannot be cancelled");
-    assert!(test.session.cancel(InstructionId(1)));
-    assert_eq!(test.session.restart(InstructionId(16)), Ok(()));
+    assert!(!test.session.cancel(DeliveryId(0)), "a sent restart cannot be cancelled");
+    assert!(test.session.cancel(DeliveryId(1)));
+    assert_eq!(test.session.restart(DeliveryId(16)), Ok(()));
 }
 
 /// C-244.
 #[test]
-fn instructions_end_when_the_agent_drops_the_capability() {
+fn deliveries_end_when_the_agent_drops_the_capability() {
     let mut test = TestSession::with_known_agent();
     test.transport = Transport::Http;
     test.session.set_desired(Some(A));
@@ -242,7 +239,7 @@ fn a_push_offers_configurations_that_are_in_use_or_failed() {
         test.session.push_config(FIRST_ID).unwrap();
         test.session.push_config(SECOND_ID).unwrap();
         let pushed = test.session.next_unsolicited(test.now).unwrap();
-        assert_eq!((pushed.offer, pushed.instruction_ids.as_slice()), (Some(A), [FIRST_ID, SECOND_ID].as_slice()));
+        assert_eq!((pushed.offer, pushed.delivery_ids.as_slice()), (Some(A), [FIRST_ID, SECOND_ID].as_slice()));
         assert_eq!(test.next_unsolicited(), None);
     }
 }
@@ -344,28 +341,28 @@ fn a_push_known_to_be_too_large_fails_without_being_sent() {
     test.session.set_desired(Some(A));
     test.session.offer_discarded(A);
     for number in 0..16 {
-        test.session.push_config(InstructionId(number)).unwrap();
+        test.session.push_config(DeliveryId(number)).unwrap();
     }
-    assert_eq!(test.session.push_config(FIRST_ID), Err(InstructionError::MailboxFull));
+    assert_eq!(test.session.push_config(FIRST_ID), Err(DeliveryRefusal::MailboxFull));
     assert_eq!(test.next_unsolicited(), None);
     assert_eq!(test.session.poll_timeout(), Some(BootTime::ZERO));
     let events = test.advance(0);
     assert_eq!(events.len(), 16);
-    assert!(matches!(events[0], SessionEvent::PushFailed(InstructionId(0), _)));
+    assert!(matches!(events[0], SessionEvent::PushFailed(DeliveryId(0), _)));
     assert_eq!(test.session.push_config(FIRST_ID), Ok(()));
 }
 
-/// Waiting instructions are never sent after the agent moved to another node, but their results are reported.
+/// Waiting deliveries are never sent after the agent moved to another node, but their results are reported.
 #[test]
-fn waiting_instructions_are_not_sent_after_the_session_ended() {
+fn waiting_deliveries_are_not_sent_after_the_session_ended() {
     for moved in [false, true] {
         let mut test = TestSession::with_known_agent();
         test.session.set_desired(Some(A));
         test.session.restart(FIRST_ID).unwrap();
-        let sent_ids = test.session.next_unsolicited(BootTime::ZERO).map(|sent| sent.instruction_ids);
+        let sent_ids = test.session.next_unsolicited(BootTime::ZERO).map(|sent| sent.delivery_ids);
         test.session.record_written(None, &sent_ids.unwrap_or_default(), BootTime::ZERO);
         test.session.restart(SECOND_ID).unwrap();
-        let events = test.session.abandon_instructions(moved);
+        let events = test.session.abandon_deliveries(moved);
         let confirmed = events.contains(&SessionEvent::RestartConfirmed(FIRST_ID));
         assert_eq!(confirmed, moved, "{events:?}");
         assert!(events.contains(&SessionEvent::RestartUnconfirmed(SECOND_ID)));

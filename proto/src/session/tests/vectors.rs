@@ -219,14 +219,14 @@ fn the_supervisor_is_offered_each_configuration_once() {
         send_next(&mut test, ACK);
     }
 
-    test.session.restart(InstructionId(5)).unwrap();
+    test.session.restart(DeliveryId(5)).unwrap();
     assert_eq!(test.next_unsolicited(), Some(RESTART));
     for _ in 22..=23 {
         send_next(&mut test, ACK);
         assert_eq!(test.events, []);
     }
     send_next(&mut test, ACK);
-    assert_eq!(test.events, [SessionEvent::RestartConfirmed(InstructionId(5))]);
+    assert_eq!(test.events, [SessionEvent::RestartConfirmed(DeliveryId(5))]);
     for _ in 25..=28 {
         send_next(&mut test, ACK);
     }
@@ -254,7 +254,7 @@ fn a_supervisor_gets_offers_and_commands_once_it_has_started_or_five_seconds_hav
         send_and_check(&mut test, "supervisor-in-01.bin", COMPONENTS);
         let deadline = test.now + STARTUP_WAIT_MS;
         if restarts {
-            test.session.restart(InstructionId(5)).unwrap();
+            test.session.restart(DeliveryId(5)).unwrap();
         }
         send_and_check(&mut test, "supervisor-in-02.bin", ACK);
         assert_eq!((test.next_unsolicited(), test.session.poll_timeout()), (None, Some(deadline)));

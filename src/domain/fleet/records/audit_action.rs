@@ -72,7 +72,7 @@ actions! {
         ClusterRestore = "cluster.restore": "restored the cluster from {target}",
         ConfigurationDelete = "configuration.delete": "deleted configuration {target}",
         ConfigurationReadRaw = "configuration.read_raw": "read {target} unredacted",
-        DispatchCancel = "dispatch.cancel": "cancelled instruction {target}",
+        DispatchCancel = "dispatch.cancel": "cancelled dispatch {target}",
         DispatchCreate = "dispatch.create": "sent a message",
         EnrollmentRuleDelete = "enrollment_rule.delete": "deleted enrollment rule {target}",
         EnrollmentRulePut = "enrollment_rule.put": "saved enrollment rule {target}",

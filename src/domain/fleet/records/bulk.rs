@@ -1,4 +1,4 @@
-//! Bulk actions: dispatches for a fixed set of agents, and restarts in batches.
+//! Bulk dispatches: dispatches for a fixed set of agents, and restarts in batches.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::selector::Selector;
 pub struct Bulk {
     /// How the operator chose the agents.
     pub selection: Selection,
-    /// The number of agents that the action could reach when it was requested.
+    /// The number of agents that the dispatch could reach when it was requested.
     pub eligible: u32,
     /// The number of chosen agents that were skipped because they were not connected.
     pub offline: u32,
@@ -27,7 +27,7 @@ pub struct Bulk {
     pub progress: BulkProgress,
 }
 
-/// How an operator chose the agents of a bulk action.
+/// How an operator chose the agents of a bulk dispatch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Selection {
     /// All agents that match when the expansion reaches them, connected or not.
@@ -43,7 +43,7 @@ pub enum Selection {
     },
 }
 
-/// The progress of a bulk action.
+/// The progress of a bulk dispatch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BulkProgress {
     /// The number of the current batch, or 0 before the first release.
@@ -57,7 +57,7 @@ pub struct BulkProgress {
     pub stopped: Option<StopReason>,
 }
 
-/// Why a bulk action was stopped. New variants must be added at the end.
+/// Why a bulk dispatch was stopped. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StopReason {
     /// An operator cancelled it.

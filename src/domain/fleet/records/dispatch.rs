@@ -1,4 +1,4 @@
-//! Dispatches: instructions from operators. Each is expanded to one delivery per agent.
+//! Dispatches: the restarts, pushes and custom messages of operators. Each is expanded to one delivery per agent.
 
 use std::sync::Arc;
 
@@ -9,14 +9,14 @@ use serde::{Deserialize, Serialize};
 use super::{AgentRecord, Bulk, Selection};
 use crate::selector::Selector;
 
-/// An instruction from an operator to one or more agents.
+/// An operator's restart, push or custom message to one or more agents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dispatch {
     pub id: DispatchId,
     /// The team of its creator. It then reaches only agents of that team.
     pub team: Option<Arc<str>>,
     /// The action to perform.
-    pub action: Action,
+    pub action: DispatchAction,
     /// The agents to address.
     pub target: Target,
     /// The capability bits that an agent needs.
@@ -43,7 +43,7 @@ impl Dispatch {
 
 /// The action that an agent is to perform.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Action {
+pub enum DispatchAction {
     /// Restart the agent, at most once.
     Restart,
     /// Offer the desired configuration again, at least once.
@@ -83,7 +83,7 @@ impl Target {
         }
     }
 
-    /// The bulk action, if this is one.
+    /// The bulk dispatch, if this is one.
     pub fn bulk(&self) -> Option<&Bulk> {
         match self {
             Self::Bulk(bulk) => Some(bulk),
@@ -187,10 +187,9 @@ impl DeliveryState {
 pub enum DeliveryError {
     /// The agent does not have the required capability.
     LacksCapability,
-    /// The owner of the agent died after the delivery was marked as sent, so the action may or may not have taken
-    /// effect.
+    /// The owner of the agent died after the delivery was marked as sent, so it may or may not have taken effect.
     OutcomeUnknown,
-    /// The agent did not confirm the action in time.
+    /// The agent did not confirm the delivery in time.
     Unconfirmed,
     /// The agent reported that the pushed configuration failed.
     AgentFailed(Arc<str>),
@@ -200,6 +199,6 @@ pub enum DeliveryError {
     MailboxFull,
     /// The agent was removed from the fleet.
     AgentForgotten,
-    /// The action addresses only connected agents, and this agent disconnected before its delivery was sent.
+    /// The dispatch addresses only connected agents, and this agent disconnected before its delivery was sent.
     Offline,
 }

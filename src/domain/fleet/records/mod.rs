@@ -81,7 +81,7 @@ pub use configuration::{BodyMeta, Configuration, FileMeta, Version};
 pub use credential::{AgentIdentity, Credential, CredentialSource, Principal, Proof, RuleGrant};
 pub use data_check::{DataCheck, ExpectedDrop};
 pub use description::{Description, DescriptionFields, Label, LabelFields};
-pub use dispatch::{Action, Counts, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, Target};
+pub use dispatch::{Counts, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchAction, DispatchState, Target};
 pub use downtime::Downtime;
 pub use enrollment::{Enrollment, EnrollmentToken, FORGET_AFTER_LABEL, FORGET_AFTER_SECONDS, forget_after_seconds};
 pub use enrollment_rule::{Attestation, EnrollmentRule};

@@ -112,7 +112,7 @@ struct Derived {
     expiry: Index<(DeadlineTime, DispatchId)>,
     /// Dispatches whose deliveries are still being created from a selector.
     expanding: Index<DispatchId>,
-    /// Bulk actions that are not finished.
+    /// Bulk dispatches that are not finished.
     open_bulk: Index<DispatchId>,
     /// Finished dispatches that can be removed, oldest first.
     finished: Index<DispatchId>,

@@ -8,8 +8,8 @@ use super::context::Context;
 use super::{Derived, Fleet, first};
 use crate::effect::Effect;
 use crate::records::{
-    Action, AgentRecord, BodyMeta, Configuration, Counts, Delivery, DeliveryState, Dispatch, DispatchState, FleetMeta,
-    Group, IdempotencyRow, Node, Token,
+    AgentRecord, BodyMeta, Configuration, Counts, Delivery, DeliveryState, Dispatch, DispatchAction, DispatchState,
+    FleetMeta, Group, IdempotencyRow, Node, Token,
 };
 
 impl Fleet {
@@ -146,7 +146,7 @@ impl Fleet {
         let key = (delivery.dispatch, delivery.agent);
         let old = self.deliveries.get(&key).map(|old| old.state.clone());
         let new = delivery.state.clone();
-        let is_push = |dispatch: &Arc<Dispatch>| dispatch.action == Action::PushConfig;
+        let is_push = |dispatch: &Arc<Dispatch>| dispatch.action == DispatchAction::PushConfig;
         let is_released = new == DeliveryState::Queued && matches!(old, None | Some(DeliveryState::Held));
         if is_released && self.dispatches.get(&key.0).is_some_and(is_push) {
             self.forgive(cx, key.1);

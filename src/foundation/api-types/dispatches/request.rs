@@ -7,9 +7,9 @@ use utoipa::{IntoParams, ToSchema};
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub struct DispatchQuery {
-    /// Reports which agents would get the instruction, without sending it.
+    /// Reports which agents would get the dispatch, without sending it.
     pub dry_run: Option<bool>,
-    /// Fails the request with 409 `too_many_affected` if more agents would get the instruction.
+    /// Fails the request with 409 `too_many_affected` if more agents would get the dispatch.
     pub max_affected: Option<usize>,
 }
 
@@ -26,7 +26,7 @@ closed_enum! {
     }
 }
 
-/// An instruction to send to agents.
+/// A restart, a push or a custom message to send to agents.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewDispatch {
@@ -36,7 +36,7 @@ pub struct NewDispatch {
     #[schema(minimum = 1, maximum = 604_800, default = 3600)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_in_seconds: Option<u64>,
-    /// Fails the request with 409 `too_many_affected` if more agents would receive the instruction.
+    /// Fails the request with 409 `too_many_affected` if more agents would receive the dispatch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_affected: Option<usize>,
     /// A restart of more than ten agents runs in batches unless this is `all-at-once`. Other actions have no batches.
@@ -77,15 +77,15 @@ pub struct NewMessage {
 #[serde(deny_unknown_fields)]
 pub struct NoOptions {}
 
-/// The agents that receive the instruction. Exactly one of `agent`, `selector`, `agents` and `filter` must be set.
+/// The agents that receive the dispatch. Exactly one of `agent`, `selector`, `agents` and `filter` must be set.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewTarget {
-    /// An instance uid. If the agent is not connected, the instruction stays queued until the dispatch expires.
+    /// An instance uid. If the agent is not connected, its delivery stays queued until the dispatch expires.
     #[schema(format = "uuid")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub agent: Option<String>,
-    /// All agents that match. For those that are not connected, the instruction stays queued until the dispatch
+    /// All agents that match. For those that are not connected, the deliveries stay queued until the dispatch
     /// expires.
     #[schema(format = "ampora-selector")]
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -19,7 +19,7 @@ named_enum! {
 }
 
 closed_enum! {
-    /// How far the instruction for one agent has got.
+    /// How far a delivery has got.
     DeliveryState {
         Queued = "queued",
         Sent = "sent",
@@ -41,7 +41,7 @@ named_enum! {
 }
 
 named_enum! {
-    /// Why agents do not get an instruction. Stale agents and unknown uids count as `offline`.
+    /// Why agents do not get a dispatch. Stale agents and unknown uids count as `offline`.
     SkipReason {
         Offline = "offline",
         LacksCapability = "lacks_capability",
@@ -66,15 +66,15 @@ pub struct DispatchSummary {
     pub id: String,
     pub state: DispatchState,
     pub target: DispatchTarget,
-    /// The progress of a bulk action: a dispatch for `agents` or `filter`, or a restart in batches.
+    /// The progress of a bulk dispatch: a dispatch for `agents` or `filter`, or a restart in batches.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub progress: Option<DispatchProgress>,
-    /// The number of agents that a bulk action could reach when it was requested.
+    /// The number of agents that a bulk dispatch could reach when it was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub eligible: Option<u32>,
-    /// The targeted agents that the bulk action skipped, by reason.
+    /// The targeted agents that the bulk dispatch skipped, by reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub skipped: Option<Vec<SkippedAgents>>,
@@ -119,7 +119,7 @@ impl ToSchema for Dispatch {
     }
 }
 
-/// The action of a dispatch. Exactly one of `agent`, `selector`, `listed` and `filter` is set.
+/// The action of a dispatch. Exactly one field is set.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DispatchAction {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -144,7 +144,7 @@ pub struct CustomMessage {
     pub r#type: Arc<str>,
 }
 
-/// The target of a dispatch. Exactly one field is set.
+/// The target of a dispatch. Exactly one of `agent`, `selector`, `listed` and `filter` is set.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DispatchTarget {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -170,10 +170,10 @@ pub struct DispatchTarget {
     pub excepted: Option<u32>,
 }
 
-/// The progress of a bulk action.
+/// The progress of a bulk dispatch.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DispatchProgress {
-    /// The number of the current batch, or 0 before the first. Null if the action has no batches.
+    /// The number of the current batch, or 0 before the first. Null if the dispatch has no batches.
     pub batch: Option<u32>,
     pub stopped: Option<DispatchStop>,
     /// Up to 1 000 agents that were not healthy after their restart. Covers only finished batches.
@@ -204,7 +204,7 @@ impl DeliveryCounts {
     }
 }
 
-/// The instruction for one agent.
+/// One agent's share of a dispatch.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Delivery {
     #[schema(value_type = String, format = "uuid")]
@@ -214,7 +214,7 @@ pub struct Delivery {
     /// A stable error code, optionally followed by a colon and the agent's message.
     pub error: Option<String>,
     pub finished_at: Option<String>,
-    /// The node that sent the instruction or, if it has not been sent, the node that currently owns the agent.
+    /// The node that sent the delivery or, if it has not been sent, the node that currently owns the agent.
     pub owner_node: Option<u64>,
     pub queued_at: String,
     pub sent_at: Option<String>,
@@ -229,15 +229,15 @@ pub struct DispatchDryRun {
     pub disconnected: u32,
     /// Always true.
     pub dry_run: bool,
-    /// Agents that would get the instruction.
+    /// Agents that would get the dispatch.
     pub eligible: usize,
     /// The names of up to ten of these agents.
     pub examples: Vec<Arc<str>>,
-    /// The targeted agents that would not get the instruction, by reason.
+    /// The targeted agents that would not get the dispatch, by reason.
     pub skipped: Vec<SkippedAgents>,
 }
 
-/// Agents of the target that do not get the instruction.
+/// Agents of the target that do not get the dispatch.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct SkippedAgents {
     pub count: u32,

@@ -1,4 +1,4 @@
-//! Counts deliveries (instructions for one agent) by whether the agent is connected to this node, to another node, or
+//! Counts deliveries of dispatches by whether the agent is connected to this node, to another node, or
 //! not at all. The counts reveal faulty load balancing.
 
 use ampora_ids::NodeId;

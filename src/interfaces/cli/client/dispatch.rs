@@ -1,6 +1,6 @@
 //! Shows and cancels dispatches, for `ampora timeline ID` and `ampora agents cancel`.
 //!
-//! A dispatch is one instruction, such as a restart, for a set of agents. It has one delivery for each agent.
+//! A dispatch is a restart, a push or a custom message for a set of agents. It has one delivery for each agent.
 
 use ampora_api_types::dispatches::{
     CANCEL_DISPATCH, Delivery, DeliveryCounts, DeliveryState, Dispatch, DispatchAction, DispatchStop, DispatchSummary,
@@ -107,7 +107,7 @@ pub(super) fn skipped_text(skipped: &[SkippedAgents]) -> Option<String> {
     (!skipped.is_empty()).then(|| joined(parts, ", "))
 }
 
-/// Describes why a bulk action was stopped; `None` if it was not.
+/// Describes why a bulk dispatch was stopped; `None` if it was not.
 pub(super) fn stop_reason(dispatch: &DispatchSummary, deliveries: &[Delivery]) -> Option<String> {
     let progress = dispatch.progress.as_ref()?;
     Some(match progress.stopped.as_ref()? {

@@ -1,7 +1,7 @@
 //! Handles one agent message: finds the agent, runs its session, and builds the reply.
 //!
 //! Every message enters through [`handle`] and reaches its session through `process`. In between, it waits only if the
-//! agent must first be enrolled, claimed by this node or given pending instructions, or if an earlier message is still
+//! agent must first be enrolled, claimed by this node or given pending deliveries, or if an earlier message is still
 //! being processed. A heartbeat on a socket locks the agent's state once and never waits for the replicated log.
 
 use std::pin::Pin;
@@ -232,7 +232,7 @@ fn is_taking_over(source: &MessageSource, agent: &Agent) -> bool {
     source.may_take_over() && agent.with(|state| state.ownership.is_claiming() || state.ownership.is_owned())
 }
 
-/// Enrolls and claims the agent. For a poll, also queues pending instructions in the session. If this node may not
+/// Enrolls and claims the agent. For a poll, also queues pending deliveries in the session. If this node may not
 /// serve the agent, `Err` holds the reply to send.
 async fn prepare(
     server: &Arc<AgentServer>,
@@ -350,7 +350,7 @@ fn run_session(
     source: &MessageSource,
     state: &mut ConnectionState,
     arrival: Arrival,
-    may_instruct: bool,
+    may_deliver: bool,
     now: BootTime,
 ) -> MessageOutcome {
     let uid = arrival.uid();
@@ -378,7 +378,7 @@ fn run_session(
         full_state_allowed: &mut full_state_allowed,
         components_known: &components_known,
     };
-    let may_act = may_instruct && state.ownership.is_owned() && reports.node.liveness.may_act(now);
+    let may_act = may_deliver && state.ownership.is_owned() && reports.node.liveness.may_act(now);
     state.session.set_owned(may_act);
     let outcome = state.session.handle_message(incoming, &mut context);
     if let Some(reservation) = reservation {

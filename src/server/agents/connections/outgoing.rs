@@ -1,4 +1,4 @@
-//! Encodes messages to agents, and records a message's offer and instructions once it is written to the transport.
+//! Encodes messages to agents, and records a message's offer and deliveries once it is written to the transport.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use ampora_fleet::state::limits::TEXT_BYTES_MAX;
 use ampora_fleet::state::{Basis, Fleet};
 use ampora_ids::{ConfigHash, InstanceUid};
 use ampora_proto::capabilities::server::ANNOUNCED;
-use ampora_proto::session::{InstructionId, Outgoing, TelemetryChange};
+use ampora_proto::session::{DeliveryId, Outgoing, TelemetryChange};
 use ampora_proto::{frame, wire};
 use ampora_text::truncate_bytes;
 use bytes::Bytes;
@@ -35,14 +35,14 @@ pub struct EncodedMessage {
     pub is_claim_lost: bool,
 }
 
-/// The offer and instructions in a message, to be recorded once it is written.
+/// The offer and deliveries in a message, to be recorded once it is written.
 #[derive(Debug)]
 pub struct WriteReceipt {
     agent: Arc<Agent>,
     offer: Option<[u8; 32]>,
     /// The settings for own telemetry, and the offer in them as the fleet records it.
     telemetry: Option<Box<(TelemetryChange, Option<Arc<TelemetryOffer>>)>>,
-    instruction_ids: Vec<InstructionId>,
+    delivery_ids: Vec<DeliveryId>,
 }
 
 /// Attaches the body of an offer and the settings for own telemetry, and frames the message. An oversized or unreadable
@@ -139,13 +139,12 @@ pub(super) fn frame_message(
         Transport::WebSocket => frame::encode_websocket(&outgoing.message, body),
         Transport::Http => frame::encode_http(&outgoing.message, body),
     };
-    let needs_receipt =
-        outgoing.offer.is_some() || outgoing.telemetry.is_some() || !outgoing.instruction_ids.is_empty();
+    let needs_receipt = outgoing.offer.is_some() || outgoing.telemetry.is_some() || !outgoing.delivery_ids.is_empty();
     let receipt = needs_receipt.then(|| WriteReceipt {
         agent: agent.clone(),
         offer: outgoing.offer,
         telemetry: outgoing.telemetry.map(|change| Box::new((change, telemetry))),
-        instruction_ids: outgoing.instruction_ids,
+        delivery_ids: outgoing.delivery_ids,
     });
     EncodedMessage { bytes, receipt, is_claim_lost: false }
 }
@@ -163,7 +162,7 @@ pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
         if let Some(change) = change {
             state.session.record_telemetry_written(change);
         }
-        state.session.record_written(receipt.offer, &receipt.instruction_ids, now);
+        state.session.record_written(receipt.offer, &receipt.delivery_ids, now);
         if let Some(hash) = receipt.offer {
             state.offered = Some(Box::new((hash, now)));
         }

@@ -41,7 +41,7 @@ impl LocalLiveness {
         Epoch(self.epoch.load(Ordering::Acquire))
     }
 
-    /// Whether the lease is valid at this boot time, so that the node may send offers and instructions.
+    /// Whether the lease is valid at this boot time, so that the node may send offers and deliveries.
     pub fn may_act(&self, now: BootTime) -> bool {
         now < self.valid_until()
     }

@@ -59,7 +59,7 @@ impl std::fmt::Debug for LocalNode {
 }
 
 impl LocalNode {
-    /// Whether this node may send offers and instructions, and propose changes to the state of deliveries. Without a
+    /// Whether this node may send offers and deliveries, and propose changes to the state of deliveries. Without a
     /// valid lease, a node only acknowledges messages.
     pub fn may_act(&self) -> bool {
         self.liveness.may_act(self.clock.boot_time())

@@ -1,7 +1,7 @@
-//! Prepares the configurations, connection settings and instructions that this node sends to its agents.
+//! Prepares the configurations, connection settings and deliveries that this node sends to its agents.
 //!
 //! [`desired`] tells a session which configuration its agent should run, and [`cache`] renders the files.
-//! `own_telemetry`, `connection_settings` and `packages` add to a message. [`delivery`] passes instructions to sessions.
+//! `own_telemetry`, `connection_settings` and `packages` add to a message. [`delivery`] passes dispatches to sessions.
 
 pub mod agent_types;
 pub(crate) mod bridges;

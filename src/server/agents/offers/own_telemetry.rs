@@ -77,7 +77,7 @@ impl Destination {
         let is_renewed =
             earlier.is_some_and(|sent| sent.credential_tag != credential::tag(fleet, agent.uid, principal.as_ref()));
         let has_new_files = outgoing.offer.is_some_and(|hash| {
-            let is_pushed = !outgoing.instruction_ids.is_empty();
+            let is_pushed = !outgoing.delivery_ids.is_empty();
             is_pushed || record.is_none_or(|record| record.config.sent_hash != Some(ConfigHash(hash)))
         });
         let offered = earlier.map(|offer| &offer.url);

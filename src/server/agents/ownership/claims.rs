@@ -246,7 +246,7 @@ pub fn session_moved(owner: &Arc<Owner>, uid: InstanceUid, fence: Fence) {
     }
 }
 
-/// Makes every agent's state give up its fence at the end of an epoch, so that no instruction queued during that epoch
+/// Makes every agent's state give up its fence at the end of an epoch, so that no delivery queued during that epoch
 /// is sent.
 pub(super) async fn clear_fences(owner: &Owner) {
     for chunk in owner.sessions.registry.uids().chunks(RECLAIM_CHUNK) {

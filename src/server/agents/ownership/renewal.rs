@@ -2,7 +2,7 @@
 //! epoch grows each time the node registers with the cluster.
 //!
 //! One lease covers all agents of a node, and is renewed four times per TTL. The node measures the TTL on its monotonic
-//! clock (boot time), starting before it sends the renewal. It therefore stops sending offers and instructions before
+//! clock (boot time), starting before it sends the renewal. It therefore stops sending offers and deliveries before
 //! the cluster considers the lease expired. A node that was declared dead registers a new epoch and reclaims its
 //! connected agents.
 //!

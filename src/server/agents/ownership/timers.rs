@@ -24,16 +24,16 @@ const REQUESTS_PER_TICK_MAX: usize = 4_096;
 /// Ticks between two adjustments to the number of agents.
 const TICKS_PER_ADJUSTMENT: u32 = 20;
 
-/// The usual time between checks for silent polling agents and stranded instructions. Both time out after tens of
+/// The usual time between checks for silent polling agents and stranded deliveries. Both time out after tens of
 /// seconds or more.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Ticks between checks for agents without a description, and for log streams that have run out.
 const TICKS_PER_SECOND: u32 = 4;
 
-/// How long to wait for an agent to reconnect before abandoning instructions that are marked as sent but were never
+/// How long to wait for an agent to reconnect before abandoning deliveries that are marked as sent but were never
 /// written to a socket.
-const INSTRUCTION_TTL_MS: u64 = 10 * 60 * 1000;
+const DELIVERY_TTL_MS: u64 = 10 * 60 * 1000;
 
 /// Runs the timers until `stop` is cancelled.
 pub async fn drive(owner: Arc<Owner>, stop: CancellationToken) {
@@ -54,7 +54,7 @@ pub async fn drive(owner: Arc<Owner>, stop: CancellationToken) {
         until_sweep = until_sweep.saturating_sub(TICK);
         if until_sweep.is_zero() {
             release_silent_polling_agents(&owner);
-            abandon_stranded_instructions(&owner.offers);
+            abandon_stranded_deliveries(&owner.offers);
             owner.reports.batches.forget_quiet_agents(owner.node.clock.boot_time());
             until_sweep = pause_after_scan(SWEEP_INTERVAL, owner.sessions.registry.count());
         }
@@ -143,11 +143,11 @@ pub(crate) fn release_silent_polling_agents(owner: &Owner) {
     }
 }
 
-/// Ends the queued instructions of agents that have moved or stay disconnected.
+/// Ends the queued deliveries of agents that have moved or stay disconnected.
 ///
-/// The fleet already records these instructions as `Sent`, so no other node would send or end them. The check is
+/// The fleet already records these deliveries as `Sent`, so no other node would send or end them. The check is
 /// periodic because this node is not notified when another node claims a session that it has released.
-fn abandon_stranded_instructions(offers: &Offers) {
+fn abandon_stranded_deliveries(offers: &Offers) {
     let now = offers.node.clock.boot_time();
     let is_stranded = |state: &mut ConnectionState| state.ownership.is_absent() && !state.session.is_idle();
     for agent in offers.sessions.registry.select(is_stranded) {
@@ -156,8 +156,8 @@ fn abandon_stranded_instructions(offers: &Offers) {
             continue;
         }
         let moved = offers.node.owned_elsewhere(agent.uid).is_some();
-        if moved || now.ms_since(state.last_seen) > INSTRUCTION_TTL_MS {
-            let events = state.session.abandon_instructions(moved);
+        if moved || now.ms_since(state.last_seen) > DELIVERY_TTL_MS {
+            let events = state.session.abandon_deliveries(moved);
             delivery::finish(offers, agent.uid, &state, events);
             drop(state);
             transitions::drop_if_idle(&offers.sessions, agent.uid);

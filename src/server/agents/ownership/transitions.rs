@@ -100,8 +100,8 @@ fn perform(owner: &Owner, uid: InstanceUid, state: &mut ConnectionState, action:
             }
         }
         Action::RequestFullState => state.session.request_full_state(),
-        Action::AbandonInstructions { moved } => {
-            let events = state.session.abandon_instructions(moved);
+        Action::AbandonDeliveries { moved } => {
+            let events = state.session.abandon_deliveries(moved);
             delivery::finish(&owner.offers, uid, state, events);
         }
         Action::ResetLastReported => state.last_reported.clear(),

@@ -11,7 +11,7 @@ use ampora_ids::{Fence, InstanceUid, RolloutId};
 use ampora_packaging::Choice;
 use ampora_proto::identity::Holder;
 pub use ampora_proto::identity::{OTHER_NODE, POLLS};
-use ampora_proto::session::{ConnectionKey, InstructionError, InstructionId, Session, StoredState};
+use ampora_proto::session::{ConnectionKey, DeliveryId, DeliveryRefusal, Session, StoredState};
 use ampora_time::{BootTime, WallTime};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -116,7 +116,7 @@ pub(crate) struct KnownSettings {
 }
 
 impl ConnectionState {
-    /// Returns `true` if no connection, claim or instruction needs this state any more.
+    /// Returns `true` if no connection, claim or delivery needs this state any more.
     pub(crate) fn is_idle(&self) -> bool {
         self.ownership.can_drop() && self.session.can_drop()
     }
@@ -214,7 +214,7 @@ impl Agent {
     ///
     /// # Errors
     /// Fails if the agent does not accept configuration, none is assigned, or its mailbox is full.
-    pub fn push_config(&self, id: InstructionId) -> Result<(), InstructionError> {
+    pub fn push_config(&self, id: DeliveryId) -> Result<(), DeliveryRefusal> {
         self.state.lock().session.push_config(id)?;
         self.wake();
         Ok(())

@@ -90,7 +90,7 @@ pub enum OwnershipAction {
     Claim,
     /// The claim is no longer pending: allow the reports that arrived in the meantime to be proposed.
     SettleClaim,
-    /// Record the start of the session, and start sending offers and instructions.
+    /// Record the start of the session, and start sending offers and deliveries.
     Begin(Fence),
     /// Record the start of a session whose agent has already left.
     RecordConnect(Fence),
@@ -112,8 +112,8 @@ pub enum OwnershipAction {
     DiscardReports,
     /// Ask the agent for its full state.
     RequestFullState,
-    /// End the queued instructions.
-    AbandonInstructions {
+    /// End the queued deliveries.
+    AbandonDeliveries {
         /// Whether the agent has moved to another node.
         moved: bool,
     },
@@ -207,7 +207,7 @@ impl Ownership {
                 if mutants::is_active(Mutant::AgentForgotten) {
                     self.phase = Phase::Claiming;
                 }
-                actions.extend([Action::ResetLastReported, Action::AbandonInstructions { moved: false }]);
+                actions.extend([Action::ResetLastReported, Action::AbandonDeliveries { moved: false }]);
             }
         }
         actions
@@ -297,7 +297,7 @@ impl Ownership {
         self.phase = Phase::Unowned;
         actions.extend([
             Action::ResetLastReported,
-            Action::AbandonInstructions { moved: true },
+            Action::AbandonDeliveries { moved: true },
             Action::RequestFullState,
         ]);
         match self.connection.take() {

@@ -1,4 +1,4 @@
-//! Proposes the steps that [`ampora_fleet::bulk`] plans for bulk actions, such as restarting many agents in batches.
+//! Proposes the steps that [`ampora_fleet::bulk`] plans for bulk dispatches, such as restarting many agents in batches.
 
 use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
@@ -15,9 +15,9 @@ use crate::leases::LeaseGuard;
 /// change to any of them.
 const PLAN_INTERVAL_MS: u64 = 500;
 
-/// The timers of the open bulk actions. They are not replicated, so they restart if another node takes over the task.
+/// The timers of open bulk dispatches. They are not replicated, so they restart if another node takes over the task.
 #[derive(Debug, Default)]
-pub(super) struct BulkActions(BTreeMap<DispatchId, StepTimer>);
+pub(super) struct BulkDispatches(BTreeMap<DispatchId, StepTimer>);
 
 /// Tracks when to plan a dispatch again and how long its next step has been pending. All times are fleet time.
 #[derive(Debug, Default)]
@@ -29,14 +29,14 @@ struct StepTimer {
     since: FleetTime,
 }
 
-impl BulkActions {
+impl BulkDispatches {
     /// Proposes the steps that are due.
     pub(super) async fn advance(&mut self, lease: &LeaseGuard) {
         let consensus = &lease.node().consensus;
         let view = consensus.view();
         let now = consensus.fleet_time();
         let mut previous_timers = std::mem::take(&mut self.0);
-        for dispatch in view.fleet.open_bulk_actions() {
+        for dispatch in view.fleet.open_bulk_dispatches() {
             let mut timer = previous_timers.remove(&dispatch.id).unwrap_or_default();
             if now >= timer.next_plan_at {
                 if dispatch.state == DispatchState::Active {
@@ -87,7 +87,7 @@ async fn propose(lease: &LeaseGuard, record: &Dispatch, plan: BulkStep) {
     for to in plan.moves {
         let result = lease.propose(MoveDispatch { dispatch, to }).await;
         if !matches!(result, Ok(Ok(_))) {
-            tracing::debug!(?result, %dispatch, "a step of a bulk action was not applied");
+            tracing::debug!(?result, %dispatch, "a step of a bulk dispatch was not applied");
             return;
         }
     }

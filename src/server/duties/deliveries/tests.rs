@@ -10,7 +10,7 @@ use ampora_base::tasks::Tasks;
 use ampora_fleet::outcome::Outcome;
 use ampora_fleet::proposal::{CreateDispatch, Proposal};
 use ampora_fleet::records::{
-    Action, AgentRecord, Counts, DeliveryError, DeliveryState, DispatchState, ReleaseReason, Target,
+    AgentRecord, Counts, DeliveryError, DeliveryState, DispatchAction, DispatchState, ReleaseReason, Target,
 };
 use ampora_fleet::selector::Selector;
 use ampora_ids::{DispatchId, InstanceUid};
@@ -21,7 +21,7 @@ use crate::leases;
 
 async fn create_restart(nodes: &TestNodes, target: Target) -> DispatchId {
     let create = Proposal::CreateDispatch(CreateDispatch {
-        action: Action::Restart,
+        action: DispatchAction::Restart,
         target,
         requires: 0,
         expires_in_ms: 600_000,
@@ -39,8 +39,8 @@ fn delivery_state(nodes: &TestNodes, dispatch: DispatchId, agent: InstanceUid) -
     Some(delivery.state.clone())
 }
 
-/// Waits until the agent's session has an instruction, which happens only after the delivery is marked as sent.
-async fn wait_until_instructed(client: &TestAgent) {
+/// Waits until the agent's session has a delivery, which happens only after the delivery is marked as sent.
+async fn wait_until_session_has_delivery(client: &TestAgent) {
     until(|| {
         let agent = client.server.sessions.registry.get(client.uid);
         agent.is_some_and(|agent| agent.with(|state| !state.session.is_idle()))
@@ -65,7 +65,7 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
         let dispatch = create_restart(&nodes, Target::Agent(client.uid)).await;
         let current_state = || delivery_state(&nodes, dispatch, client.uid);
         until(|| current_state() == Some(DeliveryState::Sent)).await;
-        wait_until_instructed(&client).await;
+        wait_until_session_has_delivery(&client).await;
         nodes.expire_lease(2).await;
         let unknown = DeliveryState::Failed(DeliveryError::OutcomeUnknown);
         until(|| current_state() == Some(unknown.clone())).await;
@@ -96,7 +96,7 @@ fn restart_succeeds_if_the_agent_reconnects_to_another_node() {
             outgoing.is_some()
         })
         .await;
-        let ids = outgoing.map(|outgoing| outgoing.instruction_ids).unwrap_or_default();
+        let ids = outgoing.map(|outgoing| outgoing.delivery_ids).unwrap_or_default();
         agent.with(|state| state.session.record_written(None, &ids, BootTime::ZERO));
         let mut moved_client = client.reconnect_to(nodes.node(1), 20);
         moved_client.send_description().await;
@@ -116,7 +116,7 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
         let dispatch = create_restart(&nodes, Target::Agent(client.uid)).await;
         let current_state = || delivery_state(&nodes, dispatch, client.uid);
         until(|| current_state() == Some(DeliveryState::Sent)).await;
-        wait_until_instructed(&client).await;
+        wait_until_session_has_delivery(&client).await;
         client.leave(ReleaseReason::Lost);
         until(|| nodes.owner(client.uid).is_none()).await;
         let mut moved_client = client.reconnect_to(nodes.node(1), 20);
@@ -143,7 +143,7 @@ async fn send_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
     })
     .await;
     let (ids, now) =
-        (outgoing.map(|outgoing| outgoing.instruction_ids).unwrap_or_default(), nodes.node(1).node.clock.boot_time());
+        (outgoing.map(|outgoing| outgoing.delivery_ids).unwrap_or_default(), nodes.node(1).node.clock.boot_time());
     agent.with(|state| state.session.record_written(None, &ids, now));
     until(|| delivery_state(nodes, dispatch, client.uid) == Some(DeliveryState::Sent)).await;
     dispatch

@@ -1,6 +1,6 @@
 //! Writes finished deliveries to `dispatch_envelopes` and reads them.
 //!
-//! A delivery is an operator's instruction (a *dispatch*) for one agent. A row is identified by the dispatch, the agent
+//! A delivery is one agent's share of a *dispatch*, such as a restart. A row is identified by the dispatch, the agent
 //! and the time at which the delivery was queued.
 
 use std::time::SystemTime;

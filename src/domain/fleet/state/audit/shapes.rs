@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::Json;
 use crate::records::{
-    Action, Approval, Attestation, Authority, CredentialSource, Dispatch, EnrollmentRule, EnrollmentToken, Group,
-    JoinToken, Pace, Part, ReleaseRef, Role, RoleBinding, Selection, StageScope, StagedPlan, Target, Team,
+    Approval, Attestation, Authority, CredentialSource, Dispatch, DispatchAction, EnrollmentRule, EnrollmentToken,
+    Group, JoinToken, Pace, Part, ReleaseRef, Role, RoleBinding, Selection, StageScope, StagedPlan, Target, Team,
     TemporaryPart, Token, Version,
 };
 use crate::state::serializer::serialize;
@@ -154,12 +154,12 @@ impl From<&Dispatch> for Json {
     }
 }
 
-impl From<&Action> for Json {
-    fn from(action: &Action) -> Self {
+impl From<&DispatchAction> for Json {
+    fn from(action: &DispatchAction) -> Self {
         match action {
-            Action::Restart => Self::from("restart"),
-            Action::PushConfig => Self::from("push_config"),
-            Action::CustomMessage { capability, message_type, data } => Self::object([
+            DispatchAction::Restart => Self::from("restart"),
+            DispatchAction::PushConfig => Self::from("push_config"),
+            DispatchAction::CustomMessage { capability, message_type, data } => Self::object([
                 ("capability", Self::from(capability)),
                 ("data", Self::hashed(data)),
                 ("type", Self::from(message_type)),

@@ -5,7 +5,7 @@
 //! - The fleet gets a new lineage (the random identifier of its log).
 //! - Fences and epochs (counters that invalidate earlier owners) skip all values that the old cluster may have used.
 //! - All sessions become invalid, and every agent is asked for its full state.
-//! - Queued instructions that must not reach an agent twice, such as restarts, are marked as failed.
+//! - Queued deliveries that must not reach an agent twice, such as restarts, are marked as failed.
 //! - Open rollouts are paused, and agents that have moved on to another configuration keep it.
 //! - Open change requests are outdated, because they may have been rejected since.
 //! - Invitations are removed, and so are the rows of the tables that are declared with `on_restore: clear`.
@@ -18,7 +18,7 @@ use ampora_time::{FleetTime, WallTime};
 use crate::outcome::Outcome;
 use crate::proposal::{Entry, Initialize, Origin, Proposal};
 use crate::records::{
-    Action, AuditAction, ClusterHead, DeliveryError, DeliveryState, DispatchState, ReleaseReason, Released,
+    AuditAction, ClusterHead, DeliveryError, DeliveryState, DispatchAction, DispatchState, ReleaseReason, Released,
 };
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -176,9 +176,9 @@ impl Fleet {
 
     /// Ends queued restarts and custom messages, because they may have reached their agents since the backup.
     fn end_uncertain_deliveries(&mut self, cx: &mut Context<'_>) {
-        let is_at_most_once = |action: &Action| match action {
-            Action::Restart | Action::CustomMessage { .. } => true,
-            Action::PushConfig => false,
+        let is_at_most_once = |action: &DispatchAction| match action {
+            DispatchAction::Restart | DispatchAction::CustomMessage { .. } => true,
+            DispatchAction::PushConfig => false,
         };
         let dispatches: Vec<(DispatchId, bool)> = self
             .dispatches(None)

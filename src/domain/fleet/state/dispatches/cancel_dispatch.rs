@@ -1,4 +1,4 @@
-//! `CancelDispatch`: cancels an operator's instruction to agents.
+//! `CancelDispatch`: cancels a dispatch, such as a restart of agents.
 //!
 //! A dispatch has one delivery for each agent. Each entry cancels a limited number of queued deliveries. No further
 //! deliveries are created, and those already sent are not affected.

@@ -1,4 +1,4 @@
-//! `CreateDispatch`: creates a dispatch, an instruction for one or more agents. Each agent gets one *delivery*.
+//! `CreateDispatch`: creates a dispatch, such as a restart of one or more agents. Each agent gets one *delivery*.
 //!
 //! For one agent, the delivery is queued at once. For a selector, deliveries are created in steps by
 //! `ExpandDispatch`, and for a fixed set of agents by `MoveDispatch`.
@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
-    Action, AgentRecord, AuditAction, Bulk, BulkProgress, Counts, Delivery, DeliveryState, Dispatch, DispatchState,
-    Selection, Target,
+    AgentRecord, AuditAction, Bulk, BulkProgress, Counts, Delivery, DeliveryState, Dispatch, DispatchAction,
+    DispatchState, Selection, Target,
 };
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length, check_selector_size};
@@ -26,7 +26,7 @@ use crate::state::{Fleet, limit_reached};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateDispatch {
     /// The action to perform.
-    pub action: Action,
+    pub action: DispatchAction,
     /// The agents to address.
     pub target: Target,
     /// The capability bits that an agent needs.
@@ -115,10 +115,10 @@ impl Fleet {
 /// Returns `true` if the agent has all capability bits in `requires`. For a custom message, the agent must also
 /// support the message's custom capability.
 #[must_use]
-pub fn supports_action(agent: &AgentRecord, action: &Action, requires: u64) -> bool {
+pub fn supports_action(agent: &AgentRecord, action: &DispatchAction, requires: u64) -> bool {
     let is_supported = match action {
-        Action::Restart | Action::PushConfig => true,
-        Action::CustomMessage { capability, .. } => agent.may_support_custom_capability(capability),
+        DispatchAction::Restart | DispatchAction::PushConfig => true,
+        DispatchAction::CustomMessage { capability, .. } => agent.may_support_custom_capability(capability),
     };
     is_supported && agent.capabilities & requires == requires
 }
@@ -134,10 +134,10 @@ fn check_bulk(bulk: &Bulk) -> Result<(), Rejection> {
     }
 }
 
-fn check_action(action: &Action) -> Result<(), Rejection> {
+fn check_action(action: &DispatchAction) -> Result<(), Rejection> {
     match action {
-        Action::Restart | Action::PushConfig => Ok(()),
-        Action::CustomMessage { capability, message_type, data } => {
+        DispatchAction::Restart | DispatchAction::PushConfig => Ok(()),
+        DispatchAction::CustomMessage { capability, message_type, data } => {
             check_length(capability, KEY_BYTES_MAX, "capability")?;
             check_length(message_type, KEY_BYTES_MAX, "message type")?;
             if data.len() > MESSAGE_BYTES_MAX {

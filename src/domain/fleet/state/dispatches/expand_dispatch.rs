@@ -1,6 +1,6 @@
 //! `ExpandDispatch`: creates deliveries for the next agents that match the selector of a dispatch.
 //!
-//! A dispatch is an operator's instruction. It has one delivery per agent.
+//! A dispatch, such as a restart of agents, has one delivery per agent.
 
 use ampora_ids::{DispatchId, InstanceUid};
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::create_dispatch::{new_delivery, supports_action};
 use crate::outcome::{ChangedDeliveries, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{Action, DeliveryError, DeliveryState, Dispatch, DispatchState};
+use crate::records::{DeliveryError, DeliveryState, Dispatch, DispatchAction, DispatchState};
 use crate::state::context::Context;
 use crate::state::limits::{DELIVERIES_MAX, DELIVERIES_STEP, EXPAND_SCAN_MAX};
 use crate::state::{Fleet, limit_reached};
@@ -36,7 +36,7 @@ impl Command for ExpandDispatch {
         }
         let dispatch = dispatch.clone();
         let mut capacity = fleet.make_room_for_deliveries(cx)?;
-        if dispatch.action == Action::PushConfig {
+        if dispatch.action == DispatchAction::PushConfig {
             // Each push may also change the row of its agent. One more row is needed for the dispatch.
             capacity = capacity.min(cx.rows_left().saturating_sub(1) / 2);
         }

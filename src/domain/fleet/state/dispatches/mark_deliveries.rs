@@ -1,6 +1,6 @@
 //! `MarkDeliveries`: changes the state of deliveries, as reported by nodes.
 //!
-//! A delivery is an operator's instruction to one agent, and a mark is a requested change of its state. A mark is
+//! A delivery is one agent's share of a dispatch, and a mark is a requested change of its state. A mark is
 //! ignored if the delivery's state or the agent's owner has changed since the mark was proposed.
 
 use std::sync::Arc;

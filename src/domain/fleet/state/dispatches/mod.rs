@@ -1,4 +1,4 @@
-//! Dispatches: operators' instructions to agents. A dispatch has one *delivery* per agent.
+//! Dispatches: the restarts, pushes and custom messages of operators. A dispatch has one *delivery* per agent.
 
 pub(crate) mod cancel_dispatch;
 pub(crate) mod create_dispatch;

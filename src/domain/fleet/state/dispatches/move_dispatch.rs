@@ -1,6 +1,6 @@
-//! `MoveDispatch`: adds agents to a bulk action, releases their deliveries, or stops the action.
+//! `MoveDispatch`: adds agents to a bulk dispatch, releases their deliveries, or stops it.
 //!
-//! A bulk action is an instruction to many agents. Its deliveries, one per agent, are held back until they are released
+//! A bulk dispatch addresses many agents. Its deliveries, one per agent, are held back until they are released
 //! for sending. No delivery is released before all of them exist, so that a request that fails halfway reaches no
 //! agent.
 
@@ -21,7 +21,7 @@ use crate::state::Fleet;
 use crate::state::context::Context;
 use crate::state::limits::{DELIVERIES_STEP, FAILURES_MAX};
 
-/// Advances a bulk action.
+/// Advances a bulk dispatch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveDispatch {
     pub dispatch: DispatchId,
@@ -29,7 +29,7 @@ pub struct MoveDispatch {
     pub to: DispatchMove,
 }
 
-/// A step of a bulk action. New variants must be added at the end.
+/// A step of a bulk dispatch. New variants must be added at the end.
 ///
 /// A step changes at most [`crate::state::limits::DELIVERIES_STEP`] deliveries, and can be repeated safely.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,8 +117,8 @@ impl Command for MoveDispatch {
 }
 
 impl Fleet {
-    /// Iterates over the bulk actions that are not finished, oldest first.
-    pub fn open_bulk_actions(&self) -> impl Iterator<Item = &Arc<Dispatch>> {
+    /// Iterates over the bulk dispatches that are not finished, oldest first.
+    pub fn open_bulk_dispatches(&self) -> impl Iterator<Item = &Arc<Dispatch>> {
         let ids = (&self.derived.open_bulk).into_iter();
         ids.filter_map(|id| self.dispatch(*id))
     }
@@ -131,7 +131,7 @@ impl Fleet {
         })
     }
 
-    /// Changes the progress of a bulk action. Does nothing for other kinds of dispatches.
+    /// Changes the progress of a bulk dispatch. Does nothing for other kinds of dispatches.
     pub(in crate::state) fn change_progress(
         &mut self,
         cx: &mut Context<'_>,
@@ -145,7 +145,7 @@ impl Fleet {
         });
     }
 
-    /// Creates held deliveries, but no more than the `missing` number that the action still lacks.
+    /// Creates held deliveries, but no more than the `missing` number that the dispatch still lacks.
     ///
     /// If there is no room for all of them, the outcome has `more` set, and the proposer must repeat the step.
     fn add_deliveries(

@@ -1,4 +1,4 @@
-//! Removes the oldest finished dispatches (operators' instructions to agents) when there are too many.
+//! Removes the oldest finished dispatches when there are too many.
 //!
 //! A large dispatch is removed over several log entries, because each entry can only change a limited number of rows.
 

@@ -1,4 +1,4 @@
-//! Removes finished dispatches (operators' instructions to agents) and their per-agent deliveries when their retention
+//! Removes finished dispatches and their per-agent deliveries when their retention
 //! period ends. A large dispatch is removed over several log entries.
 
 use ampora_ids::DispatchId;

@@ -171,7 +171,11 @@ fn records_contain_neither_token_hashes_nor_message_data() {
     let after = r#"{"expires_at_ms":2,"name":"ann","owner":null,"role":"operator"}"#;
     assert_eq!((&*audit_record.action, &*audit_record.after), ("token.put", after));
     let message = Proposal::CreateDispatch(CreateDispatch {
-        action: Action::CustomMessage { capability: "c".into(), message_type: "t".into(), data: b"password".to_vec() },
+        action: DispatchAction::CustomMessage {
+            capability: "c".into(),
+            message_type: "t".into(),
+            data: b"password".to_vec(),
+        },
         target: Target::Selector(selector("*")),
         requires: 0,
         expires_in_ms: 5_000,

@@ -1,4 +1,4 @@
-//! Tests bulk actions, such as restarting many agents in batches: the planner and the steps that it proposes.
+//! Tests bulk dispatches, such as restarting many agents in batches: the planner and the steps that it proposes.
 
 use std::ops::Range;
 
@@ -24,7 +24,7 @@ pub(super) fn target(selector: Option<Selector>, eligible: u32) -> Target {
     }))
 }
 
-/// Generates a random step of a bulk action, whose agents come from `agent`.
+/// Generates a random step of a bulk dispatch, whose agents come from `agent`.
 pub(super) fn any_move(agent: impl Strategy<Value = InstanceUid>) -> impl Strategy<Value = DispatchMove> {
     (0..8_u32, proptest::collection::vec(agent, 0..4)).prop_map(|(kind, agents)| match kind {
         0..3 => DispatchMove::Release { batch: kind, agents, unhealthy: Vec::new() },
@@ -34,14 +34,14 @@ pub(super) fn any_move(agent: impl Strategy<Value = InstanceUid>) -> impl Strate
     })
 }
 
-/// Replaces the randomly generated id `dispatch` with the id of an open bulk action, if there is one.
+/// Replaces the randomly generated id `dispatch` with the id of an open bulk dispatch, if there is one.
 pub(super) fn aim(dispatch: &mut DispatchId, fleet: &Fleet) {
-    if let Some(open) = fleet.open_bulk_actions().next() {
+    if let Some(open) = fleet.open_bulk_dispatches().next() {
         *dispatch = open.id;
     }
 }
 
-/// A test fixture: a bulk action that restarts connected agents in batches.
+/// A test fixture: a bulk dispatch that restarts connected agents in batches.
 struct BulkRestart {
     log: Log,
     id: DispatchId,
@@ -133,7 +133,7 @@ fn batches_double_up_to_a_quarter_of_the_agents() {
         sizes.push(restart.restart_released());
     }
     assert_eq!(sizes, [10, 20, 40, 80, 160, 300, 300, 290]);
-    assert_eq!(restart.log.fleet.open_bulk_actions().count(), 0);
+    assert_eq!(restart.log.fleet.open_bulk_dispatches().count(), 0);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tests dispatches (an operator's instructions) and their deliveries, one per agent: creation from a selector, state
+//! Tests dispatches and their deliveries, one per agent: creation from a selector, state
 //! changes, expiry, cancellation and removal.
 
 use super::*;

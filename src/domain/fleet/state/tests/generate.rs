@@ -173,9 +173,9 @@ fn configurations() -> impl Strategy<Value = Proposal> {
 
 fn dispatches() -> impl Strategy<Value = Proposal> {
     let action = prop_oneof![
-        Just(Action::Restart),
-        Just(Action::PushConfig),
-        (text(), 0..17_000_usize).prop_map(|(capability, bytes)| Action::CustomMessage {
+        Just(DispatchAction::Restart),
+        Just(DispatchAction::PushConfig),
+        (text(), 0..17_000_usize).prop_map(|(capability, bytes)| DispatchAction::CustomMessage {
             message_type: capability.clone(),
             capability,
             data: vec![1; bytes],

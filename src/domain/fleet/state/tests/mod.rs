@@ -42,7 +42,8 @@ use crate::proposal::{
     Proposal, PutGroup, RegisterNode, Retention, SessionOp, SetLabels, StageBody,
 };
 use crate::records::{
-    Action, AgentUpdate, DeliveryState, Description, DescriptionFields, LabelFields, Pace, Synopsis, Target, Transport,
+    AgentUpdate, DeliveryState, Description, DescriptionFields, DispatchAction, LabelFields, Pace, Synopsis, Target,
+    Transport,
 };
 use crate::selector::Selector;
 
@@ -186,7 +187,7 @@ impl Log {
         self.outcome(Edit::PutGroup(put).into()).check().unwrap();
     }
 
-    /// Creates a restart instruction that expires in one hour.
+    /// Creates a restart that expires in one hour.
     fn create_restart(&mut self, target: Target) -> DispatchId {
         match self.outcome(dispatch(target, 3_600_000)) {
             Outcome::Dispatch(dispatch) => dispatch.id,
@@ -266,5 +267,5 @@ fn delete_group(name: &str) -> Edit {
 
 /// Builds the proposal to restart `target`.
 fn dispatch(target: Target, expires_in_ms: u64) -> Proposal {
-    Proposal::CreateDispatch(CreateDispatch { action: Action::Restart, target, requires: 1, expires_in_ms })
+    Proposal::CreateDispatch(CreateDispatch { action: DispatchAction::Restart, target, requires: 1, expires_in_ms })
 }

@@ -69,9 +69,9 @@ fn queued_pushes_are_kept_and_restarts_are_not() {
             other => panic!("{other:?}"),
         }
     };
-    let restart = create(Action::Restart, Target::Agent(uid(1)));
-    let push = create(Action::PushConfig, Target::Agent(uid(1)));
-    let restart_all = create(Action::Restart, Target::Selector(selector("*")));
+    let restart = create(DispatchAction::Restart, Target::Agent(uid(1)));
+    let push = create(DispatchAction::PushConfig, Target::Agent(uid(1)));
+    let restart_all = create(DispatchAction::Restart, Target::Selector(selector("*")));
     let (fleet, _) = restored(&log.fleet);
     let state = |id| fleet.delivery(id, uid(1)).map(|found| found.state.clone());
     let unknown = DeliveryState::Failed(DeliveryError::OutcomeUnknown);

@@ -25,7 +25,7 @@ async fn only_connected_and_capable_agents_get_a_delivery() {
     app.report(
         uids[2],
         AgentUpdate {
-            // Only `ReportsStatus`, so the agent accepts no instructions.
+            // Only `ReportsStatus`, so the agent accepts no dispatches.
             capabilities: Some(0x1),
             ..AgentUpdate::default()
         },

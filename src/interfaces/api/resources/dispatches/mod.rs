@@ -1,7 +1,7 @@
-//! `/dispatches`: sends instructions to agents and reports the state of their deliveries.
+//! `/dispatches`: creates dispatches and reports the state of their deliveries.
 //!
-//! A *dispatch* is one instruction, such as a restart, for any number of agents. It has one *delivery* per agent. For a
-//! selector, the deliveries are created in steps, which is called *expanding* the dispatch.
+//! A *dispatch* is a restart, a push or a custom message for any number of agents. It has one *delivery* per agent.
+//! For a selector, the deliveries are created in steps, which is called *expanding* the dispatch.
 
 mod recipients;
 pub(crate) mod response;
@@ -16,7 +16,7 @@ use ampora_api_types::dispatches::{
 use ampora_api_types::paging::PageQuery;
 use ampora_changes::scan::STRIDE;
 use ampora_fleet::proposal::{CancelDispatch, CreateDispatch, ExpandDispatch};
-use ampora_fleet::records::{Action, Dispatch, DispatchState, Target};
+use ampora_fleet::records::{Dispatch, DispatchAction, DispatchState, Target};
 use ampora_fleet::rows::RowKey;
 use ampora_fleet::state::limits::{EXPAND_SCAN_MAX, EXPIRY_MAX_MS, EXPIRY_MIN_MS};
 use ampora_ids::DispatchId;
@@ -40,7 +40,7 @@ use crate::http::route::{OPERATOR, Route, VIEWER};
 
 pub(super) const RESOURCE: Resource = Resource {
     tag: "dispatches",
-    text: "Instructions to agents and their deliveries.",
+    text: "Restarts, pushes and custom messages to agents, and their deliveries.",
     team_routes: &[routes],
     routes: &[],
     parameters: &[PathParameter::number("{id}", "The number of a dispatch.", "1")],
@@ -78,10 +78,10 @@ fn routes() -> Vec<Route> {
 }
 
 /// Validates the action and returns it with the capability bits that it requires.
-fn parse_action(action: NewAction) -> Result<(Action, u64), Problem> {
+fn parse_action(action: NewAction) -> Result<(DispatchAction, u64), Problem> {
     match (action.restart, action.push_config, action.custom_message) {
-        (Some(NoOptions {}), None, None) => Ok((Action::Restart, agent::ACCEPTS_RESTART_COMMAND)),
-        (None, Some(NoOptions {}), None) => Ok((Action::PushConfig, agent::ACCEPTS_REMOTE_CONFIG)),
+        (Some(NoOptions {}), None, None) => Ok((DispatchAction::Restart, agent::ACCEPTS_RESTART_COMMAND)),
+        (None, Some(NoOptions {}), None) => Ok((DispatchAction::PushConfig, agent::ACCEPTS_REMOTE_CONFIG)),
         (None, None, Some(message)) => Ok((parse_message(message)?, 0)),
         _ => Err(Problem::at(
             Code::ValidationFailed,
@@ -91,7 +91,7 @@ fn parse_action(action: NewAction) -> Result<(Action, u64), Problem> {
     }
 }
 
-fn parse_message(message: NewMessage) -> Result<Action, Problem> {
+fn parse_message(message: NewMessage) -> Result<DispatchAction, Problem> {
     let invalid = |pointer, text: &str| Problem::at(Code::ValidationFailed, pointer, text);
     if message.capability.is_empty() {
         return Err(invalid("/action/custom_message/capability", "the capability must not be empty"));
@@ -99,7 +99,11 @@ fn parse_message(message: NewMessage) -> Result<Action, Problem> {
     let data = BASE64_STANDARD
         .decode(message.data_base64)
         .map_err(|_| invalid("/action/custom_message/data_base64", "the data is not base64"))?;
-    Ok(Action::CustomMessage { capability: message.capability.into(), message_type: message.r#type.into(), data })
+    Ok(DispatchAction::CustomMessage {
+        capability: message.capability.into(),
+        message_type: message.r#type.into(),
+        data,
+    })
 }
 
 /// Converts `expires_in_seconds` to milliseconds.
@@ -139,7 +143,7 @@ async fn create(
     if is_dry_run {
         return Ok(Json(recipients.to_dry_run(&index.fleet)).into_response());
     }
-    let is_paced = action == Action::Restart && form.pace != Some(RestartPace::AllAtOnce);
+    let is_paced = action == DispatchAction::Restart && form.pace != Some(RestartPace::AllAtOnce);
     let proposal = CreateDispatch {
         action,
         target: target_choice.into_target(&recipients, is_paced),

@@ -1,9 +1,9 @@
-//! Determines which of the chosen agents an instruction reaches, for `dry_run`, `max_affected` and bulk actions.
+//! Determines which of the chosen agents a dispatch reaches, for `dry_run`, `max_affected` and bulk dispatches.
 
 use ampora_api_types::agents::AgentState;
 use ampora_api_types::dispatches::{DispatchDryRun, SkipReason, SkippedAgents};
 use ampora_changes::scan::STRIDE;
-use ampora_fleet::records::Action;
+use ampora_fleet::records::DispatchAction;
 use ampora_fleet::state::{Fleet, supports_action};
 use ampora_ids::InstanceUid;
 use ampora_index::index::AgentIndex;
@@ -15,12 +15,12 @@ use crate::resources::agents::agent_name;
 /// The maximum number of agents that a dry run names.
 const EXAMPLES_MAX: usize = 10;
 
-/// The chosen agents, divided by whether the instruction reaches them.
+/// The chosen agents, divided by whether the dispatch reaches them.
 #[derive(Debug, Default)]
 pub(super) struct Recipients {
-    /// The agents that get the instruction.
+    /// The agents that get the dispatch.
     pub(super) agents: Vec<InstanceUid>,
-    /// The number of `agents` that are not connected. They receive the instruction when they connect.
+    /// The number of `agents` that are not connected. They receive the dispatch when they connect.
     disconnected: u32,
     /// The number of agents that are skipped because they are unknown or not connected.
     pub(super) offline: u32,
@@ -38,12 +38,12 @@ pub(super) fn skipped_by_reason(offline: u32, incapable: u32) -> Vec<SkippedAgen
 }
 
 impl Recipients {
-    /// Divides the chosen agents into those that get the instruction and those that are skipped.
+    /// Divides the chosen agents into those that get the dispatch and those that are skipped.
     pub(super) async fn of(
         index: &AgentIndex,
         chosen: &[InstanceUid],
         waits_for_disconnected: bool,
-        action: &Action,
+        action: &DispatchAction,
         required_capabilities: u64,
     ) -> Self {
         let mut recipients = Self::default();

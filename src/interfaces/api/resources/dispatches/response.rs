@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use ampora_api_types::dispatches::{
-    self as rest, CustomMessage, DeliveryCounts, DispatchAction, DispatchProgress, DispatchStop, DispatchSummary,
-    DispatchTarget, Empty,
+    self as rest, CustomMessage, DeliveryCounts, DispatchProgress, DispatchStop, DispatchSummary, DispatchTarget, Empty,
 };
-use ampora_fleet::records::{Action, Bulk, Delivery, Dispatch, DispatchState, Selection, StopReason, Target};
+use ampora_fleet::records::{Bulk, Delivery, Dispatch, DispatchAction, DispatchState, Selection, StopReason, Target};
 use ampora_fleet::state::Fleet;
 use ampora_history::names::{delivery_error, delivery_state};
 use ampora_ids::InstanceUid;
@@ -60,12 +59,12 @@ pub(crate) fn summarize(fleet: &Fleet, dispatch: &Dispatch) -> DispatchSummary {
     }
 }
 
-fn action_body(action: &Action) -> DispatchAction {
-    let empty = DispatchAction::default();
+fn action_body(action: &DispatchAction) -> rest::DispatchAction {
+    let empty = rest::DispatchAction::default();
     match action {
-        Action::Restart => DispatchAction { restart: Some(Empty {}), ..empty },
-        Action::PushConfig => DispatchAction { push_config: Some(Empty {}), ..empty },
-        Action::CustomMessage { capability, message_type, .. } => DispatchAction {
+        DispatchAction::Restart => rest::DispatchAction { restart: Some(Empty {}), ..empty },
+        DispatchAction::PushConfig => rest::DispatchAction { push_config: Some(Empty {}), ..empty },
+        DispatchAction::CustomMessage { capability, message_type, .. } => rest::DispatchAction {
             custom_message: Some(CustomMessage {
                 capability: ampora_redact::shared(capability),
                 r#type: ampora_redact::shared(message_type),

@@ -92,7 +92,7 @@ impl TargetChoice {
         matches!(self, Self::One(_) | Self::Many(Selection::Selector(_)))
     }
 
-    /// Builds the target of the proposal. The instruction is sent in batches if `is_paced` is `true` and there are
+    /// Builds the target of the proposal. The dispatch is sent in batches if `is_paced` is `true` and there are
     /// more than `FIRST_BATCH` recipients.
     pub(super) fn into_target(self, recipients: &Recipients, is_paced: bool) -> Target {
         let eligible = u32::try_from(recipients.agents.len()).unwrap_or(u32::MAX);

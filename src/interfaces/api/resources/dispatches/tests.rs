@@ -64,7 +64,7 @@ async fn invalid_dispatches_are_rejected() {
     app.report(
         uid,
         AgentUpdate {
-            // Only `ReportsStatus`, so the agent accepts no instructions.
+            // Only `ReportsStatus`, so the agent accepts no dispatches.
             capabilities: Some(0x1),
             ..AgentUpdate::default()
         },
@@ -103,7 +103,7 @@ async fn a_dry_run_or_exceeding_max_affected_creates_no_dispatch() {
     app.report(
         incapable,
         AgentUpdate {
-            // Only `ReportsStatus`, so the agent accepts no instructions.
+            // Only `ReportsStatus`, so the agent accepts no dispatches.
             capabilities: Some(0x1),
             ..AgentUpdate::default()
         },
@@ -140,7 +140,7 @@ async fn dispatch_without_matches_is_done_and_failures_have_codes() {
     app.report(
         incapable,
         AgentUpdate {
-            // Only `ReportsStatus`, so the agent accepts no instructions.
+            // Only `ReportsStatus`, so the agent accepts no dispatches.
             capabilities: Some(0x1),
             ..AgentUpdate::default()
         },

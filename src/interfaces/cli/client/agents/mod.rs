@@ -1,4 +1,4 @@
-//! `ampora agents`: inspects agents and sends them instructions.
+//! `ampora agents`: inspects agents and sends them dispatches.
 
 use ampora_api_types::agents::{
     AgentListQuery, AgentRowList, LIST_AGENTS, SHOW_AGENT, SHOW_AGENT_HEALTH, SHOW_COMPONENTS, SHOW_DESIRED_CONFIG,
@@ -18,9 +18,9 @@ use self::list::Listing;
 use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs};
 use super::cells::unless_empty;
-use super::instruct::{self, InstructArgs, RequestedAction, RestartArgs};
 use super::naming::{AgentName, list_agents, parse_agent_name};
 use super::output::Renderers;
+use super::send_dispatch::{self, DispatchArgs, RequestedAction, RestartArgs};
 use super::times::parse_time;
 use super::{dispatch, watch};
 use crate::CliError;
@@ -85,7 +85,7 @@ Examples:
 Examples:
   ampora agents push web-1
   ampora agents push --selector '*' --no-wait")]
-    Push(InstructArgs),
+    Push(DispatchArgs),
     /// Send agents a custom message, and wait until it is sent
     #[command(after_help = "\
 Examples:
@@ -133,7 +133,7 @@ Examples:
 #[derive(Debug, Args)]
 pub struct MessageArgs {
     #[command(flatten)]
-    instruct: InstructArgs,
+    dispatch: DispatchArgs,
     /// Custom capability, which the agent has to announce
     #[arg(long, value_name = "NAME")]
     capability: String,
@@ -239,16 +239,16 @@ pub(super) async fn run(context: &CommandContext, command: AgentsCommand) -> Res
         AgentsCommand::Logs(args) => logs::run(context, args).await,
         AgentsCommand::Debug(args) => debug::run(context, args).await,
         AgentsCommand::Restart(args) => {
-            instruct::run(context, RequestedAction::Restart { pace: args.pace }, args.instruct).await
+            send_dispatch::run(context, RequestedAction::Restart { pace: args.pace }, args.dispatch).await
         }
-        AgentsCommand::Push(args) => instruct::run(context, RequestedAction::PushConfig, args).await,
+        AgentsCommand::Push(args) => send_dispatch::run(context, RequestedAction::PushConfig, args).await,
         AgentsCommand::Message(args) => {
             let action = RequestedAction::Message {
                 capability: args.capability,
                 message_type: args.message_type,
                 data: args.data.into_bytes(),
             };
-            instruct::run(context, action, args.instruct).await
+            send_dispatch::run(context, action, args.dispatch).await
         }
         AgentsCommand::Cancel { id } => dispatch::cancel(context, id).await,
         // A simulation does not use the REST API, so `client::run` handles it before it connects.

@@ -1,4 +1,4 @@
-/** The list of agents: filters, live updates, bulk actions, hostile data, and a node that fails. */
+/** The list of agents: filters, live updates, bulk dispatches, hostile data, and a node that fails. */
 import { readFile } from 'node:fs/promises'
 import { beforeAll, beforeEach, expect, it } from 'vitest'
 import { button, open, press, sees } from './chromium'

@@ -2,21 +2,21 @@
 
 use ampora_fleet::records::DeliveryError;
 use ampora_ids::{DispatchId, Fence};
-use ampora_proto::session::InstructionId;
+use ampora_proto::session::DeliveryId;
 use ampora_proto::wire;
 
 use super::{acquire_right_to_write, fail, record_dispatch_age, to_delivery_error};
 use crate::offers::Offers;
 use crate::sessions::agent::Agent;
 
-/// An instruction that is never repeated.
+/// An action that is never repeated.
 #[derive(Debug)]
 pub(super) enum OneTimeAction {
     Restart,
     CustomMessage(wire::CustomMessage),
 }
 
-/// Marks the delivery as sent, and then queues its instruction in the session that has `fence`.
+/// Marks the delivery as sent, and then queues it in the session that has `fence`.
 pub(super) async fn send(offers: &Offers, agent: &Agent, dispatch: DispatchId, fence: Fence, action: OneTimeAction) {
     if !acquire_right_to_write(offers, dispatch, agent.uid, fence).await {
         return;
@@ -27,7 +27,7 @@ pub(super) async fn send(offers: &Offers, agent: &Agent, dispatch: DispatchId, f
     }
 }
 
-/// Queues an instruction in the session that has `fence`. Fails if that session has ended or refuses the instruction.
+/// Queues a delivery in the session that has `fence`. Fails if that session has ended or refuses it.
 pub(super) fn queue(
     agent: &Agent,
     dispatch: DispatchId,
@@ -35,12 +35,12 @@ pub(super) fn queue(
     action: OneTimeAction,
 ) -> Result<(), DeliveryError> {
     let mut state = agent.lock();
-    // The session may have ended while the mark was being committed. The instruction would then be sent in a later
+    // The session may have ended while the mark was being committed. The delivery would then be sent in a later
     // epoch, or never be finished because the registry has dropped the agent.
     if state.ownership.fence() != Some(fence) {
         return Err(DeliveryError::OutcomeUnknown);
     }
-    let id = InstructionId(dispatch.0);
+    let id = DeliveryId(dispatch.0);
     let queued = match action {
         OneTimeAction::Restart => state.session.restart(id),
         OneTimeAction::CustomMessage(message) => state.session.custom_message(id, message),
@@ -55,7 +55,7 @@ pub(super) fn queue(
 mod tests {
     use ampora_fleet::outcome::Outcome;
     use ampora_fleet::proposal::{CreateDispatch, Proposal};
-    use ampora_fleet::records::{Action, DeliveryState, ReleaseReason, Target};
+    use ampora_fleet::records::{DeliveryState, DispatchAction, ReleaseReason, Target};
 
     use super::*;
     use crate::testing::{TestAgent, TestNodes, run, until};
@@ -73,7 +73,7 @@ mod tests {
             server.reports.batches.set_paused(true);
             client.leave(ReleaseReason::Lost);
             let restart = Proposal::CreateDispatch(CreateDispatch {
-                action: Action::Restart,
+                action: DispatchAction::Restart,
                 target: Target::Agent(client.uid),
                 requires: 0,
                 expires_in_ms: 600_000,

@@ -1,7 +1,7 @@
 //! Tracks deliveries in doubt: their `Sent` mark was proposed, but the outcome is unknown.
 //!
 //! No change of the fleet would trigger another check of these deliveries, so the mark is proposed again until its
-//! outcome is known. Only then can this node decide whether it may send the instruction to the agent.
+//! outcome is known. Only then can this node decide whether it may send the delivery to the agent.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Hands queued deliveries to the sessions that this node owns. A *delivery* is an operator's instruction for one
+//! Hands queued deliveries to the sessions that this node owns. A *delivery* is the share of a dispatch for one
 //! agent, and a *mark* is a proposed change of its state.
 //!
 //! The task is level-triggered: each run reads the fleet, so the next run recovers from a crash at any point. A restart
@@ -18,10 +18,10 @@ use ampora_cluster::origin;
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{Mark, MarkDeliveries, MarkTo};
-use ampora_fleet::records::{Action, ConfigStatus, Delivery, DeliveryError, Transport};
+use ampora_fleet::records::{ConfigStatus, Delivery, DeliveryError, DispatchAction, Transport};
 use ampora_fleet::state::Fleet;
 use ampora_ids::{DispatchId, Fence, InstanceUid};
-use ampora_proto::session::{InstructionError, InstructionId, SessionEvent, still_unhealthy};
+use ampora_proto::session::{DeliveryId, DeliveryRefusal, SessionEvent, still_unhealthy};
 use ampora_proto::wire;
 use at_most_once::OneTimeAction;
 use in_doubt::{InDoubt, MarkStatus};
@@ -130,12 +130,12 @@ fn mark_for_event(agent: InstanceUid, event: SessionEvent) -> Option<Mark> {
     Some(Mark { dispatch: DispatchId(id.0), agent, to })
 }
 
-/// Converts a session's refusal of an instruction into a delivery error.
-fn to_delivery_error(error: &InstructionError) -> DeliveryError {
+/// Converts a session's refusal of a delivery into the error that the fleet records.
+fn to_delivery_error(error: &DeliveryRefusal) -> DeliveryError {
     match error {
-        InstructionError::Unsupported => DeliveryError::LacksCapability,
-        InstructionError::NothingDesired => DeliveryError::NothingAssigned,
-        InstructionError::MailboxFull => DeliveryError::MailboxFull,
+        DeliveryRefusal::Unsupported => DeliveryError::LacksCapability,
+        DeliveryRefusal::NothingDesired => DeliveryError::NothingAssigned,
+        DeliveryRefusal::MailboxFull => DeliveryError::MailboxFull,
     }
 }
 
@@ -227,7 +227,7 @@ pub async fn hand_over(offers: &Offers, uid: InstanceUid) {
             continue;
         };
         match action {
-            Action::Restart => {
+            DispatchAction::Restart => {
                 if mutants::is_active(Mutant::RestartBeforeMark) {
                     if at_most_once::queue(&agent, dispatch, fence, OneTimeAction::Restart).is_ok() {
                         let _ = mark_sent(&offers.node, dispatch, uid, fence, None).await;
@@ -236,8 +236,8 @@ pub async fn hand_over(offers: &Offers, uid: InstanceUid) {
                 }
                 at_most_once::send(offers, &agent, dispatch, fence, OneTimeAction::Restart).await;
             }
-            Action::PushConfig => push_config(offers, &view.fleet, dispatch, &agent, fence).await,
-            Action::CustomMessage { capability, message_type, data } => {
+            DispatchAction::PushConfig => push_config(offers, &view.fleet, dispatch, &agent, fence).await,
+            DispatchAction::CustomMessage { capability, message_type, data } => {
                 // Later deliveries wait too, to preserve the order.
                 if !agent.can_queue_message() {
                     return;
@@ -293,7 +293,7 @@ async fn push_config(offers: &Offers, fleet: &Fleet, dispatch: DispatchId, agent
         attempt.resolve();
         return;
     };
-    match agent.push_config(InstructionId(dispatch.0)) {
+    match agent.push_config(DeliveryId(dispatch.0)) {
         // After a crash between the write and the mark, the push is repeated.
         Ok(()) => {
             let took_effect = mark_sent(&offers.node, dispatch, uid, fence, Some(hash)).await;

@@ -2,7 +2,7 @@
 
 use ampora_fleet::outcome::Outcome;
 use ampora_fleet::proposal::{CreateDispatch, ForgetAgent, Proposal};
-use ampora_fleet::records::{Action, DeliveryState, ReleaseReason, Target};
+use ampora_fleet::records::{DeliveryState, DispatchAction, ReleaseReason, Target};
 use ampora_ids::NodeId;
 
 use crate::offers::delivery::hand_over;
@@ -187,7 +187,7 @@ fn pending_reports_are_dropped_when_the_session_moves() {
 }
 
 #[test]
-fn a_node_with_an_expired_lease_acknowledges_messages_but_sends_no_instructions() {
+fn a_node_with_an_expired_lease_acknowledges_messages_but_sends_no_deliveries() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let mut client = TestAgent::new(nodes.node(2), 1, 10);
@@ -200,7 +200,7 @@ fn a_node_with_an_expired_lease_acknowledges_messages_but_sends_no_instructions(
         assert_eq!(&reply.instance_uid[..], client.uid.as_bytes());
         assert_eq!(nodes.owner(client.uid), Some(2), "the session is kept");
         let restart = Proposal::CreateDispatch(CreateDispatch {
-            action: Action::Restart,
+            action: DispatchAction::Restart,
             target: Target::Agent(client.uid),
             requires: 0,
             expires_in_ms: 600_000,

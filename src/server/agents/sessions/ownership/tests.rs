@@ -89,11 +89,11 @@ fn each_way_of_ending_a_session_returns_the_expected_actions() {
         actions_for(disconnect),
         [ConnectionLost(socket), RecordDisconnect(fence, reason), Release(fence, reason)]
     );
-    assert_eq!(actions_for(Event::EpochEnded), [ResetLastReported, AbandonInstructions { moved: false }]);
+    assert_eq!(actions_for(Event::EpochEnded), [ResetLastReported, AbandonDeliveries { moved: false }]);
     for (end, mut expected) in [
         (SessionEnd::Vacant, vec![RequestFullState, Claim]),
         (SessionEnd::Forgotten, vec![ConnectionLost(socket), Detach]),
-        (SessionEnd::Taken, vec![ResetLastReported, AbandonInstructions { moved: true }, RequestFullState, Displace]),
+        (SessionEnd::Taken, vec![ResetLastReported, AbandonDeliveries { moved: true }, RequestFullState, Displace]),
     ] {
         expected.insert(0, RecordEnd(fence, end));
         assert_eq!(actions_for(Event::SessionEnded(fence, end)), expected);

@@ -10,7 +10,9 @@ use ampora_fleet::proposal::{
     CreateDispatch, CreateVersion, Edit, Entry, ExpireDeliveries, Idempotency, NodeBatch, Proposal, RegisterNode,
     SessionOp, SetLabels, StageBody,
 };
-use ampora_fleet::records::{Action, AgentUpdate, DescriptionFields, ReleaseReason, Synopsis, Target, Transport};
+use ampora_fleet::records::{
+    AgentUpdate, DescriptionFields, DispatchAction, ReleaseReason, Synopsis, Target, Transport,
+};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::{DISPATCH_KEPT_MS, KEY_KEPT_MS, VERSIONS_KEPT};
 use ampora_history::event::{AgentEvent, DisconnectReason};
@@ -123,7 +125,7 @@ impl TestFleet {
     /// Creates a dispatch and lets it expire.
     fn add_expired_dispatch(&mut self, n: u64) {
         let restart = Proposal::CreateDispatch(CreateDispatch {
-            action: Action::Restart,
+            action: DispatchAction::Restart,
             target: Target::Agent(uid(1)),
             requires: 0,
             expires_in_ms: 1_000,

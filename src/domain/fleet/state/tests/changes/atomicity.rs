@@ -127,7 +127,7 @@ fn a_push_to_many_failed_agents_retries_each_within_the_row_limit() {
     let mut log = many_rollouts(300, 1);
     log.apply_batch((10..310).map(failure_of).collect());
     let target = Target::Selector(selector("env=0"));
-    let push = CreateDispatch { action: Action::PushConfig, target, requires: 0, expires_in_ms: 60_000 };
+    let push = CreateDispatch { action: DispatchAction::PushConfig, target, requires: 0, expires_in_ms: 60_000 };
     let Outcome::Dispatch(dispatch) = log.outcome(push.into()) else { panic!("rejected") };
     while let DispatchState::Expanding { cursor } = log.fleet.dispatch(dispatch.id).unwrap().state {
         let applied = log.apply(ExpandDispatch { dispatch: dispatch.id, cursor }.into());

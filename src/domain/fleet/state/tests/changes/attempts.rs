@@ -77,7 +77,7 @@ fn a_push_tries_a_failed_release_again() {
         let mut log = Log::offering();
         log.fail_offer(1, 2);
         log.follow_offer(1);
-        let push = CreateDispatch { action: Action::PushConfig, target, requires: 0, expires_in_ms: 60_000 };
+        let push = CreateDispatch { action: DispatchAction::PushConfig, target, requires: 0, expires_in_ms: 60_000 };
         let Outcome::Dispatch(dispatch) = log.outcome(push.into()) else { panic!("rejected") };
         if dispatch.target.bulk().is_some() {
             log.apply(ExpandDispatch { dispatch: dispatch.id, cursor: None }.into());

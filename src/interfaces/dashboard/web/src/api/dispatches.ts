@@ -1,33 +1,33 @@
-/** Actions on many agents: the node fixes the set when it receives the request. */
+/** Dispatches to many agents: the node fixes the set when it receives the request. */
 import { queryOptions } from '@tanstack/react-query'
 import { unwrap, api, unwrapWrite } from './client'
 import type { Dispatch, DispatchPreview, NewDispatch } from './types'
 
-export type Action = 'restart' | 'push_config'
+export type DispatchAction = 'restart' | 'push_config'
 
 /** Individually selected rows, or all matches of a filter with exceptions. */
 export type DispatchTarget = { agents: string[] } | { filter: string; except: string[] }
 
-const bodyOf = (action: Action, target: DispatchTarget): NewDispatch => ({
+const bodyOf = (action: DispatchAction, target: DispatchTarget): NewDispatch => ({
   action: action === 'restart' ? { restart: {} } : { push_config: {} },
   target: 'filter' in target ? { ...target, filter: target.filter || '*' } : target,
 })
 
-/** Counts the agents that an action would affect and skip. */
-export const dispatchPreviewQuery = (action: Action, choice: DispatchTarget) =>
+/** Counts the agents that a dispatch would affect and skip. */
+export const dispatchPreviewQuery = (action: DispatchAction, choice: DispatchTarget) =>
   queryOptions({
     queryKey: ['dispatch-preview', action, choice],
     queryFn: () =>
       unwrapWrite(
         api.POST('/api/v1/dispatches', { params: { query: { dry_run: true } }, body: bodyOf(action, choice) }),
       ) as Promise<DispatchPreview>,
-    // The count is part of the request. If it changed after a lost response, trying again would be a second action.
+    // The count is part of the request. If it changed after a lost response, trying again would be a second dispatch.
     staleTime: 'static',
     gcTime: 0,
   })
 
 /** Refused if it would reach more agents than `atMost`, the number that was confirmed. */
-export const dispatch = (action: Action, choice: DispatchTarget, atMost: number, atOnce: boolean) => {
+export const dispatch = (action: DispatchAction, choice: DispatchTarget, atMost: number, atOnce: boolean) => {
   const pace = atOnce ? { pace: 'all-at-once' as const } : {}
   return unwrapWrite(
     api.POST('/api/v1/dispatches', { body: { ...bodyOf(action, choice), ...pace, max_affected: atMost } }),

@@ -1,14 +1,14 @@
 import { Button } from '@mantine/core'
 import { useQuery } from '@tanstack/react-query'
-import { dispatchQuery, type Action } from '~/api/dispatches'
+import { dispatchQuery, type DispatchAction } from '~/api/dispatches'
 import { agents, count } from '~/domain/format'
 import dialog from '~/ui/Dialog.module.css'
 import { FleetBar } from '~/ui/FleetBar'
 import { Note } from '~/ui/Note'
-import { ACTION_TEXTS } from './action-texts'
+import { DISPATCH_TEXTS } from './dispatch-texts'
 
 interface Props {
-  action: Action
+  action: DispatchAction
   id: string
   size: number
   onClose: () => void
@@ -31,7 +31,7 @@ export function Progress({ action, id, size, onClose }: Props) {
         ]}
       />
       <p aria-live="polite">
-        {count(succeeded)} of {agents(size)} {ACTION_TEXTS[action].past}
+        {count(succeeded)} of {agents(size)} {DISPATCH_TEXTS[action].past}
         {lost > 0 && `, ${count(lost)} did not`}.
       </p>
       {data?.progress?.stopped === 'unhealthy' && (
@@ -44,7 +44,7 @@ export function Progress({ action, id, size, onClose }: Props) {
           {error.message}
         </Note>
       )}
-      {!isFinished && <p className="quiet">The action continues if you close this dialog.</p>}
+      {!isFinished && <p className="quiet">The dispatch continues if you close this dialog.</p>}
       <div className={dialog.buttons}>
         <Button onClick={onClose}>Close</Button>
       </div>

@@ -1,9 +1,9 @@
-//! Passes the desired configuration and operators' instructions (restart, push, custom message) to a session.
+//! Passes the desired configuration and the deliveries of dispatches (restart, push, custom message) to a session.
 //!
 //! These functions send nothing. Call [`Session::next_unsolicited`] afterwards to get the messages to send.
 
 use super::outgoing::SessionEvent;
-use super::queue::{InstructionError, InstructionId};
+use super::queue::{DeliveryId, DeliveryRefusal};
 use super::{Session, SharedHash};
 use crate::capabilities::agent;
 use crate::wire;
@@ -28,9 +28,9 @@ impl Session {
     /// Ends waiting pushes if no configuration is desired, because there is then nothing to offer.
     pub(super) fn drop_unassigned_pushes(&mut self) {
         if self.offers.desired().is_none()
-            && let Some(instructions) = &mut self.instructions
+            && let Some(deliveries) = &mut self.deliveries
         {
-            instructions.drop_pushes();
+            deliveries.drop_pushes();
         }
     }
 
@@ -38,17 +38,17 @@ impl Session {
     ///
     /// # Errors
     /// If the agent does not accept configurations, none is desired, or [`super::OUTSTANDING_MAX`] pushes are open.
-    pub fn push_config(&mut self, id: InstructionId) -> Result<(), InstructionError> {
+    pub fn push_config(&mut self, id: DeliveryId) -> Result<(), DeliveryRefusal> {
         if self.capabilities & agent::ACCEPTS_REMOTE_CONFIG == 0 {
-            return Err(InstructionError::Unsupported);
+            return Err(DeliveryRefusal::Unsupported);
         }
         if self.offers.desired().is_none() {
-            return Err(InstructionError::NothingDesired);
+            return Err(DeliveryRefusal::NothingDesired);
         }
-        let instructions = self.instructions.get_or_insert_default();
-        instructions.queue_push(id)?;
-        if self.offers.is_desired_too_large() && instructions.cancel(id) {
-            instructions.fail_oversized_push(id);
+        let deliveries = self.deliveries.get_or_insert_default();
+        deliveries.queue_push(id)?;
+        if self.offers.is_desired_too_large() && deliveries.cancel(id) {
+            deliveries.fail_oversized_push(id);
         }
         Ok(())
     }
@@ -62,53 +62,53 @@ impl Session {
     ///
     /// # Errors
     /// If the agent does not accept the command (C-239), or [`super::OUTSTANDING_MAX`] restarts are open.
-    pub fn restart(&mut self, id: InstructionId) -> Result<(), InstructionError> {
+    pub fn restart(&mut self, id: DeliveryId) -> Result<(), DeliveryRefusal> {
         if self.capabilities & agent::ACCEPTS_RESTART_COMMAND == 0 {
-            return Err(InstructionError::Unsupported);
+            return Err(DeliveryRefusal::Unsupported);
         }
-        self.instructions.get_or_insert_default().queue_restart(id)
+        self.deliveries.get_or_insert_default().queue_restart(id)
     }
 
     /// Queues a custom message. Messages are sent in order, each at most once (C-251).
     ///
     /// # Errors
     /// If the agent did not announce the capability (C-249), or [`super::OUTSTANDING_MAX`] messages are waiting.
-    pub fn custom_message(&mut self, id: InstructionId, message: wire::CustomMessage) -> Result<(), InstructionError> {
+    pub fn custom_message(&mut self, id: DeliveryId, message: wire::CustomMessage) -> Result<(), DeliveryRefusal> {
         let announced = self.custom_capabilities.as_ref();
         let is_announced = announced.is_some_and(|names| names.contains(&message.capability));
         // If the stored list is incomplete, the capability may be among those that were omitted.
         if !is_announced && !self.has_more_custom_capabilities {
-            return Err(InstructionError::Unsupported);
+            return Err(DeliveryRefusal::Unsupported);
         }
-        self.instructions.get_or_insert_default().queue_message(id, message)
+        self.deliveries.get_or_insert_default().queue_message(id, message)
     }
 
     /// Returns `true` if another custom message can be queued.
     pub fn can_queue_message(&self) -> bool {
-        self.instructions.as_ref().is_none_or(|queue| queue.can_queue_message())
+        self.deliveries.as_ref().is_none_or(|queue| queue.can_queue_message())
     }
 
-    /// Cancels an instruction that was not sent yet. Returns `false` if it was sent or does not exist.
-    pub fn cancel(&mut self, id: InstructionId) -> bool {
-        self.instructions.as_mut().is_some_and(|queue| queue.cancel(id))
+    /// Cancels a delivery that was not sent yet. Returns `false` if it was sent or does not exist.
+    pub fn cancel(&mut self, id: DeliveryId) -> bool {
+        self.deliveries.as_mut().is_some_and(|queue| queue.cancel(id))
     }
 
-    /// Ends the session on this node, and ends all instructions that were not sent yet.
+    /// Ends the session on this node, and ends all deliveries that were not sent yet.
     ///
     /// `moved` means that the agent connected to another node. An agent may reconnect to any node after a restart, so a
     /// move counts as confirmation of the restart commands that were already sent.
-    pub fn abandon_instructions(&mut self, moved: bool) -> Vec<SessionEvent> {
+    pub fn abandon_deliveries(&mut self, moved: bool) -> Vec<SessionEvent> {
         self.is_owned = false;
         self.is_attached &= !moved;
         self.full_state_due = false;
         self.offers.connection_lost();
         self.telemetry.messages_lost();
         let mut events = Vec::new();
-        if let Some(instructions) = &mut self.instructions {
+        if let Some(deliveries) = &mut self.deliveries {
             if moved {
-                instructions.confirm_written_restarts();
+                deliveries.confirm_written_restarts();
             }
-            instructions.abandon_unsent();
+            deliveries.abandon_unsent();
         }
         self.drain_events(&mut events);
         events

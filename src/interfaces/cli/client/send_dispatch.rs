@@ -1,5 +1,4 @@
-//! Sends an instruction, such as a restart, to agents. The command creates a dispatch, which has one delivery per
-//! agent, and waits until all deliveries have finished.
+//! Sends a dispatch, such as a restart, to agents, and waits until all its deliveries have finished.
 
 use std::time::Duration;
 
@@ -40,9 +39,9 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// Consecutive polling failures that are tolerated, for example while a node restarts.
 const FAILURES_MAX: u32 = 30;
 
-/// The target and time limits of an instruction.
+/// The target and time limits of a dispatch.
 #[derive(Debug, Args)]
-pub struct InstructArgs {
+pub struct DispatchArgs {
     #[command(flatten)]
     target: TargetArgs,
     /// Leave out this agent; may be repeated
@@ -65,7 +64,7 @@ pub struct InstructArgs {
 #[derive(Debug, Args)]
 pub struct RestartArgs {
     #[command(flatten)]
-    pub(super) instruct: InstructArgs,
+    pub(super) dispatch: DispatchArgs,
     /// Restart more than ten agents in stages, or all at once [default: slow-start]
     #[arg(long = "plan", value_name = "PLAN")]
     #[arg(value_parser = one_of(RestartPace::ALL, RestartPace::as_str))]
@@ -105,7 +104,7 @@ fn parse_expiry(text: &str) -> Result<u64, String> {
     is_valid.then_some(seconds).ok_or_else(|| "at most 7d".to_owned())
 }
 
-/// An instruction to agents.
+/// The action of the dispatch that a command asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum RequestedAction {
     /// Restart the agents.
@@ -141,7 +140,7 @@ impl RequestedAction {
 }
 
 /// Creates a dispatch and waits for its outcome, unless `--no-wait` is given.
-pub(super) async fn run(context: &CommandContext, action: RequestedAction, args: InstructArgs) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, action: RequestedAction, args: DispatchArgs) -> Result<(), CliError> {
     let effect = action.effect();
     let (action, pace) = action.into_request();
     let limit = |agents: u64| usize::try_from(agents).unwrap_or(usize::MAX);
@@ -193,7 +192,7 @@ pub(super) async fn run(context: &CommandContext, action: RequestedAction, args:
     ensure_succeeded(&finished.body.summary, &finished.body.page.deliveries).map_err(CliError::from)
 }
 
-async fn target(context: &CommandContext, args: &InstructArgs) -> Result<NewTarget, ClientError> {
+async fn target(context: &CommandContext, args: &DispatchArgs) -> Result<NewTarget, ClientError> {
     // `uids` holds either the named agents or those of `--except`, because the two options are mutually exclusive.
     let mut uids = Vec::new();
     for agent in args.target.agents.iter().chain(&args.except) {
@@ -208,7 +207,7 @@ async fn target(context: &CommandContext, args: &InstructArgs) -> Result<NewTarg
     })
 }
 
-/// The view of a dry run, with the effect that the instruction would have.
+/// The view of a dry run, with the effect that the dispatch would have.
 const DRY_RUN: Renderers<(DispatchDryRun, &str)> = Renderers {
     text: |(dry_run, effect), _| dry_run_text(dry_run, effect),
     names: |(dry_run, _)| vec![cell(dry_run.eligible)],
@@ -311,10 +310,10 @@ mod tests {
     #[derive(Parser)]
     struct TestCli {
         #[command(flatten)]
-        args: InstructArgs,
+        args: DispatchArgs,
     }
 
-    fn parse(words: &[&str]) -> Result<InstructArgs, clap::Error> {
+    fn parse(words: &[&str]) -> Result<DispatchArgs, clap::Error> {
         TestCli::try_parse_from([&["restart"], words].concat()).map(|parse| parse.args)
     }
 
