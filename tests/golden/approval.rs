@@ -5,8 +5,8 @@ use std::sync::Arc;
 use ampora_fleet::outcome::{ApprovalRejection, EnrollmentRefusal, OpOutcome, Outcome};
 use ampora_fleet::proposal::{Answer, DecideRequest, Edit, Proposal, RequestChange, Retention, SetLabels};
 use ampora_fleet::records::{
-    ChangeRequest, ChangeSummary, Decision, Ending, IdempotencyRow, Membership, PersonName, Preconditions, Requester,
-    Subject,
+    ChangeRequest, ChangeSummary, Ending, IdempotencyRow, Membership, PersonName, Preconditions, RequestDecision,
+    Requester, Subject,
 };
 use ampora_fleet::rows::Row;
 use ampora_ids::{ChangeRequestId, InstanceUid, RolloutId};
@@ -70,7 +70,7 @@ pub(crate) fn rows() -> Vec<Row> {
         },
         requested_at: at,
         expires_at: DeadlineTime::from_ms(5),
-        decision: Some(Decision { ending: Ending::Applied, by, at, comment, rollouts }),
+        decision: Some(RequestDecision { ending: Ending::Applied, by, at, comment, rollouts }),
     };
     let rejections = [
         ApprovalRejection::Needed("edge".into()),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use ampora_fleet::outcome::{Outcome, Rejection};
 use ampora_fleet::proposal::{DeleteNotification, DropNotices, NoteAttempt, Proposal, PutNotification};
 use ampora_fleet::records::{
-    IdempotencyRow, MessageFormat, Notice, NoticeKind, Notification, NotificationSettings, Outbox, PolicyMode, Sealed,
-    SendFailure, Subject,
+    IdempotencyRow, MessageFormat, Notice, NoticeKind, Notification, NotificationFailure, NotificationSettings, Outbox,
+    PolicyMode, Sealed, Subject,
 };
 use ampora_fleet::rows::Row;
 use ampora_ids::{KeyId, NodeId, RolloutId};
@@ -37,7 +37,7 @@ pub(crate) fn rows() -> Vec<Row> {
         changed_by: "admin".into(),
         cursor: 7,
         delivered_at: Some(delivered_at),
-        failure: Some(SendFailure { since, error: "refused".into() }),
+        failure: Some(NotificationFailure { since, error: "refused".into() }),
     };
     let outcome = Outcome::Rejected(Rejection::UnknownNotification("chat".into()));
     let mut rows = vec![

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_fleet::outcome::{Outcome, PackageRejection};
 use ampora_fleet::proposal::{DeletePackage, Proposal, PutPackage};
-use ampora_fleet::records::{Collector, IdempotencyRow, Package, PackageAggregate, PackageFile, PackageState};
+use ampora_fleet::records::{AgentPackages, Collector, IdempotencyRow, Package, PackageFile, PackageState};
 use ampora_fleet::rows::Row;
 use ampora_time::{FleetTime, WallTime};
 
@@ -32,7 +32,7 @@ pub(super) fn proposals() -> [Proposal; 2] {
 pub(super) fn rows() -> Vec<Row> {
     let states = [PackageState::Downloading(40), PackageState::Stored, PackageState::Failed("no".into())];
     let packages =
-        PackageAggregate { states: states.map(|state| ([6; 32], state)).into(), ..super::proposals::packages() };
+        AgentPackages { states: states.map(|state| ([6; 32], state)).into(), ..super::proposals::packages() };
     let mut agent = super::rows::agents().remove(0);
     Arc::make_mut(&mut agent.profile).packages = Some(Box::new(packages));
     let mut rows = vec![Row::Package(package().into()), Row::Agent(Arc::new(agent))];

@@ -70,8 +70,8 @@ pub(crate) fn health() -> Health {
     }
 }
 
-pub(crate) fn packages() -> PackageAggregate {
-    PackageAggregate { offered_hash: vec![1, 2, 3], installed: 4, pending: 300, failed: 70_000, states: Vec::new() }
+pub(crate) fn packages() -> AgentPackages {
+    AgentPackages { offered_hash: vec![1, 2, 3], installed: 4, pending: 300, failed: 70_000, states: Vec::new() }
 }
 
 pub(crate) const STATUSES: [ConfigStatus; 4] =

@@ -48,7 +48,7 @@ named_enum! {
 
 named_enum! {
     /// The effect on a group for which a change needs approval.
-    ObjectionCause {
+    ApprovalCause {
         Weakening = "weakening",
         Members = "members",
         Labels = "labels",
@@ -159,10 +159,10 @@ pub struct Description {
 
 /// A reason why a change needs approval.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct Objection {
+pub struct ApprovalReason {
     /// The group that demands approval.
     pub group: Arc<str>,
-    pub cause: ObjectionCause,
+    pub cause: ApprovalCause,
     /// The reason in words.
     pub text: String,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::change_requests::Objection;
+use crate::change_requests::ApprovalReason;
 use crate::groups::GroupVersion;
 use crate::policies::Violation;
 use crate::replays::ChangeReplay;
@@ -103,7 +103,7 @@ pub struct Effect {
     pub needs_comment: bool,
     /// The reasons why the change needs approval. Omitted if it needs none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub approval: Vec<Objection>,
+    pub approval: Vec<ApprovalReason>,
     /// The effect in words, apart from `diffs`, `notes`, `policies`, `replays` and `approval`.
     // A change request stores its effect without them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -219,7 +219,7 @@ pub struct Configuration {
     /// The source that owns the configuration. Omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub source: Option<crate::sources::Ownership>,
+    pub source: Option<crate::sources::SourceOwnership>,
     pub updated_at: Option<String>,
     /// The name of the token that created the newest version.
     pub updated_by: Option<Arc<str>>,
@@ -238,7 +238,7 @@ pub struct Version {
     pub created_at: String,
     /// The name of the creator's token.
     pub created_by: Arc<str>,
-    pub files: Vec<File>,
+    pub files: Vec<FileMeta>,
     /// The configuration hash, which agents receive and report unless the files use variables. Equal files have equal
     /// hashes only within one cluster.
     pub hash: String,
@@ -261,7 +261,7 @@ pub struct CreatedVersion {
 
 /// A file without its content.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct File {
+pub struct FileMeta {
     pub content_type: Arc<str>,
     pub name: Arc<str>,
     /// The size in bytes; null for viewers, because it reveals the length of secrets.

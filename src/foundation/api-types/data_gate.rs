@@ -47,7 +47,7 @@ named_enum! {
 
 /// The verdict of the data gate, with its evidence.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct RolloutData {
+pub struct DataCheck {
     pub verdict: DataVerdict,
     /// The verdict in words. For a loss, it names the signal and the place.
     pub text: String,

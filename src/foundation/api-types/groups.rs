@@ -15,7 +15,7 @@ use crate::regions::MissingRegion;
 pub use crate::revisions::GroupVersion;
 pub(crate) use crate::revisions::write_version;
 use crate::rollout_plans::GroupPlan;
-use crate::sources::Ownership;
+use crate::sources::SourceOwnership;
 
 endpoints! {
     /// List groups by name
@@ -302,7 +302,7 @@ pub struct Group {
     /// The source that owns the group. Omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub source: Option<Ownership>,
+    pub source: Option<SourceOwnership>,
     /// Other groups that contain agents matching the selector, largest overlap first. Omitted from list items.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

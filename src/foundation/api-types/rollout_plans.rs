@@ -17,9 +17,9 @@ pub struct GroupPlan {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gates: Option<RolloutGates>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub on_gate: Option<OnGate>,
+    pub on_gate: Option<GateAction>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub window: Option<RolloutWindow>,
+    pub window: Option<ChangeWindow>,
 }
 
 /// A request to start a rollout.
@@ -35,13 +35,13 @@ pub struct NewRollout {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gates: Option<RolloutGates>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub on_gate: Option<OnGate>,
+    pub on_gate: Option<GateAction>,
     /// The earliest start, at most a year ahead.
     #[schema(format = DateTime)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub start_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub window: Option<RolloutWindow>,
+    pub window: Option<ChangeWindow>,
     /// The id of the group's open rollout, which the new rollout replaces.
     pub replaces: Option<String>,
     /// The data that the change is meant to drop, so that the data gate does not count it as lost.
@@ -146,7 +146,7 @@ impl Default for RolloutGates {
 
 named_enum! {
     /// The action to take when a gate reaches its limit. `rollback`, the default, also quarantines the version.
-    OnGate {
+    GateAction {
         Rollback = "rollback",
         Pause = "pause",
     }
@@ -155,7 +155,7 @@ named_enum! {
 /// The hours in which a rollout may offer its version to agents.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct RolloutWindow {
+pub struct ChangeWindow {
     /// The days on which the window opens. Defaults to all.
     #[serde(default = "all_days")]
     pub days: Vec<Weekday>,

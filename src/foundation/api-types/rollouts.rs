@@ -8,10 +8,10 @@ use utoipa::{IntoParams, PartialSchema, ToSchema};
 use uuid::Uuid;
 
 use crate::changes::{ChangeQuery, Effect};
-use crate::data_gate::{ExpectedDrop, RolloutData};
+use crate::data_gate::{DataCheck, ExpectedDrop};
 use crate::groups::GroupVersion;
 use crate::regions::MissingRegion;
-use crate::rollout_plans::{NewRollout, OnGate, RolloutGates, RolloutWindow, StageAdvance};
+use crate::rollout_plans::{ChangeWindow, GateAction, NewRollout, RolloutGates, StageAdvance};
 
 endpoints! {
     /// List rollouts, newest first
@@ -135,7 +135,7 @@ pub struct Rollout {
     pub comment: Option<Arc<str>>,
     pub counts: RolloutCounts,
     /// The verdict of the data gate. Null in a group without telemetry, and before the first offer.
-    pub data: Option<RolloutData>,
+    pub data: Option<DataCheck>,
     /// The data that the change is meant to drop.
     pub expected_drop: Option<ExpectedDrop>,
     /// The effect of the change. Present only in the answer to a change.
@@ -164,10 +164,10 @@ pub struct Rollout {
     /// The index of the stage that opened last.
     pub stage: Option<usize>,
     pub gates: Option<RolloutGates>,
-    pub on_gate: Option<OnGate>,
+    pub on_gate: Option<GateAction>,
     /// The gate that paused the rollout or rolled it back.
     pub gate: Option<Gate>,
-    pub window: Option<RolloutWindow>,
+    pub window: Option<ChangeWindow>,
     /// The planned start.
     pub start_at: Option<String>,
     pub started_at: String,

@@ -9,7 +9,7 @@ use crate::paging::PageQuery;
 
 endpoints! {
     /// List sources by team and name
-    LIST_SOURCES = GET "/api/v1/sources" query(PageQuery) -> SourceList;
+    LIST_SOURCES = GET "/api/v1/sources" query(PageQuery) -> ApplySourceList;
     /// Delete a source, and keep its objects
     DELETE_SOURCE = DELETE "/api/v1/sources/{name}" query(SourceQuery);
 }
@@ -23,11 +23,11 @@ pub struct SourceQuery {
     pub team: Option<Arc<str>>,
 }
 
-page!(SourceList of Source: "A page of sources, sorted by team and name.");
+page!(ApplySourceList of ApplySource: "A page of sources, sorted by team and name.");
 
 /// A directory that owns objects.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct Source {
+pub struct ApplySource {
     pub name: Arc<str>,
     pub team: Option<Arc<str>>,
     /// The last commit that changed one of its objects.
@@ -42,7 +42,7 @@ pub struct Source {
 
 /// The source that owns a group or a configuration.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct Ownership {
+pub struct SourceOwnership {
     /// The name of the source.
     pub name: Arc<str>,
     /// The last commit that changed one of the source's objects.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::changes::Effect;
-use ampora_api_types::sources::{Ownership, SyncState};
+use ampora_api_types::sources::{SourceOwnership, SyncState};
 use ampora_fleet::proposal::{Claim, Declaration, Edit, PutGroup};
 use ampora_fleet::records::{Listing, Object, ObjectKind};
 use ampora_fleet::state::Fleet;
@@ -64,7 +64,7 @@ impl NamedSource {
 }
 
 /// Describes the source that owns a group or a configuration.
-pub fn ownership(fleet: &Fleet, object: &Object) -> Option<Ownership> {
+pub fn ownership(fleet: &Fleet, object: &Object) -> Option<SourceOwnership> {
     let source = fleet.source_of(object)?;
     let group = if object.kind == ObjectKind::Group { fleet.group(&object.name) } else { None };
     let state = if source.objects.get(object) == Some(&Listing::Unlisted) {
@@ -78,7 +78,7 @@ pub fn ownership(fleet: &Fleet, object: &Object) -> Option<Ownership> {
     };
     let name = Arc::clone(&source.name);
     let commit = source.commit.as_ref().map(ampora_redact::shared);
-    Some(Ownership { name, commit, applied_at: rfc3339(source.applied_at), state })
+    Some(SourceOwnership { name, commit, applied_at: rfc3339(source.applied_at), state })
 }
 
 /// Returns the sentence for someone who edits an object by hand; `None` if no source lists the object.

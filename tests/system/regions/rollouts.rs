@@ -11,7 +11,7 @@ use ampora_api_types::endpoint::Call;
 use ampora_api_types::groups::{Part, PutGroup};
 use ampora_api_types::problem::Code;
 use ampora_api_types::regions::{Grant, NewInvitation};
-use ampora_api_types::rollout_plans::{NewRollout, OnGate, RolloutGates};
+use ampora_api_types::rollout_plans::{GateAction, NewRollout, RolloutGates};
 use ampora_api_types::rollouts::{
     LIST_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutListQuery, RolloutPreview, RolloutState,
     START_ROLLOUT,
@@ -161,7 +161,7 @@ fn check_refusals_store_nothing(eu: &Cluster, us: &Cluster, local_rollout: &str)
         ),
         (NewRollout { allow_missing: true, ..plan("dev") }, Code::RegionForbidden, "components"),
         (NewRollout { now: Some("outage".to_owned()), ..plan("dev") }, Code::RegionForbidden, "emergency"),
-        (NewRollout { on_gate: Some(OnGate::Pause), ..staged("dev") }, Code::RegionForbidden, "by itself"),
+        (NewRollout { on_gate: Some(GateAction::Pause), ..staged("dev") }, Code::RegionForbidden, "by itself"),
         (NewRollout { gates: Some(loose), ..staged("dev") }, Code::RegionForbidden, "not loosen"),
         (NewRollout { max_affected: None, ..plan("dev") }, Code::ValidationFailed, "needs max_affected"),
         (NewRollout { max_affected: Some(1), ..plan("dev") }, Code::TooManyAffected, "2 agents would change"),

@@ -9,7 +9,7 @@ use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Attempt, Condition, Description, ErrorClass, Health, PackageAggregate, PipelineSet, ReleaseRef, RolloutHistory,
+    AgentPackages, Attempt, Condition, Description, ErrorClass, Health, PipelineSet, ReleaseRef, RolloutHistory,
     TelemetryOffer, Unrenderable,
 };
 
@@ -61,7 +61,7 @@ pub struct Profile {
     /// The hash of the stored component list, if the agent sent one.
     pub components: Option<BodyHash>,
     /// A summary of the agent's package statuses.
-    pub packages: Option<Box<PackageAggregate>>,
+    pub packages: Option<Box<AgentPackages>>,
     /// Names of the custom capabilities that the agent announced.
     pub custom_capabilities: CapabilityNames,
 }
@@ -371,7 +371,7 @@ pub struct AgentUpdate {
     /// The component list for that hash.
     pub components: Option<BodyHash>,
     /// New package statuses.
-    pub packages: Option<PackageAggregate>,
+    pub packages: Option<AgentPackages>,
     /// A new list of custom capabilities.
     pub custom_capabilities: Option<CapabilityNames>,
     /// The reporting node stores every body to which the updated record refers, and so becomes the agent's body node.

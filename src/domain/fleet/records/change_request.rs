@@ -78,7 +78,7 @@ pub struct ChangeRequest {
     /// Deadline time at which the request expires.
     pub expires_at: DeadlineTime,
     /// The decision; `None` while the request is open.
-    pub decision: Option<Decision>,
+    pub decision: Option<RequestDecision>,
 }
 
 /// The author of a change request.
@@ -129,7 +129,7 @@ pub struct Preconditions {
 
 /// The end of a change request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Decision {
+pub struct RequestDecision {
     /// The result.
     pub ending: Ending,
     /// The actor that decided; `None` if the request became outdated or expired.

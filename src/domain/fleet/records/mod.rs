@@ -72,8 +72,8 @@ pub use authority::Authority;
 pub use browser_session::{BrowserChange, BrowserSession, BrowserSessions, LoginLink};
 pub use bulk::{Bulk, BulkProgress, Selection, StopReason};
 pub use change_request::{
-    Approval, ApprovalCause, ApprovalReason, ChangeRequest, ChangeSummary, Decision, Ending, GroupsByTeam,
-    Preconditions, Requester,
+    Approval, ApprovalCause, ApprovalReason, ChangeRequest, ChangeSummary, Ending, GroupsByTeam, Preconditions,
+    RequestDecision, Requester,
 };
 pub use classify::{ErrorClass, ErrorFact, HealthClass, SHUTDOWN_ERROR, is_error_status, pods};
 pub use cluster_head::ClusterHead;
@@ -102,8 +102,8 @@ pub use log_progress::LogProgress;
 pub use member_note::{MemberNote, MemberRole};
 pub use node::{FleetMeta, Node};
 pub use notice::{Notice, NoticeKind, Outbox, Subject};
-pub use notification::{MessageFormat, Notification, NotificationSettings, SendFailure};
-pub use package::{Collector, CollectorFile, Package, PackageAggregate, PackageFile, PackageState};
+pub use notification::{MessageFormat, Notification, NotificationFailure, NotificationSettings};
+pub use package::{AgentPackages, Collector, CollectorFile, Package, PackageFile, PackageState};
 pub use peer::Peer;
 pub use person::{Person, PersonName};
 pub use policy::{Policy, PolicyMode};

@@ -25,7 +25,7 @@ pub struct Notification {
     /// Wall time of the last delivery, for display.
     pub delivered_at: Option<WallTime>,
     /// Set if the last attempt with these settings failed.
-    pub failure: Option<SendFailure>,
+    pub failure: Option<NotificationFailure>,
 }
 
 impl Notification {
@@ -76,7 +76,7 @@ pub enum MessageFormat {
 
 /// An unbroken series of failed attempts to send a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SendFailure {
+pub struct NotificationFailure {
     /// Wall time of the first attempt, for display.
     pub since: WallTime,
     /// The error of the last attempt. It contains no part of the URL.

@@ -101,7 +101,7 @@ impl TryFrom<String> for Collector {
 
 /// A summary of an agent's package statuses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PackageAggregate {
+pub struct AgentPackages {
     /// The hash of the offered packages, as reported by the agent.
     pub offered_hash: Vec<u8>,
     /// The number of installed packages.
@@ -114,7 +114,7 @@ pub struct PackageAggregate {
     pub states: Vec<([u8; 32], PackageState)>,
 }
 
-impl PackageAggregate {
+impl AgentPackages {
     /// The maximum number of states. A host is offered four packages at most, and keeps two more by itself.
     pub const STATES_MAX: usize = 6;
     /// The maximum total size of the errors in the states.

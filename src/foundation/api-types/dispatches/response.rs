@@ -33,7 +33,7 @@ closed_enum! {
 named_enum! {
     /// Why the remaining deliveries were cancelled: by an operator, because too many agents were unhealthy after their
     /// restart, or because the request was interrupted before anything was sent.
-    DispatchStop {
+    DispatchStopReason {
         Cancelled = "cancelled",
         Unhealthy = "unhealthy",
         Incomplete = "incomplete",
@@ -69,7 +69,7 @@ pub struct DispatchSummary {
     /// The progress of a bulk dispatch: a dispatch for `agents` or `filter`, or a restart in batches.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub progress: Option<DispatchProgress>,
+    pub progress: Option<BulkProgress>,
     /// The number of agents that a bulk dispatch could reach when it was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -172,10 +172,10 @@ pub struct DispatchTarget {
 
 /// The progress of a bulk dispatch.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct DispatchProgress {
+pub struct BulkProgress {
     /// The number of the current batch, or 0 before the first. Null if the dispatch has no batches.
     pub batch: Option<u32>,
-    pub stopped: Option<DispatchStop>,
+    pub stopped: Option<DispatchStopReason>,
     /// Up to 1 000 agents that were not healthy after their restart. Covers only finished batches.
     #[schema(value_type = Vec<String>)]
     pub unhealthy: Vec<Uuid>,

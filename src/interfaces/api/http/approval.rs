@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::change_requests::{self as rest, ChangeRequestState, Description, RequestDecision};
+use ampora_api_types::change_requests::{self as rest, ChangeRequestState, Description};
 use ampora_api_types::changes::Effect;
 use ampora_changes::ChangeError;
 use ampora_fleet::outcome::{ApprovalRejection, Rejection};
 use ampora_fleet::proposal::{Change, Origin};
-use ampora_fleet::records::{ChangeRequest, Decision, Ending, PersonName, Role};
+use ampora_fleet::records::{ChangeRequest, Ending, PersonName, RequestDecision, Role};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::REQUEST_OPEN_MS;
 use ampora_ids::ChangeRequestId;
@@ -92,12 +92,12 @@ pub(crate) fn request_body(
     let Description { consequences, groups, edits, effect, .. } = description(request)?;
     let ending = request.ending(now);
     let expires_at = rfc3339(request.requested_at + REQUEST_OPEN_MS);
-    let decided = |Decision { by, at, comment, .. }: &Decision| RequestDecision {
+    let decided = |RequestDecision { by, at, comment, .. }: &RequestDecision| rest::RequestDecision {
         by: by.clone(),
         at: rfc3339(*at),
         comment: Arc::clone(comment),
     };
-    let expired = ending.map(|_| RequestDecision { by: None, at: expires_at.clone(), comment: "".into() });
+    let expired = ending.map(|_| rest::RequestDecision { by: None, at: expires_at.clone(), comment: "".into() });
     let is_closed = ending.map(|_| ApprovalRejection::Closed(request.id).to_string());
     Ok(rest::ChangeRequest {
         id: request.id.to_string(),

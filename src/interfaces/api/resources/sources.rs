@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::sources::{DELETE_SOURCE, LIST_SOURCES, Source, SourceList, SourceQuery};
+use ampora_api_types::sources::{self as rest, ApplySourceList, DELETE_SOURCE, LIST_SOURCES, SourceQuery};
 use ampora_fleet::proposal::DeleteSource;
 use ampora_fleet::records::ApplySource;
 use ampora_fleet::state::Fleet;
@@ -36,7 +36,7 @@ fn routes() -> Vec<Route> {
     ]
 }
 
-async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<SourceList> {
+async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<ApplySourceList> {
     let view = api.backend.view();
     let key = |source: &&Arc<ApplySource>| ApplySource::key(source.team.as_ref(), &source.name).as_bytes().to_vec();
     page.respond(view.applied_index, view.fleet.sources(after.as_deref()), key, |source| to_body(&view.fleet, source))
@@ -52,8 +52,8 @@ async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn to_body(fleet: &Fleet, source: &ApplySource) -> Source {
-    Source {
+fn to_body(fleet: &Fleet, source: &ApplySource) -> rest::ApplySource {
+    rest::ApplySource {
         name: Arc::clone(&source.name),
         team: source.team.clone(),
         commit: source.commit.as_ref().map(ampora_redact::shared),

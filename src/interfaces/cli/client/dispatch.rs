@@ -3,8 +3,8 @@
 //! A dispatch is a restart, a push or a custom message for a set of agents. It has one delivery for each agent.
 
 use ampora_api_types::dispatches::{
-    CANCEL_DISPATCH, Delivery, DeliveryCounts, DeliveryState, Dispatch, DispatchAction, DispatchStop, DispatchSummary,
-    DispatchTarget, SHOW_DISPATCH, SkipReason, SkippedAgents,
+    CANCEL_DISPATCH, Delivery, DeliveryCounts, DeliveryState, Dispatch, DispatchAction, DispatchStopReason,
+    DispatchSummary, DispatchTarget, SHOW_DISPATCH, SkipReason, SkippedAgents,
 };
 use ampora_text::counted;
 
@@ -111,7 +111,7 @@ pub(super) fn skipped_text(skipped: &[SkippedAgents]) -> Option<String> {
 pub(super) fn stop_reason(dispatch: &DispatchSummary, deliveries: &[Delivery]) -> Option<String> {
     let progress = dispatch.progress.as_ref()?;
     Some(match progress.stopped.as_ref()? {
-        DispatchStop::Unhealthy => {
+        DispatchStopReason::Unhealthy => {
             let agents = counted(progress.unhealthy.len(), "agent was", "agents were");
             let examples = progress.unhealthy.iter().take(3).map(|uid| {
                 let delivery = deliveries.iter().find(|delivery| delivery.agent == *uid);
@@ -119,8 +119,8 @@ pub(super) fn stop_reason(dispatch: &DispatchSummary, deliveries: &[Delivery]) -
             });
             format!("{agents} not healthy after the restart, such as {}", joined(examples, ", "))
         }
-        DispatchStop::Incomplete => "the request was interrupted, and nothing was sent".to_owned(),
-        reason @ (DispatchStop::Cancelled | DispatchStop::Other(_)) => cell(reason),
+        DispatchStopReason::Incomplete => "the request was interrupted, and nothing was sent".to_owned(),
+        reason @ (DispatchStopReason::Cancelled | DispatchStopReason::Other(_)) => cell(reason),
     })
 }
 

@@ -28,7 +28,7 @@ pub(super) fn text(effect: &Effect, run: Run) -> String {
     lines.extend(effect.policies.iter().map(violation_line));
     lines.extend(effect.replays.iter().flat_map(replay_lines));
     let verdict = if run == Run::Dry { "needs approval" } else { "made without approval" };
-    lines.extend(effect.approval.iter().map(|objection| format!("{verdict}: {}", cell(&objection.text))));
+    lines.extend(effect.approval.iter().map(|reason| format!("{verdict}: {}", cell(&reason.text))));
     let diffs = if run == Run::Dry { diffs_text(effect) } else { String::new() };
     diffs + &lines.join("\n") + "\n"
 }
@@ -73,7 +73,7 @@ pub(super) fn diffs_text(effect: &Effect) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ampora_api_types::change_requests::{Objection, ObjectionCause};
+    use ampora_api_types::change_requests::{ApprovalCause, ApprovalReason};
     use ampora_api_types::changes::{Destinations, EndedRollout, MovedAgents, StartedRollout};
     use ampora_api_types::groups::GroupVersion;
     use ampora_api_types::rollouts::{RolloutPlan, RolloutState};
@@ -128,9 +128,9 @@ mod tests {
             }],
             deleted_collectors: vec!["shop/gateway".into()],
             notes: vec!["The components of 2 agents could not be read.".to_owned()],
-            approval: vec![Objection {
+            approval: vec![ApprovalReason {
                 group: "canary".into(),
-                cause: ObjectionCause::Edit,
+                cause: ApprovalCause::Edit,
                 text: "every change of canary needs approval".to_owned(),
             }],
             ..Effect::default()

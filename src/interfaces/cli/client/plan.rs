@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use ampora_api_types::groups::Pace;
-use ampora_api_types::rollout_plans::{GroupPlan, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance};
+use ampora_api_types::rollout_plans::{ChangeWindow, GateAction, GroupPlan, NewStage, RolloutGates, StageAdvance};
 
 use super::cells::{cell, joined};
 use super::error::ClientError;
@@ -76,7 +76,7 @@ pub(super) fn without_defaults(mut plan: GroupPlan) -> GroupPlan {
         stage.advance.take_if(|advance| *advance == StageAdvance::Auto);
     }
     plan.gates.take_if(|gates| *gates == RolloutGates::default());
-    plan.on_gate.take_if(|action| *action == OnGate::Rollback);
+    plan.on_gate.take_if(|action| *action == GateAction::Rollback);
     if let Some(window) = &mut plan.window {
         window.days.sort();
         window.days.dedup();
@@ -93,7 +93,7 @@ pub(super) fn lines(plan: &GroupPlan) -> Vec<(&'static str, String)> {
         "failed {failed_percent}%, unhealthy {unhealthy_percent}%, disconnected {disconnected_percent}%, \
          or one agent in a stage of fewer than {}; then {}",
         agents_text(min_agents as usize),
-        cell(plan.on_gate.as_ref().unwrap_or(&OnGate::Rollback)),
+        cell(plan.on_gate.as_ref().unwrap_or(&GateAction::Rollback)),
     );
     let mut lines = vec![("plan", stages.join("\n")), ("gates", gates)];
     lines.extend(require_data.then(|| ("data gate", "without evidence, a stage waits for an operator".to_owned())));
@@ -124,7 +124,7 @@ pub(super) fn coverage(selector: Option<&str>, percent: Option<u32>) -> String {
 }
 
 /// Formats the hours in which a rollout makes offers.
-pub(super) fn window_text(window: &RolloutWindow) -> String {
+pub(super) fn window_text(window: &ChangeWindow) -> String {
     let [from, to, zone] = [&*window.from, &window.to, &window.time_zone].map(cell);
     format!("{} {from}-{to} {zone}", joined(&window.days, ","))
 }

@@ -1,6 +1,8 @@
 //! `ampora admin sources`: lists and deletes the sources that `apply --source` creates.
 
-use ampora_api_types::sources::{DELETE_SOURCE, LIST_SOURCES, Ownership, SourceList, SourceQuery, SyncState};
+use ampora_api_types::sources::{
+    ApplySourceList, DELETE_SOURCE, LIST_SOURCES, SourceOwnership, SourceQuery, SyncState,
+};
 use clap::Subcommand;
 
 use super::CommandContext;
@@ -26,7 +28,7 @@ pub enum SourcesCommand {
     },
 }
 
-const LIST: Renderers<SourceList> = Renderers {
+const LIST: Renderers<ApplySourceList> = Renderers {
     text: |list, options| {
         Table::new(&list.items, options)
             .column("NAME", |source| &source.name)
@@ -42,8 +44,8 @@ const LIST: Renderers<SourceList> = Renderers {
 };
 
 /// Returns the line of a card that names the source of an object, if it has one.
-pub(super) fn line(source: Option<&Ownership>) -> Option<(&'static str, String)> {
-    let Ownership { name, commit, state, .. } = source?;
+pub(super) fn line(source: Option<&SourceOwnership>) -> Option<(&'static str, String)> {
+    let SourceOwnership { name, commit, state, .. } = source?;
     let commit = commit.as_ref().map(|commit| format!(" at {commit}")).unwrap_or_default();
     let state = match state {
         SyncState::InSync => "in sync",

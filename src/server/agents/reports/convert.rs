@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ampora_base::net::limits::QuotaKey;
 use ampora_collector::synopsis;
 use ampora_fleet::records::{
-    AgentUpdate, CapabilityNames, ConfigReport, ConfigStatus, Description, DescriptionFields, Health, PackageAggregate,
+    AgentPackages, AgentUpdate, CapabilityNames, ConfigReport, ConfigStatus, Description, DescriptionFields, Health,
     PackageState, PipelineSet,
 };
 use ampora_fleet::state::limits::{KEY_BYTES_MAX, REPORTED_ERROR_BYTES_MAX};
@@ -211,12 +211,12 @@ pub(super) fn config_report(status: &wire::RemoteConfigStatus) -> ConfigReport {
     ConfigReport::new(clip_hash(&status.last_remote_config_hash), outcome, clip_error(&status.error_message))
 }
 
-fn packages(statuses: &wire::PackageStatuses) -> PackageAggregate {
+fn packages(statuses: &wire::PackageStatuses) -> AgentPackages {
     use wire::PackageStatusEnum::{Downloading, InstallFailed, InstallPending, Installed, Installing};
     let offered_hash = clip_hash(&statuses.server_provided_all_packages_hash);
-    let mut totals = PackageAggregate { offered_hash, ..PackageAggregate::default() };
+    let mut totals = AgentPackages { offered_hash, ..AgentPackages::default() };
     let failures = statuses.packages.values().filter(|package| package.status == InstallFailed as i32).count();
-    let error_bytes_max = PackageAggregate::ERROR_BYTES_MAX / failures.clamp(1, PackageAggregate::STATES_MAX);
+    let error_bytes_max = AgentPackages::ERROR_BYTES_MAX / failures.clamp(1, AgentPackages::STATES_MAX);
     for package in statuses.packages.values() {
         let status = wire::PackageStatusEnum::try_from(package.status);
         let (count, hash) = match status {
@@ -227,7 +227,7 @@ fn packages(statuses: &wire::PackageStatuses) -> PackageAggregate {
             }
         };
         *count += 1;
-        if totals.states.len() >= PackageAggregate::STATES_MAX {
+        if totals.states.len() >= AgentPackages::STATES_MAX {
             continue;
         }
         let Ok(hash) = hash[..].try_into() else { continue };

@@ -7,7 +7,7 @@ use std::num::NonZeroU64;
 
 use ampora_base::net::limits::SharePermit;
 use ampora_base::observability::history::DropReason;
-use ampora_fleet::records::{AgentRecord, ConfigReport, ConfigStatus, Description, PackageAggregate};
+use ampora_fleet::records::{AgentPackages, AgentRecord, ConfigReport, ConfigStatus, Description};
 use ampora_history::event::AgentEvent;
 use ampora_storage_history::event::EventKind;
 use ampora_time::WallTime;
@@ -181,8 +181,8 @@ pub(crate) fn hash_status(config: &ConfigReport) -> u64 {
 }
 
 /// Every supervisor reports that it has no packages. That has the hash of no report, so it causes no event.
-pub(crate) fn hash_counts(aggregate: &PackageAggregate) -> u64 {
-    let PackageAggregate { offered_hash, installed, pending, failed, .. } = aggregate;
+pub(crate) fn hash_counts(aggregate: &AgentPackages) -> u64 {
+    let AgentPackages { offered_hash, installed, pending, failed, .. } = aggregate;
     let is_empty = offered_hash.is_empty() && [installed, pending, failed] == [&0; 3];
     if is_empty { 0 } else { hash(&(offered_hash, installed, pending, failed)) }
 }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ampora_api_types::change_requests::{Consequence, ConsequenceKind, ObjectionCause};
+use ampora_api_types::change_requests::{ApprovalCause, Consequence, ConsequenceKind};
 use ampora_api_types::changes::{Effect, MovedAgents};
 use ampora_api_types::sentences::{agents, enumerated, number};
 use ampora_collector::destinations::Route;
@@ -100,7 +100,7 @@ fn destinations(effect: &Effect, additions: &Additions, routes: &NewRoutes, tapp
         let (agents, signals) = additions.by_address.get(address).cloned().unwrap_or_default();
         (format!("{} will send {} to {address}", senders(agents), data(&signals)), "The host is new to them.".into())
     });
-    let unread = groups_with_cause(effect, &ObjectionCause::Destination).filter(|group| !routes.contains_key(*group));
+    let unread = groups_with_cause(effect, &ApprovalCause::Destination).filter(|group| !routes.contains_key(*group));
     let unread = unread.filter(|group| {
         effect.starts.iter().any(|started| *started.group == ***group) || !tapped.iter().any(|name| **name == ***group)
     });
@@ -161,7 +161,7 @@ fn other_routes(group: &str, routes: &BTreeSet<Route>, added: &[String]) -> Sent
 }
 
 fn protections(comparison: &Comparison<'_>, effect: &Effect) -> Sentences {
-    let weakened = groups_with_cause(effect, &ObjectionCause::Weakening).map(|name| {
+    let weakened = groups_with_cause(effect, &ApprovalCause::Weakening).map(|name| {
         let text = match comparison.after.group(name).map(|group| group.approval) {
             None => format!("The group {name} will be deleted, and with it the need for approval"),
             Some(Approval::None) => format!("Changes of {name} will no longer need approval"),
@@ -182,7 +182,7 @@ fn protections(comparison: &Comparison<'_>, effect: &Effect) -> Sentences {
     let has_moves = |name: &str| {
         effect.moved.iter().any(|moved| [&moved.from, &moved.to].iter().any(|group| group.as_deref() == Some(name)))
     };
-    let later = groups_with_cause(effect, &ObjectionCause::Members).filter(|name| !has_moves(name));
+    let later = groups_with_cause(effect, &ApprovalCause::Members).filter(|name| !has_moves(name));
     let later = later.map(|name| (format!("Future agents may enter or miss {name}"), "No agent moves now.".to_owned()));
     weakened.chain(released).chain(later).collect()
 }
@@ -247,7 +247,7 @@ fn restarts(effect: &Effect) -> Sentences {
     restarted.into_iter().chain(left).collect()
 }
 
-fn groups_with_cause<'a>(effect: &'a Effect, cause: &'a ObjectionCause) -> impl Iterator<Item = &'a Arc<str>> {
+fn groups_with_cause<'a>(effect: &'a Effect, cause: &'a ApprovalCause) -> impl Iterator<Item = &'a Arc<str>> {
     effect.approval.iter().filter(move |reason| reason.cause == *cause).map(|reason| &reason.group)
 }
 

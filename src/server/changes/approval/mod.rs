@@ -173,8 +173,8 @@ pub(crate) fn switches(comparison: &Comparison<'_>, impact: &Impact, is_reviewed
 }
 
 /// Puts an approval reason into words.
-pub(crate) fn reason_body(ApprovalReason { group, cause }: &ApprovalReason) -> rest::Objection {
-    use rest::ObjectionCause as Name;
+pub(crate) fn reason_body(ApprovalReason { group, cause }: &ApprovalReason) -> rest::ApprovalReason {
+    use rest::ApprovalCause as Name;
     let (cause, text) = match cause {
         ApprovalCause::Weakening => (Name::Weakening, format!("{group} is deleted, or demands less approval")),
         ApprovalCause::Members => (Name::Members, format!("agents may enter or leave {group}, now or later")),
@@ -186,7 +186,7 @@ pub(crate) fn reason_body(ApprovalReason { group, cause }: &ApprovalReason) -> r
         ApprovalCause::Collector => (Name::Collector, format!("{group} gets another collector")),
         ApprovalCause::Edit => (Name::Edit, format!("this change of {group} needs approval")),
     };
-    rest::Objection { group: Arc::clone(group), cause, text }
+    rest::ApprovalReason { group: Arc::clone(group), cause, text }
 }
 
 /// Returns the name of a group's setting in the API.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_api_types::rollout_plans::{
-    GroupPlan, NewRollout, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance, Weekday,
+    self as rest, GroupPlan, NewRollout, NewStage, RolloutGates, StageAdvance, Weekday,
 };
 use ampora_fleet::proposal::{Assign, PutGroup, Start};
 use ampora_fleet::records::{ChangeWindow, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
@@ -100,17 +100,17 @@ fn to_gates(gates: RolloutGates) -> Gates {
     }
 }
 
-fn to_action(on_gate: &OnGate) -> Result<GateAction, ChangeError> {
+fn to_action(on_gate: &rest::GateAction) -> Result<GateAction, ChangeError> {
     match on_gate {
-        OnGate::Rollback => Ok(GateAction::RollBack),
-        OnGate::Pause => Ok(GateAction::Pause),
-        OnGate::Other(name) => {
+        rest::GateAction::Rollback => Ok(GateAction::RollBack),
+        rest::GateAction::Pause => Ok(GateAction::Pause),
+        rest::GateAction::Other(name) => {
             Err(ChangeError::invalid("/on_gate", format!("unknown variant `{name}`, expected `rollback` or `pause`")))
         }
     }
 }
 
-fn to_window(window: &RolloutWindow) -> Result<ChangeWindow, ChangeError> {
+fn to_window(window: &rest::ChangeWindow) -> Result<ChangeWindow, ChangeError> {
     if window.days.is_empty() || window.days.iter().any(|day| !Weekday::ALL.contains(day)) {
         let names: Vec<_> = Weekday::ALL.iter().map(Weekday::as_str).collect();
         return Err(ChangeError::invalid("/window/days", format!("days must be one or more of {}", names.join(", "))));

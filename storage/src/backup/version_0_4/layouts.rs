@@ -7,8 +7,8 @@ use std::any::type_name;
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, AuditRecord, BadHealth, CapabilityNames, ChangeRequest, ConfigState, ErrorClass, FileRules, Gate,
-    Group, Health, Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageAggregate, Preconditions, Profile,
+    AgentPackages, AgentRecord, AuditRecord, BadHealth, CapabilityNames, ChangeRequest, ConfigState, ErrorClass,
+    FileRules, Gate, Group, Health, Incident, LabelUse, LayerSource, NO_REASON, Overlay, Preconditions, Profile,
     Quarantined, Rollout, RolloutHistory, Unrenderable, UnrenderableCause,
 };
 use ampora_time::{DeadlineTime, WallTime};
@@ -55,7 +55,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         Health => health,
         Incident => incidents::incident,
         Overlay => overlay,
-        PackageAggregate => package_aggregate,
+        AgentPackages => agent_packages,
         Preconditions => preconditions,
         Quarantined => quarantined,
         Rollout => rollout,
@@ -327,14 +327,14 @@ fn preconditions(input: &mut Input<'_>) -> Result<Preconditions, CodecError> {
 }
 
 /// Bit 32 of the number of failures was its growth flag.
-fn package_aggregate(input: &mut Input<'_>) -> Result<PackageAggregate, CodecError> {
+fn agent_packages(input: &mut Input<'_>) -> Result<AgentPackages, CodecError> {
     let offered_hash = input.read()?;
     let installed = input.read()?;
     let pending = input.read()?;
     let stored: u64 = input.read()?;
     let failed = u32::try_from(stored & u64::from(u32::MAX)).map_err(CodecError::new)?;
     let states = if stored > u64::from(u32::MAX) { input.read()? } else { Vec::new() };
-    Ok(PackageAggregate { offered_hash, installed, pending, failed, states })
+    Ok(AgentPackages { offered_hash, installed, pending, failed, states })
 }
 
 /// The rules, volume and the collector were stored as a last label, whose flag was above 1.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::OUTDATED;
 use crate::outcome::{ApprovalRejection, Rejection};
 use crate::proposal::{Change, Command, ProposerKind};
-use crate::records::{AuditAction, ChangeRequest, Decision, Ending, PersonName};
+use crate::records::{AuditAction, ChangeRequest, Ending, PersonName, RequestDecision};
 use crate::state::Fleet;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::DETAIL_BYTES_MAX;
@@ -80,7 +80,7 @@ impl Command for DecideRequest {
         copy.audit_request(&mut copy_cx, action, &request, comment);
         let by = Some(Arc::clone(cx.actor));
         let comment = Arc::clone(comment);
-        let decision = Decision { ending: answer.ending(), by, at: cx.wall_time, comment, rollouts: Vec::new() };
+        let decision = RequestDecision { ending: answer.ending(), by, at: cx.wall_time, comment, rollouts: Vec::new() };
         // People hear of the approval before they hear of the rollouts that it starts.
         copy.announce_decision(&mut copy_cx, &request, &decision);
         let started = change.map(|change| copy.make_requested_change(&mut copy_cx, &request, change));
@@ -93,7 +93,7 @@ impl Command for DecideRequest {
         };
         *fleet = copy;
         *cx = copy_cx;
-        fleet.close(cx, &request, Decision { rollouts, ..decision });
+        fleet.close(cx, &request, RequestDecision { rollouts, ..decision });
         fleet.close_lapsed_requests(cx);
         Ok(answer.ending())
     }

@@ -20,7 +20,7 @@ use super::context::{Context, check_length};
 use super::limits::{DETAIL_BYTES_MAX, NOTICE_ROWS, REQUEST_KEPT_MS, ROWS_MAX};
 use crate::outcome::{Rejection, Removal};
 use crate::proposal::{Change, Edit};
-use crate::records::{ApprovalReason, ChangeRequest, Decision, Ending, NoticeKind};
+use crate::records::{ApprovalReason, ChangeRequest, Ending, NoticeKind, RequestDecision};
 
 /// The reason of a request whose preconditions have changed.
 const OUTDATED: &str = "a group, a configuration, a secret or an agent on which it depends has changed";
@@ -182,12 +182,12 @@ impl Fleet {
     fn lapse(&mut self, cx: &mut Context<'_>, request: &ChangeRequest, ending: Ending, reason: &str) {
         let reason = if ending == Ending::Outdated { reason } else { "" };
         let comment = reason[..reason.floor_char_boundary(DETAIL_BYTES_MAX)].into();
-        let decision = Decision { ending, by: None, at: cx.wall_time, comment, rollouts: Vec::new() };
+        let decision = RequestDecision { ending, by: None, at: cx.wall_time, comment, rollouts: Vec::new() };
         self.announce_decision(cx, request, &decision);
         self.close(cx, request, decision);
     }
 
-    fn announce_decision(&mut self, cx: &mut Context<'_>, request: &ChangeRequest, decision: &Decision) {
+    fn announce_decision(&mut self, cx: &mut Context<'_>, request: &ChangeRequest, decision: &RequestDecision) {
         let kind = match decision.ending {
             Ending::Applied => NoticeKind::RequestApplied,
             Ending::Rejected => NoticeKind::RequestRejected,
@@ -198,7 +198,7 @@ impl Fleet {
         self.announce_request(cx, kind, request, decision.by.as_ref(), &decision.comment);
     }
 
-    fn close(&mut self, cx: &mut Context<'_>, request: &ChangeRequest, decision: Decision) {
+    fn close(&mut self, cx: &mut Context<'_>, request: &ChangeRequest, decision: RequestDecision) {
         let closed = ChangeRequest { change: None, decision: Some(decision), ..request.clone() };
         self.change_requests.put(cx, request.id, closed);
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::SendFailure;
+use crate::records::NotificationFailure;
 use crate::state::Fleet;
 use crate::state::context::Context;
 use crate::state::limits::TEXT_BYTES_MAX;
@@ -37,7 +37,7 @@ impl Command for NoteAttempt {
         if is_current && let Some(notification) = fleet.notifications.get_mut(cx, &self.notification) {
             let since = notification.failure.as_ref().map_or(cx.wall_time, |failure| failure.since);
             let error = self.error.as_ref().map(|error| error[..error.floor_char_boundary(TEXT_BYTES_MAX)].into());
-            notification.failure = error.map(|error| SendFailure { since, error });
+            notification.failure = error.map(|error| NotificationFailure { since, error });
             if self.error.is_none() {
                 notification.cursor = self.seq;
                 notification.delivered_at = Some(cx.wall_time);

@@ -23,8 +23,8 @@ use crate::proposal::{
     NoteVersionRead, ProposerKind, PutToken, RawBody, SnapshotStep, SweepTokens, TrimAudit,
 };
 use crate::records::{
-    BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta, Health,
-    PackageAggregate, ReleaseReason, Role, Synopsis, Token,
+    AgentPackages, BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta,
+    Health, ReleaseReason, Role, Synopsis, Token,
 };
 
 /// Generates mostly small numbers, so that random ids and fences often match existing ones.
@@ -80,7 +80,7 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
     let report = (config_hash(), status(), text(), 0..70_usize).prop_map(|(hash, status, error, length)| {
         ConfigReport::new(hash.0.iter().cycle().take(length).copied().collect(), status, error)
     });
-    let packages = (vec(any::<u8>(), 0..70), packages::states()).prop_map(|(offered_hash, states)| PackageAggregate {
+    let packages = (vec(any::<u8>(), 0..70), packages::states()).prop_map(|(offered_hash, states)| AgentPackages {
         offered_hash,
         states,
         installed: 1,

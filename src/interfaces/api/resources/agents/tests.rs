@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_api_types::agents::{AgentState, ConfigCondition as Condition};
 use ampora_fleet::records::{
-    self, AgentRecord, AgentUpdate, ConfigState, ConfigStatus, PackageAggregate, ReleaseReason, Released,
+    self, AgentPackages, AgentRecord, AgentUpdate, ConfigState, ConfigStatus, ReleaseReason, Released,
 };
 use ampora_fleet::state::{Desired, Fleet};
 use ampora_ids::InstanceUid;
@@ -109,7 +109,7 @@ async fn drift_follows_the_latest_status_report() {
 fn unhealthy_report(app: &TestApp) -> AgentUpdate {
     AgentUpdate {
         health: Some(records::Health::new(false, "StatusRecoverableError", "GET http://u:hunter2@h failed")),
-        packages: Some(PackageAggregate {
+        packages: Some(AgentPackages {
             offered_hash: vec![0xab],
             installed: 1,
             pending: 2,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_api_types::cluster::{self as rest, Membership, NodeRole, REMOVE_MEMBER, SET_MEMBER_ROLE};
+use ampora_api_types::cluster::{self as rest, Membership, REMOVE_MEMBER, SET_MEMBER_ROLE};
 use ampora_cluster::quorum::Voters;
 use ampora_fleet::proposal::{RemoveNode, SetMemberRole};
 use ampora_fleet::records::{IdempotencyRow, MemberRole};
@@ -46,12 +46,12 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// Records the desired role in the log, for the leader to carry out.
 async fn set_role(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCode, Json<Membership>), Problem> {
-    let form: rest::MemberRole = write.json()?;
+    let form: rest::NewMemberRole = write.json()?;
     let node = NodeId(form.node_id);
     let role = match form.role {
-        NodeRole::Voter => MemberRole::Voter,
-        NodeRole::Learner => MemberRole::Learner,
-        NodeRole::Other(_) => {
+        rest::MemberRole::Voter => MemberRole::Voter,
+        rest::MemberRole::Learner => MemberRole::Learner,
+        rest::MemberRole::Other(_) => {
             return Err(Problem::at(Code::ValidationFailed, "/role", "role must be voter or learner"));
         }
     };

@@ -72,7 +72,7 @@ pub(super) fn configuration_body(
 
 /// Returns a version as `role` may see it. The size of a file would tell a viewer the length of its secrets.
 pub(super) fn version_body(name: &Arc<str>, version: &Version, role: Role) -> rest::Version {
-    let files = version.files.iter().map(|file| rest::File {
+    let files = version.files.iter().map(|file| rest::FileMeta {
         content_type: file.content_type.clone(),
         name: file.name.clone(),
         size: (role > Role::Viewer).then_some(file.size),

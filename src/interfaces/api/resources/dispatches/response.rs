@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use ampora_api_types::dispatches::{
-    self as rest, CustomMessage, DeliveryCounts, DispatchProgress, DispatchStop, DispatchSummary, DispatchTarget, Empty,
+    self as rest, BulkProgress, CustomMessage, DeliveryCounts, DispatchStopReason, DispatchSummary, DispatchTarget,
+    Empty,
 };
 use ampora_fleet::records::{Bulk, Delivery, Dispatch, DispatchAction, DispatchState, Selection, StopReason, Target};
 use ampora_fleet::state::Fleet;
@@ -16,13 +17,13 @@ use crate::http::backend::View;
 use crate::http::paging::PageRequest;
 use crate::resources::agents::agent_name;
 
-fn progress(bulk: &Bulk) -> DispatchProgress {
-    DispatchProgress {
+fn progress(bulk: &Bulk) -> BulkProgress {
+    BulkProgress {
         batch: bulk.in_batches.then_some(bulk.progress.batch),
         stopped: bulk.progress.stopped.map(|reason| match reason {
-            StopReason::Cancelled => DispatchStop::Cancelled,
-            StopReason::Unhealthy => DispatchStop::Unhealthy,
-            StopReason::Incomplete => DispatchStop::Incomplete,
+            StopReason::Cancelled => DispatchStopReason::Cancelled,
+            StopReason::Unhealthy => DispatchStopReason::Unhealthy,
+            StopReason::Incomplete => DispatchStopReason::Incomplete,
         }),
         unhealthy: bulk.progress.unhealthy.clone(),
     }

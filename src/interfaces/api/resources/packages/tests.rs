@@ -2,7 +2,7 @@
 
 use ampora_fleet::proposal::{PutToken, Step};
 use ampora_fleet::records::{
-    AgentUpdate, ConfigStatus, Obstacle, PackageAggregate, PackageState, PersonName, ReleaseReason, Role, RolloutState,
+    AgentPackages, AgentUpdate, ConfigStatus, Obstacle, PackageState, PersonName, ReleaseReason, Role, RolloutState,
     Token,
 };
 use ampora_fleet::state::PackageNeed;
@@ -65,7 +65,7 @@ impl Site {
         let fleet = self.app.memory.view().fleet;
         let (agent, group) = (fleet.agent(uid).unwrap(), fleet.group("prod").unwrap());
         let Some(file) = agent.package_in(group.assigned.as_ref().unwrap()) else { return };
-        let mut packages: PackageAggregate = agent.profile.packages.as_deref().cloned().unwrap_or_default();
+        let mut packages: AgentPackages = agent.profile.packages.as_deref().cloned().unwrap_or_default();
         packages.states.retain(|(hash, _)| *hash != file.hash.0);
         packages.states.push((file.hash.0, state));
         self.app.report(uid, AgentUpdate { packages: Some(packages), ..AgentUpdate::default() });

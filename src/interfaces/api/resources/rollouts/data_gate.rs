@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::data_gate::{self as rest, DataSide, DataVerdict, RolloutData};
+use ampora_api_types::data_gate::{self as rest, DataSide, DataVerdict};
 use ampora_fleet::records::{DataCheck, ExpectedDrop};
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Counts, Figures, PerSignal, Signal, Verdict};
@@ -14,10 +14,10 @@ use crate::resources::flow::values::{signal_name, signal_rates};
 
 const MINUTE_MS: u64 = 60_000;
 
-pub(super) fn data_body(fleet: &Fleet, check: &DataCheck) -> RolloutData {
+pub(super) fn data_body(fleet: &Fleet, check: &DataCheck) -> rest::DataCheck {
     let judgment = &check.judgment;
     let loss = check.judgment.loss.as_ref();
-    RolloutData {
+    rest::DataCheck {
         verdict: match judgment.verdict {
             Verdict::Pending => DataVerdict::Pending,
             Verdict::Suspect => DataVerdict::Suspect,

@@ -3,9 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use ampora_api_types::rollout_plans::{
-    GroupPlan, NewStage, OnGate, RolloutGates, RolloutWindow, StageAdvance, Weekday,
-};
+use ampora_api_types::rollout_plans::{self as rest_plans, GroupPlan, NewStage, RolloutGates, StageAdvance, Weekday};
 use ampora_api_types::rollouts as rest;
 use ampora_changes::groups::{group_revision, plan_name};
 use ampora_fleet::records::{
@@ -110,10 +108,10 @@ pub(crate) fn plan_body(plan: &StagedPlan) -> GroupPlan {
     }
 }
 
-fn on_gate_body(action: GateAction) -> OnGate {
+fn on_gate_body(action: GateAction) -> rest_plans::GateAction {
     match action {
-        GateAction::RollBack => OnGate::Rollback,
-        GateAction::Pause => OnGate::Pause,
+        GateAction::RollBack => rest_plans::GateAction::Rollback,
+        GateAction::Pause => rest_plans::GateAction::Pause,
     }
 }
 
@@ -158,10 +156,10 @@ fn gates_body(Gates { percent, min_agents, requires_data }: Gates) -> RolloutGat
     }
 }
 
-fn window_body(window: &ChangeWindow) -> RolloutWindow {
+fn window_body(window: &ChangeWindow) -> rest_plans::ChangeWindow {
     let days = Weekday::ALL.iter().cloned().zip(window.days);
     let format_time = |minute: u16| format!("{:02}:{:02}", minute / 60, minute % 60);
-    RolloutWindow {
+    rest_plans::ChangeWindow {
         days: days.filter_map(|(day, opens)| opens.then_some(day)).collect(),
         from: format_time(window.from_minute),
         time_zone: Arc::clone(&window.time_zone),

@@ -1,14 +1,14 @@
 //! Tests of the output of `ampora configs`.
 
 use ampora_api_types::checks::Severity;
-use ampora_api_types::configurations::{ConfigurationSummary, File, Version};
+use ampora_api_types::configurations::{ConfigurationSummary, FileMeta, Version};
 use insta::assert_snapshot;
 
 use super::*;
 use crate::client::testing::{A_MINUTE_AGO, rendered};
 
 fn version() -> Version {
-    let file = |name: &str, size| File { content_type: "text/yaml".into(), name: name.into(), size: Some(size) };
+    let file = |name: &str, size| FileMeta { content_type: "text/yaml".into(), name: name.into(), size: Some(size) };
     Version {
         comment: "first".into(),
         created_at: A_MINUTE_AGO.to_owned(),

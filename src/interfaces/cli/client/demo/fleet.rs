@@ -12,7 +12,7 @@ use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::configurations::{CREATE_VERSION, UploadQuery};
 use ampora_api_types::flow::Telemetry;
 use ampora_api_types::groups::{Assignment, PUT_GROUP, Pace, Part, PutGroup, SHOW_GROUP};
-use ampora_api_types::rollout_plans::{NewRollout, NewStage, OnGate, StageAdvance};
+use ampora_api_types::rollout_plans::{GateAction, NewRollout, NewStage, StageAdvance};
 use ampora_api_types::rollouts::{LIST_ROLLOUTS, RolloutListQuery, RolloutState, START_ROLLOUT};
 use ampora_api_types::samples::{NewSample, TAKE_SAMPLE};
 use ampora_simulate::{OwnMetrics, SimulatedFleet, SimulationPlan};
@@ -56,7 +56,7 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
         NewStage { selector: Some("host.name =~ prod-node-eu-west-*1".to_owned()), ..stage("canary") },
         NewStage { percent: Some(50), soak_seconds: Some(600), advance: Some(StageAdvance::Manual), ..stage("half") },
     ];
-    start_rollout(client, &PROD_NODES, stages, OnGate::Rollback, "The on-call team wants finer CPU charts").await?;
+    start_rollout(client, &PROD_NODES, stages, GateAction::Rollback, "The on-call team wants finer CPU charts").await?;
 
     edit(client, &PROD_GATEWAYS, "Lower the memory limit", "512", "64").await?;
     assign(client, &PROD_GATEWAYS, Pace::SlowStart, "Fit the gateways on smaller machines").await?;
@@ -78,7 +78,7 @@ pub(super) async fn lose_data(client: &Client, delay: Duration) -> Result<(), Cl
     wait_for_agents(client, PAYMENTS.size(), Some(filter), |_| true).await?;
     edit(client, &PAYMENTS, "Keep audit logs in the EU", "audit.example.com", "audit.eu.invalid").await?;
     let canary = NewStage { percent: Some(20), soak_seconds: Some(600), ..stage("canary") };
-    start_rollout(client, &PAYMENTS, vec![canary], OnGate::Pause, "SEC-1182: audit logs must stay in the EU").await
+    start_rollout(client, &PAYMENTS, vec![canary], GateAction::Pause, "SEC-1182: audit logs must stay in the EU").await
 }
 
 /// Stops the last set of `agents` once their data counts as steady.
@@ -102,7 +102,7 @@ async fn start_rollout(
     client: &Client,
     group: &Group,
     mut stages: Vec<NewStage>,
-    on_gate: OnGate,
+    on_gate: GateAction,
     comment: &str,
 ) -> Result<(), CliError> {
     stages.push(NewStage { percent: Some(100), ..stage("everywhere") });

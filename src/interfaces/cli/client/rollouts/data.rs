@@ -1,6 +1,6 @@
 //! Formats the verdict of the data gate, and the data of the new version beside that of the old one.
 
-use ampora_api_types::data_gate::{DataSide, DataVerdict, ExpectedDrop, RolloutData};
+use ampora_api_types::data_gate::{DataCheck, DataSide, DataVerdict, ExpectedDrop};
 use ampora_api_types::flow::Signal;
 use ampora_api_types::rollouts::{Gate, Rollout, RolloutState};
 use uuid::Uuid;
@@ -18,7 +18,7 @@ pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
         let drops = drops.filter_map(|(signal, percent)| Some(format!("{} % of {signal}", percent?)));
         lines.push(("expected drop", joined(drops, ", ")));
     }
-    if let Some(RolloutData { verdict, text, new, old, .. }) = &rollout.data {
+    if let Some(DataCheck { verdict, text, new, old, .. }) = &rollout.data {
         // While the gate upholds its objection, the reason of the rollout explains the verdict.
         let objects = matches!(verdict, DataVerdict::Suspect | DataVerdict::Backend | DataVerdict::Losing);
         let is_reason = objects && rollout.gate == Some(Gate::Data) && rollout.reason.is_some();
@@ -81,7 +81,7 @@ pub(super) fn example(name: Option<&str>, uids: &[Uuid]) -> Option<String> {
 /// Formats the rates of both versions, signal by signal. `-o wide` adds the rates of the same agents before the change.
 pub(super) fn table(rollout: &Rollout, options: &RenderOptions) -> String {
     // The figures leave out the items that cannot be judged, which would look like a loss.
-    let Some(RolloutData { new, old, .. }) =
+    let Some(DataCheck { new, old, .. }) =
         rollout.data.as_ref().filter(|data| data.verdict != DataVerdict::CannotBeJudged)
     else {
         return String::new();

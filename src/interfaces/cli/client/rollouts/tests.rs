@@ -1,8 +1,8 @@
 //! Tests of the output and the decisions of `ampora rollouts`.
 
-use ampora_api_types::data_gate::{DataSide, DataVerdict, ExpectedDrop, RolloutData};
+use ampora_api_types::data_gate::{DataCheck, DataSide, DataVerdict, ExpectedDrop};
 use ampora_api_types::flow::Signal;
-use ampora_api_types::rollout_plans::{OnGate, RolloutWindow, StageAdvance, Weekday};
+use ampora_api_types::rollout_plans::{ChangeWindow, GateAction, StageAdvance, Weekday};
 use ampora_api_types::rollouts::{
     GateValue, RolloutFailure, RolloutPlan, RolloutStage, StageGates, StageState, StoppedTeam,
 };
@@ -64,7 +64,7 @@ fn details_include_the_errors_of_failed_agents() {
 fn details_compare_the_data_of_both_versions() {
     let old = DataSide { agents: 4, active: 4, signals: signals(0.0), ..DataSide::default() };
     let examples = vec![Uuid::from_u128(1)];
-    let data = RolloutData {
+    let data = DataCheck {
         verdict: DataVerdict::Losing,
         text: "The new revision loses logs.".to_owned(),
         at: A_MINUTE_AGO.to_owned(),
@@ -95,7 +95,7 @@ fn details_compare_the_data_of_both_versions() {
     assert!(hints(RolloutState::Paused)[1].contains("groups put prod --expect-drop logs="));
     assert!(hints(RolloutState::RolledBack)[0].contains("rollouts retry prod --expect-drop logs="));
 
-    let outage = rollout.data.clone().map(|it| RolloutData { old: DataSide::default(), may_be_intended: false, ..it });
+    let outage = rollout.data.clone().map(|it| DataCheck { old: DataSide::default(), may_be_intended: false, ..it });
     let gate = Some(ampora_api_types::rollouts::Gate::Data);
     let hints = data::hints(&Rollout { state: RolloutState::Paused, gate, data: outage, ..rollout });
     assert!(hints[0].ends_with("discards the queues in memory"), "{hints:?}");
@@ -132,7 +132,7 @@ fn staged() -> Rollout {
         gates: Some(StageGates { disconnected: gate(0), failed: gate(2), unhealthy: gate(1) }),
         ..pending.clone()
     };
-    let window = RolloutWindow {
+    let window = ChangeWindow {
         days: vec![Weekday::Mon, Weekday::Sat],
         from: "22:00".to_owned(),
         time_zone: "Europe/Berlin".into(),
@@ -142,7 +142,7 @@ fn staged() -> Rollout {
         plan: RolloutPlan::Staged,
         stages: vec![running, pending],
         stage: Some(0),
-        on_gate: Some(OnGate::Pause),
+        on_gate: Some(GateAction::Pause),
         window: Some(window),
         ..rollout()
     }

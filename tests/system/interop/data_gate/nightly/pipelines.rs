@@ -6,7 +6,7 @@ use std::{fs, thread};
 
 use ampora_api_types::data_gate::DataVerdict;
 use ampora_api_types::flow::{AgentFlow, FlowState, SHOW_AGENT_FLOW, SHOW_FLOW};
-use ampora_api_types::rollout_plans::OnGate;
+use ampora_api_types::rollout_plans::GateAction;
 use ampora_api_types::rollouts::{Gate, RESUME_ROLLOUT, RolloutState};
 use ampora_flow::Kind;
 use ampora_test_kit::{Process, Stopwatch, eventually, fetch, label, sum_of_samples};
@@ -132,7 +132,7 @@ impl Bench {
 
     /// Starts a rollout that pauses at a gate, so that the canaries keep their version.
     fn roll_out(&self, edit: Edit) -> String {
-        self.trials.start_rollout(&self.config(edit).yaml(), |plan| plan.on_gate = Some(OnGate::Pause))
+        self.trials.start_rollout(&self.config(edit).yaml(), |plan| plan.on_gate = Some(GateAction::Pause))
     }
 
     fn assert_stopped(&self, fault: Edit, place: &str) {

@@ -1,5 +1,5 @@
 /** The verdicts of the data gate, and the rollouts that it holds. */
-import type { Agent, DataSide, ExpectedDrop, Rollout, RolloutData, Signal } from '~/api/types'
+import type { Agent, DataSide, ExpectedDrop, Rollout, DataCheck, Signal } from '~/api/types'
 import { ratio } from './figures'
 import { versionName } from './format'
 import { isOpen } from './rollout'
@@ -10,7 +10,7 @@ export interface Judgement {
   tone: Tone
 }
 
-const VERDICTS: Record<RolloutData['verdict'], Judgement> = {
+const VERDICTS: Record<DataCheck['verdict'], Judgement> = {
   pending: { label: 'Data is awaited', tone: 'busy' },
   suspect: { label: 'Data may be lost', tone: 'warn' },
   ok: { label: 'Data arrives', tone: 'ok' },
@@ -22,7 +22,7 @@ const VERDICTS: Record<RolloutData['verdict'], Judgement> = {
 }
 
 /** A newer node may report an unknown verdict. */
-export const verdictView = ({ verdict }: RolloutData): Judgement =>
+export const verdictView = ({ verdict }: DataCheck): Judgement =>
   VERDICTS[verdict] ?? { label: `Data: ${verdict}`, tone: 'off' }
 
 export const isPausedByData = ({ state, gate }: Rollout) => state === 'paused' && gate === 'data'
@@ -30,7 +30,7 @@ export const isPausedByData = ({ state, gate }: Rollout) => state === 'paused' &
 /** Whether a rollout has paused before it restarts agents with a stuck queue. Its reason then says what a resume costs. */
 export const asksToRestart = ({ pause_cause }: Rollout) => pause_cause === 'stuck_queues'
 
-export type HeldRollout = Rollout & { data: RolloutData }
+export type HeldRollout = Rollout & { data: DataCheck }
 
 /** Whether the data gate keeps a rollout from going on, and still objects. */
 export function isHeld(rollout: Rollout): rollout is HeldRollout {

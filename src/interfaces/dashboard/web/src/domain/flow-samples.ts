@@ -1,5 +1,5 @@
 /** Builds flows and rollouts for unit tests. All their traffic is logs. */
-import type { FleetFlow, Rates, Rollout, RolloutData } from '~/api/types'
+import type { FleetFlow, Rates, Rollout, DataCheck } from '~/api/types'
 import type { HeldRollout } from './data-gate'
 
 const AGENTS = { total: 2, reporting: 2, losing: 0, cannot_be_judged: 0, off: 0 }
@@ -59,10 +59,10 @@ const side = (now: Partial<Rates>) => ({
 
 /** The agents on the new version delivered everything before. Without `old`, no agent runs the old version. */
 export const evidence = (
-  verdict: RolloutData['verdict'],
+  verdict: DataCheck['verdict'],
   now: Partial<Rates> = {},
   old: Partial<Rates> | null = { sent: 100 },
-): RolloutData => ({
+): DataCheck => ({
   verdict,
   text: '',
   at: '',
@@ -73,7 +73,7 @@ export const evidence = (
 })
 
 /** A rollout of edge@2 to dev that the data gate has paused. */
-export const paused = (data: RolloutData, parts: Partial<Rollout> = {}) =>
+export const paused = (data: DataCheck, parts: Partial<Rollout> = {}) =>
   ({
     id: '7',
     group: 'dev',

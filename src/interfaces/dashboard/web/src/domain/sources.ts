@@ -1,11 +1,11 @@
 /** The states of a group or a configuration that a source owns. */
 import { IconBan, IconCheck, IconCircleDashed, IconPencil } from '@tabler/icons-react'
-import type { Ownership } from '~/api/types'
+import type { SourceOwnership } from '~/api/types'
 import type { StateView } from './agent-state'
 
 type SyncView = Omit<StateView, 'about'>
 
-const STATES: Record<Ownership['state'], SyncView> = {
+const STATES: Record<SourceOwnership['state'], SyncView> = {
   in_sync: { label: 'In sync', tone: 'off', icon: IconCheck },
   drifted: { label: 'Drifted: changed by hand', tone: 'warn', icon: IconPencil },
   blocked: { label: 'Blocked by a gate', tone: 'warn', icon: IconBan },
@@ -13,8 +13,8 @@ const STATES: Record<Ownership['state'], SyncView> = {
 }
 
 /** A newer node may report an unknown state. */
-export const syncView = ({ state }: Ownership): SyncView =>
+export const syncView = ({ state }: SourceOwnership): SyncView =>
   STATES[state] ?? { label: state, tone: 'off', icon: IconCircleDashed }
 
 /** Returns the name of the source whose next `apply` would undo an edit by hand. */
-export const ownerOf = (source?: Ownership) => (source?.state === 'unlisted' ? undefined : source?.name)
+export const ownerOf = (source?: SourceOwnership) => (source?.state === 'unlisted' ? undefined : source?.name)

@@ -1,10 +1,10 @@
-import type { Ownership } from '~/api/types'
+import type { SourceOwnership } from '~/api/types'
 import { exactTime } from '~/domain/format'
 import { syncView } from '~/domain/sources'
 import { Status } from '~/ui/Status'
 
 /** The source that owns a group or a configuration, with its commit and whether the two agree. */
-export const OwnedBy = ({ source }: { source?: Ownership }) =>
+export const OwnedBy = ({ source }: { source?: SourceOwnership }) =>
   source && (
     <p>
       From source {source.name}

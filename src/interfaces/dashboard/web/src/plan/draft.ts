@@ -66,7 +66,7 @@ export function draftOf(plan: GroupPlan | null | undefined, timeZone: string): P
   }
 }
 
-/** Assigns the node's objections to fields. In a group, the plan is below `/plan`. */
+/** Assigns the node's errors to fields. In a group, the plan is below `/plan`. */
 export const rejectedFields = (details: { pointer?: string | null; detail: string }[] = []): FieldErrors =>
   Object.fromEntries(details.map(({ pointer, detail }) => [pointer?.replace(/^\/plan/, ''), capitalize(detail)]))
 

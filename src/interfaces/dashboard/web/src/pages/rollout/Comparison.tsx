@@ -1,7 +1,7 @@
 import { useQuery } from '@tanstack/react-query'
 import { useState } from 'react'
 import { flowQuery } from '~/api/flow'
-import type { DataSide, FlowPoint, FlowSeries, Rollout, RolloutData, Signal } from '~/api/types'
+import type { DataSide, FlowPoint, FlowSeries, Rollout, DataCheck, Signal } from '~/api/types'
 import { Chart, LineKey, type Line } from '~/charts/Chart'
 import { timesOf, valuesOf } from '~/charts/series'
 import { isPausedByData } from '~/domain/data-gate'
@@ -49,7 +49,7 @@ function updated(side: DataSide, { points }: FlowSeries): DataSide {
 }
 
 /** The evidence of the data gate: the agents on the new version beside those on the old one. */
-export function Comparison({ rollout, data: taken }: { rollout: Rollout; data: RolloutData }) {
+export function Comparison({ rollout, data: taken }: { rollout: Rollout; data: DataCheck }) {
   const [chosen, setSignal] = useState<Signal>()
   const signal = chosen ?? worstSignal((one) => signalTone(taken, one))
   const opened = rollout.stages[0]?.opened_at ?? rollout.started_at

@@ -1,6 +1,6 @@
 import { Link } from '@tanstack/react-router'
 import { SCOPE } from '~/api/scope'
-import type { Rollout, RolloutData } from '~/api/types'
+import type { Rollout, DataCheck } from '~/api/types'
 import { isPausedByData, verdictView } from '~/domain/data-gate'
 import { dropText } from '~/domain/effect'
 import { revisionName, versionName } from '~/domain/format'
@@ -13,7 +13,7 @@ import { DeclareDrop } from './DeclareDrop'
 import classes from './RolloutPage.module.css'
 
 /** Says what follows from a verdict. */
-function consequenceOf(rollout: Rollout, { verdict, old, may_be_intended }: RolloutData) {
+function consequenceOf(rollout: Rollout, { verdict, old, may_be_intended }: DataCheck) {
   const { state, gates, to } = rollout
   if (!isOpen({ state }) || state === 'rolling_back') return undefined
   if (verdict === 'backend' || (verdict === 'losing' && !old.active && !may_be_intended))
@@ -34,7 +34,7 @@ const reachedBy = ({ group, to }: Rollout): Term[] => [
 ]
 
 /** The verdict of the data gate. A pass is one line. */
-export function Verdict({ rollout, data }: { rollout: Rollout; data: RolloutData }) {
+export function Verdict({ rollout, data }: { rollout: Rollout; data: DataCheck }) {
   const { tone, label } = verdictView(data)
   const drops = dropText(rollout.expected_drop)
   const declared = drops ? ` The change is meant to drop ${drops}.` : ''

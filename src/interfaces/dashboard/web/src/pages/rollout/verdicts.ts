@@ -1,13 +1,13 @@
 /** The measures that explain a verdict of the data gate. */
-import type { DataSide, Rates, RolloutData, Signal } from '~/api/types'
+import type { DataSide, Rates, DataCheck, Signal } from '~/api/types'
 import { verdictView, type Judgement } from '~/domain/data-gate'
 import { ratio } from '~/domain/figures'
 import { balanceOf, NOISE } from '~/domain/flow'
 import type { Tone } from '~/domain/tones'
 
-const isJudged = ({ verdict }: RolloutData) => ['ok', 'suspect', 'losing', 'backend'].includes(verdict)
+const isJudged = ({ verdict }: DataCheck) => ['ok', 'suspect', 'losing', 'backend'].includes(verdict)
 
-export function signalTone(data: RolloutData, signal: Signal): Tone {
+export function signalTone(data: DataCheck, signal: Signal): Tone {
   if (data.signal === signal) return verdictView(data).tone
   // The gate names only the first signal that is lost.
   if (data.new.signals[signal].failed > 0) return 'warn'
@@ -47,7 +47,7 @@ const FAILED: Measure = {
 const QUEUE: Measure = { title: 'Fullest queue', of: ({ queue_share }) => queue_share }
 
 /** A share of the received items hides that few are received, so the first measure then shows their number. */
-export function measuresOf(data: RolloutData, signal: Signal): Measure[] {
+export function measuresOf(data: DataCheck, signal: Signal): Measure[] {
   const isQuiet = data.new.active > 0 && (figureOf(ACCEPTED, data.new, signal) ?? 1) < 0.5
   return [isQuiet ? ACCEPTED : DELIVERED, FAILED, QUEUE]
 }
@@ -61,7 +61,7 @@ const MARGIN = 0.2
 const NOT_JUDGED: Judgement = { label: 'Not judged', tone: 'off' }
 
 /** Compares one measure of the two versions. It is alarming only where the gate has found a loss. */
-export function judge(measure: Measure, data: RolloutData, signal: Signal): Judgement {
+export function judge(measure: Measure, data: DataCheck, signal: Signal): Judgement {
   const [ofNew, ofOld] = [figureOf(measure, data.new, signal), figureOf(measure, data.old, signal)]
   if (!isJudged(data) || ofNew === null) return NOT_JUDGED
   const before = data.new.before?.[signal]
