@@ -94,18 +94,19 @@ impl Alert {
     }
 }
 
-/// The rule that has found an alert. New variants must be added at the end.
+/// The rule that has found an alert. The API's `IncidentCode` has the same names.
+/// New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum AlertCode {
     /// The cluster has no quorum.
     NoQuorum,
     /// A member of the cluster is down.
     NodeDown,
-    /// The cluster had no leader, or gets no metrics from a group.
-    NotListening,
-    /// Hosts keep being refused.
-    Refused,
-    /// Objects were changed by hand, although a source owns them.
+    /// The cluster had no leader, or gets no metrics from a group, so loss and silence go unseen.
+    MonitoringGap,
+    /// Hosts or pods, such as clones, keep being refused when they connect or enroll.
+    AgentsRefused,
+    /// Groups or configurations were changed by hand, although a source owns them.
     Drift,
     /// A gate has blocked a revision.
     RevisionBlocked,
@@ -115,7 +116,7 @@ pub enum AlertCode {
     RolloutPaused,
     /// Agents lose data.
     DataLoss,
-    /// A steady source has stopped, or a group has no agent left.
+    /// A steady signal or receiver has stopped, or a group has no agent left.
     Silence,
     /// Agents have vanished without a goodbye.
     AgentsLost,
@@ -123,8 +124,8 @@ pub enum AlertCode {
     AgentsStale,
     /// Agents keep a withdrawn revision, because they have nothing to go back to.
     Stranded,
-    /// Agents keep a temporary part that has ended.
-    EndedPart,
+    /// Agents still run a temporary part after its end.
+    ExpiredPartRunning,
     /// Agents have failed to apply their configuration.
     ConfigFailed,
     /// Agents are unhealthy.
@@ -132,7 +133,7 @@ pub enum AlertCode {
     /// Agents lack pipelines of their configuration.
     Diverged,
     /// Agents do not accept remote configuration.
-    NoCapability,
+    RemoteConfigUnsupported,
     /// Agents keep their configuration until a rollout is started.
     Held,
     /// The files of agents cannot be rendered.
@@ -145,17 +146,17 @@ impl AlertCode {
         match self {
             Self::NoQuorum => AlertKind::NoQuorum,
             Self::NodeDown => AlertKind::NodeDown,
-            Self::NotListening => AlertKind::NotListening,
-            Self::Refused => AlertKind::Refused,
+            Self::MonitoringGap => AlertKind::MonitoringGap,
+            Self::AgentsRefused => AlertKind::AgentsRefused,
             Self::Drift => AlertKind::Drift,
             Self::RevisionBlocked | Self::TeamsLeftOut | Self::RolloutPaused => AlertKind::RolloutStopped,
             Self::DataLoss => AlertKind::DataLoss,
             Self::Silence => AlertKind::Silence,
             Self::AgentsLost | Self::AgentsStale => AlertKind::AgentsLost,
-            Self::Stranded | Self::EndedPart | Self::ConfigFailed | Self::Unhealthy | Self::Diverged => {
+            Self::Stranded | Self::ExpiredPartRunning | Self::ConfigFailed | Self::Unhealthy | Self::Diverged => {
                 AlertKind::AgentsFailing
             }
-            Self::NoCapability | Self::Held | Self::CannotRender => AlertKind::AgentsBlocked,
+            Self::RemoteConfigUnsupported | Self::Held | Self::CannotRender => AlertKind::AgentsBlocked,
         }
     }
 }
@@ -165,8 +166,8 @@ impl AlertCode {
 pub enum AlertKind {
     NoQuorum,
     NodeDown,
-    NotListening,
-    Refused,
+    MonitoringGap,
+    AgentsRefused,
     Drift,
     RolloutStopped,
     DataLoss,
@@ -182,8 +183,8 @@ impl AlertKind {
         match self {
             Self::NoQuorum => "no_quorum",
             Self::NodeDown => "node_down",
-            Self::NotListening => "not_listening",
-            Self::Refused => "refused",
+            Self::MonitoringGap => "monitoring_gap",
+            Self::AgentsRefused => "agents_refused",
             Self::Drift => "drift",
             Self::RolloutStopped => "rollout_stopped",
             Self::DataLoss => "data_loss",

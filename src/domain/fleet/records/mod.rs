@@ -72,8 +72,8 @@ pub use authority::Authority;
 pub use browser_session::{BrowserChange, BrowserSession, BrowserSessions, LoginLink};
 pub use bulk::{Bulk, BulkProgress, Selection, StopReason};
 pub use change_request::{
-    Approval, ApprovalCause, ApprovalReason, ChangeRequest, ChangeSummary, Decision, Ending, GroupsByTeam,
-    Preconditions, Requester,
+    Approval, ApprovalCause, ApprovalReason, ChangeRequest, ChangeSummary, Ending, GroupsByTeam, Preconditions,
+    RequestDecision, Requester,
 };
 pub use classify::{
     ErrorClass, ErrorFact, HealthClass, HostError, SHUTDOWN_ERROR, is_error_status, is_restart_status, pods,
@@ -83,7 +83,7 @@ pub use configuration::{BodyMeta, Configuration, FileMeta, Version};
 pub use credential::{AgentIdentity, Credential, CredentialSource, Principal, Proof, RuleGrant};
 pub use data_check::{DataCheck, ExpectedDrop};
 pub use description::{Description, DescriptionFields, Label, LabelFields};
-pub use dispatch::{Action, Counts, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, Target};
+pub use dispatch::{Counts, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchAction, DispatchState, Target};
 pub use downtime::Downtime;
 pub use enrollment::{Enrollment, EnrollmentToken, FORGET_AFTER_LABEL, FORGET_AFTER_SECONDS, forget_after_seconds};
 pub use enrollment_rule::{Attestation, EnrollmentRule};
@@ -104,8 +104,8 @@ pub use log_progress::LogProgress;
 pub use member_note::{MemberNote, MemberRole};
 pub use node::{FleetMeta, Node};
 pub use notice::{Notice, NoticeKind, Outbox, Subject};
-pub use notification::{MessageFormat, Notification, NotificationSettings, SendFailure};
-pub use package::{Collector, CollectorFile, Package, PackageAggregate, PackageFile, PackageState};
+pub use notification::{MessageFormat, Notification, NotificationFailure, NotificationSettings};
+pub use package::{AgentPackages, Collector, CollectorFile, Package, PackageFile, PackageState};
 pub use peer::Peer;
 pub use person::{Person, PersonName};
 pub use policy::{Policy, PolicyMode};

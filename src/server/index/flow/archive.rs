@@ -166,7 +166,10 @@ impl Archive {
     /// Returns a copy of the series of one group and of its edges from the time `since` on, for reading.
     #[must_use]
     pub fn of_group(&self, group: &str, since: WallTime) -> Self {
-        let is_own = |subject: &Subject| matches!(subject, Subject::Group(name) | Subject::Edge(name, _) if name.as_deref() == Some(group));
+        let is_own = |subject: &Subject| {
+            let (Subject::Group(name) | Subject::Edge(name, _)) = subject else { return false };
+            name.as_deref() == Some(group)
+        };
         let own = self.series.iter().filter(|(subject, _)| is_own(subject));
         let mut copy = Self::default();
         for (subject, series) in own {

@@ -23,8 +23,8 @@ use crate::proposal::{
     NoteSnapshot, NoteVersionRead, ProposerKind, PutToken, RawBody, SnapshotStep, SweepTokens, TrimAudit,
 };
 use crate::records::{
-    BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta, Health,
-    PackageAggregate, ReleaseReason, Role, Synopsis, Token,
+    AgentPackages, BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta,
+    Health, ReleaseReason, Role, Synopsis, Token,
 };
 
 /// Generates mostly small numbers, so that random ids and fences often match existing ones.
@@ -80,7 +80,7 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
     let report = (config_hash(), status(), text(), 0..70_usize).prop_map(|(hash, status, error, length)| {
         ConfigReport::new(hash.0.iter().cycle().take(length).copied().collect(), status, error)
     });
-    let packages = (vec(any::<u8>(), 0..70), packages::states()).prop_map(|(offered_hash, states)| PackageAggregate {
+    let packages = (vec(any::<u8>(), 0..70), packages::states()).prop_map(|(offered_hash, states)| AgentPackages {
         offered_hash,
         states,
         installed: 1,
@@ -173,9 +173,9 @@ fn configurations() -> impl Strategy<Value = Proposal> {
 
 fn dispatches() -> impl Strategy<Value = Proposal> {
     let action = prop_oneof![
-        Just(Action::Restart),
-        Just(Action::PushConfig),
-        (text(), 0..17_000_usize).prop_map(|(capability, bytes)| Action::CustomMessage {
+        Just(DispatchAction::Restart),
+        Just(DispatchAction::PushConfig),
+        (text(), 0..17_000_usize).prop_map(|(capability, bytes)| DispatchAction::CustomMessage {
             message_type: capability.clone(),
             capability,
             data: vec![1; bytes],

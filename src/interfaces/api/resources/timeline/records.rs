@@ -28,7 +28,7 @@ pub(super) async fn last_before(api: &Api, fleet: &Fleet, time: WallTime) -> u64
     high
 }
 
-/// Returns `true` if a record that the caller may read names a group, or if there are too many records to rule that out.
+/// Returns `true` if a record that the caller may read names a group, or if there are too many to rule that out.
 pub(super) async fn may_name_group(api: &Api, fleet: &Fleet, name: &str) -> bool {
     let mut reader = AuditReader::new(api, fleet, WallTime::ZERO);
     let mut seq = fleet.audit().last;

@@ -4,7 +4,6 @@ import { lazy, Suspense } from 'react'
 import { SCOPE } from '~/api/scope'
 import type { Incident } from '~/api/types'
 import { isHeld } from '~/domain/data-gate'
-import type { OpenIncident } from '~/domain/incidents'
 import { useOpenRollouts } from '~/flow/GateNote'
 import { ClusterLink } from '~/regions/ClusterLink'
 import { useCanOpenGroup, useTeam } from '~/session/team'
@@ -18,7 +17,7 @@ function targetOf({ kind, group, groups, rollout, filter, signals }: Incident, i
   if (rollout && isOpenRollout) return { label: 'Show rollout', to: '/rollouts/$id', params: { id: rollout } }
   if (['no_quorum', 'node_down'].includes(kind))
     return { label: 'Show cluster', to: '/admin/$subject', params: { subject: 'cluster' } }
-  if (kind === 'not_listening' || signals.length || kind === 'data_loss')
+  if (kind === 'monitoring_gap' || signals.length || kind === 'data_loss')
     return { label: 'Show flow', to: '/flow', search: { focus: group ?? undefined, signal: signals[0] } }
   if (group && (!filter || kind === 'rollout_stopped' || kind === 'agents_blocked'))
     return { label: 'Review', to: '/groups/$name', params: { name: group } }
@@ -30,7 +29,7 @@ function targetOf({ kind, group, groups, rollout, filter, signals }: Incident, i
 }
 
 /** The one action of an incident. */
-export function IncidentAction({ incident }: { incident: OpenIncident }) {
+export function IncidentAction({ incident }: { incident: Incident }) {
   const { region, group } = incident
   const team = useTeam()
   const canOpenGroup = useCanOpenGroup()
