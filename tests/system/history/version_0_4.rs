@@ -33,8 +33,10 @@ fn expected() -> Value {
 fn restore(settings: &[&str]) -> (TempDir, Node) {
     let home = tempfile::tempdir().unwrap();
     let backup = fixture("fleet.backup");
-    AMPORA.run(home.path(), &["cluster", "backup", "restore", backup.to_str().unwrap()]).succeeded();
-    ampora_files::replace(&home.path().join("ampora-data/secrets.key"), read("secrets.key").as_bytes()).unwrap();
+    AMPORA
+        .run(home.path(), &["cluster", "backup", "restore", backup.to_str().unwrap(), "--data-dir", "data"])
+        .succeeded();
+    ampora_files::replace(&home.path().join("data/secrets.key"), read("secrets.key").as_bytes()).unwrap();
     // The backup grows older with every run of this test.
     let lasting = ["opamp.auth=token", "agents.forget_after_seconds=0", "history.retention_days=36500"];
     let node = AMPORA.start_in(home.path(), &[&lasting, settings].concat());
@@ -68,6 +70,8 @@ impl OldAgent {
     fn poll(&mut self, node: &Node) -> Result<ServerToAgent, u16> {
         self.report.sequence_num += 1;
         let request = http_client().post(format!("http://{}/v1/opamp", node.opamp_addr)).bearer_auth(&self.token);
+        // Files with taps contain the address by which the agent reaches the node. This is that of the old cluster.
+        let request = request.header("host", "127.0.0.1:4320");
         let request = request.header("content-type", "application/x-protobuf").body(self.report.encode_to_vec());
         block_on(async {
             let response = request.send().await.unwrap();
@@ -115,10 +119,12 @@ fn agents_keep_their_credentials_and_are_offered_the_same_files_under_the_same_h
 
 #[test]
 fn operators_find_their_tokens_revisions_rules_and_audit() {
-    let (_home, node) = restore(&[]);
+    let (home, node) = restore(&[]);
     let expected = expected();
     let token = expected["admin_token"].as_str().unwrap();
-    let audit = node.run(&["admin", "audit", "export", "--token", token]);
+    let audit = AMPORA
+        .run(home.path(), &["admin", "audit", "export", "--url", &node.admin_url(), "--token", token])
+        .succeeded();
     assert!(audit.ends_with(&read("audit.jsonl")), "the old records are exported byte for byte");
     node.run(&["admin", "audit", "verify"]);
 
@@ -139,6 +145,13 @@ fn operators_find_their_tokens_revisions_rules_and_audit() {
     node.run(&["apply", "-f", "fleet", "--dry-run"]);
     assert!(node.run(&["groups", "show", "guarded-by-approval-07"]).contains("in sync"));
 
+    // The policy applies to changes that reach a connected agent.
+    let recorded = expected["agents"].as_array().unwrap().iter().find(|agent| agent["name"] == "labels");
+    let mut agent = OldAgent::new(recorded.unwrap());
+    eventually("the agent is connected", || {
+        agent.poll(&node).unwrap();
+        node.agent(&agent.uid).owner_node.is_some()
+    });
     let denied = node.try_run(&["groups", "put", "labels", "--config", "plain", "--dry-run"]).failed(1);
     assert!(denied.contains("Use stages."), "{denied}");
     assert_eq!(node.get("/notifications/chat")["kinds"], json!(["rollout.*", "data_loss"]));
@@ -157,6 +170,7 @@ fn the_history_in_postgres_is_read_and_continued() {
     let (_home, node) = restore(&[&postgres_setting(&database.url)]);
     wait_for_export(&node);
     let agent = OldAgent::new(&expected()["agents"][0]);
+    assert_eq!(node.agent(&agent.uid).group.as_deref(), Some("plain"));
     let events = node.read(&history(&agent.uid)).items;
     assert!(events.iter().any(|event| event.kind.as_str() == "config_status"), "{events:?}");
 

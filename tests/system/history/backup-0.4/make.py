@@ -121,7 +121,7 @@ def settle():
         for agent in agents:
             agent.poll()
         rollouts = json.loads(rest("rollouts?limit=200"))["items"]
-        if all(rollout["state"] not in ("running", "paused", "rolling_back") for rollout in rollouts):
+        if all(group["rollout"] is None for group in json.loads(rest("groups?limit=200"))["items"]):
             return
         if any(rollout["state"] == "paused" for rollout in rollouts):
             ampora("rollouts", "resume", "lossy")
@@ -257,6 +257,8 @@ def run(node_tokens):
     (OUTPUT / "audit.jsonl").write_text(ampora("admin", "audit", "export"))
     ampora("cluster", "backup", "save", "--force", str(OUTPUT / "fleet.backup"))
     simulated.terminate()
+    # The export to Postgres runs in batches.
+    time.sleep(15)
 
 
 settings = ["opamp.auth=token", "rollout.confirm_timeout_seconds=3", f"postgres.url={POSTGRES}", "node.name=old"]
