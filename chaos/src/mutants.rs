@@ -32,10 +32,10 @@ pub fn expected(mutant: Mutant) -> &'static [&'static str] {
         Mutant::RollbackKeepsSent | Mutant::RollbackEndsEarly => &["rollback_reaches_all"],
         Mutant::EvidenceIgnored => &["stage_needs_evidence"],
         Mutant::BlockLeftBehind => &["block_holds"],
-        Mutant::CanariesNotReplaced => &["good_release_completes"],
+        Mutant::CanariesNotReplaced => &["good_revision_completes"],
         Mutant::UsedPackageDeleted => &["package_kept"],
         Mutant::IncidentRepeated => &["incident_once"],
-        Mutant::ReleaseRenumbered => &["one_number"],
+        Mutant::RevisionRenumbered => &["one_number"],
         Mutant::MovesNotAnnounced | Mutant::NewcomersAdmitted => &[],
     }
 }
@@ -75,7 +75,7 @@ mod tests {
             "rollback_reaches_all",
             "stage_needs_evidence",
             "block_holds",
-            "good_release_completes",
+            "good_revision_completes",
             "package_kept",
             "incident_once",
             "one_number",

@@ -27,7 +27,7 @@ impl World {
             self.operate(assign_blocked(self.clients.clone(), Rng::new(seed, 5)), None, "liveness")?;
         } else {
             self.set_planner_clock_ahead();
-            let invariant = "good_release_completes";
+            let invariant = "good_revision_completes";
             let good = self.operate(roll_out_by_percent(clients, rng, ready), Some((seed, is_ready)), invariant)?;
             self.expect_everywhere(good, invariant);
         }

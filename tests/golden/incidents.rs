@@ -4,7 +4,7 @@ use ampora_fleet::proposal::{IncidentStep, NoteIncidents, Proposal};
 use ampora_fleet::records::{Alert, AlertCode, Cause, Incident, IncidentEvent, Subject, Transition, WatchedSource};
 use ampora_fleet::rows::Row;
 use ampora_flow::Signal;
-use ampora_ids::{NodeId, ReleaseId};
+use ampora_ids::{NodeId, RevisionSpecId};
 use ampora_time::{FleetTime, WallTime};
 
 use super::rows::rollouts::ROLLOUT;
@@ -38,7 +38,7 @@ fn causes() -> Vec<Cause> {
         Cause::Node(NodeId(300)),
         Cause::Refusal("clone".into()),
         Cause::Drift("git".into()),
-        Cause::Release { group: "edge".into(), release: ReleaseId([4; 16]) },
+        Cause::RevisionSpec { group: "edge".into(), spec: RevisionSpecId([4; 16]) },
         Cause::LossTo("logs.example:443".into()),
         Cause::LossWithin(Some("edge".into())),
         Cause::AgentsLost(Some("edge".into())),

@@ -11,7 +11,7 @@ use ampora_fleet::outcome::{OpOutcome, Outcome, Rejection};
 use ampora_fleet::records::*;
 use ampora_fleet::rows::{Row, RowKey, RowKind};
 use ampora_fleet::state::sizes::record_bytes;
-use ampora_ids::{BodyHash, ChangeRequestId, DispatchId, Epoch, Fence, NodeId, ReleaseId, RolloutId};
+use ampora_ids::{BodyHash, ChangeRequestId, DispatchId, Epoch, Fence, NodeId, RevisionSpecId, RolloutId};
 use ampora_storage::codec::{EnvelopeKind, encode};
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
 
@@ -98,7 +98,7 @@ pub(crate) fn telemetry_offer() -> Arc<TelemetryOffer> {
 }
 
 pub(crate) fn group(pace: Pace, admission: Admission) -> Arc<Group> {
-    let release = |version| (pace == Pace::SlowStart).then(|| rollouts::release(version));
+    let spec = |version| (pace == Pace::SlowStart).then(|| rollouts::spec(version));
     Arc::new(Group {
         name: "edge".into(),
         selector: selector(),
@@ -108,11 +108,11 @@ pub(crate) fn group(pace: Pace, admission: Admission) -> Arc<Group> {
         pace,
         plan: (pace == Pace::AllAtOnce).then(|| rollouts::plan(GateAction::RollBack)),
         variables: rollouts::variables(),
-        assigned: release(3),
+        assigned: spec(3),
         temporary: vec![rollouts::temporary_part()],
-        settled: release(2),
-        previous: release(1),
-        withdrawn: Some(ReleaseId([4; 16])),
+        settled: spec(2),
+        previous: spec(1),
+        withdrawn: Some(RevisionSpecId([4; 16])),
         admission,
         rollout: Some(rollouts::ROLLOUT),
         created_at: WallTime::from_ms(11),
@@ -338,7 +338,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Silence(uid(8)),
         RowKey::Regions,
         RowKey::Rollout(RolloutId(264)),
-        RowKey::Release(ReleaseId([9; 16])),
+        RowKey::RevisionSpec(RevisionSpecId([9; 16])),
         RowKey::StagedEdits(265, 266),
         RowKey::LogStream(uid(1)),
         RowKey::Secret("token".into()),

@@ -4,7 +4,7 @@ use ampora_fleet::proposal::{MoveSamples, Proposal, SampleStep, SampleUse, TakeS
 use ampora_fleet::records::{GroupTaps, RevisionVolume, Sample, Tap, TapShape, VolumeFigure};
 use ampora_fleet::rows::Row;
 use ampora_flow::Signal;
-use ampora_ids::{BodyHash, InstanceUid, NodeId, ReleaseId, RolloutId};
+use ampora_ids::{BodyHash, InstanceUid, NodeId, RevisionSpecId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 
 pub(super) const VOLUME: RevisionVolume = RevisionVolume {
@@ -18,7 +18,7 @@ pub(super) fn taps() -> GroupTaps {
     let (agent, components) = (InstanceUid::from_u128(1), BodyHash::of(b"components"));
     let taps =
         shapes.map(|shape| Tap { agent, components, shape, credential_tag: [1, 2, 3, 4], collector: [5; 4] }).into();
-    GroupTaps { group: "edge".into(), taps, failure: Some((ReleaseId([4; 16]), "no".into())) }
+    GroupTaps { group: "edge".into(), taps, failure: Some((RevisionSpecId([4; 16]), "no".into())) }
 }
 
 fn take() -> TakeSample {

@@ -265,7 +265,7 @@ pub(crate) fn describe(rollout: &Rollout) -> String {
     let Rollout { id, state, current_stage, progress, .. } = rollout;
     let RolloutCounts { agents, confirmed, failed, unhealthy, .. } = progress.counts;
     let place = match (rollout.settled_at, rollout.stages.last()) {
-        (Some(_), _) => "its release has settled".to_owned(),
+        (Some(_), _) => "its revision has settled".to_owned(),
         (None, Some(stage)) => format!("stage {current_stage} is {:?}", stage.state),
         (None, None) => "no stage is open".to_owned(),
     };

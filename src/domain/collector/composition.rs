@@ -1,4 +1,4 @@
-//! Makes the files of a release: fills in the variables of the configuration and of each part, and merges them.
+//! Makes the files of a revision: fills in the variables of the configuration and of each part, and merges them.
 //!
 //! The result is shared by all agents that have the same parts, and only takes the values of each.
 
@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use ampora_fleet::records::{
-    AgentRecord, FileRules, LabelUse, LayerSource, Part, Release, TapShape, TemporaryPart, UsedSecrets, Variables,
+    AgentRecord, FileRules, LabelUse, LayerSource, Part, RevisionSpec, TapShape, TemporaryPart, UsedSecrets, Variables,
 };
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
@@ -31,9 +31,9 @@ pub struct Layer {
 }
 
 impl Layer {
-    /// Returns the configuration of a release, followed by the parts that `is_included` accepts by their index.
-    pub fn of_release(release: &Release, is_included: impl Fn(usize, &Part) -> bool) -> Vec<Self> {
-        let Release { reference, variables } = release;
+    /// Returns the configuration of a revision, followed by the parts that `is_included` accepts by their index.
+    pub fn of_spec(spec: &RevisionSpec, is_included: impl Fn(usize, &Part) -> bool) -> Vec<Self> {
+        let RevisionSpec { reference, variables } = spec;
         let name = format!("{}@{}", reference.configuration, reference.version);
         let base = Self { name, source: reference.base().into_owned(), variables: variables.clone(), overrides: false };
         let parts = reference.parts().iter().enumerate().filter(|(index, part)| is_included(*index, part));
@@ -41,8 +41,8 @@ impl Layer {
     }
 
     /// Returns the layers of an agent's files, including its temporary parts.
-    pub fn of_agent(release: &Release, agent: &AgentRecord) -> Vec<Self> {
-        let mut layers = Self::of_release(release, |_, part| part.applies_to(agent));
+    pub fn of_agent(spec: &RevisionSpec, agent: &AgentRecord) -> Vec<Self> {
+        let mut layers = Self::of_spec(spec, |_, part| part.applies_to(agent));
         layers.extend(agent.temporary_parts().iter().map(|temporary| Self::of_temporary(temporary)));
         layers
     }
@@ -146,7 +146,7 @@ impl Composition {
             Some((base, parts)) => parts::merge_all(base.name, base.files, parts, is_lenient, generated)?,
             None => parts::merge("", &Files::default(), &[])?,
         };
-        // A temporary part may have later rules than the release, and must not change how that is filled in.
+        // A temporary part may have later rules than the revision, and must not change how that is filled in.
         let mut sources = layers.iter().map(|(layer, _)| &layer.source);
         let rules = sources.find(|source| !source.is_fixed()).map_or(FileRules::First, |source| source.rules);
         let template = Template::new(&merged.files, rules).map_err(|error| locate(&merged, error))?;

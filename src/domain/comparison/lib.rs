@@ -1,4 +1,4 @@
-//! The one comparison behind all gates: a sign counts against a release only as far as it is worse than the control.
+//! The one comparison behind all gates: a sign counts against a revision only as far as it is worse than the control.
 //!
 //! `docs/reference/gates.md` states the rule for operators. The test of chance is the exact conditional test for two
 //! Poisson rates (Przyborowski and Wilenski, Biometrika 31, 1940).
@@ -43,22 +43,22 @@ impl Rate {
 /// The result of a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The new release is worse.
+    /// The new revision is worse.
     Worse,
-    /// The new release looks worse, but chance could explain that.
+    /// The new revision looks worse, but chance could explain that.
     Unproven,
-    /// The new release is no worse than the control.
+    /// The new revision is no worse than the control.
     Same,
     /// The control has no exposure.
     NoControl,
 }
 
-/// Compares the rate of a sign on the new release with its rate in the control. Takes time in proportion to the signs.
+/// Compares the rate of a sign on the new revision with its rate in the control. Takes time in proportion to the signs.
 pub fn compare(sign: Sign, new: Rate, control: Rate) -> Answer {
     if control.exposure == 0 {
         return Answer::NoControl;
     }
-    // One lying agent must not be able to protect a release.
+    // One lying agent must not be able to protect a revision.
     let is_outvoted = control.signs == 1 && control.exposure > 1 && new.signs >= OUTVOTING_AGENTS;
     if sign == Sign::Fault && new.signs > 0 && (control.signs == 0 || is_outvoted) {
         return Answer::Worse;

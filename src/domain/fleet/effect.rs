@@ -24,7 +24,7 @@ pub enum Effect {
         /// The agent.
         uid: InstanceUid,
         /// Whether labels, name, type or version changed or the agent's rollout history did, so that its desired
-        /// release may differ.
+        /// revision may differ.
         may_change_desired: bool,
     },
     /// A group was created, changed or removed, so that desired configurations may differ.

@@ -60,7 +60,7 @@ pub enum Mutant {
     FenceSurvivesEpoch,
     /// The reports that are held back during a claim are not released when the claim ends.
     ClaimUnsettled,
-    /// Agents that an edit moves into a group get its settled release without a rollout.
+    /// Agents that an edit moves into a group get its settled revision without a rollout.
     NewcomersAdmitted,
     /// A group that takes the agents of another does not inherit its blocked revisions.
     BlockLeftBehind,
@@ -76,8 +76,8 @@ pub enum Mutant {
     UsedPackageDeleted,
     /// A repeated proposal opens an incident a second time.
     IncidentRepeated,
-    /// A group that returns to a release gives it another number.
-    ReleaseRenumbered,
+    /// A group that returns to a revision gives it another number.
+    RevisionRenumbered,
 }
 
 #[cfg(feature = "mutants")]

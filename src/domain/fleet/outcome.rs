@@ -406,7 +406,7 @@ pub enum Rejection {
         /// The first group that uses it.
         group: Arc<str>,
     },
-    /// The release to which a group would return has a value that was revoked or lost.
+    /// The revision to which a group would return has a value that was revoked or lost.
     #[error(
         "the earlier revision of group {0} has a secret that was revoked or has lost a host: name its version to get the current value"
     )]

@@ -81,7 +81,7 @@ impl Track {
         }
     }
 
-    /// Says whether the current process runs a proven release. The data gate compares only with such a process, or a
+    /// Says whether the current process runs a proven revision. The data gate compares only with such a process, or a
     /// second attempt with the same fault would look as good as the first. Call it before each export and evidence.
     pub fn set_proven(&mut self, is_proven: bool) {
         self.is_proven = is_proven;
@@ -231,7 +231,7 @@ impl Track {
     /// Returns the evidence for the data gate.
     ///
     /// A process that began before `offered` is the agent's past, so `offered` must not be later than the restart
-    /// that applied the release. For an agent on the old release, pass the start of the stage: its past is then the
+    /// that applied the revision. For an agent on the old revision, pass the start of the stage: its past is then the
     /// time before the gate began to ask, so that a source which falls for all agents shows on both sides.
     pub fn evidence(&mut self, offered: WallTime, now: WallTime) -> Evidence {
         let nothing = Evidence::none(self.watched_since, offered, now);

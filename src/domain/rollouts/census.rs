@@ -15,7 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, Attempt, ConfigStatus, Gate, Group, ReleaseRef, Rollout, RolloutFailure, Transport, normalized_words,
+    AgentRecord, Attempt, ConfigStatus, Gate, Group, RevisionSpecRef, Rollout, RolloutFailure, Transport,
+    normalized_words,
 };
 use ampora_fleet::state::limits::{FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX, STAGE_NAMED_MAX};
 use ampora_fleet::state::{Account, Basis, Fleet, Reason};
@@ -112,7 +113,7 @@ pub(crate) struct Returns {
 
 /// Returns `true` if a member runs the release without having been given it by the rollout, or by one that was withdrawn.
 pub fn is_unchanged(fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord) -> bool {
-    let attempt = agent.attempt().filter(|attempt| attempt.release == rollout.to.id);
+    let attempt = agent.attempt().filter(|attempt| attempt.spec == rollout.to.id);
     attempt.is_none_or(|attempt| !rollout.has_made(attempt) && !fleet.is_given_up(agent, attempt))
         && agent.stays_on(&rollout.to)
 }
@@ -385,7 +386,7 @@ impl Returns {
         let is_rid_of_it = attempt.failure.is_some() && agent.runs_other_than(&rollout.to);
         let has_left = agent.has_left();
         let is_reachable = fleet.session_valid(agent) && fleet.silence(agent).is_none();
-        let is_same = |release: &ReleaseRef| agent.offer_of(release) == agent.offer_of(&rollout.to);
+        let is_same = |release: &RevisionSpecRef| agent.offer_of(release) == agent.offer_of(&rollout.to);
         match desired.version.filter(|it| !is_same(it) || desired.basis != Basis::Kept) {
             None => {
                 self.stranded += u32::from(!is_rid_of_it && !has_left && desired.reason != Some(Reason::Unverified))
@@ -426,7 +427,7 @@ fn may_have_ended(rollout: &Rollout, agent: &AgentRecord, stage: Option<usize>) 
 }
 
 /// Returns `true` if a collector runs a release with an ill component. Its supervisor calls any release failed then.
-fn runs_during_outage(agent: &AgentRecord, release: &ReleaseRef) -> bool {
+fn runs_during_outage(agent: &AgentRecord, release: &RevisionSpecRef) -> bool {
     agent.config.status == ConfigStatus::Failed
         && agent.config.reported() == Some(agent.hash_of(release))
         && agent.health.as_ref().is_some_and(|health| health.components.names_components())

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::proposal::{Arrival, Edit};
-use ampora_fleet::records::{AgentRecord, Group, Part, ReleaseRef, RolloutHistory};
+use ampora_fleet::records::{AgentRecord, Group, Part, RevisionSpecRef, RolloutHistory};
 use ampora_fleet::state::limits::{GROUPS_MAX, PARTS_MAX, ROLLBACK_TARGETS_MAX};
 use ampora_fleet::state::{Desired, Fleet};
-use ampora_ids::{InstanceUid, ReleaseId, RolloutId};
+use ampora_ids::{InstanceUid, RevisionSpecId, RolloutId};
 
 /// The maximum number of changed agents that an [`Impact`] lists. Its counts are always exact.
 const LISTED_MAX: usize = 1_000;
@@ -27,9 +27,9 @@ pub struct AgentImpact {
     /// Its group afterwards.
     pub to_group: GroupName,
     /// The other release that it is offered immediately.
-    pub at_once: Option<ReleaseRef>,
+    pub at_once: Option<RevisionSpecRef>,
     /// The other release that it gets when the rollout of its group reaches it.
-    pub later: Option<ReleaseRef>,
+    pub later: Option<RevisionSpecRef>,
     /// Whether it gets or loses temporary parts.
     pub has_other_temporary_parts: bool,
     /// Whether it loses its assignment.
@@ -49,7 +49,7 @@ impl AgentImpact {
             agent.accepts_config() && !(mutants::is_active(Mutant::MovesNotAnnounced) && from_group != to_group);
         let old_offer = earlier.zip(old.version.as_ref()).map(|(earlier, release)| earlier.offer_of(release));
         // An agent with an unanswered offer may be about to switch, whatever it has confirmed.
-        let has = |it: &ReleaseRef| agent.stays_on(it);
+        let has = |it: &RevisionSpecRef| agent.stays_on(it);
         let at_once = new
             .version
             .clone()
@@ -86,7 +86,7 @@ impl AgentImpact {
     }
 
     /// The last release that the change gives the agent, if it gives any.
-    pub fn release(&self) -> Option<&ReleaseRef> {
+    pub fn release(&self) -> Option<&RevisionSpecRef> {
         self.later.as_ref().or(self.at_once.as_ref())
     }
 }
@@ -101,7 +101,7 @@ fn desired_on_return(fleet: &Fleet, agent: &AgentRecord) -> Desired {
 }
 
 /// Returns the rollout that has yet to reach an agent, and its release, unless the agent is offered those files.
-fn coming<'a>(fleet: &'a Fleet, desired: &Desired, agent: &AgentRecord) -> Option<(RolloutId, &'a ReleaseRef)> {
+fn coming<'a>(fleet: &'a Fleet, desired: &Desired, agent: &AgentRecord) -> Option<(RolloutId, &'a RevisionSpecRef)> {
     let open = fleet.rollout(desired.coming?)?;
     let has_it = desired.version.as_ref().is_some_and(|release| agent.offer_of(release) == agent.offer_of(&open.to));
     (!has_it).then_some((open.id, &open.to))
@@ -143,9 +143,9 @@ pub struct Switch {
     /// Their group after the change, or else the one before.
     pub group: GroupName,
     /// The release that they have; `None` if they have none, or an unknown one.
-    pub from: Option<ReleaseId>,
+    pub from: Option<RevisionSpecId>,
     /// The release that they get.
-    pub to: ReleaseId,
+    pub to: RevisionSpecId,
     /// The parts that they have of each of the two.
     pub parts: [PartSet; 2],
 }
@@ -189,9 +189,9 @@ impl Impact {
         if let Some(release) = impact.release() {
             let group = impact.to_group.clone().or_else(|| impact.from_group.clone());
             let earlier = before.agent(agent.uid).map_or(agent, Arc::as_ref);
-            let from = before.release_of(earlier);
+            let from = before.spec_of(earlier);
             let from_parts =
-                from.and_then(|id| before.release(id)).map(|it| PartSet::of(it.reference.parts(), earlier));
+                from.and_then(|id| before.revision_spec(id)).map(|it| PartSet::of(it.reference.parts(), earlier));
             let parts = [from_parts.unwrap_or_default(), PartSet::of(release.parts(), agent)];
             *self.switches.entry(Switch { group, from, to: release.id, parts }).or_default() += 1;
             self.offline += usize::from(!is_connected && !agent.has_left());
@@ -228,7 +228,7 @@ pub struct Arrivals(BTreeMap<Arc<str>, Arriving>);
 struct Arriving {
     left: BTreeSet<GroupName>,
     sources: BTreeSet<Arc<str>>,
-    releases: BTreeSet<Option<ReleaseId>>,
+    releases: BTreeSet<Option<RevisionSpecId>>,
 }
 
 impl Arrivals {
@@ -247,10 +247,9 @@ impl Arrivals {
         arriving.sources.extend(sources.take(GROUPS_MAX.saturating_sub(arriving.sources.len())).cloned());
         arriving.left.insert(left);
         if agent.accepts_config() && !agent.is_unconfigured() && arriving.releases.len() < ROLLBACK_TARGETS_MAX {
-            arriving.releases.extend([
-                agent.rollout_history.release,
-                before.rollback_target_of(agent).or(agent.rollout_history.release),
-            ]);
+            arriving
+                .releases
+                .extend([agent.rollout_history.spec, before.rollback_target_of(agent).or(agent.rollout_history.spec)]);
         }
     }
 
@@ -261,7 +260,7 @@ impl Arrivals {
                 group,
                 sources: arriving.sources.into_iter().collect(),
                 only_source: arriving.left.pop_first().flatten().filter(|_| arriving.left.is_empty()),
-                releases: arriving.releases.into_iter().collect(),
+                specs: arriving.releases.into_iter().collect(),
             })
         })
     }

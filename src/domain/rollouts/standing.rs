@@ -152,7 +152,8 @@ const RETURN_MS: u64 = 8_000;
 const RESTART_MS: u64 = 6_000;
 
 fn switches_only_flow(fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord, attempt: &Attempt) -> bool {
-    let rollback_target = attempt.rollback_target.and_then(|id| fleet.release(id)).map(|release| &release.reference);
+    let rollback_target =
+        attempt.rollback_target.and_then(|id| fleet.revision_spec(id)).map(|release| &release.reference);
     rollback_target.is_some_and(|it| it.flow != rollout.to.flow && agent.hash_of(it) == agent.hash_of(&rollout.to))
 }
 

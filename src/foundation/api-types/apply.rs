@@ -102,7 +102,7 @@ pub struct ApplyResult {
     pub withdrawn: Vec<String>,
 }
 
-/// A group whose release was blocked or rolled back, or to which another cluster is rolling out.
+/// A group whose revision was blocked or rolled back, or to which another cluster is rolling out.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct SkippedGroup {
     pub group: Arc<str>,

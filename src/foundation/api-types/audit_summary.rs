@@ -24,11 +24,11 @@ fn version_in(assignment: &Value) -> Option<GroupVersion> {
     version_of(if assignment["next"].is_null() { &assignment["settled"] } else { &assignment["next"] })
 }
 
-fn version_of(release: &Value) -> Option<GroupVersion> {
+fn version_of(spec: &Value) -> Option<GroupVersion> {
     Some(GroupVersion {
-        name: release["configuration"].as_str()?.into(),
-        parts: release["parts"].as_array().into_iter().flatten().filter_map(text_of).collect(),
-        version: release["version"].as_u64()?.try_into().ok()?,
+        name: spec["configuration"].as_str()?.into(),
+        parts: spec["parts"].as_array().into_iter().flatten().filter_map(text_of).collect(),
+        version: spec["version"].as_u64()?.try_into().ok()?,
         ..GroupVersion::default()
     })
 }

@@ -29,7 +29,7 @@ named_enum! {
         None = "none",
         /// Those that could take data or secrets to a new place.
         Destinations = "destinations",
-        /// All but pausing and going back one release.
+        /// All but pausing and going back one revision.
         Always = "always",
     }
 }

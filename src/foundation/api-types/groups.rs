@@ -59,7 +59,7 @@ pub struct GroupListQuery {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RetryGroup {
-    /// The data that the release is meant to drop, so that the data gate does not stop it again.
+    /// The data that the revision is meant to drop, so that the data gate does not stop it again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_drop: Option<ExpectedDrop>,
 }
@@ -345,7 +345,7 @@ pub const fn default_silence_seconds() -> u32 {
 pub struct GroupCombinations {
     /// Each combination as indices into `versions`, in the order of the merge.
     pub combinations: Vec<Vec<usize>>,
-    /// True if a release has more than 256 combinations, of which the others are not listed.
+    /// True if a revision has more than 256 combinations, of which the others are not listed.
     pub truncated: bool,
     pub versions: Vec<CombinedVersion>,
     /// With `region`: the name of the cluster.

@@ -56,9 +56,9 @@ number! {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ConfigHash(pub [u8; 32]);
 
-/// Identifies a release by its content.
+/// Identifies a revision spec by its content.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct ReleaseId(pub [u8; 16]);
+pub struct RevisionSpecId(pub [u8; 16]);
 
 /// Identifies one value of a secret. It is random, so it tells nothing about the value, and no restore reuses it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -110,7 +110,7 @@ macro_rules! hex {
     };
 }
 hex!(ConfigHash);
-hex!(ReleaseId);
+hex!(RevisionSpecId);
 hex!(BodyHash);
 hex!(ValueId);
 hex!(KeyId);

@@ -1,9 +1,10 @@
-//! Keeps a change from offering the files of a blocked release in another form.
+//! Keeps a change from offering the files of a blocked revision in another form.
 //!
-//! The fleet compares the identities of releases. A release with a further part, or a temporary part on top of the settled
-//! release, has another identity but can give the members the same files. Only a scan of the members shows that.
+//! The fleet compares the identities of revisions. A revision with a further part, or a temporary part on top of the
+//! settled revision, has another identity but can give the members the same files. Only a scan of the members shows
+//! that.
 
-use ampora_fleet::records::{AgentRecord, BlockedRevision, Group, LayerSource, Part, ReleaseRef, TemporaryPart};
+use ampora_fleet::records::{AgentRecord, BlockedRevision, Group, LayerSource, Part, RevisionSpecRef, TemporaryPart};
 use ampora_fleet::state::Fleet;
 
 use crate::ChangeError;
@@ -11,7 +12,7 @@ use crate::effect::Comparison;
 use crate::groups::group_version;
 use crate::members::visit_members;
 
-/// The members of a group, as far as their files of a new release equal those of a blocked one.
+/// The members of a group, as far as their files of a new revision equal those of a blocked one.
 #[derive(Clone, Copy, Default)]
 struct Repetition {
     /// Whether a member would be sent the same files.
@@ -22,24 +23,24 @@ struct Repetition {
     differs: bool,
 }
 
-/// Refuses a change whose new release or new temporary part repeats a blocked release.
+/// Refuses a change whose new revision or new temporary part repeats a blocked revision.
 pub(crate) async fn check(comparison: &Comparison<'_>) -> Result<(), ChangeError> {
     let after = comparison.after;
     for group in comparison.groups.iter().filter_map(|name| after.group(name)) {
         let started = comparison.started.iter().find(|rollout| rollout.group == group.name);
         let to = started
-            .filter(|rollout| !rollout.is_group_rollback && comparison.is_new_release(rollout))
+            .filter(|rollout| !rollout.is_group_rollback && comparison.is_new_spec(rollout))
             .map(|rollout| &rollout.to);
-        // The release before the settled one has proven itself, also on agents that had the same files of a bad one.
+        // The revision before the settled one has proven itself, also on agents that had the same files of a bad one.
         let previous = comparison.before.group(&group.name).and_then(|old| old.previous.as_ref());
         let to = to.filter(|to| previous.is_none_or(|previous| previous.id != to.id));
         let added: Vec<_> = comparison.new_temporary_parts(group).collect();
-        let mut repeated = find_in_release(after, group, to).await;
+        let mut repeated = find_in_spec(after, group, to).await;
         if repeated.is_none() && !added.is_empty() {
             repeated = find_in_temporary_parts(after, group, &added).await;
         }
         if let Some(blocked) = repeated {
-            let version = group_version(&blocked.release).to_string();
+            let version = group_version(&blocked.spec).to_string();
             return Err(
                 ChangeError::RepeatsBlockedRevision { group: group.name.clone(), version }.in_group(&group.name)
             );
@@ -50,7 +51,11 @@ pub(crate) async fn check(comparison: &Comparison<'_>) -> Result<(), ChangeError
 
 /// Finds a blocked revision whose files `to` repeats for all members, or for one on which they have failed. A
 /// corrected part passes, although the members without it get the same files as before.
-async fn find_in_release<'a>(fleet: &'a Fleet, group: &Group, to: Option<&ReleaseRef>) -> Option<&'a BlockedRevision> {
+async fn find_in_spec<'a>(
+    fleet: &'a Fleet,
+    group: &Group,
+    to: Option<&RevisionSpecRef>,
+) -> Option<&'a BlockedRevision> {
     let to = to?;
     let suspects = fleet.blocked_revisions(&group.name).iter().filter(|blocked| has_base_of(to, blocked));
     let mut suspects: Vec<_> = suspects.map(|blocked| (blocked, Repetition::default())).collect();
@@ -66,9 +71,8 @@ async fn find_in_release<'a>(fleet: &'a Fleet, group: &Group, to: Option<&Releas
                 found.differs = true;
             } else if !agent.stays_on(to) {
                 found.is_sent = true;
-                found.has_failed |= agent
-                    .attempt()
-                    .is_some_and(|attempt| attempt.release == blocked.release.id && attempt.failure.is_some());
+                found.has_failed |=
+                    agent.attempt().is_some_and(|attempt| attempt.spec == blocked.spec.id && attempt.failure.is_some());
             }
         }
     })
@@ -88,11 +92,11 @@ async fn find_in_temporary_parts<'a>(
     let blocked_revisions = Some(fleet.blocked_revisions(&group.name)).filter(|all| !all.is_empty())?;
     let mut found = None;
     visit_members(fleet, &group.name, |agent| {
-        let Some(release) = fleet.desired(agent).version else { return };
+        let Some(spec) = fleet.desired(agent).version else { return };
         for new in fleet.due_parts(agent).into_iter().filter(|due| added.contains(&due.as_ref())) {
-            let parts = || own_parts(agent, &release).chain([&new.part]);
+            let parts = || own_parts(agent, &spec).chain([&new.part]);
             let is_repeated =
-                |blocked: &&BlockedRevision| has_base_of(&release, blocked) && has_parts_of(agent, parts(), blocked);
+                |blocked: &&BlockedRevision| has_base_of(&spec, blocked) && has_parts_of(agent, parts(), blocked);
             found = found.or_else(|| blocked_revisions.iter().find(is_repeated));
         }
     })
@@ -100,15 +104,14 @@ async fn find_in_temporary_parts<'a>(
     found
 }
 
-/// Returns `true` if a release has the configuration of a blocked one, and its `flow` if that is to blame.
-fn has_base_of(release: &ReleaseRef, blocked: &BlockedRevision) -> bool {
-    is_same(&release.base(), &blocked.release.base())
-        && (blocked.twin.is_some() || release.flow == blocked.release.flow)
+/// Returns `true` if a revision has the configuration of a blocked one, and its `flow` if that is to blame.
+fn has_base_of(spec: &RevisionSpecRef, blocked: &BlockedRevision) -> bool {
+    is_same(&spec.base(), &blocked.spec.base()) && (blocked.twin.is_some() || spec.flow == blocked.spec.flow)
 }
 
-/// Returns `true` if these parts are those that a blocked release has for the agent.
+/// Returns `true` if these parts are those that a blocked revision has for the agent.
 fn has_parts_of<'a>(agent: &AgentRecord, mut parts: impl Iterator<Item = &'a Part>, blocked: &BlockedRevision) -> bool {
-    let mut blocked_parts = own_parts(agent, &blocked.release);
+    let mut blocked_parts = own_parts(agent, &blocked.spec);
     let repeats = |a: &Part, b: &Part| is_same(&a.source, &b.source) && a.overrides == b.overrides;
     parts.all(|part| blocked_parts.next().is_some_and(|own| repeats(own, part))) && blocked_parts.next().is_none()
 }
@@ -118,6 +121,6 @@ fn is_same(a: &LayerSource, b: &LayerSource) -> bool {
     (a.template, a.hash, &a.secrets, &a.collector) == (b.template, b.hash, &b.secrets, &b.collector)
 }
 
-fn own_parts<'a>(agent: &AgentRecord, release: &'a ReleaseRef) -> impl Iterator<Item = &'a Part> {
-    release.parts().iter().filter(|part| part.applies_to(agent))
+fn own_parts<'a>(agent: &AgentRecord, spec: &'a RevisionSpecRef) -> impl Iterator<Item = &'a Part> {
+    spec.parts().iter().filter(|part| part.applies_to(agent))
 }

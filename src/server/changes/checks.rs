@@ -61,7 +61,7 @@ impl<'a> StageMatches<'a> {
     }
 
     /// Refuses an empty stage in a plan that the request states. Another plan is checked only if it guards a new
-    /// release for existing members, so that a group can be set up before its agents exist.
+    /// revision for existing members, so that a group can be set up before its agents exist.
     pub(crate) fn check(&self, comparison: &Comparison<'_>) -> Result<(), ChangeError> {
         for Unmatched { rollout, stages, has_members } in self.0.values() {
             let Some(&(index, _)) = stages.first() else { continue };
@@ -69,7 +69,7 @@ impl<'a> StageMatches<'a> {
             if comparison.has_own_plan(rollout) {
                 return Err(ChangeError::StageEmpty { index, group });
             }
-            if *has_members && comparison.is_new_release(rollout) {
+            if *has_members && comparison.is_new_spec(rollout) {
                 let (plan, remedy) = match rollout.plan_of {
                     Some(id) => (format!("the plan of rollout {id}"), "label an agent, or replace that rollout"),
                     None => ("the group's plan".to_owned(), "label an agent, or change the plan"),
@@ -98,12 +98,11 @@ pub(crate) async fn check_files(
         if rollout.is_group_rollback {
             continue;
         }
-        let Some((group, release)) = after.group(name).zip(after.release(to.id)) else {
+        let Some((group, spec)) = after.group(name).zip(after.revision_spec(to.id)) else {
             continue;
         };
-        let is_new = comparison.is_new_release(rollout);
-        let was_run =
-            comparison.before.group(name).is_some_and(|old| old.releases().any(|release| release.has_inputs_of(to)));
+        let is_new = comparison.is_new_spec(rollout);
+        let was_run = comparison.before.group(name).is_some_and(|old| old.specs().any(|spec| spec.has_inputs_of(to)));
         // The answer lists the findings of a version that the change itself creates. Merged files have been checked.
         if is_new
             && !was_run
@@ -123,7 +122,7 @@ pub(crate) async fn check_files(
         {
             continue;
         }
-        match components::require(context.bodies, renderer, after, group, release).await {
+        match components::require(context.bodies, renderer, after, group, spec).await {
             Ok(unchecked) => notes.extend(unchecked),
             Err(ChangeError::ComponentsMissing { version, .. }) if on_missing == OnMissing::Note => {
                 notes.push(format!("connected agents of {name} lack components that {version} uses"));

@@ -10,7 +10,7 @@ use ampora_collector::composition::{Composition, Layer};
 use ampora_collector::destinations;
 use ampora_fleet::outcome::{PackageRejection, Rejection};
 use ampora_fleet::proposal::{Assign, PutGroup};
-use ampora_fleet::records::{AgentRecord, Collector, Release, Rollout};
+use ampora_fleet::records::{AgentRecord, Collector, RevisionSpec, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_packaging::PackageId;
 
@@ -93,7 +93,7 @@ pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'
             continue;
         };
         let mut blocked_collectors =
-            comparison.before.blocked_revisions(&rollout.group).iter().map(|blocked| blocked.release.collector());
+            comparison.before.blocked_revisions(&rollout.group).iter().map(|blocked| blocked.spec.collector());
         if blocked_collectors.any(|blocked| blocked == Some(collector)) {
             notes.push(format!(
                 "{} was part of a revision that has failed in {}: `--collector` or `--unset collector` leaves it out",
@@ -103,8 +103,8 @@ pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'
         let (of_members, loses_offsets) = member_notes(comparison.after, rollout, collector).await;
         notes.extend(of_members);
         if loses_offsets
-            && let Some(release) = comparison.after.release(rollout.to.id)
-            && stores_offsets(renderer, release).await
+            && let Some(spec) = comparison.after.revision_spec(rollout.to.id)
+            && stores_offsets(renderer, spec).await
         {
             let group = &rollout.group;
             let (changed, readable) = OFFSETS_FORMS;
@@ -168,8 +168,8 @@ fn crosses_offsets_forms(running: &str, new: &str) -> bool {
     minor(running).zip(minor(new)).is_some_and(|(a, b)| a.max(b) >= OFFSETS_FORMS.0 && a.min(b) < OFFSETS_FORMS.1)
 }
 
-async fn stores_offsets(renderer: &mut Renderer<'_>, release: &Release) -> bool {
-    let Ok(layers) = renderer.read_layers(Layer::of_release(release, |_, _| true)).await else { return false };
+async fn stores_offsets(renderer: &mut Renderer<'_>, spec: &RevisionSpec) -> bool {
+    let Ok(layers) = renderer.read_layers(Layer::of_spec(spec, |_, _| true)).await else { return false };
     let read = move || {
         Composition::lenient(&layers)
             .is_ok_and(|composition| destinations::outlets(composition.template().files()).topology.stores_offsets)

@@ -11,7 +11,7 @@ use ampora_collector::files::{check_files, holds_for_part};
 use ampora_collector::parts::{Located, MergeError, Origin};
 use ampora_fleet::proposal::Edit;
 use ampora_fleet::records::{
-    FileRules, Group, Release, ReleaseRef, TemporaryPart, Unrenderable, UnrenderableCause, UsedSecrets,
+    FileRules, Group, RevisionSpec, RevisionSpecRef, TemporaryPart, Unrenderable, UnrenderableCause, UsedSecrets,
 };
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
@@ -108,16 +108,16 @@ pub(crate) async fn check(
     }
     let names: BTreeSet<_> = comparison.groups.iter().chain(restricted.iter().copied()).collect();
     for group in names.into_iter().filter_map(|name| after.group(name)) {
-        let Some(release) = after.target_release(group).and_then(|target| stored(after, target)) else { continue };
+        let Some(spec) = after.target_spec(group).and_then(|target| stored(after, target)) else { continue };
         let starts = comparison.started.iter().any(|started| started.group == group.name && !started.is_group_rollback);
-        // A temporary part must not stand in the way of a release. It is withdrawn if it conflicts with one.
+        // A temporary part must not stand in the way of a revision. It is withdrawn if it conflicts with one.
         let temporary = if comparison.new_temporary_parts(group).next().is_some() { &group.temporary[..] } else { &[] };
-        if starts && release.reference.recipe.is_some() || !temporary.is_empty() || restricted.contains(&group.name) {
-            check.secrets = secrets::Values::of(context, after, &release.reference);
-            let found = check.group(comparison, &group.name, &release, temporary).await;
+        if starts && spec.reference.recipe.is_some() || !temporary.is_empty() || restricted.contains(&group.name) {
+            check.secrets = secrets::Values::of(context, after, &spec.reference);
+            let found = check.group(comparison, &group.name, &spec, temporary).await;
             notes.extend(found.map_err(|error| error.in_group(&group.name))?.into_iter().take(NOTES_MAX));
-            if starts && release.reference.secret_values().next().is_some() {
-                let found = check.reported_endpoints(comparison, &group.name, &release, &mut foreseen).await;
+            if starts && spec.reference.secret_values().next().is_some() {
+                let found = check.reported_endpoints(comparison, &group.name, &spec, &mut foreseen).await;
                 notes.extend(found.map_err(|error| error.in_group(&group.name))?);
             }
         }
@@ -131,23 +131,23 @@ pub(crate) async fn check(
 }
 
 impl Check<'_, '_> {
-    /// Checks a group's release.
+    /// Checks a group's revision.
     async fn group(
         &mut self,
         comparison: &Comparison<'_>,
         name: &Arc<str>,
-        release: &Release,
+        spec: &RevisionSpec,
         temporary: &[Arc<TemporaryPart>],
     ) -> Result<Vec<String>, ChangeError> {
         let old = comparison.before.group(name).map(Arc::as_ref);
         let proven = old.and_then(|old| old.settled.as_ref());
-        let parts = release.reference.parts();
-        let proven_parts = proven.map_or(&[][..], ReleaseRef::parts);
-        if let Some(part) = parts.iter().find(|part| part.configuration == release.reference.configuration) {
+        let parts = spec.reference.parts();
+        let proven_parts = proven.map_or(&[][..], RevisionSpecRef::parts);
+        if let Some(part) = parts.iter().find(|part| part.configuration == spec.reference.configuration) {
             let detail = format!("{} is the configuration of {name}, so it cannot be a part", part.configuration);
             return Err(ChangeError::invalid("/parts", detail));
         }
-        let members = Members::of(comparison.after, name, &release.reference, temporary).await;
+        let members = Members::of(comparison.after, name, &spec.reference, temporary).await;
         self.is_described = members.is_described;
         if members.combinations.len() > COMBINATIONS_MAX {
             let detail = format!("the members of {name} have more than {COMBINATIONS_MAX} combinations of these parts");
@@ -155,11 +155,11 @@ impl Check<'_, '_> {
         }
         let mut notes: Vec<_> =
             members.without_label.iter().map(|(key, count)| label_note(name, key, *count)).collect();
-        let layers = |combination| layers_of(release, temporary, combination);
+        let layers = |combination| layers_of(spec, temporary, combination);
         // A future member gets at least the parts without a selector. Other parts may be needed to complete them.
         let with =
             |extra| parts.iter().enumerate().map(|(at, part)| part.selector.is_none() || Some(at) == extra).collect();
-        let familiar = familiar_combinations(comparison.before, old, &release.reference).await;
+        let familiar = familiar_combinations(comparison.before, old, &spec.reference).await;
         let status = |combination| {
             if familiar.contains(&combination) { CombinationStatus::Familiar } else { CombinationStatus::New }
         };
@@ -203,13 +203,13 @@ impl Check<'_, '_> {
         &self,
         comparison: &Comparison<'_>,
         group: &Arc<str>,
-        release: &Release,
+        spec: &RevisionSpec,
         foreseen: &mut Fleet,
     ) -> Result<Option<String>, ChangeError> {
         if self.passed.values().all(Vec::is_empty) {
             return Ok(None);
         }
-        let to = &release.reference;
+        let to = &spec.reference;
         let mut by_parts = BTreeMap::new();
         let mut members = 0;
         let mut held = 0;
@@ -220,7 +220,7 @@ impl Check<'_, '_> {
             }
             members += 1;
             let labels = *by_parts.entry(PartSet::of(to.parts(), agent)).or_insert_with_key(|own| {
-                self.passed.get(&self.key(&layers_of(release, &[], (*own, PartSet::default()))))
+                self.passed.get(&self.key(&layers_of(spec, &[], (*own, PartSet::default()))))
             });
             if let Some(labels) = labels
                 && agent.secrets_of(to).any(|(_, value)| value.is_some())
@@ -319,14 +319,14 @@ impl Check<'_, '_> {
     }
 }
 
-/// Returns the combinations of a release that the members of a group had before the change, if it ran these inputs.
-async fn familiar_combinations(before: &Fleet, old: Option<&Group>, release: &ReleaseRef) -> BTreeSet<Combination> {
-    let Some(old) = old.filter(|old| old.releases().any(|known| known.has_inputs_of(release))) else {
+/// Returns the combinations of a revision that the members of a group had before the change, if it ran these inputs.
+async fn familiar_combinations(before: &Fleet, old: Option<&Group>, spec: &RevisionSpecRef) -> BTreeSet<Combination> {
+    let Some(old) = old.filter(|old| old.specs().any(|known| known.has_inputs_of(spec))) else {
         return BTreeSet::new();
     };
-    let mut combinations = Members::of(before, &old.name, release, &[]).await.combinations;
-    if release.parts().iter().all(|part| part.selector.is_none()) {
-        combinations.insert((release.parts().iter().map(|_| true).collect(), PartSet::default()));
+    let mut combinations = Members::of(before, &old.name, spec, &[]).await.combinations;
+    if spec.parts().iter().all(|part| part.selector.is_none()) {
+        combinations.insert((spec.parts().iter().map(|_| true).collect(), PartSet::default()));
     }
     combinations
 }

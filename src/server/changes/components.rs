@@ -15,7 +15,7 @@ use ampora_collector::composition::Layer;
 use ampora_collector::files::check_files;
 use ampora_collector::generated::required_for_volume;
 use ampora_collector::parts;
-use ampora_fleet::records::{AgentRecord, Group, Release};
+use ampora_fleet::records::{AgentRecord, Group, RevisionSpec};
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 use ampora_ids::{BodyHash, InstanceUid, NodeId};
@@ -175,41 +175,41 @@ fn add_missing(
     }
 }
 
-/// Rejects a release whose merged files require components which the members that get them lack, or may lack because
+/// Rejects a revision whose merged files require components which the members that get them lack, or may lack because
 /// their lists cannot be read. Returns notes for the effect.
 pub(crate) async fn require(
     bodies: &dyn Bodies,
     renderer: &mut Renderer<'_>,
     fleet: &Fleet,
     group: &Group,
-    release: &Release,
+    spec: &RevisionSpec,
 ) -> Result<Vec<String>, ChangeError> {
     let mut templates = Vec::new();
     let mut layers = Vec::new();
-    for layer in Layer::of_release(release, |_, _| true) {
+    for layer in Layer::of_spec(spec, |_, _| true) {
         let [stored, files] = renderer.files_of(&layer).await?;
         templates.push(stored);
         layers.push((layer, files));
     }
-    let in_use = Members::of(fleet, &group.name, &release.reference, &[]).await.combinations;
+    let in_use = Members::of(fleet, &group.name, &spec.reference, &[]).await.combinations;
     let by_users = heavy(move || requirements(&layers, in_use)).await.map_err(ChangeError::unchecked)?;
     let name = Arc::clone(&group.name);
-    let version = revision_name(fleet, &group.name, &release.reference);
+    let version = revision_name(fleet, &group.name, &spec.reference);
     let mut unchecked = 0;
     let mut held = Vec::new();
     for (users, required) in by_users {
         let gets_them = |record: &AgentRecord| {
             fleet.group_of(record).is_some_and(|own| own.name == name)
-                && users.contains(&PartSet::of(release.reference.parts(), record))
+                && users.contains(&PartSet::of(spec.reference.parts(), record))
         };
         // Only the host can check a collector that it has yet to get. A member that keeps its own is held back instead.
-        let has_collector = release.reference.collector().is_some();
+        let has_collector = spec.reference.collector().is_some();
         let is_held = |record: &AgentRecord| has_collector && record.package_platform().is_none();
         let is_checked = |record: &AgentRecord| {
-            let current = record.rollout_history.release.and_then(|id| fleet.release(id));
-            let keeps_collector = current.and_then(|release| record.package_in(&release.reference))
-                == record.package_in(&release.reference);
-            keeps_collector && !is_held(record) && !record.lacks_file_in(&release.reference)
+            let current = record.rollout_history.spec.and_then(|id| fleet.revision_spec(id));
+            let keeps_collector =
+                current.and_then(|spec| record.package_in(&spec.reference)) == record.package_in(&spec.reference);
+            keeps_collector && !is_held(record) && !record.lacks_file_in(&spec.reference)
         };
         if has_collector {
             held.extend(

@@ -14,9 +14,9 @@ use ampora_collector::composition::Layer;
 use ampora_collector::destinations::{self, Destinations};
 use ampora_collector::topology::Topology;
 use ampora_collector::{bridge, parts, variables};
-use ampora_fleet::records::{Approval, ConfigKind, Part, Release, TemporaryPart};
+use ampora_fleet::records::{Approval, ConfigKind, Part, RevisionSpec, TemporaryPart};
 use ampora_fleet::state::Fleet;
-use ampora_ids::{BodyHash, ConfigHash, NodeId, ReleaseId};
+use ampora_ids::{BodyHash, ConfigHash, NodeId, RevisionSpecId};
 use ampora_proto::config::Files;
 use ampora_rollouts::impact::{AgentImpact, PartSet, Switch};
 use ampora_time::timestamp::rfc3339;
@@ -121,11 +121,11 @@ pub(crate) async fn describe(
     additions
 }
 
-/// Returns the diff between two releases, and notes on whatever could not be compared.
-pub(crate) async fn compare_releases(
+/// Returns the diff between two revisions, and notes on whatever could not be compared.
+pub(crate) async fn compare_specs(
     bodies: &dyn Bodies,
     fleet: &Fleet,
-    (from, to): (Option<&Release>, &Release),
+    (from, to): (Option<&RevisionSpec>, &RevisionSpec),
     hides_values: bool,
 ) -> (String, Vec<String>) {
     let new_files = BTreeMap::new();
@@ -134,14 +134,14 @@ pub(crate) async fn compare_releases(
     (reader.diff(from, to).await.unwrap_or_default(), reader.notes.into_iter().collect())
 }
 
-/// The facts about one combination of a release and its parts.
+/// The facts about one combination of a revision and its parts.
 #[derive(Default)]
 struct Content {
     destinations: Destinations,
     topology: Topology,
 }
 
-/// Reads the releases of one change, each once, and notes what it cannot read.
+/// Reads the revisions of one change, each once, and notes what it cannot read.
 struct Reader<'a> {
     bodies: &'a dyn Bodies,
     /// The fleet before and after the change.
@@ -150,7 +150,7 @@ struct Reader<'a> {
     hides_values: bool,
     shows_values: bool,
     templates: BTreeMap<ConfigHash, Option<Files>>,
-    contents: BTreeMap<(ReleaseId, PartSet), Option<Arc<Content>>>,
+    contents: BTreeMap<(RevisionSpecId, PartSet), Option<Arc<Content>>>,
     bytes_left: usize,
     /// The limits that remain for diffs.
     diff_limits: DiffLimits,
@@ -178,18 +178,18 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn release(&mut self, id: ReleaseId) -> Option<&'a Release> {
+    fn spec(&mut self, id: RevisionSpecId) -> Option<&'a RevisionSpec> {
         let [before, after] = self.fleets;
-        let release = after.release(id).or_else(|| before.release(id));
-        if release.is_none() {
+        let spec = after.revision_spec(id).or_else(|| before.revision_spec(id));
+        if spec.is_none() {
             self.notes.insert("some agents run a version that has been deleted, so it is not compared".to_owned());
         }
-        release.map(Arc::as_ref)
+        spec.map(Arc::as_ref)
     }
 
-    /// Returns the stored files of the configuration of a release.
-    async fn template(&mut self, release: &Release) -> Option<Files> {
-        self.files(release.reference.template, &label(release)).await
+    /// Returns the stored files of the configuration of a revision.
+    async fn template(&mut self, spec: &RevisionSpec) -> Option<Files> {
+        self.files(spec.reference.template, &label(spec)).await
     }
 
     /// Returns the stored files of the version `name`; redacted, if values are hidden.
@@ -240,7 +240,7 @@ impl<'a> Reader<'a> {
         let mut added = Additions::default();
         let mut removed = BTreeSet::new();
         for &(&Switch { ref group, from, to, parts }, agents) in switches {
-            let Some((new, release)) = self.content_of(to, parts[1]).await.zip(self.release(to)) else {
+            let Some((new, spec)) = self.content_of(to, parts[1]).await.zip(self.spec(to)) else {
                 added.unread.extend(group.clone());
                 continue;
             };
@@ -268,7 +268,7 @@ impl<'a> Reader<'a> {
             if new.is_incomplete {
                 added.unread.extend(group.clone());
             }
-            let name = label(release);
+            let name = label(spec);
             let unknown = new.unknown.difference(&old.unknown).take(NOTES_MAX);
             self.notes.extend(unknown.map(|id| format!("the destination of the exporter {id} in {name} is not known")));
             self.notes.extend(new.is_incomplete.then(|| format!("{name} may have destinations that are not listed")));
@@ -284,11 +284,11 @@ impl<'a> Reader<'a> {
         ))
     }
 
-    async fn content_of(&mut self, id: ReleaseId, parts: PartSet) -> Option<Arc<Content>> {
+    async fn content_of(&mut self, id: RevisionSpecId, parts: PartSet) -> Option<Arc<Content>> {
         if let Some(known) = self.contents.get(&(id, parts)) {
             return known.clone();
         }
-        let layers = Layer::of_release(self.release(id)?, |index, _| parts.contains(index));
+        let layers = Layer::of_spec(self.spec(id)?, |index, _| parts.contains(index));
         let found = self.merged_content(layers).await;
         self.contents.insert((id, parts), found.clone());
         found
@@ -331,19 +331,19 @@ impl<'a> Reader<'a> {
         heading + &self.compare(None, Some(&layer)).await.unwrap_or_default()
     }
 
-    /// Returns the collectors that bridges have, and for which their new release has no file.
+    /// Returns the collectors that bridges have, and for which their new revision has no file.
     async fn deleted_collectors(&mut self, switches: &[&Switch]) -> BTreeSet<Arc<str>> {
         let mut deleted = BTreeSet::new();
         let mut reports_left = REPORTS_MAX;
         for switch in switches {
-            let Some(to) = self.release(switch.to) else { continue };
+            let Some(to) = self.spec(switch.to) else { continue };
             if to.reference.synopsis.kind != ConfigKind::Bridge {
                 continue;
             }
             let Some(kept) = self.template(to).await else { continue };
             // A bridge also deletes the managed collectors that someone else has created.
             let mut present = self.reported_collectors(switch, &mut reports_left).await;
-            if let Some(from) = switch.from.and_then(|from| self.release(from)) {
+            if let Some(from) = switch.from.and_then(|from| self.spec(from)) {
                 present.extend(self.template(from).await.iter().flatten().map(|file| file.name.clone()));
             }
             let kept: BTreeSet<_> = kept.iter().map(|file| &file.name).collect();
@@ -359,9 +359,8 @@ impl<'a> Reader<'a> {
         let Some(group) = switch.group.as_deref() else { return Vec::new() };
         let mut reports = BTreeMap::new();
         visit_members(after, group, |agent| {
-            let gets_it =
-                || AgentImpact::of(before, after, agent).release().is_some_and(|release| release.id == switch.to);
-            if agent.rollout_history.release == switch.from && after.session_valid(agent) && gets_it() {
+            let gets_it = || AgentImpact::of(before, after, agent).release().is_some_and(|spec| spec.id == switch.to);
+            if agent.rollout_history.spec == switch.from && after.session_valid(agent) && gets_it() {
                 reports.insert(agent.effective, agent.body_node);
             }
         })
@@ -392,8 +391,8 @@ impl<'a> Reader<'a> {
             if groups.len() > DIFFS_MAX {
                 continue;
             }
-            let Some(to) = self.release(switch.to) else { continue };
-            let from = switch.from.and_then(|id| self.release(id));
+            let Some(to) = self.spec(switch.to) else { continue };
+            let from = switch.from.and_then(|id| self.spec(id));
             if switch.from.is_some() && from.is_none() {
                 continue;
             }
@@ -408,12 +407,13 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the diffs of the stored files, below a line for each variable, part and collector that changes.
-    async fn diff(&mut self, from: Option<&Release>, to: &Release) -> Option<String> {
+    async fn diff(&mut self, from: Option<&RevisionSpec>, to: &RevisionSpec) -> Option<String> {
         let mut text = String::new();
         if !self.hides_values {
-            let changed = to.variables.iter().filter(|(name, new)| {
-                from.and_then(|release| release.variables.get(*name)).is_some_and(|old| old != *new)
-            });
+            let changed = to
+                .variables
+                .iter()
+                .filter(|(name, new)| from.and_then(|spec| spec.variables.get(*name)).is_some_and(|old| old != *new));
             text.extend(changed.map(|(name, _)| format!("# variable {name} changed\n")));
         }
         let secrets = to.reference.secrets().filter(|(name, new)| {
@@ -421,15 +421,15 @@ impl<'a> Reader<'a> {
         });
         let secrets: BTreeSet<_> = secrets.map(|(name, _)| name).collect();
         text.extend(secrets.into_iter().map(|name| format!("# secret {name} changed\n")));
-        let [had, gets] = [from, Some(to)].map(|release| release?.reference.collector());
+        let [had, gets] = [from, Some(to)].map(|spec| spec?.reference.collector());
         text.extend(
             (had != gets).then(|| format!("# collector {} -> {}\n", collectors::text(had), collectors::text(gets))),
         );
-        let [old, new] = [from, Some(to)]
-            .map(|release| release.map(|release| Layer::of_release(release, |_, _| true)).unwrap_or_default());
+        let [old, new] =
+            [from, Some(to)].map(|spec| spec.map(|spec| Layer::of_spec(spec, |_, _| true)).unwrap_or_default());
         text += &self.compare(old.first(), new.first()).await?;
         let mut unpaired: Vec<_> =
-            from.iter().flat_map(|release| release.reference.parts()).zip(old.iter().skip(1)).collect();
+            from.iter().flat_map(|spec| spec.reference.parts()).zip(old.iter().skip(1)).collect();
         for (part, layer) in to.reference.parts().iter().zip(new.iter().skip(1)) {
             let name = &part.configuration;
             let position = unpaired.iter().position(|(old, _)| old.configuration == *name);
@@ -502,8 +502,8 @@ pub(crate) fn scope(part: &Part) -> String {
     format!(" to {agents}{}", if part.overrides { ", with override" } else { "" })
 }
 
-fn label(release: &Release) -> String {
-    format!("{}@{}", release.reference.configuration, release.reference.version)
+fn label(spec: &RevisionSpec) -> String {
+    format!("{}@{}", spec.reference.configuration, spec.reference.version)
 }
 
 /// Returns the names of the collectors in a bridge's effective configuration that it may delete; `None` if the

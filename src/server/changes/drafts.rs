@@ -8,7 +8,7 @@ use ampora_collector::check::Unchecked;
 use ampora_collector::composition::Layer;
 use ampora_collector::files::{CheckedFiles, check_files, holds_for_part, limit_findings};
 use ampora_collector::parts::{self, Located};
-use ampora_fleet::records::{Group, Release};
+use ampora_fleet::records::{Group, RevisionSpec};
 use ampora_fleet::state::Fleet;
 use ampora_proto::config::Files;
 use futures_util::future::BoxFuture;
@@ -87,12 +87,12 @@ impl<'a> Draft<'a> {
     async fn combinations(self, fleet: &Fleet, group: &Group) -> Vec<Vec<Layer>> {
         let Some(reference) = group.assigned.clone() else { return Vec::new() };
         let in_use = Members::of(fleet, &group.name, &reference, &group.temporary).await.combinations;
-        let release = Release { reference, variables: [].into() };
+        let spec = RevisionSpec { reference, variables: [].into() };
         let is_draft = |part: &ampora_fleet::records::Part| *part.configuration == *self.configuration;
-        let own = release.reference.parts().iter().map(|part| part.selector.is_none() || is_draft(part));
+        let own = spec.reference.parts().iter().map(|part| part.selector.is_none() || is_draft(part));
         let future = (own.collect(), group.temporary.iter().map(|temporary| is_draft(&temporary.part)).collect());
         let with_draft = |combination| {
-            let mut layers = layers_of(&release, &group.temporary, combination);
+            let mut layers = layers_of(&spec, &group.temporary, combination);
             let is_named = |layer: &&mut Layer| layer.name.split('@').next() == Some(self.configuration);
             layers.iter_mut().filter(is_named).for_each(|layer| DRAFT.clone_into(&mut layer.name));
             layers.iter().any(|layer| layer.name == DRAFT).then_some(layers)

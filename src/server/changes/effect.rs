@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_api_types::changes::{Effect, EndedRollout, MovedAgents, StartedRollout};
 use ampora_api_types::revisions::VersionFailure;
 use ampora_fleet::proposal::{Change, Edit, PutGroup};
-use ampora_fleet::records::{Group, Pace, ReleaseRef, Rollout, RolloutPlan, TemporaryPart};
+use ampora_fleet::records::{Group, Pace, RevisionSpecRef, Rollout, RolloutPlan, TemporaryPart};
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::impact::Impact;
 use ampora_rollouts::phase;
@@ -50,8 +50,8 @@ impl<'a> Comparison<'a> {
         Self { before, after, change, groups: after.changed_groups(before), started, ended }
     }
 
-    /// Returns `true` if the group had neither settled on the release of a started rollout, nor was rolling it out.
-    pub(crate) fn is_new_release(&self, started: &Rollout) -> bool {
+    /// Returns `true` if the group had neither settled on the revision of a started rollout, nor was rolling it out.
+    pub(crate) fn is_new_spec(&self, started: &Rollout) -> bool {
         let continued = self.before.open_rollout(&started.group).filter(|open| open.is_active());
         let continued = continued.or_else(|| self.before.rollout(started.plan_of?));
         !started.from.iter().chain(continued.map(|open| &open.to)).any(|known| known.id == started.to.id)
@@ -109,7 +109,7 @@ impl<'a> Comparison<'a> {
     fn failures_elsewhere(&self) -> Vec<VersionFailure> {
         let brings = |failure: &VersionFailure| {
             self.started.iter().any(|rollout| {
-                let uses = |release: &ReleaseRef| release.uses(&failure.configuration, failure.version);
+                let uses = |spec: &RevisionSpecRef| spec.uses(&failure.configuration, failure.version);
                 rollout.group != failure.group && uses(&rollout.to) && !rollout.from.as_ref().is_some_and(uses)
             })
         };
@@ -129,15 +129,13 @@ impl<'a> Comparison<'a> {
         notes.extend(closed.map(|id| format!("--replaces {id} has no effect, because that is no open rollout")));
         for group in self.groups.iter().filter_map(|name| after.group(name)).filter(|group| group.temporary.is_empty())
         {
-            let Some(release) = group.assigned.as_ref().and_then(|assigned| after.release(assigned.id)) else {
+            let Some(spec) = group.assigned.as_ref().and_then(|assigned| after.revision_spec(assigned.id)) else {
                 continue;
             };
             let old = before.variables(&group.name);
-            let version = revision_name(after, &group.name, &release.reference);
-            let unused = group
-                .variables
-                .keys()
-                .filter(|name| !old.contains_key(*name) && !release.variables.contains_key(*name));
+            let version = revision_name(after, &group.name, &spec.reference);
+            let unused =
+                group.variables.keys().filter(|name| !old.contains_key(*name) && !spec.variables.contains_key(*name));
             notes.extend(unused.map(|name| {
                 format!("the variable {name} has no effect in {}, because {version} does not use it", group.name)
             }));
@@ -163,7 +161,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn blocked_note(&self, group: &Group) -> Option<String> {
-        let name = revision_name(self.after, &group.name, &self.after.blocked_assignment(group)?.release);
+        let name = revision_name(self.after, &group.name, &self.after.blocked_assignment(group)?.spec);
         Some(format!("{name} is blocked in group {}, so its agents do not get it", group.name))
     }
 
@@ -179,12 +177,12 @@ impl<'a> Comparison<'a> {
             .then(|| format!("agents of {} return to an earlier value of the secret {}", group.name, new.join(", ")))
     }
 
-    /// Names the changed variables that the settled release uses and the assigned one does not.
+    /// Names the changed variables that the settled revision uses and the assigned one does not.
     fn variables_note(&self, context: &ChangeContext<'_>, group: &Group) -> Option<String> {
         if context.hides_secrets {
             return None;
         }
-        let [settled, next] = [group.settled.as_ref(), group.next()].map(|release| self.after.release(release?.id));
+        let [settled, next] = [group.settled.as_ref(), group.next()].map(|spec| self.after.revision_spec(spec?.id));
         let (settled, next) = settled.zip(next)?;
         let old = self.before.variables(&group.name);
         let unsent = settled.variables.keys().filter(|name| {
@@ -192,7 +190,7 @@ impl<'a> Comparison<'a> {
                 && !next.variables.contains_key(*name)
         });
         let names = unsent.map(|name| &**name).collect::<Vec<_>>().join(", ");
-        let [settled, next] = [settled, next].map(|release| revision_name(self.after, &group.name, &release.reference));
+        let [settled, next] = [settled, next].map(|spec| revision_name(self.after, &group.name, &spec.reference));
         (!names.is_empty()).then(|| {
             let name = &group.name;
             format!(
@@ -207,10 +205,10 @@ impl<'a> Comparison<'a> {
         let mut blocked_revisions =
             self.before.blocked_revisions(&group.name).iter().chain(self.after.blocked_revisions(&group.name));
         let has_failed =
-            blocked_revisions.any(|blocked| rollout.to.may_fail_like(&blocked.release, rollout.from.as_ref()));
+            blocked_revisions.any(|blocked| rollout.to.may_fail_like(&blocked.spec, rollout.from.as_ref()));
         let is_slowed = rollout.plan == RolloutPlan::SlowStart && group.pace == Pace::AllAtOnce;
         let consequence = if is_slowed { ", so the rollout uses slow start" } else { "" };
-        (has_failed && !rollout.is_group_rollback && self.is_new_release(rollout)).then(|| {
+        (has_failed && !rollout.is_group_rollback && self.is_new_spec(rollout)).then(|| {
             let name = revision_name(self.after, &group.name, &rollout.to);
             format!("the files of {name} have failed in {} before{consequence}", group.name)
         })

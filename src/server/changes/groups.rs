@@ -10,7 +10,7 @@ use ampora_api_types::groups::{self as rest, GroupVersion};
 use ampora_api_types::rollouts;
 use ampora_collector::variables;
 use ampora_fleet::proposal::{Assign, ExpectedResourceVersion, PutGroup};
-use ampora_fleet::records::{Pace, ReleaseRef, RolloutPlan, Variables};
+use ampora_fleet::records::{Pace, RevisionSpecRef, RolloutPlan, Variables};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::SILENCE_SECONDS_MAX;
 use ampora_redact::REPLACEMENT;
@@ -145,7 +145,7 @@ pub fn pace_name(pace: Pace) -> rest::Pace {
 }
 
 /// Returns a version as the API names it.
-pub fn group_version(version: &ReleaseRef) -> GroupVersion {
+pub fn group_version(version: &RevisionSpecRef) -> GroupVersion {
     GroupVersion {
         collector: version.collector().map(|collector| collector.package.to_string()),
         hash: version.hash.to_string(),
@@ -156,17 +156,17 @@ pub fn group_version(version: &ReleaseRef) -> GroupVersion {
     }
 }
 
-/// Returns a release of a group as the API names it, with its revision.
-pub fn group_revision(fleet: &Fleet, group: &str, release: &ReleaseRef) -> GroupVersion {
-    let revision = fleet.revision_of(group, release.id);
+/// Returns a revision of a group as the API names it, with its number.
+pub fn group_revision(fleet: &Fleet, group: &str, spec: &RevisionSpecRef) -> GroupVersion {
+    let revision = fleet.revision_of(group, spec.id);
     let (revision_number, revision_summary) =
         revision.map(|revision| (revision.number, Arc::clone(&revision.summary))).unzip();
-    GroupVersion { revision_number, revision_summary, ..group_version(release) }
+    GroupVersion { revision_number, revision_summary, ..group_version(spec) }
 }
 
-/// Returns the name of a release in a sentence about its group: `revision 7`, or its versions if it has no number.
-pub fn revision_name(fleet: &Fleet, group: &str, release: &ReleaseRef) -> String {
-    group_revision(fleet, group, release).short_name()
+/// Returns the name of a revision in a sentence about its group: `revision 7`, or its versions if it has no number.
+pub fn revision_name(fleet: &Fleet, group: &str, spec: &RevisionSpecRef) -> String {
+    group_revision(fleet, group, spec).short_name()
 }
 
 /// Returns the name of a rollout's plan in the API.

@@ -29,7 +29,7 @@ pub(crate) async fn files(files: Files) -> Result<Files, ChangeError> {
 }
 
 /// Returns a hash for files that a viewer has made up. It differs from the hash of all real files, because a viewer
-/// could otherwise compare a guess with the rendered files of a release.
+/// could otherwise compare a guess with the rendered files of a revision.
 pub(crate) fn hash(fleet: &Fleet, files: &Files) -> ConfigHash {
     fleet.meta().hash_key.config_hash(config::hash(files).map(|byte| !byte))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_api_types::groups::{CombinedVersion, GroupCombinations};
 use ampora_collector::composition::Layer;
-use ampora_fleet::records::{AgentRecord, FileRules, Group, Release, ReleaseRef, TemporaryPart};
+use ampora_fleet::records::{AgentRecord, FileRules, Group, RevisionSpec, RevisionSpecRef, TemporaryPart};
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::impact::PartSet;
 use futures_util::future::BoxFuture;
@@ -16,10 +16,10 @@ use crate::settings;
 /// The maximum number of combinations that the members of one group have.
 pub(crate) const COMBINATIONS_MAX: usize = 256;
 
-/// The parts that an agent has of a release, and of the temporary parts of its group.
+/// The parts that an agent has of a revision, and of the temporary parts of its group.
 pub(crate) type Combination = (PartSet, PartSet);
 
-/// The members of one group that can get a release.
+/// The members of one group that can get a revision.
 #[derive(Default)]
 pub(crate) struct Members {
     /// One more than [`COMBINATIONS_MAX`] at most.
@@ -32,56 +32,65 @@ pub(crate) struct Members {
 
 impl Members {
     /// Scans the members of a group. `temporary` has all of its temporary parts, or none.
-    pub(crate) async fn of(fleet: &Fleet, group: &str, release: &ReleaseRef, temporary: &[Arc<TemporaryPart>]) -> Self {
+    pub(crate) async fn of(
+        fleet: &Fleet,
+        group: &str,
+        spec: &RevisionSpecRef,
+        temporary: &[Arc<TemporaryPart>],
+    ) -> Self {
         let mut members = Self::default();
-        visit_members(fleet, group, |agent| members.add(fleet, agent, release, temporary)).await;
+        visit_members(fleet, group, |agent| members.add(fleet, agent, spec, temporary)).await;
         members
     }
 
-    fn add(&mut self, fleet: &Fleet, agent: &AgentRecord, release: &ReleaseRef, temporary: &[Arc<TemporaryPart>]) {
-        if !agent.accepts_config() || !agent.has_kind_for(release) {
+    fn add(&mut self, fleet: &Fleet, agent: &AgentRecord, spec: &RevisionSpecRef, temporary: &[Arc<TemporaryPart>]) {
+        if !agent.accepts_config() || !agent.has_kind_for(spec) {
             return;
         }
         self.is_described = self.is_described || settings::is_described(fleet, agent);
-        if let Some(key) = agent.missing_label(release) {
+        if let Some(key) = agent.missing_label(spec) {
             *self.without_label.entry(Arc::clone(key)).or_default() += 1;
         } else if self.combinations.len() <= COMBINATIONS_MAX {
             let due = if temporary.is_empty() { Vec::new() } else { fleet.due_parts(agent) };
             let added = temporary.iter().map(|part| due.iter().any(|due| Arc::ptr_eq(due, part))).collect();
-            self.combinations.insert((PartSet::of(release.parts(), agent), added));
+            self.combinations.insert((PartSet::of(spec.parts(), agent), added));
         }
     }
 }
 
-/// Returns a release under the names that it has in its group. Another group may have stored the same files.
-pub(crate) fn stored(fleet: &Fleet, reference: &ReleaseRef) -> Option<Release> {
-    Some(Release { reference: reference.clone(), variables: fleet.release(reference.id)?.variables.clone() })
+/// Returns a revision spec under the names that it has in its group. Another group may have stored the same files.
+pub(crate) fn stored(fleet: &Fleet, reference: &RevisionSpecRef) -> Option<RevisionSpec> {
+    Some(RevisionSpec { reference: reference.clone(), variables: fleet.revision_spec(reference.id)?.variables.clone() })
 }
 
 /// Returns the layers of a combination, in the order in which they are merged.
-pub(crate) fn layers_of(release: &Release, temporary: &[Arc<TemporaryPart>], (own, added): Combination) -> Vec<Layer> {
-    let mut layers = Layer::of_release(release, |index, _| own.contains(index));
+pub(crate) fn layers_of(
+    spec: &RevisionSpec,
+    temporary: &[Arc<TemporaryPart>],
+    (own, added): Combination,
+) -> Vec<Layer> {
+    let mut layers = Layer::of_spec(spec, |index, _| own.contains(index));
     let added = temporary.iter().enumerate().filter(|(index, _)| added.contains(*index));
     layers.extend(added.map(|(_, part)| Layer::of_temporary(part)));
     layers
 }
 
-/// Lists the combinations of a group's settled release, and of the one that is being rolled out. The values of variables
-/// are not redacted.
+/// Lists the combinations of a group's settled revision, and of the one that is being rolled out. The values of
+/// variables are not redacted.
 pub fn list_combinations<'a>(fleet: &'a Fleet, group: &'a Group) -> BoxFuture<'a, GroupCombinations> {
     Box::pin(async move {
         let mut list = GroupCombinations::default();
         let mut known = Vec::new();
         let next = if fleet.blocked_assignment(group).is_none() { group.next() } else { None };
         for reference in group.settled.iter().chain(next) {
-            let Some(release) = stored(fleet, reference) else { continue };
+            let Some(spec) = stored(fleet, reference) else { continue };
             let mut combinations = Members::of(fleet, &group.name, reference, &group.temporary).await.combinations;
             if combinations.is_empty() && reference.parts().iter().all(|part| part.selector.is_none()) {
                 combinations.insert((reference.parts().iter().map(|_| true).collect(), PartSet::default()));
             }
             list.truncated |= combinations.len() > COMBINATIONS_MAX;
             for combination in combinations.into_iter().take(COMBINATIONS_MAX) {
-                let layers = layers_of(&release, &group.temporary, combination);
+                let layers = layers_of(&spec, &group.temporary, combination);
                 let indices = layers.into_iter().map(|layer| index_in(&mut known, layer)).collect();
                 if !list.combinations.contains(&indices) {
                     list.combinations.push(indices);

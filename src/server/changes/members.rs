@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_api_types::groups::GroupAgents;
-use ampora_fleet::records::{AgentRecord, Group, ReleaseRef};
+use ampora_fleet::records::{AgentRecord, Group, RevisionSpecRef};
 use ampora_fleet::state::{Fleet, Reason};
 use ampora_ids::ConfigHash;
 use ampora_index::index::{AgentIndex, Shortfall};
@@ -29,7 +29,7 @@ pub struct MemberCounts {
     pub affected: usize,
     /// Members that have confirmed the target version.
     pub confirmed: usize,
-    /// The number of connected members that run each release, by its hash.
+    /// The number of connected members that run each revision, by its hash.
     running_by_hash: BTreeMap<ConfigHash, usize>,
 }
 
@@ -140,14 +140,14 @@ impl MemberCounts {
             return;
         }
         if let Some(hash) = record.running_hash() {
-            // Agents with other labels or parts run one release under different hashes.
+            // Agents with other labels or parts run one revision under different hashes.
             let given =
-                || record.rollout_history.release.and_then(|id| fleet.release(id)).map(|release| &release.reference);
+                || record.rollout_history.spec.and_then(|id| fleet.revision_spec(id)).map(|spec| &spec.reference);
             let mut likely = group.settled.iter().chain(&group.assigned).chain(std::iter::once_with(given).flatten());
-            let release = likely.find(|release| record.hash_of(release) == hash);
-            *self.running_by_hash.entry(release.map_or(hash, |release| release.hash)).or_default() += 1;
+            let spec = likely.find(|spec| record.hash_of(spec) == hash);
+            *self.running_by_hash.entry(spec.map_or(hash, |spec| spec.hash)).or_default() += 1;
         }
-        if let Some(target) = fleet.target_release_for(group, record) {
+        if let Some(target) = fleet.target_spec_for(group, record) {
             self.affected += usize::from(record.accepts_config() && !record.runs(target));
             self.confirmed += usize::from(record.runs(target) && !has_failed);
         }
@@ -160,7 +160,7 @@ const RUNNING_MAX: usize = 5;
 impl MemberCounts {
     /// Returns the most common versions among connected members, with their counts. Hashes that
     /// match no stored version are omitted.
-    pub fn most_common_versions(&self, fleet: &Fleet, group: &Group) -> Vec<(ReleaseRef, usize)> {
+    pub fn most_common_versions(&self, fleet: &Fleet, group: &Group) -> Vec<(RevisionSpecRef, usize)> {
         let mut running: Vec<_> = self.running_by_hash.iter().collect();
         // The sort is stable, so ties stay in hash order.
         running.sort_by_key(|(_, agents)| std::cmp::Reverse(**agents));
@@ -172,14 +172,14 @@ impl MemberCounts {
     }
 }
 
-/// Resolves a hash to a version. Prefers the group's own releases, and then any release. Otherwise, returns the newest
-/// version with that hash from the first configuration that contains one.
-fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<ReleaseRef> {
-    let blocked_releases = fleet.blocked_revisions(&group.name).iter().map(|blocked| &blocked.release);
-    let mut own = group.assigned.iter().chain(&group.settled).chain(&group.previous).chain(blocked_releases);
-    let any = || fleet.release_with_hash(hash).map(|release| &release.reference);
-    if let Some(release) = own.find(|release| release.hash == hash).or_else(any) {
-        return Some(release.clone());
+/// Resolves a hash to a version. Prefers the group's own revisions, and then any revision spec. Otherwise, returns the
+/// newest version with that hash from the first configuration that contains one.
+fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<RevisionSpecRef> {
+    let blocked_specs = fleet.blocked_revisions(&group.name).iter().map(|blocked| &blocked.spec);
+    let mut own = group.assigned.iter().chain(&group.settled).chain(&group.previous).chain(blocked_specs);
+    let any = || fleet.spec_with_hash(hash).map(|spec| &spec.reference);
+    if let Some(spec) = own.find(|spec| spec.hash == hash).or_else(any) {
+        return Some(spec.clone());
     }
     // The files of every version are stored as a referenced body. Without one for this hash, skip the search.
     fleet.body(&hash).filter(|body| body.references > 0)?;

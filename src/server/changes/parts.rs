@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_api_types::groups as rest;
 use ampora_fleet::proposal::{Assign, Edit, PutGroup};
-use ampora_fleet::records::{Group, Part, ReleaseRef};
+use ampora_fleet::records::{Group, Part, RevisionSpecRef};
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::PARTS_MAX;
@@ -19,7 +19,7 @@ use crate::{ChangeError, RequestedChange};
 /// The parts that a request gives to a group, before their files are read.
 #[derive(Clone, Debug, Default)]
 pub struct DeclaredParts {
-    /// The parts of its release.
+    /// The parts of its revision.
     pub(crate) permanent: Vec<DeclaredPart>,
     /// The temporary parts with their ends; `None` keeps those that the group has.
     pub(crate) temporary: Option<Vec<(DeclaredPart, WallTime)>>,
@@ -64,7 +64,7 @@ impl DeclaredParts {
 }
 
 impl DeclaredPart {
-    /// Declares the parts that a release has.
+    /// Declares the parts that a revision has.
     pub(crate) fn all_of(parts: &[Part]) -> Vec<Self> {
         let declare = |(index, part): (usize, &Part)| Self {
             index,
@@ -91,7 +91,7 @@ impl DeclaredPart {
 
 /// Returns the parts of a group as the API shows them.
 pub fn parts_body(group: &Group) -> Vec<rest::Part> {
-    let permanent = group.assigned.iter().flat_map(|release| release.parts()).map(|part| (part, None));
+    let permanent = group.assigned.iter().flat_map(|spec| spec.parts()).map(|part| (part, None));
     let temporary = group.temporary.iter().map(|temporary| (&temporary.part, Some(temporary.until)));
     let body = |(part, until): (&Part, Option<WallTime>)| rest::Part {
         name: part.configuration.to_string(),
@@ -103,12 +103,12 @@ pub fn parts_body(group: &Group) -> Vec<rest::Part> {
     permanent.chain(temporary).map(body).collect()
 }
 
-/// Adds an edit to `request` for each group whose release has an older version of the configuration `name`, as its
+/// Adds an edit to `request` for each group whose revision has an older version of the configuration `name`, as its
 /// configuration or as a part.
 ///
 /// Returns the number of the newest version, and a note for each group that is skipped.
 ///
-/// A group whose release is blocked is skipped, unless this configuration alone can be at fault. Its new release
+/// A group whose revision is blocked is skipped, unless this configuration alone can be at fault. Its new revision
 /// would otherwise offer the rest of the blocked one again.
 ///
 /// # Errors
@@ -121,24 +121,24 @@ pub fn move_to_newest(
     let newest = find_configuration(fleet, name)?.newest;
     let mut notes = Vec::new();
     for group in fleet.groups(None) {
-        let Some(release) = &group.assigned else { continue };
-        if !release.versions().any(|(used, number, _)| **used == *name && number != newest) {
+        let Some(spec) = &group.assigned else { continue };
+        if !spec.versions().any(|(used, number, _)| **used == *name && number != newest) {
             continue;
         }
-        if fleet.blocked_assignment(group).is_some() && !differs_only_in(name, release, group.settled.as_ref()) {
+        if fleet.blocked_assignment(group).is_some() && !differs_only_in(name, spec, group.settled.as_ref()) {
             let group = &group.name;
-            let version = revision_name(fleet, group, release);
+            let version = revision_name(fleet, group, spec);
             notes.push(format!(
                 "{group} is skipped, because {version} is blocked there and {name} may not be the cause; \
                  correct it, or run `ampora rollouts rollback {group}`"
             ));
             continue;
         }
-        let mut permanent = DeclaredPart::all_of(release.parts());
+        let mut permanent = DeclaredPart::all_of(spec.parts());
         permanent.iter_mut().filter(|part| *part.configuration == *name).for_each(|part| part.version = Some(newest));
         request.parts.insert(Arc::clone(&group.name), DeclaredParts { permanent, temporary: None });
-        let version = if *release.configuration == *name { newest } else { release.version };
-        let assign = Assign::version(Arc::clone(&release.configuration), Some(version));
+        let version = if *spec.configuration == *name { newest } else { spec.version };
+        let assign = Assign::version(Arc::clone(&spec.configuration), Some(version));
         request.change.edits.push(Edit::PutGroup(PutGroup {
             name: Arc::clone(&group.name),
             team: group.team.clone(),
@@ -177,12 +177,12 @@ pub fn skip_team(fleet: &Fleet, request: &mut RequestedChange, error: &ChangeErr
     Some(format!("the groups of team {team} are skipped, and keep their version: {error}"))
 }
 
-/// Returns `true` if the configuration `name` is all that a release changes in the settled one.
-fn differs_only_in(name: &str, release: &ReleaseRef, settled: Option<&ReleaseRef>) -> bool {
-    let rest = |release: &ReleaseRef| {
-        let base = (*release.configuration != *name).then(|| release.base().into_owned());
-        let parts = release.parts().iter().filter(|part| *part.configuration != *name);
+/// Returns `true` if the configuration `name` is all that a revision changes in the settled one.
+fn differs_only_in(name: &str, spec: &RevisionSpecRef, settled: Option<&RevisionSpecRef>) -> bool {
+    let rest = |spec: &RevisionSpecRef| {
+        let base = (*spec.configuration != *name).then(|| spec.base().into_owned());
+        let parts = spec.parts().iter().filter(|part| *part.configuration != *name);
         (base, parts.cloned().collect::<Vec<_>>())
     };
-    rest(release) == settled.map(rest).unwrap_or_default()
+    rest(spec) == settled.map(rest).unwrap_or_default()
 }

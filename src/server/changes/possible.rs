@@ -2,27 +2,26 @@
 //! judge all of them, because an agent can enroll or change its labels without any change of its group.
 
 use ampora_collector::composition::Layer;
-use ampora_fleet::records::{Group, Part, Release, TemporaryPart};
+use ampora_fleet::records::{Group, Part, RevisionSpec, TemporaryPart};
 use ampora_fleet::selector::Selector;
 
 /// The layers that one possible agent has without a change, and with it.
 #[derive(Clone)]
 pub(crate) struct LayerChange {
-    /// `None` if there is no earlier release.
+    /// `None` if there is no earlier revision.
     pub(crate) had: Option<Vec<Layer>>,
     pub(crate) wanted: Vec<Layer>,
 }
 
-/// Returns the steps from an earlier form of a group with one of its releases to a later one. Returns `None` if there are
-/// more than [`Selector::SETS_MAX`].
+/// Returns the steps from an earlier form of a group with one of its revisions to a later one. Returns `None` if there
+/// are more than [`Selector::SETS_MAX`].
 pub(crate) fn steps(
-    earlier: Option<(&Group, &Release)>,
-    (group, release): (&Group, &Release),
+    earlier: Option<(&Group, &RevisionSpec)>,
+    (group, spec): (&Group, &RevisionSpec),
 ) -> Option<Vec<LayerChange>> {
-    let releases = earlier.map(|(_, release)| release).into_iter().chain([release]);
-    let parts = releases
-        .flat_map(|release| release.reference.parts())
-        .chain(group.temporary.iter().map(|temporary| &temporary.part));
+    let specs = earlier.map(|(_, spec)| spec).into_iter().chain([spec]);
+    let parts =
+        specs.flat_map(|spec| spec.reference.parts()).chain(group.temporary.iter().map(|temporary| &temporary.part));
     let has = |matched: &[&Selector], part: &Part| part.selector.as_ref().is_none_or(|own| matched.contains(&own));
     // Each agent has the selectors that it matches, and the temporary parts that it has at one moment.
     let sets = Selector::possible_sets(parts.flat_map(|part| &part.selector))?;
@@ -34,8 +33,8 @@ pub(crate) fn steps(
         (agents.len() <= Selector::SETS_MAX).then_some(())?;
     }
     let steps = agents.iter().map(|(matched, temporary)| {
-        let layers = |(group, release): (&Group, &Release)| {
-            let mut layers = Layer::of_release(release, |_, part| has(matched, part));
+        let layers = |(group, spec): (&Group, &RevisionSpec)| {
+            let mut layers = Layer::of_spec(spec, |_, part| has(matched, part));
             layers.extend(
                 temporary
                     .iter()
@@ -44,7 +43,7 @@ pub(crate) fn steps(
             );
             layers
         };
-        LayerChange { had: earlier.map(layers), wanted: layers((group, release)) }
+        LayerChange { had: earlier.map(layers), wanted: layers((group, spec)) }
     });
     Some(steps.collect())
 }

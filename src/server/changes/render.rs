@@ -1,4 +1,4 @@
-//! Turns the versions and parts that edits assign into releases.
+//! Turns the versions and parts that edits assign into revisions.
 //!
 //! Rendering replaces each `${ampora:NAME}` in the files with the value of the group's variable, and finds the labels
 //! and secrets that remain to be filled in for each agent.
@@ -13,7 +13,7 @@ use ampora_collector::template::{self, Problem, Template, ValueError, ValueKind}
 use ampora_collector::variables;
 use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{Assign, Edit, PutGroup, Rendered};
-use ampora_fleet::records::{FileRules, LayerSource, Part, ReleaseRef, TemporaryPart, Variables};
+use ampora_fleet::records::{FileRules, LayerSource, Part, RevisionSpecRef, TemporaryPart, Variables};
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
@@ -31,9 +31,9 @@ const CHECKED_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The number of versions whose files are kept for further groups of the change.
 const READ_VERSIONS_MAX: usize = 64;
 
-/// A release with the files that variables have changed, each with the name of its version.
-pub(crate) struct RenderedRelease {
-    pub(crate) version: ReleaseRef,
+/// A revision with the files that variables have changed, each with the name of its version.
+pub(crate) struct RenderedSpec {
+    pub(crate) version: RevisionSpecRef,
     /// The size of all files.
     bytes: usize,
     /// The files have placeholders if secrets are hidden.
@@ -42,7 +42,7 @@ pub(crate) struct RenderedRelease {
 
 /// One version with the variables of a group.
 struct RenderedVersion {
-    found: ReleaseRef,
+    found: RevisionSpecRef,
     source: LayerSource,
     /// The variables that it uses.
     variables: Variables,
@@ -59,8 +59,8 @@ struct Values<'a> {
     requested: &'a Variables,
     /// The values that no viewer has chosen.
     stored: &'a Variables,
-    /// The release whose values of secrets take the place of the current ones.
-    secrets_of: Option<&'a ReleaseRef>,
+    /// The revision whose values of secrets take the place of the current ones.
+    secrets_of: Option<&'a RevisionSpecRef>,
     rules: FileRules,
 }
 
@@ -100,7 +100,7 @@ impl<'a> Renderer<'a> {
         } else {
             return Ok(());
         };
-        let assigned = self.fleet.group(&name).and_then(|group| group.assigned.as_ref()).map(|release| release.id);
+        let assigned = self.fleet.group(&name).and_then(|group| group.assigned.as_ref()).map(|spec| spec.id);
         match rendered.map_err(|error| error.in_group(&name))? {
             Some(new) if Some(new.version.id) != assigned => {
                 self.check(new).await.map_err(|error| error.in_group(&name))
@@ -109,13 +109,13 @@ impl<'a> Renderer<'a> {
         }
     }
 
-    /// Completes the assignment of a put, and returns the release that it assigns. New variables or parts without a
+    /// Completes the assignment of a put, and returns the revision that it assigns. New variables or parts without a
     /// configuration assign the group's version again. Without `declared`, the group keeps its parts.
     pub(crate) async fn render_put(
         &mut self,
         put: &mut PutGroup,
         declared: Option<&DeclaredParts>,
-    ) -> Result<Option<RenderedRelease>, ChangeError> {
+    ) -> Result<Option<RenderedSpec>, ChangeError> {
         let fleet = self.fleet;
         let group = fleet.group(&put.name);
         let stored = fleet.variables(&put.name);
@@ -123,7 +123,7 @@ impl<'a> Renderer<'a> {
             return Err(Rejection::UnknownGroup(Arc::clone(&put.name)).into());
         }
         let assigned = group.and_then(|group| group.assigned.as_ref());
-        let current = assigned.map_or(&[][..], ReleaseRef::parts);
+        let current = assigned.map_or(&[][..], RevisionSpecRef::parts);
         let parts = declared.map_or_else(|| DeclaredPart::all_of(current), |declared| declared.permanent.clone());
         let keeps_parts =
             parts.len() == current.len() && parts.iter().zip(current).all(|(new, old)| new.is(old, fleet));
@@ -156,53 +156,48 @@ impl<'a> Renderer<'a> {
             put.temporary = Some(self.render_temporary(temporary, values).await?);
         }
         let flow = put.flow.unwrap_or_else(|| group.is_some_and(|group| group.flow));
-        let known = known_releases(fleet, &put.name, put.selector.as_ref());
+        let known = known_specs(fleet, &put.name, put.selector.as_ref());
         let new = self.render(&mut put.assign, &parts, values, &known).await?;
-        Ok(new.map(|new| RenderedRelease { version: new.version.with_flow(flow), ..new }))
+        Ok(new.map(|new| RenderedSpec { version: new.version.with_flow(flow), ..new }))
     }
 
     /// Completes the target of a group rollback. A version that the group ran before returns with the values and the
     /// parts that it had then. The group keeps its values of secrets, so that one which was rolled back does not reach
     /// all at once.
-    async fn render_return(
-        &mut self,
-        name: &Arc<str>,
-        to: &mut Assign,
-    ) -> Result<Option<RenderedRelease>, ChangeError> {
+    async fn render_return(&mut self, name: &Arc<str>, to: &mut Assign) -> Result<Option<RenderedSpec>, ChangeError> {
         let fleet = self.fleet;
         let group = fleet.existing_group(name)?;
         let settled = if group.next().is_some() { group.settled.as_ref() } else { None };
         let mut earlier = settled.into_iter().chain(&group.previous);
-        let known =
-            earlier.find(|release| *to == Assign::version(Arc::clone(&release.configuration), Some(release.version)));
-        let known = known.filter(|release| fleet.release(release.id).is_some());
+        let known = earlier.find(|spec| *to == Assign::version(Arc::clone(&spec.configuration), Some(spec.version)));
+        let known = known.filter(|spec| fleet.revision_spec(spec.id).is_some());
         let stored =
-            known.and_then(|release| fleet.release(release.id)).map_or(&group.variables, |release| &release.variables);
-        let parts = DeclaredPart::all_of(known.or(group.assigned.as_ref()).map_or(&[], ReleaseRef::parts));
+            known.and_then(|spec| fleet.revision_spec(spec.id)).map_or(&group.variables, |spec| &spec.variables);
+        let parts = DeclaredPart::all_of(known.or(group.assigned.as_ref()).map_or(&[], RevisionSpecRef::parts));
         let team = group.team.as_ref();
-        let secrets_of = fleet.target_release(group);
+        let secrets_of = fleet.target_spec(group);
         let rules = FileRules::LATEST;
         let values = Values { group: name, team, requested: stored, stored, secrets_of, rules };
         self.render(to, &parts, values, &Vec::from_iter(known)).await
     }
 
-    /// Renders a version with its parts, and pins their numbers. The first `known` release that these are the inputs of
-    /// decides the rules.
+    /// Renders a version with its parts, and pins their numbers. The first `known` revision that these are the inputs
+    /// of decides the rules.
     async fn render(
         &mut self,
         assign: &mut Assign,
         declared: &[DeclaredPart],
         values: Values<'_>,
-        known: &[&ReleaseRef],
-    ) -> Result<Option<RenderedRelease>, ChangeError> {
+        known: &[&RevisionSpecRef],
+    ) -> Result<Option<RenderedSpec>, ChangeError> {
         let Some(new) = self.render_by_rules(assign, declared, values).await? else { return Ok(None) };
-        let others: Vec<_> = known.iter().take_while(|release| !release.has_inputs_of(&new.version)).collect();
+        let others: Vec<_> = known.iter().take_while(|spec| !spec.has_inputs_of(&new.version)).collect();
         if let Some(other) =
-            others.iter().find(|release| release.has_files_of(&new.version) && release.rules() != new.version.rules())
+            others.iter().find(|spec| spec.has_files_of(&new.version) && spec.rules() != new.version.rules())
         {
             let mut kept = assign.clone();
             let old = self.render_by_rules(&mut kept, declared, Values { rules: other.rules(), ..values }).await?;
-            if let Some(old) = old.filter(|old| others.iter().any(|release| release.has_inputs_of(&old.version))) {
+            if let Some(old) = old.filter(|old| others.iter().any(|spec| spec.has_inputs_of(&old.version))) {
                 *assign = kept;
                 return Ok(Some(old));
             }
@@ -215,7 +210,7 @@ impl<'a> Renderer<'a> {
         assign: &mut Assign,
         declared: &[DeclaredPart],
         values: Values<'_>,
-    ) -> Result<Option<RenderedRelease>, ChangeError> {
+    ) -> Result<Option<RenderedSpec>, ChangeError> {
         let Assign::Version { configuration, version, rendered } = assign else {
             return Ok(None);
         };
@@ -245,7 +240,7 @@ impl<'a> Renderer<'a> {
         *version = Some(found.version);
         *rendered = Some(Box::new(Rendered { base: source.clone(), parts: parts.clone(), variables }));
         let version = found.in_team(values.team.cloned()).made_of(source, parts, self.fleet.meta().hash_key);
-        Ok(Some(RenderedRelease { version, bytes, changed }))
+        Ok(Some(RenderedSpec { version, bytes, changed }))
     }
 
     /// Renders temporary parts. One that the group has already keeps its values, so that its agents do not restart.
@@ -296,7 +291,11 @@ impl<'a> Renderer<'a> {
         Ok((part, rendered))
     }
 
-    async fn render_version(&mut self, found: ReleaseRef, values: Values<'_>) -> Result<RenderedVersion, ChangeError> {
+    async fn render_version(
+        &mut self,
+        found: RevisionSpecRef,
+        values: Values<'_>,
+    ) -> Result<RenderedVersion, ChangeError> {
         let stored = self.template(found.template).await?;
         let error = |error| variable_error(values.group, &found, &stored, error);
         let template = Template::new(&stored, values.rules).map_err(error)?;
@@ -376,9 +375,9 @@ impl<'a> Renderer<'a> {
         Err(ChangeError::invalid("", detail))
     }
 
-    async fn check(&mut self, release: RenderedRelease) -> Result<(), ChangeError> {
-        self.charge(release.bytes)?;
-        for (version, files) in release.changed {
+    async fn check(&mut self, spec: RenderedSpec) -> Result<(), ChangeError> {
+        self.charge(spec.bytes)?;
+        for (version, files) in spec.changed {
             check_syntax(&version, files).await?;
         }
         Ok(())
@@ -401,7 +400,7 @@ async fn check_syntax(version: &str, files: Files) -> Result<(), ChangeError> {
     Err(ChangeError::invalid("/variables", format!("with these variables, {version} has a syntax error in {place}")))
 }
 
-fn variable_error(group: &Arc<str>, version: &ReleaseRef, files: &Files, error: ValueError) -> ChangeError {
+fn variable_error(group: &Arc<str>, version: &RevisionSpecRef, files: &Files, error: ValueError) -> ChangeError {
     let version = group_version(version).to_string();
     let Problem::MissingVariables(names) = error.problem else {
         return ChangeError::invalid("/variables", format!("in {version}, {error}"));
@@ -418,13 +417,13 @@ fn variable_error(group: &Arc<str>, version: &ReleaseRef, files: &Files, error: 
     }
 }
 
-/// Returns the releases that keep their [rules](FileRules) if a group is assigned their inputs again, the most recent
+/// Returns the revisions that keep their [rules](FileRules) if a group is assigned their inputs again, the most recent
 /// first. Under other rules they would have another identity, and `apply` would bring back one that was withdrawn or
 /// blocked. A new group may be one with the same selector under another name.
-fn known_releases<'a>(fleet: &'a Fleet, name: &str, selector: Option<&Selector>) -> Vec<&'a ReleaseRef> {
+fn known_specs<'a>(fleet: &'a Fleet, name: &str, selector: Option<&Selector>) -> Vec<&'a RevisionSpecRef> {
     let group = fleet.group(name).or_else(|| fleet.groups(None).find(|group| Some(&group.selector) == selector));
-    let withdrawn = group.and_then(|group| fleet.release(group.withdrawn?)).map(|release| &release.reference);
+    let withdrawn = group.and_then(|group| fleet.revision_spec(group.withdrawn?)).map(|spec| &spec.reference);
     let blocked_revisions = fleet.blocked_revisions(group.map_or(name, |group| &group.name));
-    let blocked_releases = blocked_revisions.iter().map(|blocked| &blocked.release);
-    group.into_iter().flat_map(|group| group.releases()).chain(withdrawn).chain(blocked_releases).collect()
+    let blocked_specs = blocked_revisions.iter().map(|blocked| &blocked.spec);
+    group.into_iter().flat_map(|group| group.specs()).chain(withdrawn).chain(blocked_specs).collect()
 }

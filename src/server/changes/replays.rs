@@ -8,7 +8,7 @@ use ampora_base::tasks::heavy;
 use ampora_collector::composition::{Composition, Layer};
 use ampora_collector::replay::PLACEHOLDER;
 use ampora_collector::template::ValueKind;
-use ampora_fleet::records::{AgentRecord, FileRules, Group, LayerSource, Part, ReleaseRef, Tap};
+use ampora_fleet::records::{AgentRecord, FileRules, Group, LayerSource, Part, RevisionSpecRef, Tap};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
@@ -32,7 +32,7 @@ pub struct Stack {
 }
 
 impl Stack {
-    /// Reads the layers of a release of a group, or with `None` those that the group runs. `new_files` are not
+    /// Reads the layers of a revision of a group, or with `None` those that the group runs. `new_files` are not
     /// stored yet.
     ///
     /// # Errors
@@ -40,16 +40,16 @@ impl Stack {
     pub fn of<'a>(
         (bodies, new_files): (&'a dyn Bodies, &'a BTreeMap<ConfigHash, Files>),
         fleet: &'a Fleet,
-        (group, release): (&'a Group, Option<&'a ReleaseRef>),
+        (group, spec): (&'a Group, Option<&'a RevisionSpecRef>),
         taps: &'a [Tap],
     ) -> BoxFuture<'a, Result<Self, ChangeError>> {
         Box::pin(async move {
-            let reference = release.or(group.settled.as_ref()).or(group.assigned.as_ref());
+            let reference = spec.or(group.settled.as_ref()).or(group.assigned.as_ref());
             let none = || ChangeError::invalid("/config", format!("the group {} has no configuration", group.name));
-            let release = reference.and_then(|reference| stored(fleet, reference)).ok_or_else(none)?;
+            let spec = reference.and_then(|reference| stored(fleet, reference)).ok_or_else(none)?;
             let agent = taps.iter().find_map(|tap| fleet.agent(tap.agent)).cloned();
             let applies = |part: &Part| agent.as_ref().map_or(part.selector.is_none(), |agent| part.applies_to(agent));
-            let mut wanted = Layer::of_release(&release, |_, part| applies(part));
+            let mut wanted = Layer::of_spec(&spec, |_, part| applies(part));
             wanted.extend(
                 group
                     .temporary
@@ -70,7 +70,7 @@ impl Stack {
                 ..LayerSource::fixed(ConfigHash([0; 32]), ConfigHash([0; 32]))
             };
             let blank = Layer { name: String::new(), source, variables: group.variables.clone(), overrides: false };
-            Ok(Self { name: revision_name(fleet, &group.name, &release.reference), layers, agent, blank })
+            Ok(Self { name: revision_name(fleet, &group.name, &spec.reference), layers, agent, blank })
         })
     }
 

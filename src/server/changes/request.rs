@@ -39,7 +39,7 @@ pub struct RequestedChange {
 pub struct Safeguards {
     /// The number of connected agents that may be affected. Agents that connect after the check are not counted.
     pub max_affected: Option<usize>,
-    /// The consequence if connected agents lack components of the release that they get.
+    /// The consequence if connected agents lack components of the revision that they get.
     pub on_missing: OnMissing,
 }
 

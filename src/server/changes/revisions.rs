@@ -18,18 +18,18 @@ pub fn compare<'a>(
     hides_values: bool,
 ) -> BoxFuture<'a, RevisionDiff> {
     Box::pin(async move {
-        let releases = (from.map(|revision| &revision.release), &to.release);
-        let (mut text, notes) = content::compare_releases(bodies, fleet, releases, hides_values).await;
+        let specs = (from.map(|revision| &revision.spec), &to.spec);
+        let (mut text, notes) = content::compare_specs(bodies, fleet, specs, hides_values).await;
         // The summaries name these too, and nothing here can confirm a guess.
         if hides_values {
-            for (name, value) in &to.release.variables {
-                if from.and_then(|from| from.release.variables.get(name)).is_some_and(|old| old != value) {
+            for (name, value) in &to.spec.variables {
+                if from.and_then(|from| from.spec.variables.get(name)).is_some_and(|old| old != value) {
                     text.insert_str(0, &format!("# variable {name} changed\n"));
                 }
             }
         }
-        let has_flow = to.release.reference.flow;
-        if from.is_some_and(|from| from.release.reference.flow != has_flow) {
+        let has_flow = to.spec.reference.flow;
+        if from.is_some_and(|from| from.spec.reference.flow != has_flow) {
             text.insert_str(0, if has_flow { "# flow switched on\n" } else { "# flow switched off\n" });
         }
         RevisionDiff { from: from.map(|revision| revision.number), to: to.number, text, notes }
@@ -48,21 +48,21 @@ pub fn version_failures<'a>(fleet: &'a Fleet, only: Option<&'a str>) -> impl Ite
             configuration: Arc::clone(name),
             version,
             group: Arc::clone(&group.name),
-            revision_number: fleet.revision_of(&group.name, blocked.release.id).map(|revision| revision.number),
+            revision_number: fleet.revision_of(&group.name, blocked.spec.id).map(|revision| revision.number),
             reason: ampora_redact::text(&blocked.reason()).into_owned(),
             since: rfc3339(blocked.since),
         })
     })
 }
 
-/// Iterates over the versions that a blocked release has brought. One that works in the group is not to blame.
+/// Iterates over the versions that a blocked revision has brought. One that works in the group is not to blame.
 fn suspects<'a>(
     fleet: &'a Fleet,
     group: &'a Group,
     blocked: &'a BlockedRevision,
 ) -> impl Iterator<Item = (&'a Arc<str>, u32)> {
-    let stopped = fleet.rollouts(None).find(|rollout| rollout.to.id == blocked.release.id && rollout.gate.is_some());
+    let stopped = fleet.rollouts(None).find(|rollout| rollout.to.id == blocked.spec.id && rollout.gate.is_some());
     let working = [stopped.and_then(|rollout| rollout.from.as_ref()), group.settled.as_ref()];
-    let versions = blocked.release.versions().map(|(name, version, _)| (name, version));
-    versions.filter(move |(name, version)| !working.iter().flatten().any(|release| release.uses(name, *version)))
+    let versions = blocked.spec.versions().map(|(name, version, _)| (name, version));
+    versions.filter(move |(name, version)| !working.iter().flatten().any(|spec| spec.uses(name, *version)))
 }

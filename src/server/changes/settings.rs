@@ -6,7 +6,7 @@
 use ampora_api_types::checks::{Finding, Severity};
 use ampora_collector::check::SETTING_RULES;
 use ampora_collector::settings;
-use ampora_fleet::records::{AgentRecord, Group, ReleaseRef};
+use ampora_fleet::records::{AgentRecord, Group, RevisionSpecRef};
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 
@@ -22,7 +22,7 @@ pub async fn escalate_for_group(fleet: &Fleet, group: &Group, findings: &mut [Fi
 /// else in any.
 pub async fn escalate_for_users(fleet: &Fleet, name: &str, version: Option<u32>, findings: &mut [Finding]) {
     let users = fleet.groups(None).filter(|group| {
-        let mut used = group.assigned.iter().flat_map(ReleaseRef::versions);
+        let mut used = group.assigned.iter().flat_map(RevisionSpecRef::versions);
         used.any(|(used, number, _)| **used == *name && version.is_none_or(|version| version == number))
     });
     let users: Vec<_> = users.collect();

@@ -100,13 +100,12 @@ impl<'a> TapSearch<'a> {
                     Some((_, true)) => {}
                     Some((error, false)) => {
                         let error = truncate_bytes(error, DETAIL_BYTES_MAX);
-                        row.failure = fleet.desired(agent).version.map(|release| (release.id, error.into()));
+                        row.failure = fleet.desired(agent).version.map(|spec| (spec.id, error.into()));
                     }
                 }
             }
-            row.failure.take_if(|(failed, _)| {
-                group.assigned.iter().chain(&group.settled).all(|release| release.id != *failed)
-            });
+            row.failure
+                .take_if(|(failed, _)| group.assigned.iter().chain(&group.settled).all(|spec| spec.id != *failed));
             if row
                 .failure
                 .as_ref()
@@ -127,8 +126,8 @@ impl<'a> TapSearch<'a> {
 
     fn works(&self, agent: &AgentRecord) -> bool {
         let runs_collector = || {
-            let release = self.fleet.desired(agent).version;
-            release.is_some_and(|release| release.synopsis.kind == ConfigKind::Collector && agent.runs(&release))
+            let spec = self.fleet.desired(agent).version;
+            spec.is_some_and(|spec| spec.synopsis.kind == ConfigKind::Collector && agent.runs(&spec))
         };
         self.fleet.session_valid(agent)
             && agent.accepts_config()
@@ -148,13 +147,13 @@ impl<'a> TapSearch<'a> {
 
     /// Returns `true` if a rollout has yet to give the agent another collector. A tap would restart it in vain.
     fn awaits_collector(&self, uid: InstanceUid) -> bool {
-        let target = self.fleet.agent(uid).zip(self.fleet.target_release(self.group));
-        target.is_some_and(|(agent, release)| agent.collector_tag(release) != self.collector_of(agent))
+        let target = self.fleet.agent(uid).zip(self.fleet.target_spec(self.group));
+        target.is_some_and(|(agent, spec)| agent.collector_tag(spec) != self.collector_of(agent))
     }
 
     /// Returns the tag of the collector that the agent should run.
     fn collector_of(&self, agent: &AgentRecord) -> [u8; 4] {
-        self.fleet.desired(agent).version.map(|release| agent.collector_tag(&release)).unwrap_or_default()
+        self.fleet.desired(agent).version.map(|spec| agent.collector_tag(&spec)).unwrap_or_default()
     }
 }
 

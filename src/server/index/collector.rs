@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_api_types::packages::{AgentCollector, CollectorState};
-use ampora_fleet::records::{AgentRecord, CollectorFile, HostError, PackageState, ReleaseRef};
+use ampora_fleet::records::{AgentRecord, CollectorFile, HostError, PackageState, RevisionSpecRef};
 use ampora_fleet::state::{Desired, Reason};
 use ampora_packaging::Fault;
 
@@ -14,8 +14,8 @@ const NOT_TAKEN: &str = "only `ampora-supervisor` with a trusted key takes a col
 pub fn agent_collector(agent: &AgentRecord, desired: &Desired) -> AgentCollector {
     // A blocked revision is no longer meant for those on which it has not failed.
     let is_blocked = desired.reason == Some(Reason::RevisionBlocked) && failure(agent, desired.assigned()).is_none();
-    let release = if is_blocked { desired.version.as_ref() } else { desired.assigned() };
-    let collector = release.and_then(ReleaseRef::collector);
+    let spec = if is_blocked { desired.version.as_ref() } else { desired.assigned() };
+    let collector = spec.and_then(RevisionSpecRef::collector);
     let mut described = AgentCollector {
         desired: collector.map(|collector| collector.package.to_string()),
         running: agent.description.agent_version().into(),
@@ -25,12 +25,12 @@ pub fn agent_collector(agent: &AgentRecord, desired: &Desired) -> AgentCollector
         message: Arc::default(),
         remedy: String::new(),
     };
-    let Some((release, collector)) = release.zip(collector) else { return described };
+    let Some((spec, collector)) = spec.zip(collector) else { return described };
     let Some(platform) = agent.package_platform() else {
         return AgentCollector { remedy: NOT_TAKEN.to_owned(), ..described };
     };
     let no_file = || (Fault::NoFile, format!("{} has no file for {platform}", collector.package));
-    match agent.package_in(release).ok_or_else(no_file).and_then(|file| progress(agent, desired, release, file)) {
+    match agent.package_in(spec).ok_or_else(no_file).and_then(|file| progress(agent, desired, spec, file)) {
         Ok((state, percent)) => {
             described.state = state;
             described.percent = percent;
@@ -48,17 +48,17 @@ pub fn agent_collector(agent: &AgentRecord, desired: &Desired) -> AgentCollector
 fn progress(
     agent: &AgentRecord,
     desired: &Desired,
-    release: &ReleaseRef,
+    spec: &RevisionSpecRef,
     file: &CollectorFile,
 ) -> Result<(CollectorState, Option<u8>), (Fault, String)> {
     let read = |message: &str, other| {
         let HostError { fault, detail } = HostError::of(message).unwrap_or(HostError { fault: other, detail: message });
         (fault, detail.to_owned())
     };
-    let offered = desired.version.as_ref().filter(|release| agent.package_in(release) == Some(file));
-    match (agent.package_state(file), failure(agent, Some(release))) {
+    let offered = desired.version.as_ref().filter(|spec| agent.package_in(spec) == Some(file));
+    match (agent.package_state(file), failure(agent, Some(spec))) {
         (Some(PackageState::Failed(error)), _) => Err(read(error, Fault::Download)),
-        _ if offered.is_some_and(|release| agent.runs(release)) => Ok((CollectorState::Running, None)),
+        _ if offered.is_some_and(|spec| agent.runs(spec)) => Ok((CollectorState::Running, None)),
         (_, Some(message)) => Err(read(message, Fault::Exited)),
         (Some(PackageState::Stored), _) if offered.is_some() => Ok((CollectorState::Starting, None)),
         (Some(PackageState::Stored), _) => Ok((CollectorState::Stored, None)),
@@ -69,9 +69,9 @@ fn progress(
     }
 }
 
-/// Returns the error with which a release has failed on the agent.
-fn failure<'a>(agent: &'a AgentRecord, release: Option<&ReleaseRef>) -> Option<&'a str> {
-    let attempt = agent.attempt().filter(|attempt| release.is_some_and(|release| release.id == attempt.release))?;
+/// Returns the error with which a revision has failed on the agent.
+fn failure<'a>(agent: &'a AgentRecord, spec: Option<&RevisionSpecRef>) -> Option<&'a str> {
+    let attempt = agent.attempt().filter(|attempt| spec.is_some_and(|spec| spec.id == attempt.spec))?;
     Some(&attempt.failure.as_ref()?.message)
 }
 

@@ -4,22 +4,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_api_types::agents::{AgentRow, DesiredVersion, RowConfig, RowHealth};
-use ampora_fleet::records::{AgentRecord, ReleaseRef, Role};
+use ampora_fleet::records::{AgentRecord, RevisionSpecRef, Role};
 use ampora_fleet::state::Fleet;
 use ampora_time::timestamp::rfc3339;
 
 use crate::index::IndexedAgent;
 
 /// Returns the name and number of a version, and the parts that an agent gets with it.
-pub fn desired_version(agent: &AgentRecord, version: &ReleaseRef) -> DesiredVersion {
+pub fn desired_version(agent: &AgentRecord, version: &RevisionSpecRef) -> DesiredVersion {
     let parts = agent.parts_of(version).map(|part| format!("{}@{}", part.configuration, part.version)).collect();
     DesiredVersion { name: Arc::clone(&version.configuration), version: version.version, parts }
 }
 
 /// Returns the number of the revision that an agent should run.
 pub fn revision_number(fleet: &Fleet, agent: &IndexedAgent) -> Option<u32> {
-    let (group, release) = agent.assignment.group.as_ref().zip(agent.assignment.desired.as_ref())?;
-    Some(fleet.revision_of(group, release.id)?.number)
+    let (group, spec) = agent.assignment.group.as_ref().zip(agent.assignment.desired.as_ref())?;
+    Some(fleet.revision_of(group, spec.id)?.number)
 }
 
 /// Returns the row as a role may see it, without labels. `component` is the failing component.
@@ -47,9 +47,9 @@ pub fn agent_row(
         config: RowConfig {
             state: agent.config_state(),
             reason: agent.config,
-            desired: agent.assignment.desired.as_ref().map(|release| desired_version(&agent.record, release)),
+            desired: agent.assignment.desired.as_ref().map(|spec| desired_version(&agent.record, spec)),
             revision_number,
-            withheld: agent.assignment.withheld.as_ref().map(|release| desired_version(&agent.record, release)),
+            withheld: agent.assignment.withheld.as_ref().map(|spec| desired_version(&agent.record, spec)),
             error: agent.config_error().cloned().unwrap_or_default(),
         },
         collector: agent.assignment.collector.as_deref().cloned(),

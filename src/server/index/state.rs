@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_api_types::agents::{AgentState, Condition, ConfigCondition};
-use ampora_fleet::records::{AgentRecord, Attempt, ReleaseReason, ReleaseRef, SessionRecord};
+use ampora_fleet::records::{AgentRecord, Attempt, ReleaseReason, RevisionSpecRef, SessionRecord};
 use ampora_fleet::state::{Desired, Fleet, Reason};
 use ampora_ids::NodeId;
 use ampora_time::{FleetTime, WallTime};
@@ -117,7 +117,7 @@ pub fn config_condition(record: &AgentRecord, desired: &Desired, state: AgentSta
 }
 
 /// Returns how far the reports of an agent show that it runs `version`, which it has confirmed or was sent.
-fn evidence(record: &AgentRecord, version: &ReleaseRef) -> ConfigCondition {
+fn evidence(record: &AgentRecord, version: &RevisionSpecRef) -> ConfigCondition {
     // The synopsis describes the configuration without its parts.
     if record.config.pipelines.is_some_and(|reported| !reported.covers(version.synopsis.pipelines))
         && !record.parts_of(version).any(|part| part.may_remove())
@@ -130,16 +130,16 @@ fn evidence(record: &AgentRecord, version: &ReleaseRef) -> ConfigCondition {
     }
 }
 
-/// Returns the release that is assigned to the agent's group, if the agent neither is offered it nor is stranded on it.
-pub fn withheld<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a ReleaseRef> {
-    let has_it =
-        |release: &ReleaseRef| record.rollout_history.release == Some(release.id) && !record.runs_other_than(release);
+/// Returns the revision that is assigned to the agent's group, if the agent neither is offered it nor is stranded on
+/// it.
+pub fn withheld<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a RevisionSpecRef> {
+    let has_it = |spec: &RevisionSpecRef| record.rollout_history.spec == Some(spec.id) && !record.runs_other_than(spec);
     not_offered(record, desired).filter(|assigned| desired.version.is_some() || !has_it(assigned))
 }
 
-/// Returns the release that is assigned to the agent's group, unless the agent is offered those files. After a
+/// Returns the revision that is assigned to the agent's group, unless the agent is offered those files. After a
 /// restore, nothing is withheld until the agent has said what it runs.
-fn not_offered<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a ReleaseRef> {
+fn not_offered<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a RevisionSpecRef> {
     let assigned = desired.assigned()?;
     if desired.reason.is_none_or(|reason| reason == Reason::Unverified) {
         return None;
@@ -149,7 +149,7 @@ fn not_offered<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a Rel
     (!is_offered).then_some(assigned)
 }
 
-/// Returns the name under which a reason is shown; `None` if the reason withholds no release.
+/// Returns the name under which a reason is shown; `None` if the reason withholds no revision.
 fn condition_for(reason: Reason) -> Option<ConfigCondition> {
     match reason {
         Reason::Unverified | Reason::Unassigned => None,
@@ -166,19 +166,19 @@ fn condition_for(reason: Reason) -> Option<ConfigCondition> {
 ///
 /// `version` is the desired one. `has_failed` is
 /// [`Desired::has_failed`]; the agent may then have reported success with its rollback target since.
-pub fn config_error<'a>(record: &'a AgentRecord, version: Option<&ReleaseRef>, has_failed: bool) -> &'a Arc<str> {
+pub fn config_error<'a>(record: &'a AgentRecord, version: Option<&RevisionSpecRef>, has_failed: bool) -> &'a Arc<str> {
     let failure = if has_failed { record.attempt().and_then(|attempt| attempt.failure.as_ref()) } else { None };
     let of_download = || record.download_error(version?);
     failure.map(|failure| &failure.message).or_else(of_download).unwrap_or(&record.config.error)
 }
 
-/// Returns `true` if the agent keeps the release of a withdrawn rollout, because there is nothing else to offer it and
+/// Returns `true` if the agent keeps the revision of a withdrawn rollout, because there is nothing else to offer it and
 /// no other rollout is on its way.
 pub fn is_stranded(record: &AgentRecord, desired: &Desired, fleet: &Fleet) -> bool {
-    let attempt = record.attempt().filter(|attempt| record.rollout_history.release == Some(attempt.release));
+    let attempt = record.attempt().filter(|attempt| record.rollout_history.spec == Some(attempt.spec));
     let keeps_withdrawn = |attempt: &Attempt| {
         fleet.rollout_of(attempt).filter(|rollout| rollout.is_withdrawn()).is_some_and(|rollout| {
-            // An agent that has failed may have refused the release, or gone back by itself.
+            // An agent that has failed may have refused the revision, or gone back by itself.
             attempt.failure.is_none() || !record.runs_other_than(&rollout.to)
         })
     };

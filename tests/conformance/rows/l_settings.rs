@@ -24,14 +24,14 @@ pub(crate) const ROWS: &[Row] = &[
         "derived",
         "If no kind applies to the agent, connection settings stay unset.",
         "tests/system/rollout/telemetry.rs",
-        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+        ["telemetry_is_offered_with_its_revision_and_only_when_it_changes"]
     ),
     elsewhere!(
         145,
         "must",
         "The hash is set and covers all settings of the agent, including omitted ones.",
         "tests/system/rollout/telemetry.rs",
-        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+        ["telemetry_is_offered_with_its_revision_and_only_when_it_changes"]
     ),
     row!(146, "derived", "The hash is the same on every node and after a restart.", c_146_same_hash_everywhere),
     elsewhere!(
@@ -39,7 +39,7 @@ pub(crate) const ROWS: &[Row] = &[
         "derived",
         "The hash changes whenever anything in the offer changes.",
         "tests/system/rollout/telemetry.rs",
-        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+        ["telemetry_is_offered_with_its_revision_and_only_when_it_changes"]
     ),
     row!(
         148,
@@ -66,7 +66,7 @@ pub(crate) const ROWS: &[Row] = &[
         "derived",
         "An offer carries all settings that apply to the agent.",
         "tests/system/rollout/telemetry.rs",
-        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+        ["telemetry_is_offered_with_its_revision_and_only_when_it_changes"]
     ),
     row!(
         152,
@@ -92,7 +92,7 @@ pub(crate) const ROWS: &[Row] = &[
         "derived",
         "Headers may repeat a key; their values are secrets.",
         "tests/system/rollout/telemetry.rs",
-        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+        ["telemetry_is_offered_with_its_revision_and_only_when_it_changes"]
     ),
     elsewhere!(
         156,

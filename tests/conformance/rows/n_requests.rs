@@ -101,28 +101,28 @@ pub(crate) const ROWS: &[Row] = &[
         197,
         "SHOULD",
         "If there is a telemetry backend, the first message contains the settings for own telemetry.",
-        "the offer restarts a collector, so it comes with the release of a group that has flow"
+        "the offer restarts a collector, so it comes with the revision of a group that has flow"
     ),
     elsewhere!(
         198,
         "SHOULD",
         "Telemetry settings are sent again when the destination changes.",
         "tests/system/rollout/telemetry.rs",
-        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+        ["telemetry_is_offered_with_its_revision_and_only_when_it_changes"]
     ),
     elsewhere!(
         199,
         "SHOULD NOT",
         "Telemetry settings are not sent again while unchanged.",
         "tests/system/rollout/telemetry.rs",
-        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+        ["telemetry_is_offered_with_its_revision_and_only_when_it_changes"]
     ),
     elsewhere!(
         200,
         "MUST",
         "The endpoint is a full OTLP/HTTP URL with its path.",
         "tests/system/rollout/telemetry.rs",
-        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+        ["telemetry_is_offered_with_its_revision_and_only_when_it_changes"]
     ),
     row!(201, "SHOULD", "The endpoint is https, if agents connect over TLS.", c_201_https_with_tls),
     elsewhere!(
@@ -137,7 +137,7 @@ pub(crate) const ROWS: &[Row] = &[
         "derived",
         "A signal is only switched off explicitly.",
         "tests/system/rollout/telemetry.rs",
-        ["telemetry_is_offered_with_its_release_and_only_when_it_changes"]
+        ["telemetry_is_offered_with_its_revision_and_only_when_it_changes"]
     ),
     open!(
         204,

@@ -5,7 +5,7 @@ use ampora_fleet::records::*;
 use ampora_time::WallTime;
 
 use super::super::rows::rollouts::{
-    ROLLOUT, explanation, plan, progress, release, rendered, stopped_team, temporary_part, variables,
+    ROLLOUT, explanation, plan, progress, rendered, spec, stopped_team, temporary_part, variables,
 };
 use super::{hash, selector, synopsis, uid};
 
@@ -74,7 +74,7 @@ fn edits() -> Vec<Edit> {
             group: "edge".into(),
             sources: vec!["core".into(), "old".into()],
             only_source: Some("old".into()),
-            releases: vec![None, Some(release(1).id)],
+            specs: vec![None, Some(spec(1).id)],
         }),
     ];
     let steers = [Pause, Resume, RollBack, Advance { stage: Some(-1) }, Cancel]

@@ -1,4 +1,4 @@
-//! Sample rows for releases, rollouts and the rollout histories of agents.
+//! Sample rows for revision specs, rollouts and the rollout histories of agents.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use ampora_fleet::records::*;
 use ampora_fleet::rows::Row;
 use ampora_fleet::selector::Selector;
 use ampora_flow::{Cause, Counts, Figures, Judgment, Loss, PerSignal, Signal, SignalFigures, Verdict};
-use ampora_ids::{ReleaseId, RolloutId, TraceContext};
+use ampora_ids::{RevisionSpecId, RolloutId, TraceContext};
 use ampora_time::{FleetTime, WallTime};
 
 use super::{hash, synopsis, uid};
@@ -34,11 +34,11 @@ pub(crate) fn variables() -> Variables {
     Variables::from([("rate".into(), "".into()), ("site".into(), "oslo".into())])
 }
 
-/// Returns a release. Its identity is computed, so that the samples also record how.
-pub(crate) fn release(version: u32) -> ReleaseRef {
+/// Returns a revision spec. Its identity is computed, so that the samples also record how.
+pub(crate) fn spec(version: u32) -> RevisionSpecRef {
     let (template, hash) = (hash(1), hash(2));
-    ReleaseRef {
-        id: ampora_fleet::records::release_id(template, hash, true),
+    RevisionSpecRef {
+        id: ampora_fleet::records::revision_spec_id(template, hash, true),
         flow: true,
         configuration: "conf".into(),
         version,
@@ -66,22 +66,22 @@ pub(crate) fn rendered() -> Rendered {
     Rendered { base: source(), parts: vec![temporary_part().part.clone()], variables: variables() }
 }
 
-/// Returns a release with a part and labels. Its hash is computed, so that the samples also record how.
-pub(crate) fn release_with_parts() -> ReleaseRef {
+/// Returns a revision spec with a part and labels. Its hash is computed, so that the samples also record how.
+pub(crate) fn spec_with_parts() -> RevisionSpecRef {
     let Rendered { base, parts, .. } = rendered();
-    release(3).made_of(base, parts, HashKey([5; 32]))
+    spec(3).made_of(base, parts, HashKey([5; 32]))
 }
 
-/// Returns releases with the later rules, with volume and with a collector. Their hashes are computed too.
-fn later_releases() -> [ReleaseRef; 3] {
+/// Returns revision specs with the later rules, with volume and with a collector. Their hashes are computed too.
+fn later_specs() -> [RevisionSpecRef; 3] {
     let key = HashKey([5; 32]);
     let Rendered { mut base, mut parts, .. } = rendered();
     base.rules = FileRules::Second;
     parts[0].source.rules = FileRules::Second;
     [
-        release(3).made_of(base, parts, key),
-        release(3).with_volume(true, key),
-        release(3).with_collector(crate::packages::collector(), key),
+        spec(3).made_of(base, parts, key),
+        spec(3).with_volume(true, key),
+        spec(3).with_collector(crate::packages::collector(), key),
     ]
 }
 
@@ -93,7 +93,7 @@ pub(crate) fn revision() -> Revision {
     Revision {
         group: "edge".into(),
         number: 7,
-        release: Release { reference: release(3), variables: variables() },
+        spec: RevisionSpec { reference: spec(3), variables: variables() },
         summary: "added part cut".into(),
         parent: Some(5),
         created_at: WallTime::from_ms(4),
@@ -106,12 +106,12 @@ pub(crate) fn revision() -> Revision {
 pub(crate) fn stopped_team() -> StoppedTeam {
     StoppedTeam {
         team: Some("pay".into()),
-        release: release(2).id,
+        spec: spec(2).id,
         gate: Some(Gate::Data),
         reason: "lost".into(),
         is_returned: true,
         at: FleetTime::from_ms(300),
-        kept: Some(ReleaseId([3; 16])),
+        kept: Some(RevisionSpecId([3; 16])),
     }
 }
 
@@ -166,9 +166,9 @@ fn data_check(n: usize) -> Option<Arc<DataCheck>> {
 
 pub(super) fn rollout_history() -> Arc<RolloutHistory> {
     let attempt = Attempt {
-        release: ReleaseId([2; 16]),
+        spec: RevisionSpecId([2; 16]),
         rollout: Some(ROLLOUT),
-        rollback_target: Some(ReleaseId([3; 16])),
+        rollback_target: Some(RevisionSpecId([3; 16])),
         offered_at: FleetTime::from_ms(4),
         confirmed_at: Some(FleetTime::from_ms(5)),
         bad_health: BadHealth {
@@ -190,14 +190,14 @@ pub(super) fn rollout_history() -> Arc<RolloutHistory> {
             error_class: ErrorClass::of("exited unexpectedly"),
         })),
     };
-    let (group, release) = (Some("edge".into()), Some(ReleaseId([1; 16])));
+    let (group, spec) = (Some("edge".into()), Some(RevisionSpecId([1; 16])));
     Arc::new(RolloutHistory {
         group,
         is_native: true,
         is_unverified: false,
         has_unknown_files: false,
         has_foreign_files: true,
-        release,
+        spec,
         attempt: Some(attempt),
         telemetry: Some(crate::rows::telemetry_offer()),
         overlay: Some(Arc::new(Overlay {
@@ -260,14 +260,14 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         continues: RolloutId(299),
         continued_by: Some(RolloutId(301)),
         group: "edge".into(),
-        from: (n == 0).then(|| release(1)),
-        to: release(2),
+        from: (n == 0).then(|| spec(1)),
+        to: spec(2),
         plan: plans[n.min(2)].clone(),
         plan_of: Some(RolloutId(298)),
         expected_drop: ExpectedDrop { traces: 1, metrics: 2, logs: 100 },
         is_group_rollback: n == 2,
         admission: ADMISSIONS[n % 3],
-        rollback_targets: vec![ReleaseId([3; 16])],
+        rollback_targets: vec![RevisionSpecId([3; 16])],
         started_by: "admin".into(),
         started_at: WallTime::from_ms(5),
         state: STATES[n % STATES.len()],
@@ -297,22 +297,22 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
 
 pub(super) fn rows() -> Vec<Row> {
     let blocked = BlockedRevision {
-        release: release(3),
-        twin: Some(release(3).twin()),
+        spec: spec(3),
+        twin: Some(spec(3).twin()),
         gate: Gate::Failed,
         message: "no".into(),
         failures: 3,
         since: WallTime::from_ms(5),
     };
     let mut rows = vec![
-        Row::Release(Arc::new(Release { reference: release_with_parts(), variables: variables() })),
-        Row::BlockedRevisions(Arc::new(BlockedRevisions { group: "edge".into(), releases: vec![blocked] })),
+        Row::RevisionSpec(Arc::new(RevisionSpec { reference: spec_with_parts(), variables: variables() })),
+        Row::BlockedRevisions(Arc::new(BlockedRevisions { group: "edge".into(), revisions: vec![blocked] })),
         Row::RolloutRules(Arc::new(RolloutRules { block_after_failures: 3, confirm_timeout_ms: 60_000 })),
         Row::StagedEdits(Arc::new(crate::proposals::groups::staged_edits())),
         Row::Revision(Arc::new(revision())),
     ];
     rows.extend(
-        later_releases().map(|reference| Row::Release(Arc::new(Release { reference, variables: variables() }))),
+        later_specs().map(|reference| Row::RevisionSpec(Arc::new(RevisionSpec { reference, variables: variables() }))),
     );
     rows.extend(rollouts().map(Arc::new).map(Row::Rollout));
     rows

@@ -20,7 +20,7 @@ fn endpoints(agent: &mut Agent, count: usize) -> [String; 2] {
 }
 
 #[test]
-fn telemetry_is_offered_with_its_release_and_only_when_it_changes() {
+fn telemetry_is_offered_with_its_revision_and_only_when_it_changes() {
     let node = AMPORA.start(&[]);
     let address = node.opamp_addr;
     let [metrics, logs] = ["metrics", "logs"].map(|signal| format!("http://{address}/v1/{signal}"));

@@ -75,10 +75,10 @@ pub(crate) async fn assign_blocked(clients: Clients, rng: Rng) -> anyhow::Result
     let mut operator = Operator { clients, rng, name: "blocked".to_owned(), calls: 0 };
     let fleet = operator.clients.oracle.fleet();
     let group = fleet.group("all").context("no group")?;
-    let blocked = &fleet.blocked_assignment(group).context("no blocked revision")?.release;
+    let blocked = &fleet.blocked_assignment(group).context("no blocked revision")?.spec;
     operator.allow(blocked.hash, Allowed::Blocked);
-    for release in group.settled.iter().chain([blocked]) {
-        operator.propose_retrying(assign(release.version, Pace::AllAtOnce)).await;
+    for spec in group.settled.iter().chain([blocked]) {
+        operator.propose_retrying(assign(spec.version, Pace::AllAtOnce)).await;
     }
     let heir = PutGroup {
         assign: Assign::version("edge", Some(blocked.version)),
@@ -89,7 +89,7 @@ pub(crate) async fn assign_blocked(clients: Clients, rng: Rng) -> anyhow::Result
         group: Arc::clone(&heir.name),
         sources: vec![Arc::clone(&group.name)],
         only_source: Some(Arc::clone(&group.name)),
-        releases: vec![group.settled.as_ref().map(|settled| settled.id)],
+        specs: vec![group.settled.as_ref().map(|settled| settled.id)],
     };
     let edits = vec![Edit::PutGroup(heir), Edit::Arrive(arrival)];
     operator.propose_retrying(Change { edits, ..Change::default() }.into()).await;

@@ -1,4 +1,4 @@
-//! Finds the facts that decide where a collector sends data or secrets, so that two releases can be compared.
+//! Finds the facts that decide where a collector sends data or secrets, so that two revisions can be compared.
 //!
 //! A component counts as a whole, once by itself and once with each signal that it handles. Only the components in
 //! [`LOCAL`] and the settings in [`HARMLESS`] are exempt, and a reference counts even there. Files that these rules do

@@ -1,6 +1,6 @@
 //! Finds the type that the setting of a reference needs.
 //!
-//! The table of settings follows the collector's releases, and the files of a release must not. `needs.txt` is
+//! The table of settings follows the collector's releases, and the files of a revision must not. `needs.txt` is
 //! therefore a fixed extract of it.
 
 use std::collections::BTreeMap;

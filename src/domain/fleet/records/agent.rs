@@ -9,7 +9,7 @@ use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AgentPackages, Attempt, Condition, Description, ErrorClass, Health, PipelineSet, ReleaseRef, RolloutHistory,
+    AgentPackages, Attempt, Condition, Description, ErrorClass, Health, PipelineSet, RevisionSpecRef, RolloutHistory,
     TelemetryOffer, Unrenderable,
 };
 
@@ -31,7 +31,8 @@ pub struct AgentRecord {
     pub health: Option<Health>,
     /// The state of the agent's remote configuration.
     pub config: Arc<ConfigState>,
-    /// The releases that the agent was given. It does not count toward [`AgentRecord::BYTES_MAX`], and adds less than 8 KiB.
+    /// The revisions that the agent was given. It does not count toward [`AgentRecord::BYTES_MAX`], and adds less than
+    /// 8 KiB.
     pub rollout_history: Arc<RolloutHistory>,
     /// The hash of the reported effective configuration.
     pub effective: Option<BodyHash>,
@@ -106,7 +107,7 @@ impl AgentRecord {
         if self.has_left() { None } else { self.health.as_ref() }
     }
 
-    /// Returns the latest attempt to move the agent to another release.
+    /// Returns the latest attempt to move the agent to another revision.
     pub fn attempt(&self) -> Option<&Attempt> {
         self.rollout_history.attempt.as_ref()
     }
@@ -146,9 +147,9 @@ impl AgentRecord {
         self.reports_own_metrics() && self.rollout_history.telemetry.is_some()
     }
 
-    /// Returns what a release offers this agent. The agent cannot tell two releases apart whose offers are equal.
-    pub fn offer_of(&self, release: &ReleaseRef) -> Offer {
-        Offer { hash: self.hash_of(release), telemetry: release.flow && self.reports_own_metrics() }
+    /// Returns what a revision offers this agent. The agent cannot tell two revisions apart whose offers are equal.
+    pub fn offer_of(&self, spec: &RevisionSpecRef) -> Offer {
+        Offer { hash: self.hash_of(spec), telemetry: spec.flow && self.reports_own_metrics() }
     }
 
     /// Returns the files with this hash, together with the telemetry that the agent was offered last.
@@ -167,25 +168,25 @@ impl AgentRecord {
         config.reported().filter(|hash| config.status == ConfigStatus::Applied && config.failed_hash != Some(*hash))
     }
 
-    /// Returns `true` if the agent has confirmed the files of a release, and was offered its telemetry. Agents do not
+    /// Returns `true` if the agent has confirmed the files of a revision, and was offered its telemetry. Agents do not
     /// confirm telemetry.
-    pub fn runs(&self, release: &ReleaseRef) -> bool {
-        self.running_hash().is_some_and(|hash| self.offered_with(hash) == self.offer_of(release))
+    pub fn runs(&self, spec: &RevisionSpecRef) -> bool {
+        self.running_hash().is_some_and(|hash| self.offered_with(hash) == self.offer_of(spec))
     }
 
-    /// Returns `true` if the agent has confirmed files, but does not [run](Self::runs) this release.
-    pub fn runs_other_than(&self, release: &ReleaseRef) -> bool {
-        self.running_hash().is_some() && !self.runs(release)
+    /// Returns `true` if the agent has confirmed files, but does not [run](Self::runs) this revision.
+    pub fn runs_other_than(&self, spec: &RevisionSpecRef) -> bool {
+        self.running_hash().is_some() && !self.runs(spec)
     }
 
-    /// Returns `true` if the agent [runs](Self::runs) a release, and has not been sent other files since.
-    pub fn stays_on(&self, release: &ReleaseRef) -> bool {
-        self.config.sent_hash.is_none_or(|sent| Some(sent) == self.running_hash()) && self.runs(release)
+    /// Returns `true` if the agent [runs](Self::runs) a revision, and has not been sent other files since.
+    pub fn stays_on(&self, spec: &RevisionSpecRef) -> bool {
+        self.config.sent_hash.is_none_or(|sent| Some(sent) == self.running_hash()) && self.runs(spec)
     }
 
-    /// Returns `true` if the agent's files of a release are the last ones that have failed on it.
-    pub fn has_refused(&self, release: &ReleaseRef) -> bool {
-        self.config.failed_hash.is_some_and(|failed| failed == self.hash_of(release))
+    /// Returns `true` if the agent's files of a revision are the last ones that have failed on it.
+    pub fn has_refused(&self, spec: &RevisionSpecRef) -> bool {
+        self.config.failed_hash.is_some_and(|failed| failed == self.hash_of(spec))
     }
 
     /// The stored names of custom capabilities.
@@ -227,7 +228,7 @@ pub enum ConfigStatus {
     Failed,
 }
 
-/// The part of a release that reaches one agent.
+/// The part of a revision that reaches one agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offer {
     /// The hash of the files.
@@ -358,7 +359,7 @@ pub struct AgentUpdate {
     /// The hash of an offer that was sent to the agent.
     pub sent_hash: Option<ConfigHash>,
     /// An offer of own telemetry that was sent to the agent, or `Some(None)` for its withdrawal. If it belongs to a
-    /// release, the same update has the release's hash as `sent_hash`, even if the agent had those files already.
+    /// revision, the same update has the revision's hash as `sent_hash`, even if the agent had those files already.
     pub sent_telemetry: Option<Option<Arc<TelemetryOffer>>>,
     /// An offer that the node could not render.
     pub unrenderable: Option<Arc<Unrenderable>>,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_flow::Signal;
-use ampora_ids::{NodeId, ReleaseId, RolloutId};
+use ampora_ids::{NodeId, RevisionSpecId, RolloutId};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
@@ -205,12 +205,12 @@ pub enum Cause {
     Refusal(Arc<str>),
     /// Objects differ from the source of this name.
     Drift(Arc<str>),
-    /// A group has got a release.
-    Release {
+    /// A group has got a revision.
+    RevisionSpec {
         /// The name of the group.
         group: Arc<str>,
-        /// The release that it has got.
-        release: ReleaseId,
+        /// The revision that it has got.
+        spec: RevisionSpecId,
     },
     /// Data is lost on the way to this destination.
     LossTo(Arc<str>),

@@ -6,7 +6,7 @@ use ampora_ids::ConfigHash;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{ReleaseRef, Synopsis};
+use super::{RevisionSpecRef, Synopsis};
 
 /// A named configuration with its versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,12 +29,12 @@ impl Configuration {
             && self.versions.iter().all(|version| version.created_by.ends_with(&author_suffix))
     }
 
-    /// Returns one of the versions as a release without a team, variables and flow.
-    pub fn reference_to(&self, version: &Version) -> ReleaseRef {
+    /// Returns one of the versions as a revision spec without a team, variables and flow.
+    pub fn reference_to(&self, version: &Version) -> RevisionSpecRef {
         let Version { number, hash, synopsis, .. } = *version;
-        let id = super::release_id(hash, hash, false);
+        let id = super::revision_spec_id(hash, hash, false);
         let configuration = Arc::clone(&self.name);
-        ReleaseRef {
+        RevisionSpecRef {
             id,
             team: None,
             configuration,

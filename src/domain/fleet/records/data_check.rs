@@ -11,9 +11,9 @@ pub type ExpectedDrop = PerSignal<u8>;
 /// A verdict of the data gate, with its evidence. The samples behind it never enter the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataCheck {
-    /// The verdict and the figures of both releases.
+    /// The verdict and the figures of both revisions.
     pub judgment: Judgment,
-    /// Agents on the new release that lose data, at most [`crate::state::limits::FAILURE_EXAMPLES_MAX`].
+    /// Agents on the new revision that lose data, at most [`crate::state::limits::FAILURE_EXAMPLES_MAX`].
     pub examples: Vec<InstanceUid>,
     /// Wall time of the evidence, for display.
     pub at: WallTime,
@@ -24,7 +24,7 @@ pub struct DataCheck {
 }
 
 impl DataCheck {
-    /// Returns `true` if the release loses data, or may do so.
+    /// Returns `true` if the revision loses data, or may do so.
     pub fn indicates_loss(&self) -> bool {
         matches!(self.judgment.verdict, Verdict::Suspect | Verdict::Backend | Verdict::Losing)
     }

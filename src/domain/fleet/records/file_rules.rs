@@ -1,11 +1,11 @@
-//! The rules by which the files of a release are rendered.
+//! The rules by which the files of a revision are rendered.
 //!
-//! Nodes make the files of a release themselves, so released rules never change. Better rules get the next number.
+//! Nodes make the files of a revision themselves, so released rules never change. Better rules get the next number.
 //! See `docs/adr/2026-12-29-rules-of-a-release.md`.
 
 use serde::{Deserialize, Serialize};
 
-use super::{LayerSource, ReleaseRef};
+use super::{LayerSource, RevisionSpecRef};
 
 /// An edition of the rules for rendering files. Its number goes into the hashes of offers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -28,14 +28,14 @@ impl FileRules {
     }
 }
 
-impl ReleaseRef {
-    /// Returns the rules by which the files of the release are made.
+impl RevisionSpecRef {
+    /// Returns the rules by which the files of the revision are made.
     pub fn rules(&self) -> FileRules {
         let base = self.recipe.iter().map(|recipe| recipe.base.rules);
         base.chain(self.parts().iter().map(|part| part.source.rules)).max().unwrap_or_default()
     }
 
-    /// Returns `true` if both releases give agents the same files, apart from the values of secrets.
+    /// Returns `true` if both revisions give agents the same files, apart from the values of secrets.
     pub fn has_inputs_of(&self, other: &Self) -> bool {
         let inputs = |source: &LayerSource| (source.template, source.hash, source.rules);
         let mut pairs = self.parts().iter().zip(other.parts());

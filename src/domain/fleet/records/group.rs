@@ -1,12 +1,12 @@
-//! Groups: agents selected by labels, with a priority, a plan and an assigned release.
+//! Groups: agents selected by labels, with a priority, a plan and an assigned revision.
 
 use std::sync::Arc;
 
-use ampora_ids::{ReleaseId, RolloutId};
+use ampora_ids::{RevisionSpecId, RolloutId};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{Approval, ReleaseRef, StagedPlan, TemporaryPart, Variables};
+use super::{Approval, RevisionSpecRef, StagedPlan, TemporaryPart, Variables};
 use crate::selector::Selector;
 
 /// A group of agents.
@@ -31,24 +31,24 @@ pub struct Group {
     pub plan: Option<Arc<StagedPlan>>,
     /// The changes that need a second person.
     pub approval: Approval,
-    /// The values for later releases.
+    /// The values for later revisions.
     pub variables: Variables,
-    /// Whether the assigned release, and later ones, ask agents for their own metrics.
+    /// Whether the assigned revision, and later ones, ask agents for their own metrics.
     pub flow: bool,
     /// The hosts by which other collectors reach the members, each as `HOST` or `HOST:PORT`.
     pub addresses: Vec<Arc<str>>,
-    /// The release that an operator assigned last, even if it is blocked. With `None` the members are offered
+    /// The revision that an operator assigned last, even if it is blocked. With `None` the members are offered
     /// nothing, even if groups of lower priority match.
-    pub assigned: Option<ReleaseRef>,
-    /// The parts that have an end time. The other parts belong to the assigned release.
+    pub assigned: Option<RevisionSpecRef>,
+    /// The parts that have an end time. The other parts belong to the assigned revision.
     pub temporary: Vec<Arc<TemporaryPart>>,
-    /// The release for members that no rollout has reached; `None` until a release has settled.
-    pub settled: Option<ReleaseRef>,
-    /// The release that was settled before. A group rollback returns to it, and clears it.
-    pub previous: Option<ReleaseRef>,
-    /// The release that an operator has rolled back or cancelled, unless another was assigned since.
-    pub withdrawn: Option<ReleaseId>,
-    /// Which members get the settled release without a rollout.
+    /// The revision for members that no rollout has reached; `None` until a revision has settled.
+    pub settled: Option<RevisionSpecRef>,
+    /// The revision that was settled before. A group rollback returns to it, and clears it.
+    pub previous: Option<RevisionSpecRef>,
+    /// The revision that an operator has rolled back or cancelled, unless another was assigned since.
+    pub withdrawn: Option<RevisionSpecId>,
+    /// Which members get the settled revision without a rollout.
     pub admission: Admission,
     /// The latest rollout, open or not.
     pub rollout: Option<RolloutId>,
@@ -64,9 +64,9 @@ pub struct Group {
     pub changed_by: Arc<str>,
     /// The time for which a steady source may stop, unless it is the default; see [`Self::silence_seconds`].
     pub own_silence_seconds: Option<u32>,
-    /// Whether the assigned release, and later ones, count records by service. It needs `flow`.
+    /// Whether the assigned revision, and later ones, count records by service. It needs `flow`.
     pub volume: bool,
-    /// Whether some members get taps. It belongs to no release, so that going back cannot switch it on.
+    /// Whether some members get taps. It belongs to no revision, so that going back cannot switch it on.
     pub samples: bool,
 }
 
@@ -79,14 +79,14 @@ impl Group {
         self.own_silence_seconds.unwrap_or(Self::SILENCE_SECONDS)
     }
 
-    /// The assigned release, unless it is the settled one.
-    pub fn next(&self) -> Option<&ReleaseRef> {
+    /// The assigned revision, unless it is the settled one.
+    pub fn next(&self) -> Option<&RevisionSpecRef> {
         self.assigned.as_ref().filter(|assigned| self.settled.as_ref().is_none_or(|settled| settled.id != assigned.id))
     }
 }
 
-/// Says which members of a group get its settled release without a rollout. The others keep what they run. Every
-/// release that settles admits all members again.
+/// Says which members of a group get its settled revision without a rollout. The others keep what they run. Every
+/// revision that settles admits all members again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Admission {
     /// All members.

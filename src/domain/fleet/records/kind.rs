@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AgentRecord, Description, ReleaseRef};
+use super::{AgentRecord, Description, RevisionSpecRef};
 
 /// The `service.name` of the operator's bridge.
 const BRIDGE_TYPE: &str = "io.opentelemetry.operator-opamp-bridge";
@@ -80,13 +80,13 @@ impl Description {
 }
 
 impl AgentRecord {
-    /// Returns `true` if the agent takes part in a rollout of this release: it accepts configuration and can run it.
-    pub fn takes_part(&self, release: &ReleaseRef) -> bool {
-        self.accepts_config() && self.can_run(release)
+    /// Returns `true` if the agent takes part in a rollout of this revision: it accepts configuration and can run it.
+    pub fn takes_part(&self, spec: &RevisionSpecRef) -> bool {
+        self.accepts_config() && self.can_run(spec)
     }
 
     /// Returns `true` if the version is of a kind that the agent can run.
-    pub fn has_kind_for(&self, version: &ReleaseRef) -> bool {
+    pub fn has_kind_for(&self, version: &RevisionSpecRef) -> bool {
         self.description.kind().can_run(version.synopsis.kind)
     }
 }

@@ -46,8 +46,8 @@ mod person;
 mod policy;
 mod recipe;
 mod region;
-mod release;
 mod revision;
+mod revision_spec;
 mod role_binding;
 mod rollout;
 mod rollout_history;
@@ -111,8 +111,10 @@ pub use person::{Person, PersonName};
 pub use policy::{Policy, PolicyMode};
 pub use recipe::{LabelUse, LayerSource, Overlay, Part, Recipe, TemporaryPart, Unrenderable, UnrenderableCause};
 pub use region::{Grant, Invitation, Region, Regions, Roster};
-pub use release::{BlockedRevision, BlockedRevisions, NO_REASON, Release, ReleaseRef, Variables, release_id};
 pub use revision::{Explanation, Revision, RevisionName};
+pub use revision_spec::{
+    BlockedRevision, BlockedRevisions, NO_REASON, RevisionSpec, RevisionSpecRef, Variables, revision_spec_id,
+};
 pub use role_binding::{Claim, RoleBinding};
 pub use rollout::{
     AcceptedLoss, Obstacle, OpenedStage, PauseCause, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan,

@@ -98,7 +98,7 @@ kinds! {
     RolloutRolledBack = "rollout.rolled_back",
     /// A rollback left agents without a rollback target.
     RolloutFailed = "rollout.failed",
-    /// The group runs the release.
+    /// The group runs the revision.
     RolloutSucceeded = "rollout.succeeded",
     /// A rollout was withdrawn.
     RolloutCancelled = "rollout.cancelled",
@@ -160,9 +160,9 @@ pub enum Subject {
         actor: Arc<str>,
         /// See [`Rollout::reason`](super::Rollout::reason). It may quote an agent.
         reason: Arc<str>,
-        /// The number of agents that ran the release at the last census.
+        /// The number of agents that ran the revision at the last census.
         confirmed: u32,
-        /// The number of agents that keep the release after a rollback.
+        /// The number of agents that keep the revision after a rollback.
         stranded: u32,
     },
     /// A node.

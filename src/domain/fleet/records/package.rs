@@ -1,15 +1,15 @@
-//! Packages: the collectors that hosts can be given, the one that a release names, and what a host has stored.
+//! Packages: the collectors that hosts can be given, the one that a revision names, and what a host has stored.
 //!
 //! The files themselves never enter the log. See `docs/adr/2026-12-30-upgrades.md`.
 
 use std::sync::Arc;
 
-use ampora_ids::ReleaseId;
+use ampora_ids::RevisionSpecId;
 use ampora_packaging::{Choice, Digest, PLATFORM_ATTRIBUTE, PackageId};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{AgentRecord, HashKey, LayerSource, ReleaseRef, Rollout};
+use super::{AgentRecord, HashKey, LayerSource, RevisionSpecRef, Rollout};
 
 /// One version of a collector.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,15 +46,15 @@ impl Package {
     /// The maximum number of signatures of a file. A further one replaces the oldest.
     pub const SIGNATURES_MAX: usize = 4;
 
-    /// Returns the package as a release names it.
+    /// Returns the package as a revision names it.
     pub fn to_collector(&self) -> Option<Collector> {
         let files = self.files.iter().map(|file| (Arc::clone(&file.platform), Digest(file.sha256)));
         Some(Collector::new(self.id.parse().ok()?, files))
     }
 }
 
-/// The collector of a release: a package with the files that it had when the release was made. A later file reaches no
-/// host without a rollout.
+/// The collector of a revision: a package with the files that it had when the revision was made. A later file reaches
+/// no host without a rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Collector {
@@ -95,7 +95,7 @@ impl TryFrom<String> for Collector {
         let package = words.next().and_then(|word| word.parse().ok());
         let file = |word: &str| word.split_once('=').and_then(|(name, hash)| Some((name.into(), hash.parse().ok()?)));
         let read = package.zip(words.map(file).collect::<Option<Vec<_>>>());
-        read.map(|(package, files)| Self::new(package, files)).ok_or("the collector of a release cannot be read")
+        read.map(|(package, files)| Self::new(package, files)).ok_or("the collector of a revision cannot be read")
     }
 }
 
@@ -138,21 +138,21 @@ pub enum PackageState {
     Failed(Arc<str>),
 }
 
-impl ReleaseRef {
+impl RevisionSpecRef {
     /// Returns the collector that hosts are given; `None` if they run their own.
     pub fn collector(&self) -> Option<&Arc<Collector>> {
         self.recipe.as_ref()?.base.collector.as_ref()
     }
 
-    /// Returns `true` if this release may fail as another one has. Files that a group was running are not to blame for
+    /// Returns `true` if this revision may fail as another one has. Files that a group was running are not to blame for
     /// the failure of a new collector.
     pub fn may_fail_like(&self, failed: &Self, running: Option<&Self>) -> bool {
         let was_collector =
-            running.is_some_and(|release| release.has_files_of(failed) && release.collector() != failed.collector());
+            running.is_some_and(|spec| spec.has_files_of(failed) && spec.collector() != failed.collector());
         self.has_files_of(failed) && (!was_collector || self.collector() == failed.collector())
     }
 
-    /// Returns the release that has the same files, with this collector. `key` is that of the cluster.
+    /// Returns the revision that has the same files, with this collector. `key` is that of the cluster.
     #[must_use]
     pub fn with_collector(self, collector: Option<Arc<Collector>>, key: HashKey) -> Self {
         if self.collector() == collector.as_ref() {
@@ -165,9 +165,9 @@ impl ReleaseRef {
 }
 
 impl Rollout {
-    /// Returns `true` if the new release has another collector than the one that it replaces.
+    /// Returns `true` if the new revision has another collector than the one that it replaces.
     pub fn changes_collector(&self) -> bool {
-        self.from.as_ref().and_then(ReleaseRef::collector) != self.to.collector()
+        self.from.as_ref().and_then(RevisionSpecRef::collector) != self.to.collector()
     }
 }
 
@@ -180,26 +180,26 @@ impl AgentRecord {
         label.scalar.then_some(label.value)
     }
 
-    /// Returns the file with which the agent runs a release; `None` if it runs its own collector, or there is none.
-    pub fn package_in<'a>(&self, release: &'a ReleaseRef) -> Option<&'a CollectorFile> {
-        let collector = release.collector()?;
+    /// Returns the file with which the agent runs a revision; `None` if it runs its own collector, or there is none.
+    pub fn package_in<'a>(&self, spec: &'a RevisionSpecRef) -> Option<&'a CollectorFile> {
+        let collector = spec.collector()?;
         let platform = self.package_platform()?;
         collector.files.iter().find(|file| *file.platform == *platform)
     }
 
-    /// Returns the file that the agent's offer of a release gets in addition.
-    pub fn choice_in(&self, release: &ReleaseRef) -> Option<Choice> {
-        Some(Choice { file: self.package_in(release)?.sha256, package: release.collector()?.package.clone() })
+    /// Returns the file that the agent's offer of a revision gets in addition.
+    pub fn choice_in(&self, spec: &RevisionSpecRef) -> Option<Choice> {
+        Some(Choice { file: self.package_in(spec)?.sha256, package: spec.collector()?.package.clone() })
     }
 
     /// Returns a few bytes that tell the agent's collectors apart. Those of its own are zeros.
-    pub fn collector_tag(&self, release: &ReleaseRef) -> [u8; 4] {
-        self.package_in(release).and_then(|file| file.hash.0.first_chunk().copied()).unwrap_or_default()
+    pub fn collector_tag(&self, spec: &RevisionSpecRef) -> [u8; 4] {
+        self.package_in(spec).and_then(|file| file.hash.0.first_chunk().copied()).unwrap_or_default()
     }
 
-    /// Returns `true` if the agent should get the collector of a release, but that has no file for its platform.
-    pub fn lacks_file_in(&self, release: &ReleaseRef) -> bool {
-        release.collector().is_some() && self.package_platform().is_some() && self.package_in(release).is_none()
+    /// Returns `true` if the agent should get the collector of a revision, but that has no file for its platform.
+    pub fn lacks_file_in(&self, spec: &RevisionSpecRef) -> bool {
+        spec.collector().is_some() && self.package_platform().is_some() && self.package_in(spec).is_none()
     }
 
     /// Returns what the agent has last reported about a file.
@@ -207,19 +207,19 @@ impl AgentRecord {
         self.profile.packages.as_ref()?.states.iter().find(|(hash, _)| *hash == file.hash.0).map(|(_, state)| state)
     }
 
-    /// Returns the file that the agent must download before it can switch to a release.
-    pub fn missing_package<'a>(&self, release: &'a ReleaseRef) -> Option<&'a CollectorFile> {
-        self.package_in(release).filter(|file| self.package_state(file) != Some(&PackageState::Stored))
+    /// Returns the file that the agent must download before it can switch to a revision.
+    pub fn missing_package<'a>(&self, spec: &'a RevisionSpecRef) -> Option<&'a CollectorFile> {
+        self.package_in(spec).filter(|file| self.package_state(file) != Some(&PackageState::Stored))
     }
 
-    /// Returns the error with which the agent has failed to store the collector of a release.
-    pub fn download_error(&self, release: &ReleaseRef) -> Option<&Arc<str>> {
-        let PackageState::Failed(error) = self.package_state(self.package_in(release)?)? else { return None };
+    /// Returns the error with which the agent has failed to store the collector of a revision.
+    pub fn download_error(&self, spec: &RevisionSpecRef) -> Option<&Arc<str>> {
+        let PackageState::Failed(error) = self.package_state(self.package_in(spec)?)? else { return None };
         Some(error)
     }
 
-    /// Iterates over the release that the agent was given last, and its rollback target.
-    pub fn own_releases(&self) -> impl Iterator<Item = ReleaseId> {
-        self.rollout_history.release.into_iter().chain(self.attempt().and_then(|attempt| attempt.rollback_target))
+    /// Iterates over the revision that the agent was given last, and its rollback target.
+    pub fn own_specs(&self) -> impl Iterator<Item = RevisionSpecId> {
+        self.rollout_history.spec.into_iter().chain(self.attempt().and_then(|attempt| attempt.rollback_target))
     }
 }

@@ -1,4 +1,4 @@
-//! Recipes: how the files of a release are made for one agent, from a configuration, parts and the agent's labels.
+//! Recipes: how the files of a revision are made for one agent, from a configuration, parts and the agent's labels.
 //!
 //! The hash of an offer is a hash of these inputs, not of the result. Every node can therefore tell what an agent should
 //! run without reading a file. See `docs/adr/2026-12-27-hashes-of-inputs.md`.
@@ -10,10 +10,10 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::{AgentRecord, Collector, FileRules, HashKey, ReleaseRef, Tap, TapShape, UsedSecrets, Variables};
+use super::{AgentRecord, Collector, FileRules, HashKey, RevisionSpecRef, Tap, TapShape, UsedSecrets, Variables};
 use crate::selector::Selector;
 
-/// The inputs of a release whose files differ between agents, or are merged from parts.
+/// The inputs of a revision whose files differ between agents, or are merged from parts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recipe {
     /// Keeps the hash of an offer from confirming the guess of a label.
@@ -65,7 +65,7 @@ pub struct Part {
     pub overrides: bool,
 }
 
-/// A part with an end time. It belongs to no release; agents get it as an [`Overlay`].
+/// A part with an end time. It belongs to no revision; agents get it as an [`Overlay`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TemporaryPart {
     pub part: Part,
@@ -75,7 +75,8 @@ pub struct TemporaryPart {
     pub until: WallTime,
 }
 
-/// The temporary parts and the tap that one agent has been given. They are merged into whichever release the agent runs.
+/// The temporary parts and the tap that one agent has been given. They are merged into whichever revision the agent
+/// runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overlay {
     /// See [`Recipe::key`].
@@ -160,7 +161,7 @@ impl Part {
 }
 
 impl Recipe {
-    /// Returns the hash of all inputs, which is the [`ReleaseRef::hash`] of the release.
+    /// Returns the hash of all inputs, which is the [`RevisionSpecRef::hash`] of the revision.
     pub(super) fn hash(&self) -> ConfigHash {
         let mut digest = Sha256::new().chain_update(self.key.0).chain_update("release");
         self.base.add_to(&mut digest);
@@ -206,9 +207,9 @@ impl AgentRecord {
         self.rollout_history.overlay.as_ref().filter(|overlay| overlay.failure.is_none())?.tap
     }
 
-    /// Like [`Self::tap`], for the files of a release. A tap is not known to be harmless in another collector.
-    pub fn tap_in(&self, release: &ReleaseRef) -> Option<Tap> {
-        self.tap().filter(|tap| tap.collector == self.collector_tag(release))
+    /// Like [`Self::tap`], for the files of a revision. A tap is not known to be harmless in another collector.
+    pub fn tap_in(&self, spec: &RevisionSpecRef) -> Option<Tap> {
+        self.tap().filter(|tap| tap.collector == self.collector_tag(spec))
     }
 
     /// Returns `true` if a temporary part or a tap is added to the agent's files.
@@ -216,34 +217,34 @@ impl AgentRecord {
         self.rollout_history.overlay.as_ref().is_some_and(|overlay| overlay.failure.is_none() && !overlay.is_empty())
     }
 
-    /// Returns the hash under which the agent is offered a release. It changes only with the agent's own inputs: the
+    /// Returns the hash under which the agent is offered a revision. It changes only with the agent's own inputs: the
     /// configuration, its collector, the parts that apply to it, and the values of the labels and secrets that these use.
     #[inline]
-    pub fn hash_of(&self, release: &ReleaseRef) -> ConfigHash {
-        if release.recipe.is_none() && self.rollout_history.overlay.is_none() {
-            return release.hash;
+    pub fn hash_of(&self, spec: &RevisionSpecRef) -> ConfigHash {
+        if spec.recipe.is_none() && self.rollout_history.overlay.is_none() {
+            return spec.hash;
         }
-        self.digest(release, true)
+        self.digest(spec, true)
     }
 
     /// Like [`Self::hash_of`], without the values of labels. Agents that have the same one share their merged files.
-    pub fn combination_of(&self, release: &ReleaseRef) -> ConfigHash {
-        self.digest(release, false)
+    pub fn combination_of(&self, spec: &RevisionSpecRef) -> ConfigHash {
+        self.digest(spec, false)
     }
 
-    fn digest(&self, release: &ReleaseRef, has_values: bool) -> ConfigHash {
+    fn digest(&self, spec: &RevisionSpecRef, has_values: bool) -> ConfigHash {
         let own_key = || self.rollout_history.overlay.as_ref().map(|overlay| overlay.key);
-        let Some(key) = release.recipe.as_ref().map(|recipe| recipe.key).or_else(own_key) else {
-            return release.hash;
+        let Some(key) = spec.recipe.as_ref().map(|recipe| recipe.key).or_else(own_key) else {
+            return spec.hash;
         };
-        let base = release.base();
-        let mut parts = self.parts_of(release).peekable();
-        let tap = self.tap_in(release);
-        let package = self.package_in(release);
+        let base = spec.base();
+        let mut parts = self.parts_of(spec).peekable();
+        let tap = self.tap_in(spec);
+        let package = self.package_in(spec);
         if base.is_fixed() && parts.peek().is_none() && !base.counts_volume && tap.is_none() && package.is_none() {
             return base.hash;
         }
-        let has_secrets = has_values && self.secrets_of(release).next().is_some();
+        let has_secrets = has_values && self.secrets_of(spec).next().is_some();
         let mut digest = Sha256::new().chain_update(key.0).chain_update("offer");
         for (source, overrides) in [(&*base, false)].into_iter().chain(parts.map(|part| (&part.source, part.overrides)))
         {
@@ -271,16 +272,19 @@ impl AgentRecord {
         ConfigHash(digest.finalize().into())
     }
 
-    /// Returns the parts that are merged into the agent's files, in order: those of the release, then temporary ones.
-    pub fn parts_of<'a>(&'a self, release: &'a ReleaseRef) -> impl Iterator<Item = &'a Part> {
-        let own = release.parts().iter().filter(|part| part.applies_to(self));
+    /// Returns the parts that are merged into the agent's files, in order: those of the revision, then temporary ones.
+    pub fn parts_of<'a>(&'a self, spec: &'a RevisionSpecRef) -> impl Iterator<Item = &'a Part> {
+        let own = spec.parts().iter().filter(|part| part.applies_to(self));
         own.chain(self.temporary_parts().iter().map(|temporary| &temporary.part))
     }
 
-    /// Returns the secrets in the agent's files of a release, each with its value. A secret may come several times.
-    pub fn secrets_of<'a>(&'a self, release: &'a ReleaseRef) -> impl Iterator<Item = (&'a Arc<str>, Option<ValueId>)> {
-        let parts = release.parts().iter().filter(|part| !part.source.secrets.is_empty() && part.applies_to(self));
-        let sources = release.recipe.iter().map(|recipe| &recipe.base).chain(parts.map(|part| &part.source));
+    /// Returns the secrets in the agent's files of a revision, each with its value. A secret may come several times.
+    pub fn secrets_of<'a>(
+        &'a self,
+        spec: &'a RevisionSpecRef,
+    ) -> impl Iterator<Item = (&'a Arc<str>, Option<ValueId>)> {
+        let parts = spec.parts().iter().filter(|part| !part.source.secrets.is_empty() && part.applies_to(self));
+        let sources = spec.recipe.iter().map(|recipe| &recipe.base).chain(parts.map(|part| &part.source));
         sources.flat_map(|source| &source.secrets).map(|(name, value)| (name, *value))
     }
 
@@ -294,9 +298,9 @@ impl AgentRecord {
         self.label(key).flatten().is_some() && !self.has_server_label(key)
     }
 
-    /// Returns the key of a label that the agent lacks, and that its files of a release need.
-    pub fn missing_label<'a>(&self, release: &'a ReleaseRef) -> Option<&'a Arc<str>> {
-        let recipe = release.recipe.as_deref()?;
+    /// Returns the key of a label that the agent lacks, and that its files of a revision need.
+    pub fn missing_label<'a>(&self, spec: &'a RevisionSpecRef) -> Option<&'a Arc<str>> {
+        let recipe = spec.recipe.as_deref()?;
         let of_part = |part: &'a Part| {
             let key = self.lacks_for(&part.source)?;
             part.applies_to(self).then_some(key)
@@ -311,19 +315,17 @@ impl AgentRecord {
         source.labels.iter().find(is_missing).map(|label| &label.key)
     }
 
-    /// Returns the reason why the agent's node could not render a release for it.
-    pub fn render_error(&self, release: &ReleaseRef) -> Option<&Unrenderable> {
+    /// Returns the reason why the agent's node could not render a revision for it.
+    pub fn render_error(&self, spec: &RevisionSpecRef) -> Option<&Unrenderable> {
         let known = Some(&self.rollout_history.unrenderable).filter(|known| !known.is_empty())?;
-        let hash = self.hash_of(release);
+        let hash = self.hash_of(spec);
         known.iter().find(|offer| offer.hash == hash)
     }
 
-    /// Returns `true` unless the files of a release are known to be impossible to make for the agent.
-    pub fn can_render(&self, release: &ReleaseRef) -> bool {
-        release.recipe.is_none()
-            || self.missing_label(release).is_none()
-                && self.render_error(release).is_none()
-                && !self.lacks_file_in(release)
+    /// Returns `true` unless the files of a revision are known to be impossible to make for the agent.
+    pub fn can_render(&self, spec: &RevisionSpecRef) -> bool {
+        spec.recipe.is_none()
+            || self.missing_label(spec).is_none() && self.render_error(spec).is_none() && !self.lacks_file_in(spec)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Revisions: the releases that a group has been assigned, under the numbers by which people know them.
+//! Revisions: the revision specs that a group has been assigned, under the numbers by which people know them.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,21 +7,21 @@ use std::sync::Arc;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{Part, Release, ReleaseRef, RevisionVolume};
+use super::{Part, RevisionSpec, RevisionSpecRef, RevisionVolume};
 
 /// The maximum number of differences that a summary names.
 const NAMED_MAX: usize = 3;
 
-/// A release of one group. A group has each release under one number, so going back takes no new one.
+/// A revision spec in one group. A group has each spec under one number, so going back takes no new one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revision {
     /// The name of the group.
     pub group: Arc<str>,
     /// The number, from 1.
     pub number: u32,
-    /// The release. It keeps neither its versions nor the values of its secrets from being removed.
-    pub release: Release,
-    /// The difference from the release that the group had before. It names variables and secrets, but has no value.
+    /// What the group runs. It keeps neither its versions nor the values of its secrets from being removed.
+    pub spec: RevisionSpec,
+    /// The difference from the revision that the group had before. It names variables and secrets, but has no value.
     pub summary: Arc<str>,
     /// The number of the revision that the group had before, if it had one.
     pub parent: Option<u32>,
@@ -72,17 +72,17 @@ impl fmt::Display for Revision {
     }
 }
 
-impl Release {
-    /// Says in a few words how this release differs from an earlier one.
+impl RevisionSpec {
+    /// Says in a few words how this revision differs from an earlier one.
     pub fn summary(&self, earlier: Option<&Self>) -> String {
-        let old = earlier.map(|release| &release.reference);
+        let old = earlier.map(|spec| &spec.reference);
         let new = &self.reference;
-        let name = |release: &ReleaseRef| format!("{}@{}", release.configuration, release.version);
+        let name = |spec: &RevisionSpecRef| format!("{}@{}", spec.configuration, spec.version);
         let mut found = Vec::from_iter(match old {
             None => Some(name(new)),
             Some(old) => (old.template != new.template).then(|| format!("{} → {}", name(old), name(new))),
         });
-        match (old.and_then(ReleaseRef::collector), new.collector()) {
+        match (old.and_then(RevisionSpecRef::collector), new.collector()) {
             (old, new) if old == new => {}
             (Some(old), Some(new)) if old.package == new.package => {
                 found.push(format!("more platforms of {}", new.package))
@@ -91,7 +91,7 @@ impl Release {
             (_, Some(new)) => found.push(format!("collector {}", new.package)),
             (_, None) => found.push("the hosts' own collector".to_owned()),
         }
-        found.extend(part_differences(old.map_or(&[], ReleaseRef::parts), new.parts()));
+        found.extend(part_differences(old.map_or(&[], RevisionSpecRef::parts), new.parts()));
         if let Some((earlier, old)) = earlier.zip(old) {
             let values = self.variables.iter();
             let changed = values.filter(|(name, new)| earlier.variables.get(*name).is_some_and(|old| old != *new));

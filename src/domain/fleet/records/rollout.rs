@@ -5,12 +5,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_ids::{InstanceUid, ReleaseId, RolloutId, TraceContext};
+use ampora_ids::{InstanceUid, RevisionSpecId, RolloutId, TraceContext};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Admission, Attempt, DataCheck, ExpectedDrop, Gate, GateAction, Gates, PerGate, ReleaseRef, Stage, StagedPlan,
+    Admission, Attempt, DataCheck, ExpectedDrop, Gate, GateAction, Gates, PerGate, RevisionSpecRef, Stage, StagedPlan,
 };
 
 /// A rollout.
@@ -18,29 +18,29 @@ use super::{
 pub struct Rollout {
     /// The id, which is higher than that of every earlier rollout.
     pub id: RolloutId,
-    /// The first of an unbroken series of rollouts of this release that replaced each other. Agents that one of them
-    /// has reached keep the release.
+    /// The first of an unbroken series of rollouts of this revision that replaced each other. Agents that one of them
+    /// has reached keep the revision.
     pub continues: RolloutId,
     /// In the first rollout of such a series: the latest one.
     pub continued_by: Option<RolloutId>,
     /// The group; it may have been deleted.
     pub group: Arc<str>,
-    /// The settled release of the group at the start.
-    pub from: Option<ReleaseRef>,
-    /// The new release. It equals `from` if the rollout is only for agents that an edit moved into the group.
-    pub to: ReleaseRef,
-    /// How the release is rolled out.
+    /// The settled revision of the group at the start.
+    pub from: Option<RevisionSpecRef>,
+    /// The new revision. It equals `from` if the rollout is only for agents that an edit moved into the group.
+    pub to: RevisionSpecRef,
+    /// How the revision is rolled out.
     pub plan: RolloutPlan,
     /// The rollout from which the plan was taken over.
     pub plan_of: Option<RolloutId>,
     /// The data that the change is meant to drop.
     pub expected_drop: ExpectedDrop,
-    /// Whether an operator started it by rolling its group back to an earlier release.
+    /// Whether an operator started it by rolling its group back to an earlier revision.
     pub is_group_rollback: bool,
     /// The group's admission at the start, which a rollback restores.
     pub admission: Admission,
-    /// The releases to which its agents would return, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`].
-    pub rollback_targets: Vec<ReleaseId>,
+    /// The revisions to which its agents would return, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`].
+    pub rollback_targets: Vec<RevisionSpecId>,
     /// The actor that started it.
     pub started_by: Arc<str>,
     /// The invited cluster that started the rollout; `None` for a local one.
@@ -73,14 +73,14 @@ pub struct Rollout {
     pub stages: Vec<OpenedStage>,
     /// The index of the current stage, counting merged ones too; -1 before the first. An operator names it in `advance`.
     pub current_stage: i8,
-    /// Fleet time at which the release became the group's settled one. A rollback clears it.
+    /// Fleet time at which the revision became the group's settled one. A rollback clears it.
     pub settled_at: Option<FleetTime>,
     /// The latest census.
     pub progress: Progress,
     /// The span that proposed it, if the request was traced. The spans of its offers are children of that span.
     pub trace: Option<TraceContext>,
-    /// The teams that do not get `to`, or an earlier release that the group still has. The group's latest rollout
-    /// decides, even after its end. At most [`crate::state::limits::STOPPED_TEAMS_MAX`] for each of three releases.
+    /// The teams that do not get `to`, or an earlier revision that the group still has. The group's latest rollout
+    /// decides, even after its end. At most [`crate::state::limits::STOPPED_TEAMS_MAX`] for each of three revisions.
     pub stopped_teams: Vec<StoppedTeam>,
     /// The cause of the pause; `None` in every other state.
     pub pause_cause: Option<PauseCause>,
@@ -99,22 +99,22 @@ pub enum PauseCause {
     StuckQueues,
 }
 
-/// A team to which the offers of a release have ended, in a group of several teams.
+/// A team to which the offers of a revision have ended, in a group of several teams.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoppedTeam {
     /// The team; `None` for the agents without a team.
     pub team: Option<Arc<str>>,
-    pub release: ReleaseId,
+    pub spec: RevisionSpecId,
     /// The gate; `None` if the team has only held the others back.
     pub gate: Option<Gate>,
-    /// The sign in words, at most [`crate::state::limits::STOP_REASON_BYTES_MAX`] bytes. Empty for an earlier release.
+    /// The sign in words, at most [`crate::state::limits::STOP_REASON_BYTES_MAX`] bytes. Empty for an earlier revision.
     pub reason: Arc<str>,
-    /// Whether its agents return to their rollback targets. Otherwise those that have the release keep it.
+    /// Whether its agents return to their rollback targets. Otherwise those that have the revision keep it.
     pub is_returned: bool,
     /// Fleet time of the census that stopped it.
     pub at: FleetTime,
-    /// The last release that the team has got, and that its new members get. The fleet fills it in.
-    pub kept: Option<ReleaseId>,
+    /// The last revision that the team has got, and that its new members get. The fleet fills it in.
+    pub kept: Option<RevisionSpecId>,
 }
 
 impl StoppedTeam {
@@ -139,17 +139,17 @@ pub enum AcceptedLoss {
 }
 
 impl Rollout {
-    /// Returns the teams that do not get the new release.
+    /// Returns the teams that do not get the new revision.
     pub fn teams_left_out(&self) -> impl Iterator<Item = &StoppedTeam> {
-        self.stopped_teams.iter().filter(|stop| stop.release == self.to.id)
+        self.stopped_teams.iter().filter(|stop| stop.spec == self.to.id)
     }
 
-    /// Returns the record that keeps a release from a team, if there is one.
-    pub fn stop_of(&self, team: Option<&Arc<str>>, release: ReleaseId) -> Option<&StoppedTeam> {
-        self.stopped_teams.iter().find(|stop| stop.release == release && stop.team.as_ref() == team)
+    /// Returns the record that keeps a revision from a team, if there is one.
+    pub fn stop_of(&self, team: Option<&Arc<str>>, spec: RevisionSpecId) -> Option<&StoppedTeam> {
+        self.stopped_teams.iter().find(|stop| stop.spec == spec && stop.team.as_ref() == team)
     }
 
-    /// Returns the secrets that both releases use, with different values.
+    /// Returns the secrets that both revisions use, with different values.
     pub fn renewed_secrets(&self) -> BTreeSet<&Arc<str>> {
         let earlier = |name: &str| self.from.as_ref()?.secret(name);
         let renewed = self.to.secrets().filter(|(name, value)| earlier(name).is_some_and(|old| Some(old) != *value));
@@ -179,7 +179,7 @@ impl Rollout {
         self.staged_plan().map(|plan| plan.on_gate).unwrap_or_default()
     }
 
-    /// Returns `true` if the data gate blocks the release on this verdict, instead of pausing.
+    /// Returns `true` if the data gate blocks the revision on this verdict, instead of pausing.
     pub fn rolls_back_on(&self, check: &DataCheck) -> bool {
         self.on_gate() == GateAction::RollBack && check.judgment.may_roll_back
     }
@@ -199,12 +199,12 @@ impl Rollout {
         matches!(self.state, RolloutState::Running | RolloutState::Paused)
     }
 
-    /// Returns `true` if the rollout is active and its release has not settled.
+    /// Returns `true` if the rollout is active and its revision has not settled.
     pub fn is_under_way(&self) -> bool {
         self.is_active() && self.settled_at.is_none()
     }
 
-    /// Returns `true` if agents that it has reached must give the release up.
+    /// Returns `true` if agents that it has reached must give the revision up.
     pub fn is_withdrawn(&self) -> bool {
         !self.is_active() && self.settled_at.is_none()
     }
@@ -237,17 +237,17 @@ impl Rollout {
     pub fn has_made(&self, attempt: &Attempt) -> bool {
         attempt.rollout.is_some_and(|id| {
             let is_inherited = (self.continues..self.id).contains(&id) && attempt.failure.is_none();
-            attempt.release == self.to.id && (id == self.id || is_inherited)
+            attempt.spec == self.to.id && (id == self.id || is_inherited)
         })
     }
 }
 
-/// How a release is rolled out. New variants must be added at the end.
+/// How a revision is rolled out. New variants must be added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RolloutPlan {
     /// In computed stages, called batches, which grow as agents work.
     SlowStart,
-    /// Without stages: the release settles at once.
+    /// Without stages: the revision settles at once.
     AllAtOnce,
     /// In the stages that an operator planned.
     Staged(Arc<StagedPlan>),
@@ -292,17 +292,17 @@ pub enum StageState {
 /// The state of a rollout. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RolloutState {
-    /// The release is being offered to agents, or it has settled and the gates still watch it.
+    /// The revision is being offered to agents, or it has settled and the gates still watch it.
     Running,
     /// An operator, a gate or a restore paused the rollout. No further offers are made.
     Paused,
-    /// Agents that were sent the release are offered their rollback target.
+    /// Agents that were sent the revision are offered their rollback target.
     RollingBack,
-    /// The group runs the release.
+    /// The group runs the revision.
     Succeeded,
     /// Every connected agent has been restored.
     RolledBack,
-    /// It was withdrawn before any offer, or its group was deleted or unassigned after the release had settled.
+    /// It was withdrawn before any offer, or its group was deleted or unassigned after the revision had settled.
     Cancelled,
     /// A later rollout replaced it.
     Replaced,
@@ -321,7 +321,7 @@ pub struct Progress {
     pub failures: Vec<RolloutFailure>,
     /// The reason why the rollout cannot continue by itself at present.
     pub obstacle: Option<Obstacle>,
-    /// Whether the release changes nothing for any connected member, so that no agent has tried it.
+    /// Whether the revision changes nothing for any connected member, so that no agent has tried it.
     pub is_untried: bool,
     /// The verdict of the data gate; `None` if it has judged no agent.
     pub data: Option<Arc<DataCheck>>,
@@ -341,17 +341,17 @@ pub struct StageProgress {
 /// The progress of a rollout, as numbers of agents.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutCounts {
-    /// Connected members that can run the release, and agents that were sent it and have not left cleanly.
+    /// Connected members that can run the revision, and agents that were sent it and have not left cleanly.
     pub agents: u32,
-    /// Agents that run the release.
+    /// Agents that run the revision.
     pub confirmed: u32,
     /// Agents that reported a failure.
     pub failed: u32,
     /// Agents that were unhealthy for too long or too often.
     pub unhealthy: u32,
-    /// Agents that were sent the release and neither confirmed nor failed in time.
+    /// Agents that were sent the revision and neither confirmed nor failed in time.
     pub silent: u32,
-    /// Agents that keep the release after a rollback.
+    /// Agents that keep the revision after a rollback.
     pub stranded: u32,
 }
 
@@ -375,25 +375,25 @@ pub enum Obstacle {
     GateAtRisk,
     /// The data gate has no verdict yet.
     NoVerdict,
-    /// The data gate has found that the release may lose data.
+    /// The data gate has found that the revision may lose data.
     DataInDoubt,
     /// The data gate has no evidence, and the plan requires some.
     NoData,
-    /// The release cannot be rendered for the connected agents of the stage.
+    /// The revision cannot be rendered for the connected agents of the stage.
     CannotRender,
-    /// Agents of the new release are unhealthy in a way that may be an outage.
+    /// Agents of the new revision are unhealthy in a way that may be an outage.
     Outage,
-    /// Agents of the new release leave more often than the control, and that may be chance.
+    /// Agents of the new revision leave more often than the control, and that may be chance.
     Departures,
     /// The collectors of a bridge are being updated.
     Updating,
-    /// The members end before they confirm any release, so stages pass by time. A rollout that succeeds keeps this.
+    /// The members end before they confirm any revision, so stages pass by time. A rollout that succeeds keeps this.
     NoConfirmation,
     /// Agents are downloading the collector.
     Downloading,
     /// The agents that are next, or more than a tenth of those that take the collector, have failed to store it.
     DownloadFailed,
-    /// Only agents that keep their own collector speak for a release with a new one.
+    /// Only agents that keep their own collector speak for a revision with a new one.
     CollectorUntried,
 }
 
@@ -413,7 +413,7 @@ pub struct RolloutFailure {
 pub struct RolloutRules {
     /// The lowest limit of a gate (`rollout.block_after_failures`).
     pub block_after_failures: u32,
-    /// How long an agent may take to confirm a release (`rollout.confirm_timeout_seconds`). The gates watch a release
+    /// How long an agent may take to confirm a revision (`rollout.confirm_timeout_seconds`). The gates watch a revision
     /// for the same time after it has settled.
     pub confirm_timeout_ms: u64,
 }

@@ -1,8 +1,8 @@
-//! The rollout history of an agent: the release that it was given, the result, and its rollback target.
+//! The rollout history of an agent: the revision that it was given, the result, and its rollback target.
 
 use std::sync::{Arc, LazyLock};
 
-use ampora_ids::{ConfigHash, ReleaseId, RolloutId};
+use ampora_ids::{ConfigHash, RevisionSpecId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
@@ -11,10 +11,10 @@ use super::{ErrorClass, ErrorFingerprint, Gate, Overlay, TelemetryOffer, Unrende
 /// What the fleet has given an agent. It belongs to the agent, and so stays true when the agent changes groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutHistory {
-    /// The group that last gave the agent a release, or that the agent has entered by itself since.
+    /// The group that last gave the agent a revision, or that the agent has entered by itself since.
     pub group: Option<Arc<str>>,
     /// Whether the agent entered `group` by itself, as a new agent or because its own labels changed, and has yet to be
-    /// given a release there.
+    /// given a revision there.
     pub is_native: bool,
     /// Whether the record comes from a backup, and the agent has not yet said what it runs.
     pub is_unverified: bool,
@@ -22,9 +22,9 @@ pub struct RolloutHistory {
     pub has_unknown_files: bool,
     /// Whether the agent may still have files that it got before it changed its team, with the secrets of others.
     pub has_foreign_files: bool,
-    /// The release that the agent was given last; `None` if it runs none, or an unknown one.
-    pub release: Option<ReleaseId>,
-    /// The latest attempt to move the agent to another release. A return to the rollback target is not an attempt.
+    /// The revision that the agent was given last; `None` if it runs none, or an unknown one.
+    pub spec: Option<RevisionSpecId>,
+    /// The latest attempt to move the agent to another revision. A return to the rollback target is not an attempt.
     pub attempt: Option<Attempt>,
     /// The last offer of own telemetry that was sent to the agent, unless it has been withdrawn.
     pub telemetry: Option<Arc<TelemetryOffer>>,
@@ -40,7 +40,8 @@ pub struct RolloutHistory {
     /// Whether the agent has changed its description, or was forgotten, in a group that demands approval. Its present
     /// description may then come from a stand-in, so its labels stay protected whatever it reports.
     pub was_protected: bool,
-    /// Whether it has then described itself into another group. The releases of that group may have gone to a stand-in.
+    /// Whether it has then described itself into another group. The revisions of that group may have gone to a
+    /// stand-in.
     pub has_strayed: bool,
 }
 
@@ -52,24 +53,24 @@ impl RolloutHistory {
     }
 }
 
-/// An attempt to move an agent to a release.
+/// An attempt to move an agent to a revision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
-    pub release: ReleaseId,
-    /// The rollout that made the offer; `None` if the release had long settled.
+    pub spec: RevisionSpecId,
+    /// The rollout that made the offer; `None` if the revision had long settled.
     pub rollout: Option<RolloutId>,
-    /// The last release that the agent ran before.
-    pub rollback_target: Option<ReleaseId>,
+    /// The last revision that the agent ran before.
+    pub rollback_target: Option<RevisionSpecId>,
     /// Fleet time of the offer.
     pub offered_at: FleetTime,
-    /// Fleet time at which the agent first confirmed the release.
+    /// Fleet time at which the agent first confirmed the revision.
     pub confirmed_at: Option<FleetTime>,
     /// The agent's bad health since the offer.
     pub bad_health: BadHealth,
     /// Fleet time at which a supervisor reported that its collector was too slow. That can be the fault of the previous
-    /// release, so it is not a failure yet.
+    /// revision, so it is not a failure yet.
     pub timed_out_at: Option<FleetTime>,
-    /// The failure of the release on this agent.
+    /// The failure of the revision on this agent.
     pub failure: Option<Box<Failure>>,
 }
 
@@ -78,11 +79,11 @@ pub struct Attempt {
 pub struct BadHealth {
     /// Whether the agent has been unhealthy since before the offer.
     pub precedes_offer: bool,
-    /// Whether the agent has been healthy with the release. Until then, bad health is the restart that applies it.
+    /// Whether the agent has been healthy with the revision. Until then, bad health is the restart that applies it.
     pub has_worked: bool,
     /// Whether an offer of telemetry alone restarts the collector. The next bad health counts only if it lasts.
     pub expects_restart: bool,
-    /// How often bad health has begun. The restart that applies the release counts, but no other clean start.
+    /// How often bad health has begun. The restart that applies the revision counts, but no other clean start.
     pub episodes: u8,
     /// The duration of earlier bad health while the agent was connected, in milliseconds.
     pub past_ms: u64,
@@ -96,7 +97,7 @@ pub struct BadHealth {
     pub was_lost: bool,
 }
 
-/// The failure of a release on one agent.
+/// The failure of a revision on one agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     /// [`Gate::Failed`] or [`Gate::Unhealthy`].

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use ampora_flow::Signal;
-use ampora_ids::{BodyHash, InstanceUid, NodeId, ReleaseId, RolloutId};
+use ampora_ids::{BodyHash, InstanceUid, NodeId, RevisionSpecId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
@@ -43,8 +43,9 @@ pub struct GroupTaps {
     pub group: Arc<str>,
     /// At most [`crate::state::limits::TAPS_MAX`].
     pub taps: Vec<Tap>,
-    /// The release on which a tap has failed, with the agent's error. No agent gets a tap while that release is settled.
-    pub failure: Option<(ReleaseId, Arc<str>)>,
+    /// The revision on which a tap has failed, with the agent's error. No agent gets a tap while that revision is
+    /// settled.
+    pub failure: Option<(RevisionSpecId, Arc<str>)>,
 }
 
 /// The facts about a sample. Its records are only in the memory of its `node`.

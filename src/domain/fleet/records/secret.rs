@@ -7,7 +7,7 @@ use ampora_ids::{KeyId, ValueId};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{HashKey, Recipe, ReleaseRef};
+use super::{HashKey, Recipe, RevisionSpecRef};
 
 /// The secrets that files refer to, each with its value; `None` if there is no such secret, so that a default applies.
 pub type UsedSecrets = BTreeMap<Arc<str>, Option<ValueId>>;
@@ -19,7 +19,7 @@ pub struct Secret {
     pub name: Arc<str>,
     /// The team whose groups get it; `None` for the groups without a team. Each team has its own names.
     pub team: Option<Arc<str>>,
-    /// The value that new releases get.
+    /// The value that new revisions get.
     pub value: ValueId,
     /// Wall time of the creation, for display.
     pub created_at: WallTime,
@@ -41,8 +41,8 @@ impl Secret {
     }
 }
 
-/// One value of a secret. It is kept while a release uses it, and then while there is room, even if the secret has been
-/// deleted, because agents may still report it.
+/// One value of a secret. It is kept while a stored revision spec uses it, and then while there is room, even if the
+/// secret has been deleted, because agents may still report it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretValue {
     /// The identity.
@@ -129,7 +129,7 @@ impl Keyring {
     }
 }
 
-impl ReleaseRef {
+impl RevisionSpecRef {
     /// Returns the secrets of the configuration and of all parts, each with its value. A secret may come several times.
     pub fn secrets(&self) -> impl Iterator<Item = (&Arc<str>, Option<ValueId>)> {
         let base = self.recipe.iter().map(|recipe| &recipe.base);
@@ -142,7 +142,7 @@ impl ReleaseRef {
         self.secrets().filter_map(|(_, value)| value)
     }
 
-    /// Returns the value that the release has for a secret.
+    /// Returns the value that the revision has for a secret.
     pub fn secret(&self, name: &str) -> Option<ValueId> {
         self.secrets().find(|(used, _)| ***used == *name)?.1
     }
@@ -152,7 +152,7 @@ impl ReleaseRef {
         self.secrets().any(|(used, _)| **used == *name)
     }
 
-    /// Returns the same release with another value of a secret. `key` is that of the cluster.
+    /// Returns the same revision with another value of a secret. `key` is that of the cluster.
     pub(crate) fn with_secret(self, name: &str, value: ValueId, key: HashKey) -> Self {
         let Some(Recipe { mut base, mut parts, .. }) = self.recipe.as_deref().cloned() else {
             return self;

@@ -70,7 +70,7 @@ impl EnrollmentToken {
 impl BlockedRevisions {
     /// Returns the team of the group, which may have been deleted.
     pub(crate) fn team(&self) -> Option<&Arc<str>> {
-        self.releases.first()?.release.team.as_ref()
+        self.revisions.first()?.spec.team.as_ref()
     }
 }
 

@@ -22,7 +22,7 @@ pub enum ReservedKey {
     Configuration,
     /// The number of the latest rollout of the agent's group.
     Rollout,
-    /// The number of the rollout that offered the agent its latest release, even if the agent has returned from it.
+    /// The number of the rollout that offered the agent its latest revision, even if the agent has returned from it.
     OfferedIn,
     /// The number of the rollout in which the agent has failed or become unhealthy.
     FailedIn,

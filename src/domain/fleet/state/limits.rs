@@ -123,7 +123,7 @@ pub const VARIABLES_BYTES_MAX: usize = 8 * 1024;
 /// The maximum number of parts of a group, including temporary ones.
 pub const PARTS_MAX: usize = 32;
 
-/// The maximum size of the recipe of a release: the names and selectors of its parts, and the keys of its labels.
+/// The maximum size of the recipe of a revision: the names and selectors of its parts, and the keys of its labels.
 pub const RECIPE_BYTES_MAX: usize = 16 * 1024;
 
 /// The maximum size of a temporary part, with its selector and its variables. Each agent that gets it stores a copy.
@@ -134,7 +134,7 @@ pub const OVERLAY_PARTS_MAX: usize = 4;
 
 /// The number of offers that could not be rendered which an agent remembers.
 ///
-/// It exceeds the number of releases between which an agent can fall back: that of a rollout, the settled one, and its
+/// It exceeds the number of revisions between which an agent can fall back: that of a rollout, the settled one, and its
 /// rollback target.
 pub const UNRENDERABLE_MAX: usize = 4;
 
@@ -159,11 +159,11 @@ pub const EDITS_MAX: usize = 4 * GROUPS_MAX;
 /// The maximum number of entries in which the edits of one change are staged, which is 8 MiB in total.
 pub const CHANGE_PARTS_MAX: u16 = 32;
 
-/// The maximum number of stored releases. A release is kept while a group or an agent refers to it.
-pub const RELEASES_MAX: usize = 20_000;
+/// The maximum number of stored revision specs. A spec is kept while a group or an agent refers to it.
+pub const REVISION_SPECS_MAX: usize = 20_000;
 
-/// The number of unused releases that one change removes, in addition to as many as it adds.
-pub const RELEASES_STEP: usize = 16;
+/// The number of unused revision specs that one change removes, in addition to as many as it adds.
+pub const REVISION_SPECS_STEP: usize = 16;
 
 /// The maximum number of distinct rollback targets that a rollout protects from deletion.
 pub const ROLLBACK_TARGETS_MAX: usize = 64;
@@ -171,10 +171,10 @@ pub const ROLLBACK_TARGETS_MAX: usize = 64;
 /// The maximum number of agents that a stage lists by UID, in addition to the agents that its threshold covers.
 pub const STAGE_NAMED_MAX: usize = 32;
 
-/// The maximum number of teams for which one release is stopped. A sign in one more team stops it for all.
+/// The maximum number of teams for which one revision is stopped. A sign in one more team stops it for all.
 pub const STOPPED_TEAMS_MAX: usize = 8;
 
-/// The maximum length of the reason why a release is stopped for a team.
+/// The maximum length of the reason why a revision is stopped for a team.
 pub const STOP_REASON_BYTES_MAX: usize = 256;
 
 /// The maximum number of rollouts that one entry can move.
@@ -376,7 +376,7 @@ pub const SECRETS_MAX: usize = 1_000;
 /// The maximum number of current and earlier values of all secrets. Every node keeps them in memory.
 pub const SECRET_VALUES_MAX: usize = 4_000;
 
-/// The number of values up to which those that no release uses are kept, because a host may still have them.
+/// The number of values up to which those that no revision uses are kept, because a host may still have them.
 pub const SECRET_VALUES_KEPT: usize = SECRET_VALUES_MAX - SECRETS_MAX;
 
 /// The maximum size of the value of a secret. A private key with its certificates fits.

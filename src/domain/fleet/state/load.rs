@@ -141,9 +141,9 @@ impl Fleet {
 
     fn check_groups(&self) -> Result<(), LoadError> {
         for group in self.groups(None) {
-            if group.assigned.iter().chain(&group.settled).any(|release| self.release(release.id).is_none()) {
+            if group.assigned.iter().chain(&group.settled).any(|spec| self.revision_spec(spec.id).is_none()) {
                 let key = RowKey::Group(Arc::clone(&group.name));
-                return Err(contradiction(key, "it assigns a release that does not exist"));
+                return Err(contradiction(key, "it assigns a revision that does not exist"));
             }
         }
         for (id, record) in self.rollouts.iter() {

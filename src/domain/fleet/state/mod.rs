@@ -66,7 +66,7 @@ pub(crate) use context::Context;
 pub use credentials::accounts::Account;
 use diff::changed_keys;
 pub use dispatches::create_dispatch::supports_action;
-pub use groups::releases::check_variables_size;
+pub use groups::revision_specs::check_variables_size;
 use immutable_chunkmap::map::Map;
 use immutable_chunkmap::set::Set;
 pub use interner::Interner;
@@ -82,7 +82,7 @@ pub use tokens::enrollment::{EnrollmentCheck, EnrollmentLimits};
 use crate::effect::Effect;
 use crate::outcome::{Outcome, Rejection};
 use crate::rows::{Row, RowKey};
-use ampora_ids::{ConfigHash, DispatchId, InstanceUid, ReleaseId, RolloutId};
+use ampora_ids::{ConfigHash, DispatchId, InstanceUid, RevisionSpecId, RolloutId};
 
 /// The number of elements per leaf of the persistent maps.
 ///
@@ -122,8 +122,8 @@ struct Derived {
     idempotency_order: Index<(u64, Arc<str>)>,
     /// Bodies that no version uses, oldest first.
     staged: Index<(u64, ConfigHash)>,
-    /// The number of agents that have each release, or have it as their rollback target. Unused releases are omitted.
-    release_users: Lookup<ReleaseId, u32>,
+    /// The number of agents that have each revision spec, or have it as their rollback target. Unused ones are omitted.
+    spec_users: Lookup<RevisionSpecId, u32>,
     /// Agents whose overlay has parts or a tap.
     with_overlay: Index<InstanceUid>,
     /// API tokens by deadline.

@@ -14,7 +14,7 @@ use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
-    AgentRecord, AuditAction, Collector, CollectorFile, Group, Package, PackageFile, ReleaseRef, RolloutState,
+    AgentRecord, AuditAction, Collector, CollectorFile, Group, Package, PackageFile, RevisionSpecRef, RolloutState,
 };
 
 /// Adds a file to a package, or a signature to a file. The proposer has verified the signature against the file, and a
@@ -129,11 +129,12 @@ impl Fleet {
     pub fn groups_with_package<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a Arc<Group>> {
         self.groups.values().filter(move |group| {
             let open = self.open_rollout(&group.name).into_iter();
-            let targets = open.clone().flat_map(|open| &open.rollback_targets).filter_map(|id| self.releases.get(id));
+            let targets =
+                open.clone().flat_map(|open| &open.rollback_targets).filter_map(|id| self.revision_specs.get(id));
             let of_rollout = open.flat_map(|open| open.from.iter().chain([&open.to]));
-            let of_group = self.running_releases(group).chain(&group.previous);
-            let releases = of_group.chain(of_rollout).chain(targets.map(|target| &target.reference));
-            releases.filter_map(ReleaseRef::collector).any(|collector| collector.package.to_string() == id)
+            let of_group = self.running_specs(group).chain(&group.previous);
+            let specs = of_group.chain(of_rollout).chain(targets.map(|target| &target.reference));
+            specs.filter_map(RevisionSpecRef::collector).any(|collector| collector.package.to_string() == id)
         })
     }
 
@@ -170,30 +171,30 @@ impl Fleet {
         is_stored.then_some(()).ok_or_else(|| PackageRejection::Unknown(collector.package.to_string().into()).into())
     }
 
-    /// Returns the releases whose collectors an agent should have, one for each file, the most pressing first.
+    /// Returns the revisions whose collectors an agent should have, one for each file, the most pressing first.
     pub fn needed_packages<'a>(
         &'a self,
         agent: &AgentRecord,
         desired: &'a Desired,
-    ) -> Vec<(PackageNeed, &'a ReleaseRef)> {
+    ) -> Vec<(PackageNeed, &'a RevisionSpecRef)> {
         let coming = desired.coming.and_then(|id| self.rollout(id)).map(|open| {
             (if open.state == RolloutState::Running { PackageNeed::Soon } else { PackageNeed::Perhaps }, &open.to)
         });
-        let own = agent.own_releases().filter_map(|id| self.releases.get(&id)).map(|release| &release.reference);
+        let own = agent.own_specs().filter_map(|id| self.revision_specs.get(&id)).map(|spec| &spec.reference);
         let earlier = own.chain(desired.group.iter().flat_map(|group| &group.previous));
-        let all = desired.version.iter().map(|release| (PackageNeed::Now, release)).chain(coming);
-        let mut needed: Vec<(_, &ReleaseRef)> = Vec::new();
-        for (need, release) in all.chain(earlier.map(|release| (PackageNeed::Perhaps, release))) {
-            let file = agent.package_in(release);
+        let all = desired.version.iter().map(|spec| (PackageNeed::Now, spec)).chain(coming);
+        let mut needed: Vec<(_, &RevisionSpecRef)> = Vec::new();
+        for (need, spec) in all.chain(earlier.map(|spec| (PackageNeed::Perhaps, spec))) {
+            let file = agent.package_in(spec);
             if file.is_some() && needed.len() < 4 && needed.iter().all(|(_, known)| agent.package_in(known) != file) {
-                needed.push((need, release));
+                needed.push((need, spec));
             }
         }
         needed
     }
 
-    /// Returns the release that an agent keeps while it downloads the collector of the next one.
-    pub fn release_during_download(&self, agent: &AgentRecord) -> Option<&ReleaseRef> {
-        self.kept_release(agent).filter(|kept| agent.missing_package(kept).is_none())
+    /// Returns the revision that an agent keeps while it downloads the collector of the next one.
+    pub fn spec_during_download(&self, agent: &AgentRecord) -> Option<&RevisionSpecRef> {
+        self.kept_spec(agent).filter(|kept| agent.missing_package(kept).is_none())
     }
 }

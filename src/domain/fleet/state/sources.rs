@@ -203,11 +203,10 @@ fn add_group(digest: &mut Digester, group: &Group) {
     let Group { selector, teams, priority, pace, plan, approval, variables, flow, addresses, .. } = group;
     digest.add(&(&selector.source, teams, priority, pace, plan, approval, variables, flow, addresses));
     digest.add(&(group.silence_seconds(), group.volume, group.samples));
-    for release in group.assigned.iter() {
-        release.collector().into_iter().for_each(|collector| digest.add(&collector.package.to_string()));
-        release.versions().for_each(|(name, _, files)| digest.add(&(name, files)));
-        release
-            .parts()
+    for spec in group.assigned.iter() {
+        spec.collector().into_iter().for_each(|collector| digest.add(&collector.package.to_string()));
+        spec.versions().for_each(|(name, _, files)| digest.add(&(name, files)));
+        spec.parts()
             .iter()
             .for_each(|part| digest.add(&(part.selector.as_ref().map(|selector| &selector.source), part.overrides)));
     }

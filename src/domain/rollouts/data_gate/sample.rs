@@ -8,7 +8,7 @@ use ampora_fleet::records::{AgentRecord, Attempt, DataCheck, Rollout};
 use ampora_fleet::state::limits::FAILURE_EXAMPLES_MAX;
 use ampora_fleet::state::placement;
 use ampora_flow::{Canary, Change, Difference, Evidence, Judgment, PerSignal, Verdict, verdict};
-use ampora_ids::{InstanceUid, ReleaseId};
+use ampora_ids::{InstanceUid, RevisionSpecId};
 use ampora_time::{FleetTime, WallTime};
 
 use super::{DataReading, PATIENCE_MS, Subject, doubted_since};
@@ -49,7 +49,7 @@ struct Offered {
     at: FleetTime,
     confirmed_at: Option<FleetTime>,
     has_passed: bool,
-    rollback_target: Option<ReleaseId>,
+    rollback_target: Option<RevisionSpecId>,
     /// `None` if it also has temporary parts, whose faults are not those of the release.
     parts: Option<Variant>,
 }
@@ -147,7 +147,7 @@ impl DataSample {
     }
 
     /// Returns the agents on the new release, each with the release that it ran before, if any.
-    pub fn earlier_releases(&self) -> Vec<(InstanceUid, Option<ReleaseId>)> {
+    pub fn earlier_releases(&self) -> Vec<(InstanceUid, Option<RevisionSpecId>)> {
         self.new.values().map(|agent| (agent.uid, agent.rollback_target)).collect()
     }
 

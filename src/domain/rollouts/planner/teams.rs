@@ -86,7 +86,7 @@ impl<'a> Team<'a> {
     fn stop(&self, gate: Option<Gate>, reason: &str, is_returned: bool) -> Step {
         let Planner { census, rollout, now: at, .. } = self.planner;
         let (team, release) = (census.team.clone(), rollout.to.id);
-        Step::StopTeam(StoppedTeam { team, release, gate, reason: reason.into(), is_returned, at, kept: None })
+        Step::StopTeam(StoppedTeam { team, spec: release, gate, reason: reason.into(), is_returned, at, kept: None })
     }
 }
 
@@ -115,7 +115,8 @@ impl Planner<'_> {
                 let (release, message) = (self.rollout.to.clone(), message.into());
                 (
                     Some(gate),
-                    BlockedRevision { release, twin: None, gate, message, failures, since: WallTime::ZERO }.reason(),
+                    BlockedRevision { spec: release, twin: None, gate, message, failures, since: WallTime::ZERO }
+                        .reason(),
                 )
             }
             Step::Halt { gate, ref reason, .. } => (Some(gate), reason.to_string()),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_fleet::proposal::{Change, Edit, Step};
-use ampora_fleet::records::{AgentRecord, ConfigStatus, Group, ReleaseRef, Rollout, RolloutPlan, RolloutState};
+use ampora_fleet::records::{AgentRecord, ConfigStatus, Group, RevisionSpecRef, Rollout, RolloutPlan, RolloutState};
 use ampora_fleet::state::{Fleet, Reason};
 use ampora_ids::{InstanceUid, RolloutId};
 
@@ -72,7 +72,7 @@ struct Account {
     switches: u32,
 }
 
-fn files(release: &ReleaseRef) -> Files {
+fn files(release: &RevisionSpecRef) -> Files {
     Files::of(release.hash)
 }
 
@@ -113,7 +113,7 @@ impl Referee {
             && let Some(stop) = fleet.teams_left_out(group).find(|stop| stop.team.as_ref() == record.team())
         {
             account.has_stopped_team = true;
-            account.announced.extend(group.previous.iter().chain(fleet.release_kept_by(stop)).map(files));
+            account.announced.extend(group.previous.iter().chain(fleet.spec_kept_by(stop)).map(files));
         }
         account.barred.retain(|_, groups| group_of(fleet, agent).is_some_and(|it| groups.first() == Some(&it.name)));
         account.forgotten.clear();
@@ -364,7 +364,7 @@ impl Referee {
             let has_run = |from| agent.offers.windows(2).any(|it| it[0].1 == files(from) && it[0].0 < it[1].0);
             let giver = giver.filter(|giver| giver.from.as_ref().is_some_and(has_run));
             // An operator may have deleted that target while the agent was away.
-            let giver = giver.filter(|giver| giver.from.iter().all(|from| fleet.release(from.id).is_some()));
+            let giver = giver.filter(|giver| giver.from.iter().all(|from| fleet.revision_spec(from.id).is_some()));
             if let Some(giver) = giver.filter(|giver| giver.state == RolloutState::RolledBack) {
                 self.check_restored(fleet, agent, giver);
             }

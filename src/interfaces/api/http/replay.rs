@@ -152,8 +152,8 @@ pub(crate) async fn replay_change(
     let now = api.backend.now().fleet_time;
     let has_new_files = |sample: &&Arc<Sample>| {
         before.group(&sample.group).zip(after.group(&sample.group)).is_some_and(|(old, new)| {
-            let mut releases = old.assigned.iter().zip(&new.assigned);
-            releases.any(|(old, new)| !old.has_inputs_of(new)) || old.temporary != new.temporary
+            let mut specs = old.assigned.iter().zip(&new.assigned);
+            specs.any(|(old, new)| !old.has_inputs_of(new)) || old.temporary != new.temporary
         })
     };
     let mut samples: Vec<_> = before.samples().filter(has_new_files).collect();

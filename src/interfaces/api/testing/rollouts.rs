@@ -60,11 +60,11 @@ impl TestApp {
     /// Returns the version that an agent should run, as `NAME@NUMBER`.
     pub(crate) fn desired_version(&self, uid: InstanceUid) -> Option<String> {
         let fleet = self.memory.view().fleet;
-        let release = fleet.desired(fleet.agent(uid)?).version?;
-        Some(format!("{}@{}", release.configuration, release.version))
+        let spec = fleet.desired(fleet.agent(uid)?).version?;
+        Some(format!("{}@{}", spec.configuration, spec.version))
     }
 
-    /// Sends each agent the release that it should run, and lets it answer.
+    /// Sends each agent the revision that it should run, and lets it answer.
     pub(crate) fn answer_offers(&self, agents: &[InstanceUid], status: ConfigStatus, error: &str) {
         for uid in agents {
             let fleet = self.memory.view().fleet;

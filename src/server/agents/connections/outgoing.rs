@@ -197,7 +197,7 @@ pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
 fn offer_span(fleet: &Fleet, uid: InstanceUid, hash: ConfigHash) -> Option<Span> {
     let record = fleet.agent_record(uid)?;
     let desired = fleet.desired(record);
-    let release = desired.version.filter(|release| record.hash_of(release) == hash)?;
+    let spec = desired.version.filter(|spec| record.hash_of(spec) == hash)?;
     let rollout = match desired.basis {
         Basis::Rollout(id) => fleet.rollout(id),
         Basis::Kept | Basis::Settled => {
@@ -210,7 +210,7 @@ fn offer_span(fleet: &Fleet, uid: InstanceUid, hash: ConfigHash) -> Option<Span>
             agent.id = %uid,
             group = &*rollout.group,
             rollout.id = %rollout.id,
-            is_rollback = release.id != rollout.to.id,
+            is_rollback = spec.id != rollout.to.id,
         )
     }))
 }

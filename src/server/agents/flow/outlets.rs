@@ -7,12 +7,12 @@ use std::sync::Arc;
 use ampora_base::tasks::heavy;
 use ampora_collector::composition::Layer;
 use ampora_collector::destinations::{self, Outlets};
-use ampora_fleet::records::{AgentRecord, Release, ReleaseRef, Rollout};
+use ampora_fleet::records::{AgentRecord, RevisionSpec, RevisionSpecRef, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Difference;
 use ampora_flow::PerSignal;
 use ampora_history::reported;
-use ampora_ids::{BodyHash, ConfigHash, InstanceUid, ReleaseId};
+use ampora_ids::{BodyHash, ConfigHash, InstanceUid, RevisionSpecId};
 use ampora_proto::config::{File, Files};
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -30,8 +30,8 @@ const REPORTED_BYTES_MAX: usize = 128 * 1024;
 #[derive(Debug)]
 pub(super) struct OutletCache {
     cached: Mutex<LruCache<ConfigHash, Arc<Outlets>>>,
-    /// The combinations that [`load_requested`] will load, each with one of its agents and its release.
-    requested: Mutex<BTreeMap<ConfigHash, (InstanceUid, ReleaseId)>>,
+    /// The combinations that [`load_requested`] will load, each with one of its agents and its revision.
+    requested: Mutex<BTreeMap<ConfigHash, (InstanceUid, RevisionSpecId)>>,
 }
 
 impl Default for OutletCache {
@@ -41,11 +41,11 @@ impl Default for OutletCache {
 }
 
 impl OutletCache {
-    /// Returns the outlets that a release gives an agent if they are cached, and requests them otherwise.
-    pub(super) fn get_or_request(&self, release: &ReleaseRef, agent: &AgentRecord) -> Option<Arc<Outlets>> {
-        let combination = agent.combination_of(release);
+    /// Returns the outlets that a revision gives an agent if they are cached, and requests them otherwise.
+    pub(super) fn get_or_request(&self, spec: &RevisionSpecRef, agent: &AgentRecord) -> Option<Arc<Outlets>> {
+        let combination = agent.combination_of(spec);
         let cached = self.cached.lock().get(&combination).cloned();
-        self.requested.lock().extend(cached.is_none().then_some((combination, (agent.uid, release.id))));
+        self.requested.lock().extend(cached.is_none().then_some((combination, (agent.uid, spec.id))));
         cached
     }
 }
@@ -53,16 +53,16 @@ impl OutletCache {
 /// Loads the outlets that were requested since the last call.
 pub(super) async fn load_requested(flow: &Flow, fleet: &Fleet) {
     let requested = std::mem::take(&mut *flow.outlets.requested.lock());
-    for (uid, release) in requested.into_values() {
+    for (uid, spec) in requested.into_values() {
         if let Some(agent) = fleet.agent_record(uid) {
-            load_release(flow, fleet.release(release), agent).await;
+            load_spec(flow, fleet.revision_spec(spec), agent).await;
         }
     }
 }
 
-/// Returns the outlets of an agent. They are empty if it has no release, or the files are gone or cannot be read.
+/// Returns the outlets of an agent. They are empty if it has no revision, or the files are gone or cannot be read.
 pub(super) async fn load(flow: &Flow, fleet: &Fleet, agent: &AgentRecord) -> Arc<Outlets> {
-    load_release(flow, release_of(fleet, agent), agent).await
+    load_spec(flow, spec_of(fleet, agent), agent).await
 }
 
 /// Returns the outlets in the effective configuration of an agent that sends its metrics unasked. `None` if this node
@@ -78,21 +78,25 @@ pub(super) async fn load_reported(flow: &Flow, effective: BodyHash) -> Option<Ar
     reading.await.ok()?
 }
 
-/// Compares the files of a rollout's release with those that some agents ran before, each given with its release.
-pub async fn difference(flow: &Flow, rollout: &Rollout, earlier: &[(InstanceUid, Option<ReleaseId>)]) -> Difference {
+/// Compares the files of a rollout's revision with those that some agents ran before, each given with its revision.
+pub async fn difference(
+    flow: &Flow,
+    rollout: &Rollout,
+    earlier: &[(InstanceUid, Option<RevisionSpecId>)],
+) -> Difference {
     let fleet = flow.node.consensus.view().fleet.clone();
     let mut difference = Difference::default();
     let secrets = rollout.renewed_secrets();
     let mut seen = BTreeSet::new();
     for (agent, earlier) in earlier.iter().filter_map(|(uid, earlier)| Some((fleet.agent(*uid)?, *earlier))) {
-        // A new pod has run nothing before, so it is compared with the release that the rollout replaces.
+        // A new pod has run nothing before, so it is compared with the revision that the rollout replaces.
         let earlier = earlier.or(rollout.from.as_ref().map(|from| from.id)).unwrap_or(rollout.to.id);
-        let [old, new] = [earlier, rollout.to.id].map(|id| fleet.release(id));
-        let combinations = [old, new].map(|release| release.map(|release| agent.combination_of(&release.reference)));
-        let collectors = [old, new].map(|release| release.and_then(|release| agent.package_in(&release.reference)));
+        let [old, new] = [earlier, rollout.to.id].map(|id| fleet.revision_spec(id));
+        let combinations = [old, new].map(|spec| spec.map(|spec| agent.combination_of(&spec.reference)));
+        let collectors = [old, new].map(|spec| spec.and_then(|spec| agent.package_in(&spec.reference)));
         if seen.insert(combinations) {
-            let old = load_release(flow, old, agent).await;
-            let new = load_release(flow, new, agent).await;
+            let old = load_spec(flow, old, agent).await;
+            let new = load_spec(flow, new, agent).await;
             let was_incomplete = difference.is_incomplete;
             old.topology.add_difference(&new.topology, &secrets, &mut difference);
             // The same files have the same receivers, even if a reference hides them.
@@ -108,15 +112,15 @@ pub async fn difference(flow: &Flow, rollout: &Rollout, earlier: &[(InstanceUid,
     difference
 }
 
-async fn load_release(flow: &Flow, release: Option<&Arc<Release>>, agent: &AgentRecord) -> Arc<Outlets> {
-    let Some(release) = release else { return Arc::default() };
+async fn load_spec(flow: &Flow, spec: Option<&Arc<RevisionSpec>>, agent: &AgentRecord) -> Arc<Outlets> {
+    let Some(spec) = spec else { return Arc::default() };
     let cache = &flow.outlets.cached;
-    let combination = agent.combination_of(&release.reference);
+    let combination = agent.combination_of(&spec.reference);
     if let Some(outlets) = cache.lock().get(&combination) {
         return Arc::clone(outlets);
     }
     let reading = async {
-        let files = read_files(Layer::of_agent(release, agent), &flow.node.consensus).await.ok()?;
+        let files = read_files(Layer::of_agent(spec, agent), &flow.node.consensus).await.ok()?;
         heavy(move || destinations::outlets(&files)).await.ok()
     };
     let Some(outlets) = reading.await.map(Arc::new) else { return Arc::default() };
@@ -124,6 +128,6 @@ async fn load_release(flow: &Flow, release: Option<&Arc<Release>>, agent: &Agent
     outlets
 }
 
-pub(super) fn release_of<'a>(fleet: &'a Fleet, agent: &AgentRecord) -> Option<&'a Arc<Release>> {
-    fleet.release(agent.rollout_history.release?).or_else(|| fleet.release(fleet.release_of(agent)?))
+pub(super) fn spec_of<'a>(fleet: &'a Fleet, agent: &AgentRecord) -> Option<&'a Arc<RevisionSpec>> {
+    fleet.revision_spec(agent.rollout_history.spec?).or_else(|| fleet.revision_spec(fleet.spec_of(agent)?))
 }

@@ -111,12 +111,12 @@ impl Watched {
         self.offered_at.map_or(self.since, |(at, _)| at)
     }
 
-    /// Tells the track whether the process of the latest export runs a proven release.
+    /// Tells the track whether the process of the latest export runs a proven revision.
     fn follow(&mut self, fleet: &Fleet, agent: &AgentRecord) {
         self.track.set_proven(self.process.as_ref().is_none_or(|process| fleet.is_proven_on(agent, process.offer)));
     }
 
-    /// Returns the start of the current process, if it runs a release that the agent was offered at `since` or later.
+    /// Returns the start of the current process, if it runs a revision that the agent was offered at `since` or later.
     fn restarted_at(&self, fleet: &Fleet, agent: &AgentRecord, since: FleetTime) -> Option<WallTime> {
         let process = self.process.as_ref().filter(|process| process.is_answered)?;
         let runs_it = agent.attempt()?.offered_at >= since && process.offer == fleet.given_offer(agent);
@@ -328,8 +328,8 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_flow: bool) -> (Digest, Obse
                 queues.extend(flow.sessions.stuck_queues.read().get(uid).map(|queue| (*uid, *queue)));
                 return !has_left && now.abs_diff(active_at) < OFFER_LAG_MS;
             };
-            let release = || if record.reports_own_metrics() { outlets::release_of(fleet, record) } else { None };
-            let outlets = || flow.outlets.get_or_request(&release()?.reference, record);
+            let spec = || if record.reports_own_metrics() { outlets::spec_of(fleet, record) } else { None };
+            let outlets = || flow.outlets.get_or_request(&spec()?.reference, record);
             let status = watched.status(now, outlets);
             let stuck_queue =
                 if status == FlowStatus::Losing { watched.stuck_queue(flow, fleet, record, now) } else { None };
@@ -426,7 +426,7 @@ pub(super) fn evidence(flow: &Flow, uid: InstanceUid, since: FleetTime) -> Evide
             watched.restarted_at(&fleet, agent, since)
         });
         // `recorded` is too late by every period without a leader, in which fleet time stood still. The process that
-        // runs the new release must not be taken for the past, so any earlier sign of the offer counts.
+        // runs the new revision must not be taken for the past, so any earlier sign of the offer counts.
         let sent = watched.offered_at.filter(|(_, at)| *at + OFFER_LAG_MS > since).map(|(at, _)| at);
         watched.track.evidence(sent.into_iter().chain(restarted).fold(recorded, WallTime::min), now)
     });

@@ -1,7 +1,7 @@
 //! Renders offers (the messages that send a configuration to an agent).
 //!
-//! Each combination of a release and parts is read, merged and encoded only once, and kept in a size-limited LRU cache.
-//! If its files use labels or secrets, the cache holds their template, and each offer only fills in the values.
+//! Each combination of a revision and parts is read, merged and encoded only once, and kept in a size-limited LRU
+//! cache. If its files use labels or secrets, the cache holds their template, and each offer only fills in the values.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,7 +11,7 @@ use ampora_base::tasks::heavy;
 use ampora_collector::composition::{Composition, CompositionError, Layer};
 use ampora_collector::template::ValueKind;
 use ampora_collector::variables;
-use ampora_fleet::records::{AgentRecord, HashKey, Release, ReleaseRef, TapShape};
+use ampora_fleet::records::{AgentRecord, HashKey, RevisionSpec, RevisionSpecRef, TapShape};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_packaging::Choice;
@@ -106,30 +106,36 @@ impl OfferCache {
         if let Some(Prepared::Encoded(offer)) = self.cached.lock().find(hash) {
             return Ok(offer);
         }
-        let (agent, release) = {
+        let (agent, spec) = {
             let fleet = &consensus.view().fleet;
             let agent = record(fleet).ok_or(OfferError::Outdated)?;
-            let release = Arc::clone(find_release(fleet, &agent, hash).ok_or(OfferError::Outdated)?);
-            (agent, release)
+            let spec = Arc::clone(find_spec(fleet, &agent, hash).ok_or(OfferError::Outdated)?);
+            (agent, spec)
         };
-        let files = match self.prepare(&release, &agent, hash, consensus).await? {
+        let files = match self.prepare(&spec, &agent, hash, consensus).await? {
             Prepared::Encoded(offer) => return Ok(offer),
-            Prepared::Template(template) => fill(&template, &agent, &release.reference, &consensus.view().fleet, vault),
+            Prepared::Template(template) => fill(&template, &agent, &spec.reference, &consensus.view().fleet, vault),
             Prepared::Invalid(error) => Err(OfferError::Unrenderable(CompositionError::clone(&error))),
         };
-        Ok(encode(&files?, hash, agent.choice_in(&release.reference).as_ref()))
+        Ok(encode(&files?, hash, agent.choice_in(&spec.reference).as_ref()))
     }
 
-    async fn prepare(&self, release: &Release, agent: &AgentRecord, hash: ConfigHash, consensus: &Consensus) -> Loaded {
-        let combination = agent.combination_of(&release.reference);
+    async fn prepare(
+        &self,
+        spec: &RevisionSpec,
+        agent: &AgentRecord,
+        hash: ConfigHash,
+        consensus: &Consensus,
+    ) -> Loaded {
+        let combination = agent.combination_of(&spec.reference);
         if let Some(prepared) = self.cached.lock().find(combination) {
             return Ok(prepared);
         }
         let shared_load = self.loading.lock().entry(combination).or_default().clone();
         let load = || async {
-            let layers = Layer::of_agent(release, agent);
-            let tap = agent.tap_in(&release.reference).map(|tap| tap.shape);
-            let choice = agent.choice_in(&release.reference);
+            let layers = Layer::of_agent(spec, agent);
+            let tap = agent.tap_in(&spec.reference).map(|tap| tap.shape);
+            let choice = agent.choice_in(&spec.reference);
             let shared_hash = (combination == hash).then_some(hash);
             let loaded = load(layers, tap, choice, shared_hash, consensus).await;
             if let Ok(prepared) = &loaded {
@@ -147,13 +153,13 @@ impl OfferCache {
 fn fill(
     template: &Composition,
     agent: &AgentRecord,
-    release: &ReleaseRef,
+    spec: &RevisionSpecRef,
     fleet: &Fleet,
     vault: &Vault,
 ) -> Result<Files, OfferError> {
     let mut secrets = BTreeMap::new();
     let mut contents = None;
-    for id in agent.secrets_of(release).filter_map(|(_, value)| value) {
+    for id in agent.secrets_of(spec).filter_map(|(_, value)| value) {
         // A default must never stand in for a value that exists.
         let text = contents.get_or_insert_with(|| vault.contents(fleet)).value(id);
         let (stored, text) = fleet.secret_value(id).zip(text).ok_or(OfferError::SecretUnavailable)?;
@@ -178,14 +184,14 @@ fn fill(
     files.map_err(OfferError::Unrenderable)
 }
 
-/// Returns the release that gives an agent the offer with this hash.
-pub(super) fn find_release<'a>(fleet: &'a Fleet, agent: &AgentRecord, hash: ConfigHash) -> Option<&'a Arc<Release>> {
-    let of_teams = |group| fleet.teams_left_out(group).filter_map(|stop| fleet.release_kept_by(stop));
-    let of_group = fleet.group_of(agent).into_iter().flat_map(|group| group.releases().chain(of_teams(group)));
+/// Returns the revision that gives an agent the offer with this hash.
+pub(super) fn find_spec<'a>(fleet: &'a Fleet, agent: &AgentRecord, hash: ConfigHash) -> Option<&'a Arc<RevisionSpec>> {
+    let of_teams = |group| fleet.teams_left_out(group).filter_map(|stop| fleet.spec_kept_by(stop));
+    let of_group = fleet.group_of(agent).into_iter().flat_map(|group| group.specs().chain(of_teams(group)));
 
-    let mut likely = of_group.map(|release| release.id).chain(agent.own_releases()).filter_map(|id| fleet.release(id));
-    let is_meant = |release: &&Arc<Release>| agent.hash_of(&release.reference) == hash;
-    likely.find(is_meant).or_else(|| fleet.release_with_hash(hash).filter(is_meant))
+    let mut likely = of_group.map(|spec| spec.id).chain(agent.own_specs()).filter_map(|id| fleet.revision_spec(id));
+    let is_meant = |spec: &&Arc<RevisionSpec>| agent.hash_of(&spec.reference) == hash;
+    likely.find(is_meant).or_else(|| fleet.spec_with_hash(hash).filter(is_meant))
 }
 
 /// Prepares a combination. `shared_hash` is the hash of the offer, if all agents with the combination have the same.
@@ -298,18 +304,18 @@ impl OfferLru {
 mod tests {
     use ampora_fleet::proposal::{Edit, PutSecret};
     use ampora_fleet::records::{LayerSource, Recipe, Synopsis};
-    use ampora_ids::ReleaseId;
+    use ampora_ids::RevisionSpecId;
 
     use super::*;
     use crate::testing::{TestAgent, TestNodes, run, until};
 
-    /// Returns a release that uses the current value of the secret `key`.
-    fn release_with_secret(fleet: &Fleet) -> Release {
+    /// Returns a revision that uses the current value of the secret `key`.
+    fn spec_with_secret(fleet: &Fleet) -> RevisionSpec {
         let hash = ConfigHash([1; 32]);
         let secrets = [("key".into(), Some(fleet.secret(None, "key").unwrap().value))].into();
         let base = LayerSource { secrets, ..LayerSource::fixed(hash, hash) };
-        let reference = ReleaseRef {
-            id: ReleaseId([1; 16]),
+        let reference = RevisionSpecRef {
+            id: RevisionSpecId([1; 16]),
             team: None,
             configuration: "prod".into(),
             version: 1,
@@ -319,7 +325,7 @@ mod tests {
             synopsis: Synopsis::default(),
             recipe: Some(Arc::new(Recipe { key: fleet.meta().hash_key, base, parts: Vec::new() })),
         };
-        Release { reference, variables: [].into() }
+        RevisionSpec { reference, variables: [].into() }
     }
 
     #[test]
@@ -338,13 +344,13 @@ mod tests {
             nodes.propose(Edit::PutSecret(put).into()).await.check().unwrap();
 
             let fleet = fleet();
-            let (record, release) = (fleet.agent(agent.uid).unwrap(), release_with_secret(&fleet));
+            let (record, spec) = (fleet.agent(agent.uid).unwrap(), spec_with_secret(&fleet));
             let files_for = |host: &str| {
                 let body = CONFIG.replace("HOST", host).into();
                 let file = config::File { name: String::new(), content_type: "text/yaml".into(), body };
-                let layer = Layer::of_agent(&release, record).remove(0);
+                let layer = Layer::of_agent(&spec, record).remove(0);
                 let template = Composition::new(&[(layer, Files::new(vec![file]).unwrap())]).unwrap();
-                fill(&template, record, &release.reference, &fleet, &server.node.vault)
+                fill(&template, record, &spec.reference, &fleet, &server.node.vault)
             };
             let allowed = files_for("a.example").unwrap();
             assert!(allowed.iter().any(|file| String::from_utf8_lossy(&file.body).contains("first-value")));

@@ -64,7 +64,7 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
     let latest = match &state.pending_description {
         Some(latest) => {
             let mut updated_record = AgentRecord { description: latest.clone(), ..record.clone() };
-            // An agent that the backup lacks may run a newer release, which only the commit of its report can tell.
+            // An agent that the backup lacks may run a newer revision, which only the commit of its report can tell.
             let is_restored =
                 fleet.group_of(&updated_record).is_some_and(|group| group.admission == Admission::Restored);
             if is_restored && !record.is_described() {
@@ -83,13 +83,13 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
         && desired.basis == Basis::Rollout(open.id)
         && queue.altered_by != Some(open.id)
     {
-        let current = latest.rollout_history.release.and_then(|id| fleet.release(id));
-        desired.version = current.map(|release| release.reference.clone());
+        let current = latest.rollout_history.spec.and_then(|id| fleet.revision_spec(id));
+        desired.version = current.map(|spec| spec.reference.clone());
         desired.basis = Basis::Kept;
     }
     let is_unassigned = desired.has_nothing_to_offer();
     super::packages::update_session(sessions, fleet, &latest, &mut desired, state);
-    let desired_hash = desired.version.as_ref().map(|release| latest.hash_of(release));
+    let desired_hash = desired.version.as_ref().map(|spec| latest.hash_of(spec));
     // A rollout tries files again that have failed on the agent in an earlier one. It does so once, although the record
     // shows the old failure until the new offer is in the log.
     if let (Basis::Rollout(id), Some(hash)) = (desired.basis, desired_hash)

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use ampora_collector::own_metrics;
-use ampora_fleet::records::{Principal, ReleaseRef, TelemetryOffer};
+use ampora_fleet::records::{Principal, RevisionSpecRef, TelemetryOffer};
 use ampora_fleet::state::Fleet;
 use ampora_ids::{ConfigHash, InstanceUid};
 use ampora_proto::capabilities::agent::REPORTS_OWN_LOGS;
@@ -23,16 +23,16 @@ use crate::sessions::Sessions;
 use crate::sessions::agent::{Agent, ConnectionState};
 use crate::sessions::source::MessageSource;
 
-/// Returns the telemetry that an agent should send while it is given `release`. An agent that is given nothing keeps
+/// Returns the telemetry that an agent should send while it is given `spec`. An agent that is given nothing keeps
 /// sending its metrics, as it keeps its files.
 pub(crate) fn desired(
     node: &LocalNode,
     fleet: &Fleet,
     uid: InstanceUid,
     state: &ConnectionState,
-    release: Option<&ReleaseRef>,
+    spec: Option<&RevisionSpecRef>,
 ) -> Option<OwnTelemetry> {
-    let is_on = release.map_or_else(|| state.session.offered_telemetry().is_some(), |release| release.flow);
+    let is_on = spec.map_or_else(|| state.session.offered_telemetry().is_some(), |spec| spec.flow);
     is_on.then(|| {
         // Few agents have a stream, so only those need the current time.
         let stream = fleet.log_stream(uid, fleet.meta().fleet_time);

@@ -39,7 +39,7 @@ pub(super) fn update_session(
     }
     let mut needed = fleet.needed_packages(agent, desired);
     let lacking = needed.iter().filter(|(need, _)| *need != PackageNeed::Perhaps);
-    let next = lacking.filter_map(|(need, release)| Some((*need, agent.missing_package(release)?))).next();
+    let next = lacking.filter_map(|(need, spec)| Some((*need, agent.missing_package(spec)?))).next();
     let has_turn = if let Some((need, file)) = next {
         let progress = match agent.package_state(file) {
             Some(PackageState::Downloading(percent)) => Progress::Percent(*percent),
@@ -53,18 +53,18 @@ pub(super) fn update_session(
         false
     };
     let next = next.map(|(_, file)| file);
-    needed.retain(|(_, release)| agent.missing_package(release).is_none_or(|file| has_turn && Some(file) == next));
+    needed.retain(|(_, spec)| agent.missing_package(spec).is_none_or(|file| has_turn && Some(file) == next));
     let mut states = agent.profile.packages.iter().flat_map(|packages| &packages.states);
     let must_stop = states.any(|(hash, state)| {
         matches!(state, PackageState::Downloading(_)) && next.is_none_or(|file| file.hash.0 != *hash)
     });
     // After a restore, nothing is known about what the agent should have.
     let is_offered = (next.is_none() || has_turn || must_stop) && !agent.rollout_history.is_unverified;
-    let choices: Vec<_> = needed.iter().filter_map(|(_, release)| agent.choice_in(release)).collect();
+    let choices: Vec<_> = needed.iter().filter_map(|(_, spec)| agent.choice_in(spec)).collect();
     state.session.set_packages(is_offered.then(|| hash_of_all(fleet, &choices)));
     state.packages = Some(Box::new(choices));
-    if desired.version.as_ref().is_some_and(|release| agent.missing_package(release).is_some()) {
-        desired.version = fleet.release_during_download(agent).cloned();
+    if desired.version.as_ref().is_some_and(|spec| agent.missing_package(spec).is_some()) {
+        desired.version = fleet.spec_during_download(agent).cloned();
         desired.basis = Basis::Kept;
     }
 }

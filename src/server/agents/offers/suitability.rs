@@ -8,7 +8,7 @@ use ampora_collector::components::Component;
 use ampora_collector::composition::Layer;
 use ampora_collector::files::check_files;
 use ampora_collector::generated::required_for_volume;
-use ampora_fleet::records::{AgentRecord, Release};
+use ampora_fleet::records::{AgentRecord, RevisionSpec};
 use ampora_fleet::state::Fleet;
 use ampora_history::reported;
 use ampora_ids::{BodyHash, ConfigHash};
@@ -17,7 +17,7 @@ use lru::LruCache;
 use serde_json::Value;
 use tokio::sync::Mutex;
 
-use super::cache::{OfferError, find_release, read_files};
+use super::cache::{OfferError, find_spec, read_files};
 use crate::reports::Reports;
 
 /// The number of results that are kept. Agents of one build share theirs.
@@ -49,16 +49,15 @@ impl Suitability {
                 .and_then(|_| record(fleet))
                 .filter(|agent| agent.package_platform().is_none());
             agent.and_then(|agent| {
-                let release =
-                    find_release(fleet, &agent, hash).filter(|release| release.reference.collector().is_some());
-                Some((Arc::clone(release?), agent.profile.components?, agent))
+                let spec = find_spec(fleet, &agent, hash).filter(|spec| spec.reference.collector().is_some());
+                Some((Arc::clone(spec?), agent.profile.components?, agent))
             })
         };
-        let Some((release, list, agent)) = subject else { return Ok(()) };
+        let Some((spec, list, agent)) = subject else { return Ok(()) };
         let mut results = self.0.lock().await;
-        let key = (agent.combination_of(&release.reference), list);
+        let key = (agent.combination_of(&spec.reference), list);
         if !results.contains(&key)
-            && let Some(found) = Box::pin(find_missing(reports, &release, &agent, list)).await
+            && let Some(found) = Box::pin(find_missing(reports, &spec, &agent, list)).await
         {
             results.put(key, found);
         }
@@ -69,15 +68,15 @@ impl Suitability {
 /// Names a component that the list lacks, if there is one. Returns `None` if the files or the list cannot be read.
 async fn find_missing(
     reports: &Arc<Reports>,
-    release: &Release,
+    spec: &RevisionSpec,
     agent: &AgentRecord,
     list: BodyHash,
 ) -> Option<Option<String>> {
     // The list comes first. Without it, nothing is cached, and each offer would merge the files under the lock.
     let holder = Arc::clone(reports);
     let list = heavy(move || reported::components(holder.bodies.get(list).ok()??).ok()).await.ok()??;
-    let layers = Layer::of_agent(release, agent);
-    let counts_volume = release.reference.counts_volume();
+    let layers = Layer::of_agent(spec, agent);
+    let counts_volume = spec.reference.counts_volume();
     let files = read_files(layers.clone(), &reports.node.consensus).await.ok()?;
     let search = heavy(move || {
         // Viewers read the reason, and the value of a variable may be secret.

@@ -131,7 +131,7 @@ fn begin_session(reports: &Reports, uid: InstanceUid, state: &mut ConnectionStat
 pub fn leave(owner: &Owner, agent: &Agent, connection: ConnectionKey, reason: ReleaseReason) {
     agent.with(|state| {
         state.holder.connection_gone(connection);
-        // A rollout counts a lost agent against its release, but not one that an operator has locked out.
+        // A rollout counts a lost agent against its revision, but not one that an operator has locked out.
         let is_barred = |principal| barred_in(&owner.node.consensus.view().fleet, principal, agent.uid).is_some();
         let is_revoked = reason == ReleaseReason::Lost && state.principal.as_ref().is_some_and(is_barred);
         let event = OwnershipEvent::Disconnected(connection, if is_revoked { ReleaseReason::Revoked } else { reason });

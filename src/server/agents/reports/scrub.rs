@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_base::tasks::Tasks;
-use ampora_fleet::records::{AgentRecord, ConfigReport, Group, HealthClass, Principal, ReleaseRef};
+use ampora_fleet::records::{AgentRecord, ConfigReport, Group, HealthClass, Principal, RevisionSpecRef};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Export;
 use ampora_ids::{InstanceUid, ValueId};
@@ -383,12 +383,12 @@ fn may_be_ahead_of_node(
 fn may_have_unreadable(fleet: &Fleet, contents: &Contents, uid: InstanceUid) -> bool {
     let is_unreadable = |id: ValueId| contents.value(id).is_none();
     let may_offer = |group: &Arc<Group>| {
-        group.assigned.iter().chain(&group.settled).flat_map(ReleaseRef::secret_values).any(is_unreadable)
+        group.assigned.iter().chain(&group.settled).flat_map(RevisionSpecRef::secret_values).any(is_unreadable)
     };
     match fleet.agent(uid) {
         // A new agent may be a known one under another uid.
         None => fleet.groups(None).any(may_offer),
-        // The fleet may not know yet that the agent has a release of its group.
+        // The fleet may not know yet that the agent has a revision of its group.
         Some(agent) => fleet.values_given_to(agent).any(is_unreadable) || fleet.group_of(agent).is_some_and(may_offer),
     }
 }

@@ -8,7 +8,7 @@ use ampora_api_types::configurations::NewVersion;
 use ampora_api_types::problem::ProblemDetail;
 use ampora_collector::files::holds_for_part;
 use ampora_fleet::proposal::{CreateVersion, Edit, ExpectedResourceVersion};
-use ampora_fleet::records::ReleaseRef;
+use ampora_fleet::records::RevisionSpecRef;
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::STAGED_BODIES_MAX;
 use ampora_ids::ConfigHash;
@@ -110,13 +110,13 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Returns `true` if these files are in the release on which a group has settled, or in the one before. The check
+    /// Returns `true` if these files are in the revision on which a group has settled, or in the one before. The check
     /// may have gained errors since, and must not block a rollback.
     fn was_run(&self, files: &Files) -> bool {
         let fleet = &self.before.fleet;
         let hash = hash_files(&self.before.fleet, files);
         let proven = fleet.groups(None).flat_map(|group| group.settled.iter().chain(&group.previous));
-        proven.flat_map(ReleaseRef::versions).any(|(.., template)| template == hash)
+        proven.flat_map(RevisionSpecRef::versions).any(|(.., template)| template == hash)
     }
 
     /// Adds the files of a new version to the request, unless they are stored. Returns their hash.

@@ -70,7 +70,7 @@ pub(crate) fn group_differences(old: Option<&Group>, group: &Group, hides_values
 }
 
 fn group_settings(group: &Group) -> [(&'static str, String); 4] {
-    let version = group.assigned.as_ref().map(|release| format!("{}@{}", release.configuration, release.version));
+    let version = group.assigned.as_ref().map(|spec| format!("{}@{}", spec.configuration, spec.version));
     [
         ("selector", ampora_redact::selector(&group.selector.source).to_string()),
         ("priority", group.priority.to_string()),
@@ -79,9 +79,9 @@ fn group_settings(group: &Group) -> [(&'static str, String); 4] {
     ]
 }
 
-/// Lists the parts of a group's release.
+/// Lists the parts of a group's revision.
 fn part_list(group: Option<&Group>) -> String {
-    let parts = group.and_then(|group| group.assigned.as_ref()).into_iter().flat_map(|release| release.parts());
+    let parts = group.and_then(|group| group.assigned.as_ref()).into_iter().flat_map(|spec| spec.parts());
     let parts = parts.map(|part| {
         let selector =
             part.selector.as_ref().map(|selector| format!(" for {}", ampora_redact::selector(&selector.source)));

@@ -10,7 +10,7 @@ use ampora_api_types::apply::{PlannedKind, SkippedGroup};
 use ampora_api_types::flow::Switch;
 use ampora_api_types::groups as rest;
 use ampora_fleet::proposal::{Assign, Claim, Declaration, Edit, ExpectedResourceVersion, PutGroup};
-use ampora_fleet::records::{Group, ObjectKind, Pace, ReleaseRef, RolloutState};
+use ampora_fleet::records::{Group, ObjectKind, Pace, RevisionSpecRef, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_ids::RolloutId;
 
@@ -26,14 +26,14 @@ use crate::{ChangeError, OnMissing, Planned, Safeguards, collectors};
 pub(super) struct DeclaredGroup {
     put: PutGroup,
     parts: DeclaredParts,
-    release: Option<ReleaseRef>,
+    spec: Option<RevisionSpecRef>,
 }
 
 impl DeclaredGroup {
     /// Returns `true` if this is the declaration of `group`, and changes its files apart from the values of secrets.
     pub(super) fn gives_other_files(&self, fleet: &Fleet, group: &Group) -> bool {
-        let releases = self.release.as_ref().zip(fleet.target_release(group));
-        self.put.name == group.name && releases.is_some_and(|(new, old)| !new.has_inputs_of(old))
+        let specs = self.spec.as_ref().zip(fleet.target_spec(group));
+        self.put.name == group.name && specs.is_some_and(|(new, old)| !new.has_inputs_of(old))
     }
 }
 
@@ -62,24 +62,22 @@ impl Planner<'_> {
             let mut put = declared_edit(fleet, &name, form).map_err(locate())?;
             self.has_hidden |=
                 self.context.hides_secrets && put.variables.as_ref().is_some_and(|variables| !variables.is_empty());
-            let release = renderer.render_put(&mut put, Some(&parts)).await.map_err(locate())?;
+            let spec = renderer.render_put(&mut put, Some(&parts)).await.map_err(locate())?;
             if collector.as_ref() != fleet.group(&name).and_then(|group| group.collector()) {
                 collectors::set(fleet, &mut put, collector.clone()).map_err(locate())?;
             }
             let key = fleet.meta().hash_key;
-            let release =
-                release.map(|rendered| rendered.version.with_volume(has_volume, key).with_collector(collector, key));
+            let spec =
+                spec.map(|rendered| rendered.version.with_volume(has_volume, key).with_collector(collector, key));
             let group = Arc::clone(&put.name);
             self.request.group_safeguards.insert(Arc::clone(&group), safeguards);
             let stored = fleet.group(&name);
             let change = &self.request.change;
             let under_way = fleet.open_rollout(&name).filter(|rollout| rollout.is_under_way());
             let is_replaced = under_way.is_some_and(|open| change.replaces.contains(&open.id));
-            if let Some(reason) =
-                stored.zip(release.as_ref()).and_then(|(stored, release)| withheld(fleet, stored, release))
-            {
+            if let Some(reason) = stored.zip(spec.as_ref()).and_then(|(stored, spec)| withheld(fleet, stored, spec)) {
                 self.result.skipped.push(SkippedGroup { group, reason });
-            } else if !is_replaced && stored.is_some_and(|stored| is_unchanged(stored, &put, release.as_ref())) {
+            } else if !is_replaced && stored.is_some_and(|stored| is_unchanged(stored, &put, spec.as_ref())) {
                 // Skipping the plan of one group must not hurry the scheduled rollouts of all others.
                 match under_way
                     .filter(|open| change.skip_plan.is_some() && open.staged_plan().is_some())
@@ -94,11 +92,11 @@ impl Planner<'_> {
                     None => self.result.unchanged += 1,
                 }
             } else if let Some(reason) =
-                self.foreign_rollout(&name).or_else(|| self.held_value(stored?, release.as_ref()?))
+                self.foreign_rollout(&name).or_else(|| self.held_value(stored?, spec.as_ref()?))
             {
                 self.result.skipped.push(SkippedGroup { group, reason });
             } else {
-                differing.push(DeclaredGroup { put, parts, release });
+                differing.push(DeclaredGroup { put, parts, spec });
             }
             tokio::task::consume_budget().await;
         }
@@ -123,9 +121,9 @@ impl Planner<'_> {
     }
 
     /// Returns the reason to skip a group whose paused rollout only the new value of a secret would set going again.
-    fn held_value(&self, group: &Group, release: &ReleaseRef) -> Option<String> {
+    fn held_value(&self, group: &Group, spec: &RevisionSpecRef) -> Option<String> {
         let id = self.paused_rollout(group)?;
-        differs_only_in_secrets(group.assigned.as_ref()?, release).then(|| {
+        differs_only_in_secrets(group.assigned.as_ref()?, spec).then(|| {
             format!("rollout {id} is paused, so a secret's new value waits; resume it, roll it back, or add `--replaces {id}`")
         })
     }
@@ -136,7 +134,7 @@ impl Planner<'_> {
         groups: Vec<DeclaredGroup>,
         deleted: &[Arc<Group>],
     ) -> Result<Planned, ChangeError> {
-        // A new group may be a renamed one, which must not undo the withdrawal of a release under its old name. Only
+        // A new group may be a renamed one, which must not undo the withdrawal of a revision under its old name. Only
         // the dry run shows whether it is.
         let mut renames: BTreeMap<_, _> = groups.iter().filter_map(|group| possible_rename(group, deleted)).collect();
         let mut planned = self.try_groups(&groups, deleted, &renames).await?;
@@ -146,16 +144,16 @@ impl Planner<'_> {
             planned = self.try_groups(&groups, deleted, &renames).await?;
         }
         let after = &planned.after.fleet;
-        for DeclaredGroup { put, release, .. } in &groups {
+        for DeclaredGroup { put, spec, .. } in &groups {
             let Some(group) = after.group(&put.name) else { continue };
             let old = self.before.fleet.group(&put.name).map(|old| &**old);
             let mut change = planned_put(PlannedKind::Group, &put.name, old.map_or(0, |old| old.resource_version));
             // If the request does not list the configuration, its newest version can change after a dry run.
-            change.id.extend(release.as_ref().map(|release| format!("/{}", release.version)));
+            change.id.extend(spec.as_ref().map(|spec| format!("/{}", spec.version)));
             change.details = group_differences(old, group, self.context.hides_secrets);
             change.affected = planned.impact.changed_by_group.get(&put.name).copied().unwrap_or(0);
             self.result.changes.push(change);
-            let reason = release.as_ref().and_then(|release| withheld(after, group, release));
+            let reason = spec.as_ref().and_then(|spec| withheld(after, group, spec));
             self.result.skipped.extend(reason.map(|reason| SkippedGroup { group: Arc::clone(&put.name), reason }));
         }
         let deletions =
@@ -164,7 +162,7 @@ impl Planner<'_> {
         Ok(planned)
     }
 
-    /// Plans the change. A group in `renames` keeps the release and the variables that it had under its old name.
+    /// Plans the change. A group in `renames` keeps the revision and the variables that it had under its old name.
     async fn try_groups(
         &self,
         groups: &[DeclaredGroup],
@@ -270,8 +268,8 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
     Ok(put)
 }
 
-/// Returns `true` if a declared edit, which assigns `release`, would leave the group as it is.
-fn is_unchanged(group: &Group, put: &PutGroup, release: Option<&ReleaseRef>) -> bool {
+/// Returns `true` if a declared edit, which assigns `spec`, would leave the group as it is.
+fn is_unchanged(group: &Group, put: &PutGroup, spec: Option<&RevisionSpecRef>) -> bool {
     put.selector.as_ref() == Some(&group.selector)
         && (put.priority, put.pace) == (Some(group.priority), Some(group.pace))
         && put.team == group.team
@@ -285,42 +283,42 @@ fn is_unchanged(group: &Group, put: &PutGroup, release: Option<&ReleaseRef>) -> 
         && put.silence_seconds == Some(group.silence_seconds())
         && put.collector.is_none()
         && put.addresses.as_ref() == Some(&group.addresses)
-        && release == group.assigned.as_ref()
+        && spec == group.assigned.as_ref()
 }
 
-fn differs_only_in_secrets(old: &ReleaseRef, new: &ReleaseRef) -> bool {
+fn differs_only_in_secrets(old: &RevisionSpecRef, new: &RevisionSpecRef) -> bool {
     new.has_inputs_of(old) && new.collector() == old.collector() && !new.secret_values().eq(old.secret_values())
 }
 
-/// Returns the reason why a group must not get its declared release.
-fn withheld(fleet: &Fleet, group: &Group, release: &ReleaseRef) -> Option<String> {
-    let fate = if fleet.blocked_revision(&group.name, release.id).is_some() {
+/// Returns the reason why a group must not get its declared revision.
+fn withheld(fleet: &Fleet, group: &Group, spec: &RevisionSpecRef) -> Option<String> {
+    let fate = if fleet.blocked_revision(&group.name, spec.id).is_some() {
         "is blocked"
-    } else if has_withdrawn(group, release) {
+    } else if has_withdrawn(group, spec) {
         "was rolled back"
     } else {
         return None;
     };
     Some(format!(
         "{} {fate}; change it, or run `ampora rollouts retry {}`",
-        group_revision(fleet, &group.name, release).full_name(),
+        group_revision(fleet, &group.name, spec).full_name(),
         group.name
     ))
 }
 
-/// Returns `true` if a release was withdrawn from a group. A switch of flow does not bring withdrawn files back.
-fn has_withdrawn(group: &Group, release: &ReleaseRef) -> bool {
-    let has_other_files = group.assigned.as_ref().is_none_or(|assigned| assigned.hash != release.hash);
-    group.withdrawn.is_some_and(|id| id == release.id || has_other_files && id == release.twin())
+/// Returns `true` if a revision was withdrawn from a group. A switch of flow does not bring withdrawn files back.
+fn has_withdrawn(group: &Group, spec: &RevisionSpecRef) -> bool {
+    let has_other_files = group.assigned.as_ref().is_none_or(|assigned| assigned.hash != spec.hash);
+    group.withdrawn.is_some_and(|id| id == spec.id || has_other_files && id == spec.twin())
 }
 
-/// Returns the name of a new group, and a deleted group from which its declared release was withdrawn.
+/// Returns the name of a new group, and a deleted group from which its declared revision was withdrawn.
 fn possible_rename(new: &DeclaredGroup, deleted: &[Arc<Group>]) -> Option<(Arc<str>, Arc<Group>)> {
     if new.put.resource_version != Some(ExpectedResourceVersion::Absent) {
         return None;
     }
-    let release = new.release.as_ref()?;
-    let withdrawing = deleted.iter().filter(|old| has_withdrawn(old, release));
+    let spec = new.spec.as_ref()?;
+    let withdrawing = deleted.iter().filter(|old| has_withdrawn(old, spec));
     let old = withdrawing.min_by_key(|old| Some(&old.selector) != new.put.selector.as_ref())?;
     Some((Arc::clone(&new.put.name), Arc::clone(old)))
 }

@@ -10,7 +10,7 @@ use ampora_api_types::changes::{Effect, MovedAgents};
 use ampora_api_types::sentences::{agents, enumerated, number};
 use ampora_collector::destinations::Route;
 use ampora_fleet::proposal::Edit;
-use ampora_fleet::records::{Approval, ReleaseRef};
+use ampora_fleet::records::{Approval, RevisionSpecRef};
 use ampora_text::pluralize;
 
 use super::label_hosts::LabelHosts;
@@ -192,7 +192,7 @@ fn secrets(comparison: &Comparison<'_>, routes: &NewRoutes) -> Sentences {
     for name in &comparison.groups {
         let [old, new] = [comparison.before, comparison.after].map(|fleet| {
             let assigned = fleet.group(name).and_then(|group| group.assigned.as_ref());
-            assigned.into_iter().flat_map(ReleaseRef::secrets).collect::<BTreeSet<_>>()
+            assigned.into_iter().flat_map(RevisionSpecRef::secrets).collect::<BTreeSet<_>>()
         });
         for (secret, id) in new.difference(&old) {
             let is_renewed = old.iter().any(|(known, _)| known == secret);

@@ -101,8 +101,8 @@ fn group_details(comparison: &Comparison<'_>, old: Option<&Group>, new: &Group) 
     lines.extend(ended.map(|temporary| format!("{} ended", part(temporary))));
     let blocked_revisions = comparison.before.blocked_revisions(&new.name).iter();
     let unblocked =
-        blocked_revisions.filter(|blocked| comparison.after.blocked_revision(&new.name, blocked.release.id).is_none());
-    lines.extend(unblocked.map(|blocked| format!("{} is no longer blocked", group_version(&blocked.release))));
+        blocked_revisions.filter(|blocked| comparison.after.blocked_revision(&new.name, blocked.spec.id).is_none());
+    lines.extend(unblocked.map(|blocked| format!("{} is no longer blocked", group_version(&blocked.spec))));
     let is_retry = |edit: &Edit| matches!(edit, Edit::RetryGroup { name, .. } if *name == new.name);
     if old.is_some_and(|old| old.withdrawn.is_some()) && comparison.change.edits.iter().any(is_retry) {
         lines.push("withdrawn revision allowed again".to_owned());

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use ampora_api_types::change_requests::{self as rest, Description};
 use ampora_api_types::changes::{Effect, GroupDiff};
 use ampora_fleet::proposal::Change;
-use ampora_fleet::records::{Approval, ApprovalCause, ApprovalReason, ChangeSummary, ReleaseRef};
+use ampora_fleet::records::{Approval, ApprovalCause, ApprovalReason, ChangeSummary, RevisionSpecRef};
 use ampora_fleet::state::limits::{DESCRIPTION_BYTES_MAX, DETAIL_BYTES_MAX};
 use ampora_raft::View;
 use ampora_rollouts::impact::{Impact, PartSet, Switch};
@@ -147,7 +147,7 @@ fn encode(mut description: Description) -> String {
     text
 }
 
-/// Returns the switches to describe. An approver or a policy must also see the new release of a group that gives it to
+/// Returns the switches to describe. An approver or a policy must also see the new revision of a group that gives it to
 /// no agent yet.
 pub(crate) fn switches(comparison: &Comparison<'_>, impact: &Impact, is_reviewed: bool) -> BTreeMap<Switch, usize> {
     let mut switches = impact.switches.clone();
@@ -161,12 +161,12 @@ pub(crate) fn switches(comparison: &Comparison<'_>, impact: &Impact, is_reviewed
         let old = comparison.before.group(name).or_else(|| comparison.before.group(source?));
         let [from, to] = [old, comparison.after.group(name)].map(|group| group?.assigned.as_ref());
         if let Some(new) = to.filter(|new| from.is_none_or(|old| old.id != new.id)) {
-            let all = |release: Option<&ReleaseRef>| {
-                release.iter().flat_map(|release| release.parts()).map(|_| true).collect::<PartSet>()
+            let all = |spec: Option<&RevisionSpecRef>| {
+                spec.iter().flat_map(|spec| spec.parts()).map(|_| true).collect::<PartSet>()
             };
             let group = Some(Arc::clone(name));
             let parts = [all(from), all(to)];
-            switches.entry(Switch { group, from: from.map(|release| release.id), to: new.id, parts }).or_default();
+            switches.entry(Switch { group, from: from.map(|spec| spec.id), to: new.id, parts }).or_default();
         }
     }
     switches

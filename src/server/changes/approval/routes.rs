@@ -47,15 +47,13 @@ struct Reader<'a, 'r> {
 impl Reader<'_, '_> {
     /// Returns the routes that a group gains; `None` if that cannot be told.
     async fn added(&mut self, comparison: &Comparison<'_>, old: &Group, new: &Group) -> Option<BTreeSet<Route>> {
-        let assigned = old.assigned.as_ref().and_then(|assigned| comparison.before.release(assigned.id));
+        let assigned = old.assigned.as_ref().and_then(|assigned| comparison.before.revision_spec(assigned.id));
         let mut added = BTreeSet::new();
-        // A temporary part is also merged into the releases that agents still have, or return to.
-        for (index, reference) in new.releases().enumerate() {
-            let release = comparison.after.release(reference.id)?;
-            let earlier = if index == 0 { assigned } else { Some(release) };
-            for LayerChange { had, wanted } in
-                possible::steps(earlier.map(|earlier| (old, &**earlier)), (new, release))?
-            {
+        // A temporary part is also merged into the revisions that agents still have, or return to.
+        for (index, reference) in new.specs().enumerate() {
+            let spec = comparison.after.revision_spec(reference.id)?;
+            let earlier = if index == 0 { assigned } else { Some(spec) };
+            for LayerChange { had, wanted } in possible::steps(earlier.map(|earlier| (old, &**earlier)), (new, spec))? {
                 if had.as_ref() == Some(&wanted) {
                     continue;
                 }

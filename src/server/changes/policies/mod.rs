@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ampora_api_types::policies::Violation;
 use ampora_collector::composition::Layer;
-use ampora_fleet::records::{FileRules, Group, LayerSource, Policy, Release};
+use ampora_fleet::records::{FileRules, Group, LayerSource, Policy, RevisionSpec};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_policy::{Facts, group_value};
@@ -41,8 +41,8 @@ pub fn present_violations<'a>(
         for group in groups {
             if reader.reaches(group) {
                 let mut input = PolicyInput::new(facts(group));
-                if let Some(release) = fleet.target_release(group).and_then(|target| stored(fleet, target)) {
-                    input.add(possible::steps(None, (group, &release)), &in_use(fleet, group, &release).await);
+                if let Some(spec) = fleet.target_spec(group).and_then(|target| stored(fleet, target)) {
+                    input.add(possible::steps(None, (group, &spec)), &in_use(fleet, group, &spec).await);
                 }
                 found.extend(
                     reader.evaluate(input).await?.into_iter().map(|violation| Violation { denies: false, ..violation }),
@@ -81,11 +81,8 @@ pub fn violations_of_draft<'a>(
         let own = Layer { name: String::new(), source, variables, overrides: false };
         let is_replaced = |layer: &Layer| layer.name.split('@').next() == Some(draft.configuration);
         let mut steps = Vec::new();
-        if let Some((group, release)) =
-            group.and_then(|group| Some((group, stored(fleet, fleet.target_release(group)?)?)))
-        {
-            for had in in_use(fleet, group, &release).await.into_iter().filter(|layers| layers.iter().any(is_replaced))
-            {
+        if let Some((group, spec)) = group.and_then(|group| Some((group, stored(fleet, fleet.target_spec(group)?)?))) {
+            for had in in_use(fleet, group, &spec).await.into_iter().filter(|layers| layers.iter().any(is_replaced)) {
                 let layer = |layer: &Layer| {
                     if is_replaced(layer) { Layer { overrides: layer.overrides, ..own.clone() } } else { layer.clone() }
                 };
@@ -109,17 +106,17 @@ fn facts(group: &Group) -> Facts {
     }
 }
 
-/// Returns the layers that members have of a release, or will have.
+/// Returns the layers that members have of a revision, or will have.
 ///
 /// Without members, these are the layers of one with every part.
-async fn in_use(fleet: &Fleet, group: &Group, release: &Release) -> Vec<Vec<Layer>> {
-    let parts = release.reference.parts();
+async fn in_use(fleet: &Fleet, group: &Group, spec: &RevisionSpec) -> Vec<Vec<Layer>> {
+    let parts = spec.reference.parts();
     let temporary = &group.temporary;
     let is_selective =
         parts.iter().chain(temporary.iter().map(|temporary| &temporary.part)).any(|part| part.selector.is_some());
     let mut combinations = Vec::new();
     if is_selective {
-        combinations.extend(Members::of(fleet, &group.name, &release.reference, temporary).await.combinations);
+        combinations.extend(Members::of(fleet, &group.name, &spec.reference, temporary).await.combinations);
     }
     if combinations.is_empty() {
         let all = |count| std::iter::repeat_n(true, count).collect::<PartSet>();
@@ -131,5 +128,5 @@ async fn in_use(fleet: &Fleet, group: &Group, release: &Release) -> Vec<Vec<Laye
         let later: Vec<_> = combinations.iter().map(|(parts, _)| (*parts, none())).collect();
         combinations.extend(later);
     }
-    combinations.into_iter().map(|combination| layers_of(release, temporary, combination)).collect()
+    combinations.into_iter().map(|combination| layers_of(spec, temporary, combination)).collect()
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_api_types::policies::Violation;
 use ampora_collector::composition::Layer;
 use ampora_fleet::proposal::Edit;
-use ampora_fleet::records::{AgentRecord, Group, Release};
+use ampora_fleet::records::{AgentRecord, Group, RevisionSpec};
 use ampora_fleet::state::limits::AUDITED_VIOLATIONS_MAX;
 use ampora_ids::ConfigHash;
 use ampora_policy::{Facts, change_value, group_value};
@@ -74,7 +74,7 @@ pub(crate) fn audit_edits(violations: &[Violation]) -> impl Iterator<Item = Edit
 /// Returns the variable `group` against which a violation counts as an old one. The collector of the revision just
 /// before is never denied.
 fn earlier_value(old: &Group, new: &Group) -> serde_json::Value {
-    let goes_back = old.release_before().zip(new.assigned.as_ref()).is_some_and(|(before, new)| before.id == new.id);
+    let goes_back = old.spec_before().zip(new.assigned.as_ref()).is_some_and(|(before, new)| before.id == new.id);
     group_value(old, if goes_back { new.collector() } else { old.collector() })
 }
 
@@ -88,7 +88,7 @@ fn change(context: &ChangeContext<'_>, group: &Arc<str>, impact: &Impact, additi
     change_value(agents, (!additions.unread.contains(group)).then_some([added, removed, idle]))
 }
 
-/// Adds the combinations of each release that a group gives out or can return to. Returns `true` if any has new files.
+/// Adds the combinations of each revision that a group gives out or can return to. Returns `true` if any has new files.
 async fn add_steps_of_group(
     input: &mut PolicyInput,
     comparison: &Comparison<'_>,
@@ -96,35 +96,34 @@ async fn add_steps_of_group(
     is_edited: bool,
 ) -> bool {
     let Comparison { before, after, .. } = *comparison;
-    let Some(target) = after.target_release(new).and_then(|target| stored(after, target)) else { return false };
-    // The settled release is the one just before a blocked one, and before one that is being rolled out.
-    let goes_back = old.and_then(Group::release_before).is_some_and(|release| release.id == target.reference.id);
-    let had = old.and_then(|old| stored(before, before.target_release(old)?));
+    let Some(target) = after.target_spec(new).and_then(|target| stored(after, target)) else { return false };
+    // The settled revision is the one just before a blocked one, and before one that is being rolled out.
+    let goes_back = old.and_then(Group::spec_before).is_some_and(|spec| spec.id == target.reference.id);
+    let had = old.and_then(|old| stored(before, before.target_spec(old)?));
     let had = if goes_back { Some(&target) } else { had.as_ref() };
     let has_new_parts = old.is_some_and(|old| !new.temporary.iter().all(|part| old.has_granted(part)));
-    // A temporary part is also merged into the releases that agents still have, or return to.
-    let mut others: Vec<_> = if has_new_parts { new.releases().collect() } else { Vec::new() };
-    // An agent that moves in may get the settled release first.
+    // A temporary part is also merged into the revisions that agents still have, or return to.
+    let mut others: Vec<_> = if has_new_parts { new.specs().collect() } else { Vec::new() };
+    // An agent that moves in may get the settled revision first.
     if old.is_none() {
         others.extend(new.settled.as_ref());
     }
-    let others = others.into_iter().filter(|release| release.id != target.reference.id);
-    let others: Vec<_> = others.filter_map(|release| stored(after, release)).collect();
+    let others = others.into_iter().filter(|spec| spec.id != target.reference.id);
+    let others: Vec<_> = others.filter_map(|spec| stored(after, spec)).collect();
     input.facts.keeps_files = !has_new_parts && had.is_some_and(|had| has_same_parts(had, &target));
     if input.facts.keeps_files && !is_edited {
         return false;
     }
-    for (had, release) in [(had, &target)].into_iter().chain(others.iter().map(|other| (Some(other), other))) {
-        input.add(possible::steps(old.zip(had), (new, release)), &in_use(after, new, release).await);
+    for (had, spec) in [(had, &target)].into_iter().chain(others.iter().map(|other| (Some(other), other))) {
+        input.add(possible::steps(old.zip(had), (new, spec)), &in_use(after, new, spec).await);
     }
     true
 }
 
-/// Returns `true` if two releases give every agent the same files, apart from the values of secrets.
-fn has_same_parts(old: &Release, new: &Release) -> bool {
-    let [old_selectors, selectors] =
-        [old, new].map(|release| release.reference.parts().iter().map(|part| &part.selector));
-    let [had, wanted] = [old, new].map(|release| Layer::of_release(release, |_, _| true));
+/// Returns `true` if two revisions give every agent the same files, apart from the values of secrets.
+fn has_same_parts(old: &RevisionSpec, new: &RevisionSpec) -> bool {
+    let [old_selectors, selectors] = [old, new].map(|spec| spec.reference.parts().iter().map(|part| &part.selector));
+    let [had, wanted] = [old, new].map(|spec| Layer::of_spec(spec, |_, _| true));
     old_selectors.eq(selectors) && keeps_files(&LayerChange { had: Some(had), wanted })
 }
 
@@ -133,15 +132,14 @@ fn keeps_files(LayerChange { had, wanted }: &LayerChange) -> bool {
     had.as_ref().is_some_and(|had| had.iter().map(key).eq(wanted.iter().map(key)))
 }
 
-/// Returns the steps of an agent that gets other labels, for each release that it may get in its group.
+/// Returns the steps of an agent that gets other labels, for each revision that it may get in its group.
 fn steps_of_agent(comparison: &Comparison<'_>, group: &Group, agent: &AgentRecord, stays: bool) -> Vec<LayerChange> {
     let Comparison { before, after, .. } = *comparison;
-    let releases =
-        after.target_release(group).into_iter().chain(&group.settled).filter_map(|release| stored(after, release));
+    let specs = after.target_spec(group).into_iter().chain(&group.settled).filter_map(|spec| stored(after, spec));
     let mut steps = Vec::new();
-    for (release, with_temporary) in releases.flat_map(|release| [(release.clone(), false), (release, true)]) {
+    for (spec, with_temporary) in specs.flat_map(|spec| [(spec.clone(), false), (spec, true)]) {
         let layers = |agent: &AgentRecord| {
-            let mut layers = Layer::of_release(&release, |_, part| part.applies_to(agent));
+            let mut layers = Layer::of_spec(&spec, |_, part| part.applies_to(agent));
             let temporary =
                 group.temporary.iter().filter(|temporary| with_temporary && temporary.part.applies_to(agent));
             layers.extend(temporary.map(|temporary| Layer::of_temporary(temporary)));

@@ -1,4 +1,4 @@
-//! Plans the changes of secrets, and checks the releases that use them.
+//! Plans the changes of secrets, and checks the revisions that use them.
 
 mod put;
 mod uses;

@@ -1,4 +1,5 @@
-//! Turns a request for secrets into one change: the encrypted values, and one new release for each group that uses any.
+//! Turns a request for secrets into one change: the encrypted values, and one new revision for each group that uses
+//! any.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,7 +7,7 @@ use std::sync::Arc;
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::secrets as rest;
 use ampora_fleet::proposal::{Declaration, Edit, PutSecret};
-use ampora_fleet::records::{Group, ReleaseRef};
+use ampora_fleet::records::{Group, RevisionSpecRef};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::SECRET_BYTES_MAX;
 use ampora_raft::View;
@@ -33,7 +34,7 @@ pub struct SecretRequest {
     pub source: Option<Arc<str>>,
     /// Whether a value that was revoked is refused. A directory may still hold it.
     pub refuses_revoked: bool,
-    /// The groups that get no release from this request. `apply` gives them the values together with their new files.
+    /// The groups that get no revision from this request. `apply` gives them the values together with their new files.
     pub left_out: BTreeSet<Arc<str>>,
 }
 
@@ -123,14 +124,14 @@ impl SecretRequest {
             return Err(ChangeError::invalid(format!("{}/value", secret.pointer), detail));
         }
         let puts = self.secrets.iter().map(|secret| secret.to_put(context, fleet)).collect::<Result<Vec<_>, _>>()?;
-        // For each group, its secrets that are given a value or revoked, and whether one of them needs a new release.
+        // For each group, its secrets that are given a value or revoked, and whether one of them needs a new revision.
         let mut users = BTreeMap::<_, (&Group, Vec<_>, bool)>::new();
         let given =
             self.secrets.iter().zip(&puts).filter(|(secret, put)| secret.body.value.is_some() || put.revokes_old);
         for put in given.map(|(_, put)| put) {
             for group in fleet.groups_using(put.team.as_ref(), &put.name) {
                 // The same value still reaches a group that a rollback has left with a revoked one.
-                let used = fleet.target_release(group).and_then(|release| release.secret(&put.name));
+                let used = fleet.target_spec(group).and_then(|spec| spec.secret(&put.name));
                 let (_, names, is_due) = users.entry(&group.name).or_insert((group, Vec::new(), false));
                 *is_due |= put.value.is_some() || put.revokes_old || used.is_some_and(|id| !fleet.may_offer_value(id));
                 names.push(&put.name);
@@ -150,18 +151,17 @@ impl SecretRequest {
     }
 }
 
-/// Returns `true` if a group has, or has gone back from, a release with the current values of all these secrets. Values
-/// that have failed one by one may well work together.
+/// Returns `true` if a group has, or has gone back from, a revision with the current values of all these secrets.
+/// Values that have failed one by one may well work together.
 fn has_tried_together(fleet: &Fleet, group: &Group, names: &[&Arc<str>]) -> bool {
-    let has_all = |release: &ReleaseRef| {
-        let mut used = names.iter().filter(|name| release.uses_secret(name)).peekable();
+    let has_all = |spec: &RevisionSpecRef| {
+        let mut used = names.iter().filter(|name| spec.uses_secret(name)).peekable();
         used.peek().is_some()
-            && used
-                .all(|name| release.secret(name) == fleet.secret(group.team.as_ref(), name).map(|secret| secret.value))
+            && used.all(|name| spec.secret(name) == fleet.secret(group.team.as_ref(), name).map(|secret| secret.value))
     };
-    let blocked_releases = fleet.blocked_revisions(&group.name).iter().map(|blocked| &blocked.release);
-    let withdrawn = group.withdrawn.and_then(|id| fleet.release(id)).map(|release| &release.reference);
-    group.assigned.iter().chain(blocked_releases).chain(withdrawn).any(has_all)
+    let blocked_specs = fleet.blocked_revisions(&group.name).iter().map(|blocked| &blocked.spec);
+    let withdrawn = group.withdrawn.and_then(|id| fleet.revision_spec(id)).map(|spec| &spec.reference);
+    group.assigned.iter().chain(blocked_specs).chain(withdrawn).any(has_all)
 }
 
 impl NamedSecret {

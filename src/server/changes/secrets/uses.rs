@@ -1,4 +1,4 @@
-//! Checks the uses of secrets in files and releases. No message reveals a value.
+//! Checks the uses of secrets in files and revisions. No message reveals a value.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use ampora_collector::composition::{Composition, CompositionError};
 use ampora_collector::parts::Origin;
 use ampora_collector::secrets::HostProblem;
 use ampora_collector::template::{Place, Template, ValueKind};
-use ampora_fleet::records::{Group, ReleaseRef, Secret, SecretValue, UsedSecrets};
+use ampora_fleet::records::{Group, RevisionSpecRef, Secret, SecretValue, UsedSecrets};
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::impact::Impact;
@@ -28,9 +28,9 @@ pub(crate) const WARNINGS_MAX: usize = 20;
 pub(crate) fn resolve(
     fleet: &Fleet,
     team: Option<&Arc<str>>,
-    version: &ReleaseRef,
+    version: &RevisionSpecRef,
     filled: &Template,
-    kept: Option<&ReleaseRef>,
+    kept: Option<&RevisionSpecRef>,
 ) -> Result<UsedSecrets, ChangeError> {
     let mut used = UsedSecrets::new();
     for reference in filled.references().iter().filter(|reference| reference.kind == ValueKind::Secret) {
@@ -40,7 +40,7 @@ pub(crate) fn resolve(
             None if !reference.has_default => "does not exist",
             Some(secret) if fleet.is_lost(secret) => "was lost with its key, and must be set again",
             Some(_) | None => {
-                let kept = kept.filter(|release| release.uses_secret(name)).map(|release| release.secret(name));
+                let kept = kept.filter(|spec| spec.uses_secret(name)).map(|spec| spec.secret(name));
                 let kept = kept.filter(|value| value.map_or(reference.has_default, |id| fleet.may_keep_value(id)));
                 used.insert(name.as_str().into(), kept.unwrap_or(secret.map(|secret| secret.value)));
                 continue;
@@ -58,7 +58,7 @@ fn at_line(line: usize, detail: &str) -> ProblemDetail {
     ProblemDetail { line: Some(line as u64), detail: detail.to_owned(), ..ProblemDetail::default() }
 }
 
-/// The values that a release uses, each with its text if this node can read it.
+/// The values that a revision uses, each with its text if this node can read it.
 #[derive(Clone, Default)]
 pub(crate) struct Values(Vec<(Arc<SecretValue>, Option<Arc<str>>)>);
 
@@ -66,8 +66,8 @@ pub(crate) struct Values(Vec<(Arc<SecretValue>, Option<Arc<str>>)>);
 type Findings = (Vec<(String, Origin)>, Vec<String>);
 
 impl Values {
-    pub(crate) fn of(context: &ChangeContext<'_>, fleet: &Fleet, release: &ReleaseRef) -> Self {
-        let ids: BTreeSet<_> = release.secret_values().collect();
+    pub(crate) fn of(context: &ChangeContext<'_>, fleet: &Fleet, spec: &RevisionSpecRef) -> Self {
+        let ids: BTreeSet<_> = spec.secret_values().collect();
         let values = ids.into_iter().filter_map(|id| fleet.secret_value(id));
         Self(values.map(|value| (Arc::clone(value), context.secrets.open(value))).collect())
     }
@@ -105,9 +105,7 @@ pub(crate) fn check_invited(comparison: &Comparison<'_>) -> Result<(), ChangeErr
     for rollout in comparison.started.iter().filter(|rollout| rollout.cluster.is_some()) {
         let own = comparison.before.group(&rollout.group).into_iter();
         let own: Vec<_> = own.flat_map(|group| group.assigned.iter().chain(&group.settled)).collect();
-        if let Some((name, _)) =
-            rollout.to.secrets().find(|(name, _)| !own.iter().any(|release| release.uses_secret(name)))
-        {
+        if let Some((name, _)) = rollout.to.secrets().find(|(name, _)| !own.iter().any(|spec| spec.uses_secret(name))) {
             let detail = format!("only a local operator can give the secret {name} to the group {}", rollout.group);
             return Err(ChangeError::SecretMissing { detail, errors: Vec::new() });
         }
@@ -117,10 +115,10 @@ pub(crate) fn check_invited(comparison: &Comparison<'_>) -> Result<(), ChangeErr
 
 /// Returns a warning if a change gives agents files with a secret, which this node cannot offer.
 pub(crate) fn key_warning(context: &ChangeContext<'_>, fleet: &Fleet, impact: &Impact) -> Option<String> {
-    let mut releases = impact.switches.keys().filter_map(|switch| fleet.release(switch.to));
-    (context.lacks_secrets_key && releases.any(|release| release.reference.secret_values().next().is_some())).then(
-        || "this node lacks the secrets key, so its agents get no files with a secret until it has the key".to_owned(),
-    )
+    let mut specs = impact.switches.keys().filter_map(|switch| fleet.revision_spec(switch.to));
+    (context.lacks_secrets_key && specs.any(|spec| spec.reference.secret_values().next().is_some())).then(|| {
+        "this node lacks the secrets key, so its agents get no files with a secret until it has the key".to_owned()
+    })
 }
 
 /// Warns of the groups whose secrets an agent can get by claiming labels, if they get a rollout or another selector.
@@ -156,7 +154,7 @@ fn retried_values(comparison: &Comparison<'_>) -> Vec<String> {
 
 /// Iterates over the secrets of which a group stays on an earlier value that is not revoked.
 pub fn outdated_secrets<'a>(fleet: &'a Fleet, group: &'a Group) -> impl Iterator<Item = &'a Arc<Secret>> {
-    let used: BTreeSet<_> = fleet.target_release(group).into_iter().flat_map(ReleaseRef::secrets).collect();
+    let used: BTreeSet<_> = fleet.target_spec(group).into_iter().flat_map(RevisionSpecRef::secrets).collect();
     used.into_iter().filter_map(|(name, value)| {
         let secret = fleet.secret(group.team.as_ref(), name)?;
         value.is_none_or(|id| id != secret.value && fleet.may_offer_value(id)).then_some(secret)
@@ -164,9 +162,9 @@ pub fn outdated_secrets<'a>(fleet: &'a Fleet, group: &'a Group) -> impl Iterator
 }
 
 fn warning(context: &ChangeContext<'_>, fleet: &Fleet, group: &Group) -> Option<String> {
-    let release = fleet.target_release(group)?;
+    let spec = fleet.target_spec(group)?;
     let name = &group.name;
-    let (first, _) = release.secrets().find(|(_, value)| value.is_some())?;
+    let (first, _) = spec.secrets().find(|(_, value)| value.is_some())?;
     if !context.agents_enroll {
         return Some(format!("opamp.auth is open, so any program that connects can get the secret {first}"));
     }
@@ -176,7 +174,7 @@ fn warning(context: &ChangeContext<'_>, fleet: &Fleet, group: &Group) -> Option<
         has_none && selector.depends_on_reports(&[])
             || accounts.any(|account| selector.depends_on_reports(account.labels))
     };
-    let parts = release.parts().iter().filter(|part| part.selector.as_ref().is_some_and(is_unverified));
+    let parts = spec.parts().iter().filter(|part| part.selector.as_ref().is_some_and(is_unverified));
     let of_part = || parts.flat_map(|part| &part.source.secrets).find_map(|(name, value)| value.map(|_| name));
     let secret = if is_unverified(&group.selector) { first } else { of_part()? };
     Some(format!(

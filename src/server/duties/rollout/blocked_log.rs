@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ampora_fleet::records::BlockedRevision;
 use ampora_fleet::state::Fleet;
-use ampora_ids::ReleaseId;
+use ampora_ids::RevisionSpecId;
 use ampora_time::WallTime;
 
 /// The age below which a blocked revision counts as new in the first check after the task starts on this node.
@@ -19,8 +19,8 @@ const RECENT_MS: u64 = 60_000;
 /// Detects newly blocked revisions. It only remembers those that the fleet still has, so its size is bounded.
 #[derive(Debug, Default)]
 pub(super) struct BlockedRevisionTracker {
-    /// The release and the start time of each known one; `None` before the first check.
-    seen: Option<BTreeSet<(ReleaseId, WallTime)>>,
+    /// The revision and the start time of each known one; `None` before the first check.
+    seen: Option<BTreeSet<(RevisionSpecId, WallTime)>>,
 }
 
 impl BlockedRevisionTracker {
@@ -32,7 +32,7 @@ impl BlockedRevisionTracker {
         for group in fleet.groups(None) {
             for blocked in fleet.blocked_revisions(&group.name) {
                 // A blocked revision that another group has inherited is not new.
-                let key = (blocked.release.id, blocked.since);
+                let key = (blocked.spec.id, blocked.since);
                 let is_new = match &previously_seen {
                     Some(previously_seen) => !previously_seen.contains(&key),
                     None => blocked.since + RECENT_MS > wall_time,
@@ -52,7 +52,7 @@ impl BlockedRevisionTracker {
         for (group, blocked) in self.take_new(fleet, wall_time) {
             tracing::warn!(
                 group = &*group,
-                version = %format_args!("{}@{}", blocked.release.configuration, blocked.release.version),
+                version = %format_args!("{}@{}", blocked.spec.configuration, blocked.spec.version),
                 reason = &*ampora_redact::text(&blocked.reason()),
                 "a revision is blocked: too many agents of the group failed with it"
             );

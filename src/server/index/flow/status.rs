@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_api_types::agents::AgentState;
 use ampora_api_types::flow::{FlowState, SilenceCause};
-use ampora_fleet::records::{AgentRecord, ReleaseRef};
+use ampora_fleet::records::{AgentRecord, RevisionSpecRef};
 use ampora_flow::State;
 use ampora_ids::InstanceUid;
 use serde::{Deserialize, Serialize};
@@ -113,13 +113,13 @@ impl FlowStatuses {
         differences.collect()
     }
 
-    /// Returns the status of an agent that should run the release `desired`.
-    pub(crate) fn of(&self, record: &AgentRecord, desired: Option<&ReleaseRef>, state: AgentState) -> FlowStatus {
+    /// Returns the status of an agent that should run the revision `desired`.
+    pub(crate) fn of(&self, record: &AgentRecord, desired: Option<&RevisionSpecRef>, state: AgentState) -> FlowStatus {
         if let Some(unasked) = self.get(record.uid)
             && !record.reports_own_metrics()
         {
             unasked
-        } else if !record.sent_telemetry() && !desired.is_some_and(|release| release.flow) {
+        } else if !record.sent_telemetry() && !desired.is_some_and(|spec| spec.flow) {
             FlowStatus::Off
         } else if !record.reports_own_metrics() {
             FlowStatus::Silent(SilenceCause::NoCapability)

@@ -4,21 +4,21 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::sentences::{agents, number};
-use ampora_fleet::records::{Alert, AlertCode, BlockedRevision, Cause, Group, ReleaseRef, Rollout, RolloutState};
+use ampora_fleet::records::{Alert, AlertCode, BlockedRevision, Cause, Group, RevisionSpecRef, Rollout, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Verdict;
 use ampora_time::WallTime;
 
 use super::data_loss::{LostShare, lost_share};
-use super::wording::{self, quoted, quoted_reason, release_name, sentences};
+use super::wording::{self, quoted, quoted_reason, revision_name, sentences};
 use super::{ActiveAlert, AlertContext};
 
 /// The time after a rollback within which agents report that their loss has ended.
 const AFTERMATH_MS: u64 = 180_000;
 
-/// Returns the cause that all alerts about the release of a rollout share.
+/// Returns the cause that all alerts about the revision of a rollout share.
 pub(super) fn cause_of(rollout: &Rollout) -> Cause {
-    Cause::Release { group: Arc::clone(&rollout.group), release: rollout.to.id }
+    Cause::RevisionSpec { group: Arc::clone(&rollout.group), spec: rollout.to.id }
 }
 
 fn latest<'a>(fleet: &'a Fleet, group: &str) -> Option<&'a Arc<Rollout>> {
@@ -53,38 +53,38 @@ pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
     alerts.map(ActiveAlert::firing).collect()
 }
 
-/// Returns what the alerts about one release have in common.
-fn of_release(group: &Arc<str>, release: &ReleaseRef, code: AlertCode) -> Alert {
+/// Returns what the alerts about one revision have in common.
+fn of_spec(group: &Arc<str>, spec: &RevisionSpecRef, code: AlertCode) -> Alert {
     Alert {
-        team: release.team.clone(),
-        causes: vec![Cause::Release { group: Arc::clone(group), release: release.id }],
+        team: spec.team.clone(),
+        causes: vec![Cause::RevisionSpec { group: Arc::clone(group), spec: spec.id }],
         groups: vec![Arc::clone(group)],
         ..Alert::new(code)
     }
 }
 
 /// Says what a revision has changed.
-fn change_in(fleet: &Fleet, group: &str, release: &ReleaseRef) -> Option<String> {
-    fleet.revision_of(group, release.id).map(|revision| format!("Revision {}: {}", revision.number, revision.summary))
+fn change_in(fleet: &Fleet, group: &str, spec: &RevisionSpecRef) -> Option<String> {
+    fleet.revision_of(group, spec.id).map(|revision| format!("Revision {}: {}", revision.number, revision.summary))
 }
 
 fn blocked_alert(fleet: &Fleet, group: &Group, blocked: &BlockedRevision) -> Alert {
     let name = &group.name;
-    let release = group.assigned.as_ref().unwrap_or(&blocked.release);
+    let spec = group.assigned.as_ref().unwrap_or(&blocked.spec);
     // A group can inherit a blocked revision, so the rollout that caused it may be that of another group.
-    let is_cause = |rollout: &&Arc<Rollout>| rollout.to.id == blocked.release.id && rollout.gate.is_some();
+    let is_cause = |rollout: &&Arc<Rollout>| rollout.to.id == blocked.spec.id && rollout.gate.is_some();
     let cause = latest(fleet, name).filter(is_cause).or_else(|| fleet.rollouts(None).find(is_cause));
     let counts = cause.map(|rollout| rollout.progress.counts).unwrap_or_default();
-    let settled = group.settled.as_ref().map(|settled| release_name(fleet, name, settled));
+    let settled = group.settled.as_ref().map(|settled| revision_name(fleet, name, settled));
     let aftermath = match (cause.map(|rollout| rollout.state), settled) {
         _ if counts.stranded > 0 => Some(format!("{} could not go back", agents(counts.stranded as usize))),
         (Some(RolloutState::RollingBack), Some(settled)) => Some(format!("Agents are going back to {settled}")),
         (_, settled) => settled.map(|settled| format!("The group is back on {settled}")),
     };
-    let summary = change_in(fleet, name, release);
+    let summary = change_in(fleet, name, spec);
     Alert {
         is_error: counts.stranded > 0,
-        title: format!("{name} could not roll out {}", release_name(fleet, name, release)).into(),
+        title: format!("{name} could not roll out {}", revision_name(fleet, name, spec)).into(),
         detail: sentences([Some(quoted_reason(&blocked.reason())), aftermath, summary]),
         message: Some(ampora_redact::shared(&blocked.message)),
         figure: if blocked.failures > 0 { agents(blocked.failures as usize).into() } else { Arc::default() },
@@ -97,7 +97,7 @@ fn blocked_alert(fleet: &Fleet, group: &Group, blocked: &BlockedRevision) -> Ale
         filter: if counts.hurt() > 0 { cause.map(|rollout| format!("failed_in={}", rollout.id).into()) } else { None },
         rollout: cause.map(|rollout| rollout.id),
         since: blocked.since,
-        ..of_release(name, release, AlertCode::RevisionBlocked)
+        ..of_spec(name, spec, AlertCode::RevisionBlocked)
     }
 }
 
@@ -109,7 +109,7 @@ fn paused(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> {
     if is_losing && verdict(rollout) == Some(Verdict::Backend) {
         return None;
     }
-    let name = release_name(fleet, group, &rollout.to);
+    let name = revision_name(fleet, group, &rollout.to);
     let counts = rollout.progress.counts;
     let summary = change_in(fleet, group, &rollout.to);
     let paused = Alert {
@@ -122,7 +122,7 @@ fn paused(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> {
         filter: Some(format!("offered_in={}", rollout.id).into()),
         rollout: Some(rollout.id),
         since: rollout.changed_at,
-        ..of_release(group, &rollout.to, AlertCode::RolloutPaused)
+        ..of_spec(group, &rollout.to, AlertCode::RolloutPaused)
     };
     // The agents that have the revision keep it during a pause, and so go on losing data.
     let Some(judgment) = rollout.progress.data.as_ref().map(|check| &check.judgment) else { return Some(paused) };
@@ -150,7 +150,7 @@ fn paused(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> {
 fn left_out(fleet: &Fleet, group: &Group) -> Option<Alert> {
     let rollout = latest(fleet, &group.name)?;
     let first = fleet.teams_left_out(group).next()?;
-    let name = release_name(fleet, &group.name, &rollout.to);
+    let name = revision_name(fleet, &group.name, &rollout.to);
     let teams = fleet.teams_left_out(group).count();
     let teams = if teams == 1 { "a team".to_owned() } else { format!("{teams} teams") };
     Some(Alert {
@@ -158,6 +158,6 @@ fn left_out(fleet: &Fleet, group: &Group) -> Option<Alert> {
         detail: sentences([Some(format!("For example, {}", quoted(&first.sentence())))]),
         rollout: Some(rollout.id),
         since: fleet.agreed_wall_time(first.at).unwrap_or(rollout.started_at).max(rollout.started_at),
-        ..of_release(&group.name, &rollout.to, AlertCode::TeamsLeftOut)
+        ..of_spec(&group.name, &rollout.to, AlertCode::TeamsLeftOut)
     })
 }

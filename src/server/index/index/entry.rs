@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_api_types::agents::{AgentState, Condition, ConfigCondition, ConfigState};
 use ampora_api_types::packages::{AgentCollector, CollectorState};
-use ampora_fleet::records::{AgentRecord, Group, ReleaseRef, Role};
+use ampora_fleet::records::{AgentRecord, Group, RevisionSpecRef, Role};
 use ampora_fleet::state::{Fleet, Reason};
 use ampora_ids::{InstanceUid, NodeId, RolloutId};
 
@@ -53,16 +53,16 @@ pub struct Assignment {
     /// See [`AgentRecord::reports_own_metrics`].
     pub reports_own_metrics: bool,
     pub group: Option<Arc<str>>,
-    pub desired: Option<ReleaseRef>,
-    /// The group's release, if the agent is not offered it.
-    pub withheld: Option<ReleaseRef>,
-    /// Whether the group's release has failed on the agent.
+    pub desired: Option<RevisionSpecRef>,
+    /// The group's revision, if the agent is not offered it.
+    pub withheld: Option<RevisionSpecRef>,
+    /// Whether the group's revision has failed on the agent.
     pub has_failed: bool,
-    /// Whether the agent keeps a withdrawn release for lack of a rollback target.
+    /// Whether the agent keeps a withdrawn revision for lack of a rollback target.
     pub is_stranded: bool,
     /// Whether the agent keeps a temporary part that has ended.
     pub runs_expired_part: bool,
-    /// Why the agent does not run the target release of its group, although it accepts remote configuration.
+    /// Why the agent does not run the target revision of its group, although it accepts remote configuration.
     pub shortfall: Option<Shortfall>,
     /// The latest rollout of the group.
     pub rollout: Option<RolloutId>,
@@ -72,19 +72,19 @@ pub struct Assignment {
     pub collector: Option<Box<AgentCollector>>,
 }
 
-/// The reason why a member does not run the target release of its group.
+/// The reason why a member does not run the target revision of its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Shortfall {
-    /// The member can run the release.
+    /// The member can run the revision.
     Outdated,
-    /// The member cannot run the release, for this reason.
+    /// The member cannot run the revision, for this reason.
     Unable(Reason),
 }
 
 impl Shortfall {
     /// Returns the shortfall of a member of `group`; `None` if it has none, or accepts no remote configuration.
     pub fn of(fleet: &Fleet, group: &Group, member: &AgentRecord) -> Option<Self> {
-        let target = fleet.target_release(group)?;
+        let target = fleet.target_spec(group)?;
         if !member.accepts_config() {
             return None;
         }
@@ -137,7 +137,7 @@ impl IndexedAgent {
             |previous| (previous.trigrams, previous.name_prefix),
         );
         let may_have_collector =
-            desired.assigned().iter().copied().chain(&desired.version).any(|release| release.collector().is_some());
+            desired.assigned().iter().copied().chain(&desired.version).any(|spec| spec.collector().is_some());
         let collector = may_have_collector
             .then(|| agent_collector(record, &desired))
             .filter(|collector| collector.desired.is_some());

@@ -18,7 +18,7 @@ use ampora_api_types::agents::{Condition, ConfigCondition, ConfigState};
 use ampora_fleet::records::Group;
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::{Fleet, Slot, Slots};
-use ampora_ids::{InstanceUid, NodeId, ReleaseId};
+use ampora_ids::{InstanceUid, NodeId, RevisionSpecId};
 use ampora_time::FleetTime;
 use immutable_chunkmap::map::Map;
 
@@ -71,8 +71,8 @@ struct GroupChanges {
     assignments: BTreeSet<Arc<str>>,
     /// The new record of each group that was created or whose membership changed. `None` for a deleted group.
     memberships: BTreeMap<Arc<str>, Option<Arc<Group>>>,
-    /// The releases of the rollouts that changed. An agent follows the rollout of its attempt even outside its group.
-    releases: BTreeSet<ReleaseId>,
+    /// The revisions of the rollouts that changed. An agent follows the rollout of its attempt even outside its group.
+    specs: BTreeSet<RevisionSpecId>,
 }
 
 impl GroupChanges {
@@ -89,14 +89,14 @@ impl GroupChanges {
         for id in new.changed_rollouts(old) {
             let [before, after] = [old.rollout(id), new.rollout(id)];
             if before.map(|rollout| rollout.resource_version) != after.map(|rollout| rollout.resource_version) {
-                changes.releases.extend(after.or(before).map(|rollout| rollout.to.id));
+                changes.specs.extend(after.or(before).map(|rollout| rollout.to.id));
             }
         }
         changes
     }
 
     fn is_empty(&self) -> bool {
-        self.assignments.is_empty() && self.releases.is_empty()
+        self.assignments.is_empty() && self.specs.is_empty()
     }
 
     /// Returns `true` if the agent may now belong to a different group.
@@ -109,7 +109,7 @@ impl GroupChanges {
     fn may_affect(&self, agent: &IndexedAgent) -> bool {
         agent.assignment.group.as_ref().is_some_and(|name| self.assignments.contains(name))
             || self.may_change_group(agent)
-            || agent.record.attempt().is_some_and(|attempt| self.releases.contains(&attempt.release))
+            || agent.record.attempt().is_some_and(|attempt| self.specs.contains(&attempt.spec))
     }
 }
 

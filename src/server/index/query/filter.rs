@@ -20,7 +20,7 @@ const TEXTS_MAX: usize = 8;
 /// The value of `config` that matches every agent whose field `config.drifted` is set.
 const DRIFTED: &str = "drifted";
 
-/// The value of `config` that matches every agent that keeps a withdrawn release for lack of a rollback target.
+/// The value of `config` that matches every agent that keeps a withdrawn revision for lack of a rollback target.
 const STRANDED: &str = "stranded";
 
 /// The value of `config` that matches every agent that keeps a temporary part after its end.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_fleet::records::{Alert, AlertCode, Cause, Incident, NoticeKind, WatchedSource};
 use ampora_flow::Signal;
-use ampora_ids::{NodeId, ReleaseId};
+use ampora_ids::{NodeId, RevisionSpecId};
 use ampora_time::WallTime;
 
 use super::layouts::Input;
@@ -116,7 +116,10 @@ fn cause(text: &str) -> Option<Cause> {
         "silence" => Cause::Silence(rest.into()),
         "release" => {
             let (group, id) = rest.split_once('/')?;
-            Cause::Release { group: group.into(), release: ReleaseId(u128::from_str_radix(id, 16).ok()?.to_be_bytes()) }
+            Cause::RevisionSpec {
+                group: group.into(),
+                spec: RevisionSpecId(u128::from_str_radix(id, 16).ok()?.to_be_bytes()),
+            }
         }
         "silent" => {
             let (group, source) = rest.split_once('/')?;

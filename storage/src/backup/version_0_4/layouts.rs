@@ -217,12 +217,12 @@ fn unrenderable(input: &mut Input<'_>) -> Result<Unrenderable, CodecError> {
 
 /// If the agents gave no reason, the message was the name of the gate.
 fn blocked_revision(input: &mut Input<'_>) -> Result<BlockedRevision, CodecError> {
-    let release = input.read()?;
+    let spec = input.read()?;
     let twin = input.read()?;
     let gate: Gate = input.read()?;
     let message: Arc<str> = input.read()?;
     let message = if &*message == gate.as_str() { NO_REASON.into() } else { message };
-    Ok(BlockedRevision { release, twin, gate, message, failures: input.read()?, since: input.read()? })
+    Ok(BlockedRevision { spec, twin, gate, message, failures: input.read()?, since: input.read()? })
 }
 
 fn bad_health(input: &mut Input<'_>) -> Result<BadHealth, CodecError> {
@@ -248,7 +248,7 @@ fn rollout_history(input: &mut Input<'_>) -> Result<RolloutHistory, CodecError> 
         is_unverified: input.read()?,
         has_unknown_files: input.read()?,
         has_foreign_files: input.read()?,
-        release: input.read()?,
+        spec: input.read()?,
         attempt: input.read()?,
         telemetry: input.read()?,
         overlay: input.read()?,

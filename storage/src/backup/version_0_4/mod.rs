@@ -19,7 +19,7 @@ use std::sync::Arc;
 use ampora_fleet::records::{AuditRecord, FileRules, NoticeKind, Notification, Part};
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_fleet::state::{Feature, Fleet};
-use ampora_ids::{InstanceUid, ReleaseId};
+use ampora_ids::{InstanceUid, RevisionSpecId};
 use serde::de::DeserializeOwned;
 
 use self::layouts::OldLayout;
@@ -57,10 +57,10 @@ pub(super) struct Converter {
     records_of_entry: Vec<AuditRecord>,
     /// What an operator must do in the old cluster before its backup can be converted.
     obstacles: BTreeSet<String>,
-    /// The releases with parts that version 0.3.0 merged. They outlive their group while an agent has them.
-    releases_with_old_rules: BTreeSet<ReleaseId>,
-    /// For each release, one of the agents that have it or would roll back to it.
-    agent_of_release: BTreeMap<ReleaseId, InstanceUid>,
+    /// The revision specs with parts that version 0.3.0 merged. They outlive their group while an agent has them.
+    specs_with_old_rules: BTreeSet<RevisionSpecId>,
+    /// For each revision spec, one of the agents that have it or would roll back to it.
+    agent_of_spec: BTreeMap<RevisionSpecId, InstanceUid>,
 }
 
 impl Converter {
@@ -106,15 +106,15 @@ impl Converter {
     /// Notes what keeps a row from being converted.
     fn check(&mut self, row: &Row) {
         self.obstacles.extend(obstacle_in(row));
-        if let Row::Release(release) = row
-            && release.reference.parts().iter().any(has_old_rules)
+        if let Row::RevisionSpec(spec) = row
+            && spec.reference.parts().iter().any(has_old_rules)
         {
-            self.releases_with_old_rules.insert(release.reference.id);
+            self.specs_with_old_rules.insert(spec.reference.id);
         }
         if let Row::Agent(agent) = row {
             let rollback_target = agent.attempt().and_then(|attempt| attempt.rollback_target);
-            for release in agent.rollout_history.release.into_iter().chain(rollback_target) {
-                self.agent_of_release.insert(release, agent.uid);
+            for spec in agent.rollout_history.spec.into_iter().chain(rollback_target) {
+                self.agent_of_spec.insert(spec, agent.uid);
             }
         }
     }
@@ -128,7 +128,7 @@ impl Converter {
 
     /// Fails if some rows cannot be carried over unchanged.
     pub(super) fn finish(&self) -> Result<(), BackupError> {
-        let agents = self.releases_with_old_rules.iter().filter_map(|release| self.agent_of_release.get(release));
+        let agents = self.specs_with_old_rules.iter().filter_map(|spec| self.agent_of_spec.get(spec));
         let of_agents = agents.map(|uid| {
             format!(
                 "agent {uid}, and maybe others, has parts that version 0.3.0 merged: let it apply another revision, or \
@@ -188,7 +188,7 @@ fn obstacle_in(row: &Row) -> Option<String> {
         Row::ChangeRequest(request) if request.decision.is_none() => {
             Some(format!("change request {} is open: approve, reject or withdraw it", request.id))
         }
-        Row::Revision(revision) if revision.release.reference.parts().iter().any(has_old_rules) => Some(format!(
+        Row::Revision(revision) if revision.spec.reference.parts().iter().any(has_old_rules) => Some(format!(
             "{} revision {} has parts that version 0.3.0 merged, so its files could differ: create a new group for \
              its agents, and then delete this one in a separate change",
             revision.group, revision.number

@@ -2,7 +2,7 @@
 //!
 //! The sample of an incident had a made-up code, which was replaced by `data_loss`.
 
-use ampora_fleet::records::{Enrollment, ReleaseRef, RolloutState};
+use ampora_fleet::records::{Enrollment, RevisionSpecRef, RolloutState};
 
 use super::*;
 use crate::codec;
@@ -67,12 +67,12 @@ fn an_open_rollout_or_request_is_an_obstacle() {
 fn a_revision_whose_parts_had_the_old_rules_is_refused_by_name() {
     let Row::Revision(revision) = sample("revisions.0") else { panic!() };
     let with_part = |rules| {
-        let reference: ReleaseRef = revision.release.reference.clone();
+        let reference: RevisionSpecRef = revision.spec.reference.clone();
         let base = reference.base().into_owned();
         let source = ampora_fleet::records::LayerSource { rules, ..base.clone() };
         let part = Part { configuration: "extra".into(), version: 1, source, selector: None, overrides: false };
         let mut revision = Arc::unwrap_or_clone(Arc::clone(&revision));
-        revision.release.reference = reference.made_of(base, vec![part], ampora_fleet::records::HashKey::default());
+        revision.spec.reference = reference.made_of(base, vec![part], ampora_fleet::records::HashKey::default());
         Row::Revision(Arc::new(revision))
     };
     assert_eq!(obstacle_in(&with_part(FileRules::Second)), None);
@@ -82,13 +82,13 @@ fn a_revision_whose_parts_had_the_old_rules_is_refused_by_name() {
     let refusal = converter.finish().unwrap_err().to_string();
     assert!(refusal.contains(&format!("{} revision {} has parts", revision.group, revision.number)), "{refusal}");
 
-    // The group has been deleted, but an agent that is offline still has the release.
+    // The group has been deleted, but an agent that is offline still has the revision.
     let Row::Revision(old) = with_part(FileRules::First) else { panic!() };
     let mut converter = Converter::default();
-    converter.check(&Row::Release(Arc::new(old.release.clone())));
+    converter.check(&Row::RevisionSpec(Arc::new(old.spec.clone())));
     assert!(converter.finish().is_ok());
     let Row::Agent(mut agent) = sample("agents.0") else { panic!() };
-    Arc::make_mut(&mut Arc::make_mut(&mut agent).rollout_history).release = Some(old.release.reference.id);
+    Arc::make_mut(&mut Arc::make_mut(&mut agent).rollout_history).spec = Some(old.spec.reference.id);
     converter.check(&Row::Agent(Arc::clone(&agent)));
     let refusal = converter.finish().unwrap_err().to_string();
     assert!(refusal.contains(&format!("agent {}, and maybe others", agent.uid)), "{refusal}");

@@ -5,14 +5,14 @@
 
 use std::sync::Arc;
 
-use ampora_ids::{ConfigHash, InstanceUid, ReleaseId, RolloutId};
+use ampora_ids::{ConfigHash, InstanceUid, RevisionSpecId, RolloutId};
 use ampora_text::truncate_bytes;
 use ampora_time::FleetTime;
 
 use super::desired::Basis;
 use crate::effect::Effect;
 use crate::records::{
-    Admission, AgentRecord, AgentUpdate, Attempt, ConfigStatus, ErrorFact, Gate, Offer, ReleaseRef, Rollout,
+    Admission, AgentRecord, AgentUpdate, Attempt, ConfigStatus, ErrorFact, Gate, Offer, RevisionSpecRef, Rollout,
     Unrenderable,
 };
 use crate::rows::RowKey;
@@ -33,10 +33,10 @@ impl Fleet {
             name(agent).filter(|entered| Some(*entered) != name(before) || before.team() != agent.team())
         {
             let settled = self.groups.get(entered).and_then(|group| group.settled.as_ref());
-            let meets_first_release = self.open_rollout(entered).is_some_and(|rollout| rollout.is_active());
+            let meets_first_revision = self.open_rollout(entered).is_some_and(|rollout| rollout.is_active());
             let rollout_history = Arc::make_mut(&mut agent.rollout_history);
             rollout_history.is_native =
-                settled.map_or(meets_first_release, |settled| rollout_history.release != Some(settled.id));
+                settled.map_or(meets_first_revision, |settled| rollout_history.spec != Some(settled.id));
             rollout_history.group = Some(Arc::clone(entered));
         }
     }
@@ -69,8 +69,8 @@ impl Fleet {
             Some(hash) => self.find_offer(before, agent, hash, true),
             None => answered.and_then(|hash| self.find_offer(before, agent, hash, false)),
         };
-        if let Some((release, basis)) = offer {
-            let is_new = self.note_offer(now, agent, release, basis, before);
+        if let Some((spec, basis)) = offer {
+            let is_new = self.note_offer(now, agent, spec, basis, before);
             // An earlier failure of the same files must neither count against this offer nor keep it from being repeated.
             let fails_again = update.config.as_ref().is_some_and(|report| report.status == ConfigStatus::Failed);
             if is_new && !fails_again && update.sent_hash.is_some() && agent.config.failed_hash == update.sent_hash {
@@ -100,9 +100,9 @@ impl Fleet {
         }
     }
 
-    /// Records that the node could not render the release that the agent should run. The agent then does not get it.
+    /// Records that the node could not render the revision that the agent should run. The agent then does not get it.
     fn note_unrenderable(&self, agent: &mut AgentRecord, new: &Unrenderable) {
-        let is_current = self.desired(agent).version.is_some_and(|release| agent.hash_of(&release) == new.hash);
+        let is_current = self.desired(agent).version.is_some_and(|spec| agent.hash_of(&spec) == new.hash);
         let reason: Arc<str> = truncate_bytes(&new.reason, TEXT_BYTES_MAX).into();
         if is_current && !Self::blame_overlay(agent, Arc::clone(&reason)) {
             let known = &mut Arc::make_mut(&mut agent.rollout_history).unrenderable;
@@ -121,7 +121,7 @@ impl Fleet {
     }
 
     /// Compares the first report after a restore with the backup. An agent that has moved on since is held, unless the
-    /// backup knows its release as that of the group or of the group's unfinished rollout.
+    /// backup knows its revision as that of the group or of the group's unfinished rollout.
     fn verify_after_restore(&self, now: FleetTime, before: &AgentRecord, agent: &mut AgentRecord) {
         let entered = || if before.is_described() { None } else { self.group_of(agent) };
         if !agent.rollout_history.is_unverified && entered().is_none_or(|group| group.admission != Admission::Restored)
@@ -134,14 +134,14 @@ impl Fleet {
         let settled = group.and_then(|group| group.settled.as_ref());
         // The agent may have lost its temporary parts since the backup.
         let mut known = settled.into_iter().chain(group.and_then(|group| group.assigned.as_ref()));
-        if unexpected.is_some_and(|hash| known.all(|release| agent.hash_of(release) != hash)) {
+        if unexpected.is_some_and(|hash| known.all(|spec| agent.hash_of(spec) != hash)) {
             Arc::make_mut(&mut agent.rollout_history).overlay = None;
         }
         let settled = settled.filter(|settled| Some(agent.hash_of(settled)) == unexpected).map(|settled| settled.id);
         let rollout_history = Arc::make_mut(&mut agent.rollout_history);
         rollout_history.is_unverified = false;
         if unexpected.is_some() {
-            rollout_history.release = settled;
+            rollout_history.spec = settled;
             rollout_history.attempt = None;
             rollout_history.is_native &= settled.is_some();
         }
@@ -151,12 +151,12 @@ impl Fleet {
         });
         if let Some(rollout) = reached_by {
             let rollback_target = self.rollback_target_of(before).or(rollout.from.as_ref().map(|from| from.id));
-            Arc::make_mut(&mut agent.rollout_history).release = rollback_target;
+            Arc::make_mut(&mut agent.rollout_history).spec = rollback_target;
             self.note_offer(now, agent, rollout.to.id, Basis::Rollout(rollout.id), before);
         }
     }
 
-    /// Finds the release whose files have this hash, and why the agent has it. An offer that `was_sent` may have been
+    /// Finds the revision whose files have this hash, and why the agent has it. An offer that `was_sent` may have been
     /// overtaken by any change on its way to the log.
     fn find_offer(
         &self,
@@ -164,8 +164,8 @@ impl Fleet {
         agent: &AgentRecord,
         hash: ConfigHash,
         was_sent: bool,
-    ) -> Option<(ReleaseId, Basis)> {
-        let current = agent.rollout_history.release.and_then(|id| self.releases.get(&id));
+    ) -> Option<(RevisionSpecId, Basis)> {
+        let current = agent.rollout_history.spec.and_then(|id| self.revision_specs.get(&id));
         if !was_sent && current.is_some_and(|current| agent.hash_of(&current.reference) == hash) {
             return None;
         }
@@ -173,11 +173,11 @@ impl Fleet {
         let unanswered = AgentRecord { config: before.config.clone(), ..agent.clone() };
         let desired = self.desired(&unanswered);
         // An answer names only the files.
-        let is_meant = |release: &ReleaseRef| {
-            if was_sent { agent.offer_of(release) == agent.offered_with(hash) } else { agent.hash_of(release) == hash }
+        let is_meant = |spec: &RevisionSpecRef| {
+            if was_sent { agent.offer_of(spec) == agent.offered_with(hash) } else { agent.hash_of(spec) == hash }
         };
-        if let Some(release) = desired.version.filter(is_meant) {
-            return Some((release.id, desired.basis));
+        if let Some(spec) = desired.version.filter(is_meant) {
+            return Some((spec.id, desired.basis));
         }
         if !was_sent {
             return None;
@@ -187,7 +187,7 @@ impl Fleet {
         let recent = || {
             self.rollouts(None).take(GROUPS_MAX).filter(|rollout| rollout.to.may_reach(agent) && is_meant(&rollout.to))
         };
-        // If several groups have the release, the offer belongs to the rollout that can take it back.
+        // If several groups share the revision spec, the offer belongs to the rollout that can take it back.
         let can_take_back = |rollout: &Rollout| match &desired.group {
             Some(group) => group.rollout == Some(rollout.id) && rollout.settled_at.is_none(),
             None => rollout.is_rolling_back(),
@@ -199,44 +199,44 @@ impl Fleet {
         Some((maker.to.id, Basis::Rollout(maker.id)))
     }
 
-    /// Records that the agent was given a release. Returns `true` if that begins an attempt.
+    /// Records that the agent was given a revision. Returns `true` if that begins an attempt.
     fn note_offer(
         &self,
         now: FleetTime,
         agent: &mut AgentRecord,
-        release: ReleaseId,
+        spec: RevisionSpecId,
         basis: Basis,
         before: &AgentRecord,
     ) -> bool {
         let rollout = if let Basis::Rollout(id) = basis { Some(id) } else { None };
-        let has_it = agent.rollout_history.release == Some(release);
+        let has_it = agent.rollout_history.spec == Some(spec);
         let attempt = agent.attempt();
         let is_made_by =
             |id: RolloutId| self.rollout(id).zip(attempt).is_some_and(|(rollout, attempt)| rollout.has_made(attempt));
         let is_return = attempt.is_some_and(|attempt| {
-            attempt.rollback_target == Some(release) && self.is_given_up(agent, attempt) && rollout.is_none()
+            attempt.rollback_target == Some(spec) && self.is_given_up(agent, attempt) && rollout.is_none()
         });
-        let is_retry = attempt.is_some_and(|attempt| attempt.release == release && self.is_given_up(agent, attempt));
+        let is_retry = attempt.is_some_and(|attempt| attempt.spec == spec && self.is_given_up(agent, attempt));
         let is_new = match basis {
             Basis::Kept => false,
             Basis::Settled => !has_it && !is_return,
             Basis::Rollout(id) => !has_it || is_retry && !is_made_by(id),
         };
-        // The agent was not offered the releases that changed nothing for it, but it has run them.
+        // The agent was not offered the revisions that changed nothing for it, but it has run them.
         let from = rollout.and_then(|id| self.rollout(id)?.from.as_ref());
         // One of them may have been withdrawn from it, and settled since.
         let works = attempt.is_some_and(|attempt| attempt.failure.is_none());
-        let skipped = from
-            .filter(|from| agent.rollout_history.release.is_some_and(|id| id != from.id || works) && agent.runs(from));
-        let rollback_target = skipped.filter(|from| from.id != release).map(|from| from.id);
+        let skipped =
+            from.filter(|from| agent.rollout_history.spec.is_some_and(|id| id != from.id || works) && agent.runs(from));
+        let rollback_target = skipped.filter(|from| from.id != spec).map(|from| from.id);
         let rollback_target = rollback_target
             .or_else(|| self.rollback_target_of(agent))
-            .filter(|rollback_target| *rollback_target != release);
+            .filter(|rollback_target| *rollback_target != spec);
         let earlier_target = if has_it { attempt.and_then(|attempt| attempt.rollback_target) } else { None };
         let rollback_target = rollback_target.or(earlier_target);
         let group = if basis == Basis::Kept { None } else { self.group_of(agent).map(|group| Arc::clone(&group.name)) };
         let rollout_history = Arc::make_mut(&mut agent.rollout_history);
-        rollout_history.release = Some(release);
+        rollout_history.spec = Some(spec);
         if group.is_some() {
             rollout_history.group = group;
             rollout_history.is_native = false;
@@ -246,7 +246,7 @@ impl Fleet {
         let is_new = is_new && (rollout.is_some() || !is_withdrawn);
         if is_new {
             rollout_history.attempt = Some(Attempt {
-                release,
+                spec,
                 rollout,
                 rollback_target,
                 offered_at: now,
@@ -263,30 +263,30 @@ impl Fleet {
         self.rollout_of(attempt).is_some_and(|rollout| rollout.is_rolling_back())
     }
 
-    /// Returns the last release that the agent has really run, and that has not been withdrawn from it.
-    pub fn rollback_target_of(&self, agent: &AgentRecord) -> Option<ReleaseId> {
+    /// Returns the last revision that the agent has really run, and that has not been withdrawn from it.
+    pub fn rollback_target_of(&self, agent: &AgentRecord) -> Option<RevisionSpecId> {
         let is_unproven = |attempt: &Attempt| {
             let rollout = self.rollout_of(attempt);
             // The confirmation may arrive in one update with the next offer.
-            let runs_it = || self.release(attempt.release).is_some_and(|release| agent.runs(&release.reference));
+            let runs_it = || self.revision_spec(attempt.spec).is_some_and(|spec| agent.runs(&spec.reference));
             let is_confirmed = attempt.confirmed_at.is_some() || agent.reports_status() && runs_it();
             !is_confirmed || self.is_given_up(agent, attempt) || rollout.is_some_and(|rollout| rollout.is_under_way())
         };
         match agent.attempt() {
-            Some(attempt) if agent.rollout_history.release == Some(attempt.release) && is_unproven(attempt) => {
+            Some(attempt) if agent.rollout_history.spec == Some(attempt.spec) && is_unproven(attempt) => {
                 attempt.rollback_target
             }
-            Some(_) | None => agent.rollout_history.release,
+            Some(_) | None => agent.rollout_history.spec,
         }
     }
 
-    /// Returns the offer of the release that the agent was given last.
+    /// Returns the offer of the revision that the agent was given last.
     pub fn given_offer(&self, agent: &AgentRecord) -> Option<Offer> {
-        self.offer_to(agent, agent.rollout_history.release)
+        self.offer_to(agent, agent.rollout_history.spec)
     }
 
     /// Returns `true` if the offer is that of the agent's rollback target, now or when its last attempt began. Offers
-    /// are compared instead of releases, because the rollback target can be a release that changed nothing for the
+    /// are compared instead of revisions, because the rollback target can be a revision that changed nothing for the
     /// agent.
     pub fn is_proven_on(&self, agent: &AgentRecord, offer: Option<Offer>) -> bool {
         let mut rollback_targets =
@@ -294,8 +294,8 @@ impl Fleet {
         rollback_targets.any(|rollback_target| self.offer_to(agent, rollback_target) == offer)
     }
 
-    fn offer_to(&self, agent: &AgentRecord, release: Option<ReleaseId>) -> Option<Offer> {
-        Some(agent.offer_of(&self.releases.get(&release?)?.reference))
+    fn offer_to(&self, agent: &AgentRecord, spec: Option<RevisionSpecId>) -> Option<Offer> {
+        Some(agent.offer_of(&self.revision_specs.get(&spec?)?.reference))
     }
 
     /// Returns the attempt as the update leaves it, or `None` if it does not change.
@@ -306,16 +306,16 @@ impl Fleet {
         before: &AgentRecord,
         agent: &AgentRecord,
     ) -> Option<Attempt> {
-        let stored = agent.attempt().filter(|attempt| agent.rollout_history.release == Some(attempt.release))?;
+        let stored = agent.attempt().filter(|attempt| agent.rollout_history.spec == Some(attempt.spec))?;
         let is_watched = self.watching_rollout(agent).is_some();
         if stored.confirmed_at.is_some() && stored.failure.is_none() && !is_watched {
             return None;
         }
-        let release = &self.releases.get(&stored.release)?.reference;
-        let hash = agent.hash_of(release);
+        let spec = &self.revision_specs.get(&stored.spec)?.reference;
+        let hash = agent.hash_of(spec);
         let mut attempt = stored.clone();
         let config = &agent.config;
-        let is_confirmed = agent.runs(release);
+        let is_confirmed = agent.runs(spec);
         let is_unhealthy = agent.is_unhealthy();
         attempt.confirmed_at = attempt.confirmed_at.or(is_confirmed.then_some(now));
         if is_confirmed && !is_unhealthy {
@@ -380,7 +380,7 @@ impl Fleet {
             || agent.rollout_history.has_unknown_files != before.rollout_history.has_unknown_files
             || agent.rollout_history.overlay != before.rollout_history.overlay
             || agent.rollout_history.unrenderable != before.rollout_history.unrenderable
-            || agent.rollout_history.release != before.rollout_history.release
+            || agent.rollout_history.spec != before.rollout_history.spec
             || agent.package_platform() != before.package_platform()
             || agent.profile.packages != before.profile.packages && agent.package_platform().is_some();
         cx.effect(Effect::AgentChanged { uid: agent.uid, may_change_desired });
@@ -398,17 +398,17 @@ impl Fleet {
         };
         let due = self.fails_at(&before, attempt).filter(|(at, _)| *at <= cx.fleet_time);
         if let Some((_, gate)) = due {
-            let release = self.releases.get(&attempt.release);
-            let hash = release.map_or(ConfigHash([0; 32]), |release| before.hash_of(&release.reference));
+            let spec = self.revision_specs.get(&attempt.spec);
+            let hash = spec.map_or(ConfigHash([0; 32]), |spec| before.hash_of(&spec.reference));
             Self::fail(attempt, &before, hash, gate, cx.fleet_time);
             self.put_followed_agent(cx, &before, agent);
         }
     }
 
-    /// Lets an agent that has failed with a release be offered it again, because an operator pushes the configuration.
+    /// Lets an agent that has failed with a revision be offered it again, because an operator pushes the configuration.
     /// That changes the row of the agent.
     pub(in crate::state) fn forgive(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
-        // The files may have been refused for the hosts of a secret, which can change without a new release.
+        // The files may have been refused for the hosts of a secret, which can change without a new revision.
         if let Some(before) =
             self.agents.get(&uid).filter(|agent| !agent.rollout_history.unrenderable.is_empty()).cloned()
         {
@@ -420,7 +420,7 @@ impl Fleet {
             let mut agent = (*before).clone();
             let rollback_target = self.rollback_target_of(&agent);
             let rollout_history = Arc::make_mut(&mut agent.rollout_history);
-            rollout_history.release = rollback_target;
+            rollout_history.spec = rollback_target;
             rollout_history.attempt = None;
             self.put_followed_agent(cx, &before, agent);
         }

@@ -16,7 +16,7 @@ use crate::state::Fleet;
 use crate::state::limits::DEPARTURES_MAX;
 
 /// The period of bad health that is a failure however short it is. The two before it may be the restart that applies the
-/// release, and a reboot.
+/// revision, and a reboot.
 const EPISODES_MAX: u8 = 3;
 
 /// The most confirmation timeouts that the update of a bridge may take, however many pods it claims.
@@ -191,7 +191,7 @@ impl Fleet {
     /// Keeps the departure of an agent that is about to get a session, as the next pod of a DaemonSet does.
     pub(in crate::state) fn note_return(&self, now: FleetTime, agent: &mut AgentRecord) {
         if let Some(at) = self.departed_at(agent, now)
-            && agent.rollout_history.release.is_some()
+            && agent.rollout_history.spec.is_some()
         {
             let departures = &mut Arc::make_mut(&mut agent.rollout_history).departures;
             *departures = [at].into_iter().chain(departures.iter().copied()).take(DEPARTURES_MAX).collect();

@@ -15,17 +15,14 @@ impl Fleet {
     pub fn deciding_labels(&self, team: Option<&Arc<str>>) -> BTreeSet<Arc<str>> {
         let mut keys = BTreeSet::from(KIND_KEYS.map(Arc::from));
         for group in self.groups.values().filter(|group| group.admits(team)) {
-            let releases = || group.assigned.iter().chain(&group.settled).chain(&group.previous);
-            let parts = || {
-                releases()
-                    .flat_map(|release| release.parts())
-                    .chain(group.temporary.iter().map(|temporary| &temporary.part))
-            };
-            let bases = releases().flat_map(|release| &release.recipe).map(|recipe| &recipe.base);
+            let specs = || group.assigned.iter().chain(&group.settled).chain(&group.previous);
+            let parts =
+                || specs().flat_map(|spec| spec.parts()).chain(group.temporary.iter().map(|temporary| &temporary.part));
+            let bases = specs().flat_map(|spec| &spec.recipe).map(|recipe| &recipe.base);
             let filled_in = bases.chain(parts().map(|part| &part.source)).flat_map(|source| &source.labels);
             keys.extend(filled_in.map(|label| Arc::clone(&label.key)));
 
-            keys.extend(releases().find_map(|release| release.collector()).map(|_| PLATFORM_ATTRIBUTE.into()));
+            keys.extend(specs().find_map(|spec| spec.collector()).map(|_| PLATFORM_ATTRIBUTE.into()));
             let plans = self.open_rollout(&group.name).and_then(|open| open.staged_plan());
             let stages = plans.into_iter().chain(group.plan.as_deref()).flat_map(|plan| &plan.stages);
             let selectors = parts().flat_map(|part| &part.selector).chain(stages.filter_map(Stage::selector));

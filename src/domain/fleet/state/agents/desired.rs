@@ -1,4 +1,4 @@
-//! Decides which release an agent should run, and why it does not get the one that is assigned to its group.
+//! Decides which revision an agent should run, and why it does not get the one that is assigned to its group.
 //!
 //! Every offer comes from [`Fleet::desired`], and every view shows the [`Reason`] that it returns.
 
@@ -8,35 +8,35 @@ use ampora_ids::{BodyHash, ConfigHash, InstanceUid, RolloutId};
 
 use crate::mutants::{self, Mutant};
 use crate::records::{
-    Admission, AgentKind, AgentRecord, Approval, Attempt, Failure, Group, ReleaseRef, Rollout, RolloutState,
+    Admission, AgentKind, AgentRecord, Approval, Attempt, Failure, Group, RevisionSpecRef, Rollout, RolloutState,
 };
 use crate::state::Fleet;
 
 /// The hashes of effective configurations without files: an empty message, and a message with an empty map.
 static EMPTY_CONFIG_HASHES: LazyLock<[BodyHash; 2]> = LazyLock::new(|| [BodyHash::of(&[]), BodyHash::of(&[10, 0])]);
 
-/// The group of an agent, and the release that it should run.
+/// The group of an agent, and the revision that it should run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Desired {
     /// The group that the agent belongs to.
     pub group: Option<Arc<Group>>,
-    /// The desired release; `None` if nothing is to be offered.
-    pub version: Option<ReleaseRef>,
-    /// The source of that release.
+    /// The desired revision; `None` if nothing is to be offered.
+    pub version: Option<RevisionSpecRef>,
+    /// The source of that revision.
     pub basis: Basis,
-    /// The reason why the agent does not get the release that is assigned to its group; `None` if it gets it.
+    /// The reason why the agent does not get the revision that is assigned to its group; `None` if it gets it.
     pub reason: Option<Reason>,
     /// The rollout that can reach the agent, but has yet to.
     pub coming: Option<RolloutId>,
 }
 
 impl Desired {
-    /// The release that is assigned to the agent's group.
-    pub fn assigned(&self) -> Option<&ReleaseRef> {
+    /// The revision that is assigned to the agent's group.
+    pub fn assigned(&self) -> Option<&RevisionSpecRef> {
         self.group.as_ref()?.assigned.as_ref()
     }
 
-    /// Returns `true` if the agent would get its group's release, but that has failed on the agent.
+    /// Returns `true` if the agent would get its group's revision, but that has failed on the agent.
     pub fn has_failed(&self) -> bool {
         self.reason == Some(Reason::Failed)
     }
@@ -47,20 +47,20 @@ impl Desired {
     }
 }
 
-/// The reason why an agent does not get the release that is assigned to its group.
+/// The reason why an agent does not get the revision that is assigned to its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
     /// The agent has not said what it runs since a restore.
     Unverified,
-    /// The agent has no group, or its group has no release.
+    /// The agent has no group, or its group has no revision.
     Unassigned,
-    /// The release that the group would give the agent has failed on it.
+    /// The revision that the group would give the agent has failed on it.
     Failed,
-    /// The release is made for another kind of agent.
+    /// The revision is made for another kind of agent.
     WrongKind,
-    /// A gate has stopped the release, for all agents or for the agent's team.
+    /// A gate has stopped the revision, for all agents or for the agent's team.
     RevisionBlocked,
-    /// The release cannot be rendered for the agent.
+    /// The revision cannot be rendered for the agent.
     CannotRender,
     /// The agent's files would have a secret that was revoked or lost, or would belong to another team.
     Forbidden,
@@ -71,27 +71,27 @@ pub enum Reason {
     Held,
 }
 
-/// The source of the release that an agent should run.
+/// The source of the revision that an agent should run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Basis {
-    /// The agent has the release already, or returns to it. Its group gives it nothing at present.
+    /// The agent has the revision already, or returns to it. Its group gives it nothing at present.
     #[default]
     Kept,
-    /// The release has settled in its group, and is no longer watched.
+    /// The revision has settled in its group, and is no longer watched.
     Settled,
     /// This rollout has reached the agent.
     Rollout(RolloutId),
 }
 
-/// The release that a group gives a member, or the reason why it gives none.
-type Given<'a> = Result<(&'a ReleaseRef, Basis), Reason>;
+/// The revision that a group gives a member, or the reason why it gives none.
+type Given<'a> = Result<(&'a RevisionSpecRef, Basis), Reason>;
 
 impl Fleet {
-    /// Returns the group of an agent, the release that it should run, and the reason.
+    /// Returns the group of an agent, the revision that it should run, and the reason.
     ///
     /// The agent belongs to the group that [selects](Group::selects) it with the highest priority. In a tie, a group with conditions
     /// wins over one with the selector `*`, and after that the smallest name wins. If the winning group has no
-    /// assignment, the agent gets nothing from other groups. The release is always one that the agent
+    /// assignment, the agent gets nothing from other groups. The revision is always one that the agent
     /// [can run](AgentRecord::can_run).
     pub fn desired(&self, agent: &AgentRecord) -> Desired {
         self.desired_in(self.group_of(agent).cloned(), agent)
@@ -111,9 +111,9 @@ impl Fleet {
 
     /// Applies the rules in order. The result lacks the group.
     fn decide(&self, group: Option<&Group>, agent: &AgentRecord) -> Desired {
-        let keep = |release: Option<&ReleaseRef>, reason, coming| Desired {
+        let keep = |spec: Option<&RevisionSpecRef>, reason, coming| Desired {
             group: None,
-            version: release.cloned(),
+            version: spec.cloned(),
             basis: Basis::Kept,
             reason: Some(reason),
             coming,
@@ -126,73 +126,72 @@ impl Fleet {
 
         // 2. An agent without an assignment is left alone, unless it must give something up.
         let Some((group, assigned)) = group.and_then(|group| Some((group, group.assigned.as_ref()?))) else {
-            let kept = self.must_return(agent).then(|| self.kept_release(agent)).flatten();
+            let kept = self.must_return(agent).then(|| self.kept_spec(agent)).flatten();
             return keep(kept, Reason::Unassigned, None);
         };
 
-        // 3. A rollout that is under way gives its release to the agents that it has reached.
+        // 3. A rollout that is under way gives its revision to the agents that it has reached.
         let open = self.open_rollout(&group.name).filter(|open| open.is_active());
         let under_way = open.filter(|open| open.is_under_way());
-        let of_rollout = under_way.map(|open| self.release_of_rollout(group, open, agent));
+        let of_rollout = under_way.map(|open| self.spec_of_rollout(group, open, agent));
         let is_coming = matches!(of_rollout, Some(Err(Reason::Waiting | Reason::Held)));
         let coming = if is_coming { under_way.map(|open| open.id) } else { None };
         let given = match of_rollout {
             Some(Ok(given)) => Ok(given),
-            // 4. A restarted bridge waits for it. The settled release would delete the collectors that it has added.
+            // 4. A restarted bridge waits for it. The settled revision would delete the collectors that it has added.
             Some(Err(reason)) if is_coming && is_restarted_bridge(agent) => Err(reason),
-            // 5. Other agents get the settled release, if the group admits them.
-            Some(Err(_)) | None => self.settled_release(group, open.map(Arc::as_ref), agent),
+            // 5. Other agents get the settled revision, if the group admits them.
+            Some(Err(_)) | None => self.settled_spec(group, open.map(Arc::as_ref), agent),
         };
 
-        // A gate has paused the settled release, so members that do not have it yet get the last finished one.
-        let during_pause =
-            if given.is_ok() { open.and_then(|open| self.release_during_pause(open, agent)) } else { None };
+        // A gate has paused the settled revision, so members that do not have it yet get the last finished one.
+        let during_pause = if given.is_ok() { open.and_then(|open| self.spec_during_pause(open, agent)) } else { None };
         if let Some(from) = during_pause.filter(|from| self.stop_for(group, agent, from.id).is_none()) {
             let reason = self.blocked_assignment(group).map_or(Reason::Waiting, |_| Reason::RevisionBlocked);
             return keep(Some(from), reason, open.map(|open| open.id));
         }
 
-        // 6. An agent on which that release has failed returns to an earlier one, if there is any.
-        if let Ok((release, basis)) = given
-            && self.has_failed_with(agent, release, basis)
+        // 6. An agent on which that revision has failed returns to an earlier one, if there is any.
+        if let Ok((spec, basis)) = given
+            && self.has_failed_with(agent, spec, basis)
         {
-            let settled = || self.admitted_release(group, agent).ok();
-            return match self.kept_release(agent).or_else(settled).filter(|kept| kept.id != release.id) {
+            let settled = || self.admitted_spec(group, agent).ok();
+            return match self.kept_spec(agent).or_else(settled).filter(|kept| kept.id != spec.id) {
                 Some(rollback_target) => keep(Some(rollback_target), Reason::Failed, coming),
-                None => Desired { basis, ..keep(Some(release), Reason::Failed, coming) },
+                None => Desired { basis, ..keep(Some(spec), Reason::Failed, coming) },
             };
         }
 
-        // 7. An agent that is given nothing keeps its release. If it cannot run the assigned one, it is left alone.
-        let (release, basis) = match given {
-            Ok((release, basis)) => (Some(release), basis),
-            Err(Reason::RevisionBlocked) => (self.release_for_stopped_team(group, agent), Basis::Kept),
-            Err(_) if agent.can_run(assigned) || self.must_return(agent) => (self.kept_release(agent), Basis::Kept),
+        // 7. An agent that is given nothing keeps its revision. If it cannot run the assigned one, it is left alone.
+        let (spec, basis) = match given {
+            Ok((spec, basis)) => (Some(spec), basis),
+            Err(Reason::RevisionBlocked) => (self.spec_for_stopped_team(group, agent), Basis::Kept),
+            Err(_) if agent.can_run(assigned) || self.must_return(agent) => (self.kept_spec(agent), Basis::Kept),
             Err(_) => (None, Basis::Kept),
         };
 
-        // 8. If that is not the assigned release, the reason is that it is blocked or has failed, or else the first
+        // 8. If that is not the assigned revision, the reason is that it is blocked or has failed, or else the first
         //    refusal above.
         let is_rolled_out = under_way.is_some_and(|open| open.to.id == assigned.id);
-        let reason = if release.is_some_and(|release| release.id == assigned.id) {
+        let reason = if spec.is_some_and(|spec| spec.id == assigned.id) {
             None
         } else if !is_rolled_out && self.blocked_assignment(group).is_some() {
             Some(if agent.has_kind_for(assigned) { Reason::RevisionBlocked } else { Reason::WrongKind })
-        } else if release.is_none() && is_coming && self.has_failed_with(agent, assigned, Basis::Settled) {
+        } else if spec.is_none() && is_coming && self.has_failed_with(agent, assigned, Basis::Settled) {
             Some(Reason::Failed)
         } else {
             of_rollout.and_then(Result::err).or(given.err())
         };
-        Desired { group: None, version: release.cloned(), basis, reason, coming }
+        Desired { group: None, version: spec.cloned(), basis, reason, coming }
     }
 
-    /// Returns the release of a rollout that is under way, if the rollout has reached this member.
-    fn release_of_rollout<'a>(&self, group: &'a Group, open: &'a Rollout, agent: &AgentRecord) -> Given<'a> {
+    /// Returns the revision of a rollout that is under way, if the rollout has reached this member.
+    fn spec_of_rollout<'a>(&self, group: &'a Group, open: &'a Rollout, agent: &AgentRecord) -> Given<'a> {
         self.check_may_give(agent, &open.to)?;
         let is_paused = open.state == RolloutState::Paused;
         let may_offer = open.may_offer() || is_paused && mutants::is_active(Mutant::PauseIgnored);
-        // Two kinds of agents do not wait for a group's first release: one without a configuration has nothing to lose,
-        // and a new one may end before any stage reaches it.
+        // Two kinds of agents do not wait for a group's first revision: one without a configuration has nothing to
+        // lose, and a new one may end before any stage reaches it.
         // The two times may come from different clocks, so the log must also show that it came during a rollout.
         let is_new = || {
             let has_arrived = agent.rollout_history.is_native && agent.first_seen > open.started_at;
@@ -205,49 +204,51 @@ impl Fleet {
             return Err(Reason::RevisionBlocked);
         }
         if is_reached || may_offer && is_covered() {
-            // The release may have been assigned under another name since the start.
-            let release = group.assigned.as_ref().filter(|assigned| assigned.id == open.to.id);
-            return Ok((release.unwrap_or(&open.to), Basis::Rollout(open.id)));
+            // The revision may have been assigned under another name since the start.
+            let spec = group.assigned.as_ref().filter(|assigned| assigned.id == open.to.id);
+            return Ok((spec.unwrap_or(&open.to), Basis::Rollout(open.id)));
         }
-        let is_unknown_to_backup = group.admission == Admission::Restored && agent.rollout_history.release.is_none();
+        let is_unknown_to_backup = group.admission == Admission::Restored && agent.rollout_history.spec.is_none();
         Err(if is_paused && is_unknown_to_backup && !agent.is_unconfigured() { Reason::Held } else { Reason::Waiting })
     }
 
-    /// Returns the release that a rollout replaces, if a gate has paused its watch and the agent is new or still runs it.
-    fn release_during_pause<'a>(&self, open: &'a Rollout, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
+    /// Returns the revision that a rollout replaces, if a gate has paused its watch and the agent is new or still runs
+    /// it.
+    fn spec_during_pause<'a>(&self, open: &'a Rollout, agent: &AgentRecord) -> Option<&'a RevisionSpecRef> {
         let from = open.from.as_ref()?;
         if open.settled_at.is_none() || open.gate.is_none() {
             return None;
         }
-        let lacks_it = agent.rollout_history.release.map_or_else(|| !agent.runs(&open.to), |id| id == from.id);
+        let lacks_it = agent.rollout_history.spec.map_or_else(|| !agent.runs(&open.to), |id| id == from.id);
         let has_tried = agent.attempt().is_some_and(|attempt| open.has_made(attempt));
         let is_due = from.id != open.to.id && lacks_it && !has_tried;
         (is_due && !is_restarted_bridge(agent) && self.check_may_give(agent, from).is_ok()).then_some(from)
     }
 
-    /// Returns the release for a member whose team does not get the settled one. A new member gets the team's last one.
-    fn release_for_stopped_team<'a>(&'a self, group: &'a Group, agent: &AgentRecord) -> Option<&'a ReleaseRef> {
-        let is_allowed = |candidate: &&ReleaseRef| {
+    /// Returns the revision for a member whose team does not get the settled one. A new member gets the team's last
+    /// one.
+    fn spec_for_stopped_team<'a>(&'a self, group: &'a Group, agent: &AgentRecord) -> Option<&'a RevisionSpecRef> {
+        let is_allowed = |candidate: &&RevisionSpecRef| {
             self.stop_for(group, agent, candidate.id).is_none() && self.check_may_give(agent, candidate).is_ok()
         };
-        let of_team = || self.release_kept_by(self.stop_for(group, agent, group.settled.as_ref()?.id)?);
-        self.kept_release(agent).or_else(|| of_team().into_iter().chain(&group.previous).find(is_allowed))
+        let of_team = || self.spec_kept_by(self.stop_for(group, agent, group.settled.as_ref()?.id)?);
+        self.kept_spec(agent).or_else(|| of_team().into_iter().chain(&group.previous).find(is_allowed))
     }
 
-    /// Returns the settled release of a group for a member. `open` is the group's active rollout, which may watch it.
-    fn settled_release<'a>(&'a self, group: &'a Group, open: Option<&Rollout>, agent: &AgentRecord) -> Given<'a> {
+    /// Returns the settled revision of a group for a member. `open` is the group's active rollout, which may watch it.
+    fn settled_spec<'a>(&'a self, group: &'a Group, open: Option<&Rollout>, agent: &AgentRecord) -> Given<'a> {
         if mutants::is_active(Mutant::RollbackKeepsSent)
             && let Some(blocked) = self.blocked_assignment(group)
-            && agent.rollout_history.release == Some(blocked.release.id)
+            && agent.rollout_history.spec == Some(blocked.spec.id)
         {
-            return Ok((&blocked.release, Basis::Settled));
+            return Ok((&blocked.spec, Basis::Settled));
         }
         let watching = open.filter(|open| open.settled_at.is_some());
-        Ok((self.admitted_release(group, agent)?, watching.map_or(Basis::Settled, |open| Basis::Rollout(open.id))))
+        Ok((self.admitted_spec(group, agent)?, watching.map_or(Basis::Settled, |open| Basis::Rollout(open.id))))
     }
 
-    /// Returns the settled release of a group, unless the member needs a rollout to get it, or must not get it.
-    fn admitted_release<'a>(&self, group: &'a Group, agent: &AgentRecord) -> Result<&'a ReleaseRef, Reason> {
+    /// Returns the settled revision of a group, unless the member needs a rollout to get it, or must not get it.
+    fn admitted_spec<'a>(&self, group: &'a Group, agent: &AgentRecord) -> Result<&'a RevisionSpecRef, Reason> {
         let settled = group.settled.as_ref().ok_or(Reason::Held)?;
         self.check_may_give(agent, settled)?;
         if self.stop_for(group, agent, settled.id).is_some() {
@@ -258,11 +259,11 @@ impl Fleet {
             return Err(Reason::Held);
         }
         let rollout_history = &agent.rollout_history;
-        // An agent that got its first release from a rollout has no other rollback target than that of the group.
+        // An agent that got its first revision from a rollout has no other rollback target than that of the group.
         let is_rollback_target = |attempt: &Attempt| {
             let from = || self.rollout_of(attempt).filter(|rollout| rollout.group == group.name)?.from.as_ref();
             let is_stranded =
-                attempt.rollback_target.is_none() && attempt.release != settled.id && self.is_given_up(agent, attempt);
+                attempt.rollback_target.is_none() && attempt.spec != settled.id && self.is_given_up(agent, attempt);
             is_stranded && from().is_some_and(|from| from.id == settled.id)
         };
         let is_admitted = group.admission == Admission::All
@@ -272,66 +273,65 @@ impl Fleet {
         if is_admitted { Ok(settled) } else { Err(Reason::Held) }
     }
 
-    /// Returns `true` if the agent must give up a release or temporary parts, whatever its group gives it.
+    /// Returns `true` if the agent must give up a revision or temporary parts, whatever its group gives it.
     fn must_return(&self, agent: &AgentRecord) -> bool {
         agent.attempt().is_some_and(|attempt| self.is_given_up(agent, attempt))
             || agent.rollout_history.overlay.is_some()
     }
 
-    /// Returns `true` if the release has failed on the agent. A new rollout tries again, and so do new labels that
-    /// change the agent's files of a settled release.
-    fn has_failed_with(&self, agent: &AgentRecord, release: &ReleaseRef, basis: Basis) -> bool {
+    /// Returns `true` if the revision has failed on the agent. A new rollout tries again, and so do new labels that
+    /// change the agent's files of a settled revision.
+    fn has_failed_with(&self, agent: &AgentRecord, spec: &RevisionSpecRef, basis: Basis) -> bool {
         agent.attempt().is_some_and(|attempt| {
             let is_retried = matches!(basis, Basis::Rollout(id) if attempt.rollout != Some(id));
-            let has_failed = if attempt.release == release.id {
-                let has_other_files =
-                    |failure: &Failure| release.recipe.is_some() && failure.hash != agent.hash_of(release);
+            let has_failed = if attempt.spec == spec.id {
+                let has_other_files = |failure: &Failure| spec.recipe.is_some() && failure.hash != agent.hash_of(spec);
                 attempt.failure.as_deref().is_some_and(|failure| basis != Basis::Settled || !has_other_files(failure))
             } else {
-                // The agent skipped the release before this attempt, and must not get it in a rollback.
-                let was_skipped = ![attempt.rollback_target, agent.rollout_history.release].contains(&Some(release.id));
-                was_skipped && agent.has_refused(release) && self.is_given_up(agent, attempt)
+                // The agent skipped the revision before this attempt, and must not get it in a rollback.
+                let was_skipped = ![attempt.rollback_target, agent.rollout_history.spec].contains(&Some(spec.id));
+                was_skipped && agent.has_refused(spec) && self.is_given_up(agent, attempt)
             };
             has_failed && !is_retried
         })
     }
 
-    /// Returns the release that the agent has, or its rollback target if it must give that release up.
-    pub(in crate::state) fn kept_release(&self, agent: &AgentRecord) -> Option<&ReleaseRef> {
-        let given_up = agent.attempt().filter(|attempt| {
-            agent.rollout_history.release == Some(attempt.release) && self.is_given_up(agent, attempt)
-        });
-        let release =
-            self.release(given_up.map_or(agent.rollout_history.release, |attempt| attempt.rollback_target)?)?;
-        let may_give = |candidate: &&ReleaseRef| {
+    /// Returns the revision that the agent has, or its rollback target if it must give that revision up.
+    pub(in crate::state) fn kept_spec(&self, agent: &AgentRecord) -> Option<&RevisionSpecRef> {
+        let given_up = agent
+            .attempt()
+            .filter(|attempt| agent.rollout_history.spec == Some(attempt.spec) && self.is_given_up(agent, attempt));
+        let spec =
+            self.revision_spec(given_up.map_or(agent.rollout_history.spec, |attempt| attempt.rollback_target)?)?;
+        let may_give = |candidate: &&RevisionSpecRef| {
             self.check_may_give(agent, candidate).is_ok() && self.is_vouched_for(agent, candidate)
         };
-        Some(&release.reference).filter(may_give)
+        Some(&spec.reference).filter(may_give)
     }
 
-    /// Returns `false` for a release that a stand-in may have fetched elsewhere, so that a protected agent goes back to it.
-    fn is_vouched_for(&self, agent: &AgentRecord, release: &ReleaseRef) -> bool {
-        let is_foreign = |owner: &Arc<Group>| {
-            owner.approval != Approval::None && self.revision_of(&owner.name, release.id).is_none()
-        };
+    /// Returns `false` for a revision that a stand-in may have fetched elsewhere, so that a protected agent goes back
+    /// to it.
+    fn is_vouched_for(&self, agent: &AgentRecord, spec: &RevisionSpecRef) -> bool {
+        let is_foreign =
+            |owner: &Arc<Group>| owner.approval != Approval::None && self.revision_of(&owner.name, spec.id).is_none();
         !(agent.rollout_history.has_strayed && self.group_of(agent).is_some_and(is_foreign))
     }
 
-    fn check_may_give(&self, agent: &AgentRecord, release: &ReleaseRef) -> Result<(), Reason> {
-        agent.check_can_run(release)?;
-        if release.may_reach(agent) && !self.is_revoked_for(agent, release) { Ok(()) } else { Err(Reason::Forbidden) }
+    fn check_may_give(&self, agent: &AgentRecord, spec: &RevisionSpecRef) -> Result<(), Reason> {
+        agent.check_can_run(spec)?;
+        if spec.may_reach(agent) && !self.is_revoked_for(agent, spec) { Ok(()) } else { Err(Reason::Forbidden) }
     }
 
     /// Returns the rollout whose offer an agent must wait for while a restart would discard a stuck queue. Nothing waits
-    /// that takes a release or a revoked secret away. Temporary parts come and go regardless.
+    /// that takes a revision or a revoked secret away. Temporary parts come and go regardless.
     pub fn rollout_sparing_queues(&self, agent: &AgentRecord) -> Option<&Arc<Rollout>> {
         let group = self.group_of(agent)?;
         let open = self.open_rollout(&group.name).filter(|open| open.is_active() && open.spares_queues())?;
-        let current = &self.release(agent.rollout_history.release?)?.reference;
+        let current = &self.revision_spec(agent.rollout_history.spec?)?.reference;
         let goes_back = group.previous.as_ref().is_some_and(|previous| previous.id == open.to.id);
         let has_it = current.id == open.to.id || agent.offer_of(current) == agent.offer_of(&open.to);
         let is_given_up =
-            agent.attempt().is_some_and(|attempt| attempt.release == current.id && self.is_given_up(agent, attempt));
+            agent.attempt().is_some_and(|attempt| attempt.spec == current.id && self.is_given_up(agent, attempt));
         let may_keep = !is_given_up && !self.is_revoked(current) && current.may_reach(agent);
         (may_keep && !goes_back && !has_it).then_some(open)
     }
@@ -339,13 +339,13 @@ impl Fleet {
     /// Returns `true` if an agent's attempt has failed, or its rollout was withdrawn from the agent's team.
     pub fn is_given_up(&self, agent: &AgentRecord, attempt: &Attempt) -> bool {
         let is_returned =
-            |rollout: &Rollout| rollout.stop_of(agent.team(), attempt.release).is_some_and(|stop| stop.is_returned);
+            |rollout: &Rollout| rollout.stop_of(agent.team(), attempt.spec).is_some_and(|stop| stop.is_returned);
         attempt.failure.is_some()
             || self.rollout_of(attempt).is_some_and(|rollout| rollout.is_withdrawn() || is_returned(rollout))
     }
 }
 
-/// Returns `true` for a bridge that may have collectors of an unknown release. A bridge has a new UID at each start.
+/// Returns `true` for a bridge that may have collectors of an unknown revision. A bridge has a new UID at each start.
 fn is_restarted_bridge(agent: &AgentRecord) -> bool {
     agent.config.reported_hash.is_none()
         && agent.config.sent_hash.is_none()
@@ -354,23 +354,23 @@ fn is_restarted_bridge(agent: &AgentRecord) -> bool {
 }
 
 impl AgentRecord {
-    /// Returns `true` if the release is of the right kind for the agent, and can be rendered for it.
-    pub fn can_run(&self, release: &ReleaseRef) -> bool {
-        self.check_can_run(release).is_ok()
+    /// Returns `true` if the revision is of the right kind for the agent, and can be rendered for it.
+    pub fn can_run(&self, spec: &RevisionSpecRef) -> bool {
+        self.check_can_run(spec).is_ok()
     }
 
     /// Like [`Self::can_run`], with the reason: [`Reason::WrongKind`] or [`Reason::CannotRender`].
-    pub fn check_can_run(&self, release: &ReleaseRef) -> Result<(), Reason> {
-        if !self.has_kind_for(release) {
+    pub fn check_can_run(&self, spec: &RevisionSpecRef) -> Result<(), Reason> {
+        if !self.has_kind_for(spec) {
             return Err(Reason::WrongKind);
         }
-        if self.can_render(release) { Ok(()) } else { Err(Reason::CannotRender) }
+        if self.can_render(spec) { Ok(()) } else { Err(Reason::CannotRender) }
     }
 
     /// Returns `true` if the agent has no configuration at all, and so has nothing to lose.
     pub fn is_unconfigured(&self) -> bool {
         let has_files = self.effective.is_some_and(|body| !EMPTY_CONFIG_HASHES.contains(&body));
-        self.config.reported_hash.is_none() && self.rollout_history.release.is_none() && !has_files
+        self.config.reported_hash.is_none() && self.rollout_history.spec.is_none() && !has_files
     }
 }
 

@@ -27,17 +27,14 @@ impl Fleet {
         })
     }
 
-    /// Returns `true` if this is the hash of the agent's last offer, or of a release that the agent or its group has.
+    /// Returns `true` if this is the hash of the agent's last offer, or of a revision that the agent or its group has.
     fn knows_files(&self, agent: &AgentRecord, hash: ConfigHash) -> bool {
         let group = self.group_of(agent).into_iter();
         let of_group = group.flat_map(|group| group.assigned.iter().chain(&group.settled).chain(&group.previous));
-        let own = agent
-            .rollout_history
-            .release
-            .into_iter()
-            .chain(agent.attempt().and_then(|attempt| attempt.rollback_target));
-        let own = own.filter_map(|id| self.releases.get(&id)).map(|release| &release.reference);
-        agent.config.sent_hash == Some(hash) || of_group.chain(own).any(|release| agent.hash_of(release) == hash)
+        let own =
+            agent.rollout_history.spec.into_iter().chain(agent.attempt().and_then(|attempt| attempt.rollback_target));
+        let own = own.filter_map(|id| self.revision_specs.get(&id)).map(|spec| &spec.reference);
+        agent.config.sent_hash == Some(hash) || of_group.chain(own).any(|spec| agent.hash_of(spec) == hash)
     }
 
     /// Notes whether `agent`, which is the record `before` with `update` merged into it, has unknown files.

@@ -10,7 +10,7 @@ use super::reasons::approval_reason;
 use crate::proposal::{Assign, Edit, PutGroup};
 use crate::records::{
     AgentRecord, Approval, ApprovalCause, ApprovalReason, ChangeRequest, Group, Labels, LayerSource, Membership, Part,
-    ReleaseRef, TemporaryPart, team_in, value_in,
+    RevisionSpecRef, TemporaryPart, team_in, value_in,
 };
 use crate::state::Fleet;
 
@@ -30,8 +30,8 @@ impl Relabeling<'_> {
             || may_apply && self.alters_source(&part.source)
     }
 
-    fn alters_release(self, release: &ReleaseRef) -> bool {
-        self.alters_source(&release.base()) || release.parts().iter().any(|part| self.alters_part(part))
+    fn alters_spec(self, spec: &RevisionSpecRef) -> bool {
+        self.alters_source(&spec.base()) || spec.parts().iter().any(|part| self.alters_part(part))
     }
 
     /// Returns `true` if the labels matter to the files that an edit assigns.
@@ -44,7 +44,7 @@ impl Relabeling<'_> {
             return false;
         };
         if let Assign::Revision(number) = assign
-            && fleet.revision(name, *number).is_some_and(|revision| self.alters_release(&revision.release.reference))
+            && fleet.revision(name, *number).is_some_and(|revision| self.alters_spec(&revision.spec.reference))
         {
             return true;
         }
@@ -122,7 +122,7 @@ impl Fleet {
             let may_leave = team != team_in(new)
                 || group.selector.may_become(false, labels.0)
                 || attracting.iter().any(|rival| rival.may_take_from(group));
-            let alters_files = self.releases_open_to(group, agent).any(|release| labels.alters_release(release))
+            let alters_files = self.specs_open_to(group, agent).any(|spec| labels.alters_spec(spec))
                 || group.temporary.iter().any(|temporary| labels.alters_part(&temporary.part));
             may_leave.then_some(ApprovalCause::Members).or(alters_files.then_some(ApprovalCause::Labels))
         };
@@ -133,16 +133,16 @@ impl Fleet {
         possible.filter_map(|group| approval_reason(group, cause(group)?)).collect()
     }
 
-    /// Iterates over the releases that an agent can get in a group without approval: by a rollout, by going back, or by
-    /// keeping what it has.
-    fn releases_open_to<'a>(&'a self, group: &'a Group, agent: &AgentRecord) -> impl Iterator<Item = &'a ReleaseRef> {
+    /// Iterates over the revisions that an agent can get in a group without approval: by a rollout, by going back, or
+    /// by keeping what it has.
+    fn specs_open_to<'a>(&'a self, group: &'a Group, agent: &AgentRecord) -> impl Iterator<Item = &'a RevisionSpecRef> {
         let replaced = self.open_rollout(&group.name).and_then(|open| open.from.as_ref());
-        let own = [agent.rollout_history.release, agent.attempt().and_then(|attempt| attempt.rollback_target)];
-        let own = own.into_iter().flatten().filter_map(|id| Some(&self.release(id)?.reference));
-        // A release from elsewhere reaches no agent that has strayed.
+        let own = [agent.rollout_history.spec, agent.attempt().and_then(|attempt| attempt.rollback_target)];
+        let own = own.into_iter().flatten().filter_map(|id| Some(&self.revision_spec(id)?.reference));
+        // A revision from elsewhere reaches no agent that has strayed.
         let has_strayed = agent.rollout_history.has_strayed;
-        let own = own.filter(move |release| !has_strayed || self.revision_of(&group.name, release.id).is_some());
-        self.running_releases(group).chain(&group.previous).chain(replaced).chain(own)
+        let own = own.filter(move |spec| !has_strayed || self.revision_of(&group.name, spec.id).is_some());
+        self.running_specs(group).chain(&group.previous).chain(replaced).chain(own)
     }
 
     /// Returns the way in which the other labels of an agent would alter the outcome of a request.
@@ -178,7 +178,7 @@ impl Fleet {
         };
         // An agent that the request moves may get the present files of another group.
         let alters_files = change.edits.iter().any(|edit| labels.alters_edit(self, edit))
-            || is_selected && groups().flat_map(|group| group.releases()).any(|release| labels.alters_release(release));
+            || is_selected && groups().flat_map(|group| group.specs()).any(|spec| labels.alters_spec(spec));
         (alters_files && (is_selected || groups().any(may_get))).then_some(ApprovalCause::Labels)
     }
 
@@ -191,9 +191,9 @@ impl Fleet {
                     temporary.part.applies_to(old) != temporary.part.applies_to(new)
                         || temporary.part.source.labels.iter().any(|used| old.label(&used.key) != new.label(&used.key))
                 };
-                let mut releases = self.releases_open_to(group, old);
-                let alters_files = releases.any(|release| old.hash_of(release) != new.hash_of(release))
-                    || group.temporary.iter().any(alters_part);
+                let mut specs = self.specs_open_to(group, old);
+                let alters_files =
+                    specs.any(|spec| old.hash_of(spec) != new.hash_of(spec)) || group.temporary.iter().any(alters_part);
                 if alters_files { Vec::from_iter(approval_reason(group, ApprovalCause::Labels)) } else { Vec::new() }
             }
             _ => groups

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::proposal::{Change, CreateVersion, Edit, PutGroup, PutSecret, SetLabels};
-use crate::records::{Group, Membership, Preconditions, ReleaseRef};
+use crate::records::{Group, Membership, Preconditions, RevisionSpecRef};
 use crate::state::Fleet;
 use crate::state::limits::DESCRIPTION_BYTES_MAX;
 use crate::state::serializer::Digester;
@@ -62,7 +62,7 @@ impl Fleet {
         let set = set.iter().filter_map(|key| self.secrets.get(key).or(before.secrets.get(key)));
         let mut secrets: BTreeSet<_> = set.map(|secret| (secret.team.clone(), Arc::clone(&secret.name))).collect();
         for group in groups.iter().filter_map(|name| self.group(name)) {
-            let used = group.assigned.iter().flat_map(ReleaseRef::secrets);
+            let used = group.assigned.iter().flat_map(RevisionSpecRef::secrets);
             secrets.extend(used.map(|(name, _)| (group.team.clone(), Arc::clone(name))));
         }
         let mut memberships = Vec::new();
@@ -121,7 +121,7 @@ impl Fleet {
         for name in &preconditions.groups {
             // A new rollout takes over the plan of one that is under way.
             let planned = self.open_rollout(name).filter(|open| open.is_under_way() && open.staged_plan().is_some());
-            let blocked_ids: Vec<_> = self.blocked_revisions(name).iter().map(|blocked| blocked.release.id).collect();
+            let blocked_ids: Vec<_> = self.blocked_revisions(name).iter().map(|blocked| blocked.spec.id).collect();
             digest.add(&(
                 self.group(name).map(|group| group.resource_version),
                 planned.map(|rollout| rollout.id),

@@ -9,7 +9,7 @@ use ampora_ids::ValueId;
 
 use crate::proposal::{Change, Edit, PutGroup};
 use crate::records::{
-    Approval, ApprovalCause, ApprovalReason, Collector, Group, ReleaseRef, SecretValue, TemporaryPart,
+    Approval, ApprovalCause, ApprovalReason, Collector, Group, RevisionSpecRef, SecretValue, TemporaryPart,
 };
 use crate::state::Fleet;
 
@@ -27,7 +27,7 @@ impl Fleet {
         for edit in before.staged_edits_of(change).unwrap_or_default().into_iter().chain(&change.edits) {
             match edit {
                 Edit::RollBackGroup { name, to, .. }
-                    if to.is_none() || goes_back_one_release(&before, &after, name) => {}
+                    if to.is_none() || goes_back_one_revision(&before, &after, name) => {}
                 Edit::PutGroup(PutGroup { name, .. })
                 | Edit::DeleteGroup { name, .. }
                 | Edit::RollBackGroup { name, .. }
@@ -49,7 +49,7 @@ impl Fleet {
                     let users = protected.iter().filter(|group| widened.is_some_and(|id| group.may_give_value(id)));
                     found.extend(users.filter_map(|group| approval_reason(group, ApprovalCause::Secret)));
                 }
-                // A version reaches a group only by an edit of that group. Steering adds no release.
+                // A version reaches a group only by an edit of that group. Steering adds no revision.
                 Edit::CreateVersion(_) | Edit::DeleteSecret { .. } | Edit::Steer { .. } | Edit::PauseAll => {}
                 Edit::Explain(_) | Edit::Declare(_) | Edit::NoteViolations(_) => {}
             }
@@ -78,8 +78,9 @@ impl Fleet {
     fn causes(&self, old: &Group, new: &Group, change: &Change, is_retried: bool) -> Vec<ApprovalCause> {
         let may_lose_members =
             (&old.selector, &old.teams) != (&new.selector, &new.teams) || new.priority < old.priority;
-        let had = |secret: (&Arc<str>, _)| old.assigned.iter().flat_map(ReleaseRef::secrets).any(|used| used == secret);
-        let has_new_secret = new.assigned.iter().flat_map(ReleaseRef::secrets).any(|secret| !had(secret));
+        let had =
+            |secret: (&Arc<str>, _)| old.assigned.iter().flat_map(RevisionSpecRef::secrets).any(|used| used == secret);
+        let has_new_secret = new.assigned.iter().flat_map(RevisionSpecRef::secrets).any(|secret| !had(secret));
         let may_reroute = self.has_other_files(old, new) && !change.keeps_destinations.contains(&new.name);
         let gets_taps = new.samples && !old.samples;
         let all = [
@@ -90,7 +91,7 @@ impl Fleet {
             (ApprovalCause::Collector, new.assigned.is_some() && new.collector() != old.collector()),
         ];
         let mut causes: Vec<_> = all.into_iter().filter(|(_, applies)| *applies).map(|(cause, _)| cause).collect();
-        // Without a release, nothing could take an ended part from a host that was forgotten meanwhile.
+        // Without a revision, nothing could take an ended part from a host that was forgotten meanwhile.
         let abandons = old.assigned.is_some() && new.assigned.is_none();
         let is_edited = old.approval == Approval::Always && (is_retried || !at_most_ends_parts(old, new));
         if causes.is_empty() && (abandons || is_edited) {
@@ -118,12 +119,12 @@ pub(super) fn approval_reason(group: &Group, cause: ApprovalCause) -> Option<App
     (group.approval != Approval::None).then(|| ApprovalReason { group: Arc::clone(&group.name), cause })
 }
 
-/// Returns `true` if a group is assigned the release that it had before its latest one.
-fn goes_back_one_release(before: &Fleet, after: &Fleet, name: &str) -> bool {
+/// Returns `true` if a group is assigned the revision that it had before its latest one.
+fn goes_back_one_revision(before: &Fleet, after: &Fleet, name: &str) -> bool {
     before
         .group(name)
         .zip(after.group(name).and_then(|new| new.assigned.as_ref()))
-        .is_some_and(|(old, target)| old.release_before().is_some_and(|earlier| earlier.id == target.id))
+        .is_some_and(|(old, target)| old.spec_before().is_some_and(|earlier| earlier.id == target.id))
 }
 
 /// Returns `true` if two states of a group differ at most in temporary parts that end earlier, and in taps that end.
@@ -154,22 +155,21 @@ impl Group {
     /// Returns `true` if the group gives out this value of a secret, or can return to it without approval.
     fn may_give_value(&self, id: ValueId) -> bool {
         let mut temporary = self.temporary.iter().flat_map(|temporary| temporary.part.source.secrets.values());
-        self.releases().any(|release| release.secret_values().any(|used| used == id))
-            || temporary.any(|used| *used == Some(id))
+        self.specs().any(|spec| spec.secret_values().any(|used| used == id)) || temporary.any(|used| *used == Some(id))
     }
 
-    /// Returns the collector of the assigned release.
+    /// Returns the collector of the assigned revision.
     pub fn collector(&self) -> Option<&Arc<Collector>> {
         self.assigned.as_ref()?.collector()
     }
 
-    /// Returns the release that the group had before its latest one.
-    pub fn release_before(&self) -> Option<&ReleaseRef> {
+    /// Returns the revision that the group had before its latest one.
+    pub fn spec_before(&self) -> Option<&RevisionSpecRef> {
         if self.next().is_some() { self.settled.as_ref() } else { self.previous.as_ref() }
     }
 
-    /// Iterates over the releases that the group gives out, or can return to without approval.
-    pub fn releases(&self) -> impl Iterator<Item = &ReleaseRef> {
+    /// Iterates over the revisions that the group gives out, or can return to without approval.
+    pub fn specs(&self) -> impl Iterator<Item = &RevisionSpecRef> {
         self.assigned.iter().chain(&self.settled).chain(&self.previous)
     }
 

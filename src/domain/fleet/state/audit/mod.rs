@@ -19,7 +19,7 @@ pub(crate) mod trim_audit;
 
 use std::sync::Arc;
 
-use ampora_ids::{InstanceUid, ReleaseId};
+use ampora_ids::{InstanceUid, RevisionSpecId};
 use ampora_text::truncate_bytes;
 pub use json::Json;
 
@@ -85,9 +85,9 @@ impl Fleet {
         AuditSubject { agent: Some(uid), agent_name, ..AuditSubject::default() }
     }
 
-    /// Returns the subject of a record about a release of a group.
-    pub(super) fn revision_subject(&self, group: &Arc<str>, release: ReleaseId) -> AuditSubject {
-        let revision = self.revision_of(group, release).map(|revision| revision.name());
+    /// Returns the subject of a record about a revision of a group.
+    pub(super) fn revision_subject(&self, group: &Arc<str>, spec: RevisionSpecId) -> AuditSubject {
+        let revision = self.revision_of(group, spec).map(|revision| revision.name());
         AuditSubject { revision, ..AuditSubject::group(group) }
     }
 

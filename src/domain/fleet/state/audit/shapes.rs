@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::Json;
 use crate::records::{
     Approval, Attestation, Authority, CredentialSource, Dispatch, DispatchAction, EnrollmentRule, EnrollmentToken,
-    Group, JoinToken, Pace, Part, ReleaseRef, Role, RoleBinding, Selection, StageScope, StagedPlan, Target, Team,
+    Group, JoinToken, Pace, Part, RevisionSpecRef, Role, RoleBinding, Selection, StageScope, StagedPlan, Target, Team,
     TemporaryPart, Token, Version,
 };
 use crate::state::serializer::serialize;
@@ -43,7 +43,7 @@ impl From<&Group> for Json {
     }
 }
 
-/// Returns a part as `NAME@VERSION`. The hash of its release stands for the rest.
+/// Returns a part as `NAME@VERSION`. The hash of its revision stands for the rest.
 fn part_name(part: &Part) -> Json {
     Json::text(format_args!("{}@{}", part.configuration, part.version))
 }
@@ -103,8 +103,8 @@ impl From<&StagedPlan> for Json {
     }
 }
 
-impl From<&ReleaseRef> for Json {
-    fn from(version: &ReleaseRef) -> Self {
+impl From<&RevisionSpecRef> for Json {
+    fn from(version: &RevisionSpecRef) -> Self {
         Self::object([
             ("configuration", Self::from(&version.configuration)),
             ("hash", Self::text(version.hash)),

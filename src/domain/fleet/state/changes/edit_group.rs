@@ -8,7 +8,8 @@ use crate::effect::Effect;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::records::{
-    Admission, Approval, AuditAction, AuditSubject, Collector, Group, Pace, Release, ReleaseRef, StagedPlan, Variables,
+    Admission, Approval, AuditAction, AuditSubject, Collector, Group, Pace, RevisionSpec, RevisionSpecRef, StagedPlan,
+    Variables,
 };
 use crate::selector::Selector;
 use crate::state::audit::Json;
@@ -17,7 +18,7 @@ use crate::state::limits::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, KEY_BYTES_MAX, SILE
 use crate::state::teams::check_same_team;
 use crate::state::{Fleet, check_variables_size, limit_reached};
 
-/// Whether a release has flow on, and whether it has volume on.
+/// Whether a revision has flow on, and whether it has volume on.
 type Switches = (bool, bool);
 
 impl Fleet {
@@ -80,17 +81,16 @@ impl Fleet {
         intent.has_new_plan = stored.as_ref().is_some_and(|old| (old.pace, &old.plan) != (group.pace, &group.plan));
         let switches = (group.flow, group.volume);
         let collector = put.collector.clone();
-        let differs = |release: &ReleaseRef| {
-            switches_of(release) != switches
-                || collector.as_ref().is_some_and(|new| new.as_ref() != release.collector())
+        let differs = |spec: &RevisionSpecRef| {
+            switches_of(spec) != switches || collector.as_ref().is_some_and(|new| new.as_ref() != spec.collector())
         };
         if put.assign != Assign::Keep || group.assigned.as_ref().is_some_and(differs) {
-            let release = self.store_release(cx, &group, &put.assign, switches, collector)?;
-            if group.assigned.as_ref().map(|release| release.id) != release.as_ref().map(|release| release.id) {
+            let spec = self.store_spec(cx, &group, &put.assign, switches, collector)?;
+            if group.assigned.as_ref().map(|spec| spec.id) != spec.as_ref().map(|spec| spec.id) {
                 intent.cause = Cause::Assigned;
                 group.withdrawn = None;
             }
-            assign(&mut group, release);
+            assign(&mut group, spec);
         }
         if let Some(temporary) = &put.temporary {
             temporary
@@ -113,22 +113,23 @@ impl Fleet {
         Ok(())
     }
 
-    /// Stores the release that an edit assigns to a group, and returns it. Without `collector`, a version gets the
-    /// group's, and an earlier release keeps its own.
-    fn store_release(
+    /// Stores the revision spec that an edit assigns to a group, and returns it. Without `collector`, a version gets
+    /// the group's, and an earlier revision keeps its own.
+    fn store_spec(
         &mut self,
         cx: &mut Context<'_>,
         group: &Group,
         assign: &Assign,
         (flow, volume): Switches,
         collector: Option<Option<Arc<Collector>>>,
-    ) -> Result<Option<ReleaseRef>, Rejection> {
+    ) -> Result<Option<RevisionSpecRef>, Rejection> {
         let (reference, variables) = match assign {
             Assign::Nothing => return Ok(None),
-            // If the assigned release is blocked, a switch of flow applies to the one that agents run.
+            // If the assigned revision is blocked, a switch of flow applies to the one that agents run.
             Assign::Keep => {
-                let kept = self.target_release(group).or(group.assigned.as_ref());
-                let Some((kept, stored)) = kept.and_then(|kept| Some((kept, self.releases.get(&kept.id)?))) else {
+                let kept = self.target_spec(group).or(group.assigned.as_ref());
+                let Some((kept, stored)) = kept.and_then(|kept| Some((kept, self.revision_specs.get(&kept.id)?)))
+                else {
                     return Ok(None);
                 };
                 (kept.clone(), stored.variables.clone())
@@ -137,14 +138,14 @@ impl Fleet {
                 let revision = self.revision(&group.name, *number);
                 let revision = revision.ok_or_else(|| Rejection::NothingToRollBack(Arc::clone(&group.name)))?;
                 self.check_available(revision)?;
-                (revision.release.reference.clone(), revision.release.variables.clone())
+                (revision.spec.reference.clone(), revision.spec.variables.clone())
             }
             Assign::Version { configuration, version, rendered } => {
                 self.check_ingredients(group, configuration, rendered.as_deref())?;
                 let found = self.find_version(configuration, *version)?;
                 match rendered {
                     None => (found, Variables::new()),
-                    Some(rendered) => (self.rendered_release(found, rendered)?, rendered.variables.clone()),
+                    Some(rendered) => (self.rendered_spec(found, rendered)?, rendered.variables.clone()),
                 }
             }
         };
@@ -155,7 +156,7 @@ impl Fleet {
         collector.iter().try_for_each(|collector| self.check_collector(collector))?;
         let reference = reference.with_volume(volume, self.meta.hash_key).with_collector(collector, self.meta.hash_key);
         if group.assigned.as_ref() != Some(&reference) {
-            self.put_release(cx, Release { reference: reference.clone(), variables })?;
+            self.put_spec(cx, RevisionSpec { reference: reference.clone(), variables })?;
         }
         Ok(Some(reference))
     }
@@ -187,14 +188,13 @@ impl Fleet {
         let nothing_to_roll_back = || Rejection::NothingToRollBack(Arc::clone(name));
         let mut group = self.group_at_resource_version(name, resource_version)?;
         let named = to.map(|to| {
-            let earlier = self.earlier_release(&group, to);
-            let (switches, collector) =
-                earlier.map(|release| (switches_of(release), release.collector().cloned())).unzip();
-            self.store_release(cx, &group, to, switches.unwrap_or((group.flow, group.volume)), collector)
+            let earlier = self.earlier_spec(&group, to);
+            let (switches, collector) = earlier.map(|spec| (switches_of(spec), spec.collector().cloned())).unzip();
+            self.store_spec(cx, &group, to, switches.unwrap_or((group.flow, group.volume)), collector)
         });
         let named = named.map(|stored| stored?.ok_or_else(nothing_to_roll_back)).transpose()?;
         let leads_to =
-            |release: Option<&ReleaseRef>| named.as_ref().is_none_or(|named| release.is_some_and(|r| r.id == named.id));
+            |spec: Option<&RevisionSpecRef>| named.as_ref().is_none_or(|named| spec.is_some_and(|r| r.id == named.id));
         let open = self.open_rollout(name).filter(|open| open.is_active() && !open.is_group_rollback).cloned();
         if let Some(open) = open.filter(|open| leads_to(open.from.as_ref())) {
             self.check_not_revoked(name, open.from.as_ref())?;
@@ -222,21 +222,21 @@ impl Fleet {
         Ok(())
     }
 
-    /// Returns the revision `to`, or the release in which a group ran the version `to` before its latest change.
-    fn earlier_release<'a>(&'a self, group: &'a Group, to: &Assign) -> Option<&'a ReleaseRef> {
+    /// Returns the revision `to`, or the revision in which a group ran the version `to` before its latest change.
+    fn earlier_spec<'a>(&'a self, group: &'a Group, to: &Assign) -> Option<&'a RevisionSpecRef> {
         if let Assign::Revision(number) = to {
-            return self.revision(&group.name, *number).map(|revision| &revision.release.reference);
+            return self.revision(&group.name, *number).map(|revision| &revision.spec.reference);
         }
         let Assign::Version { configuration, version, .. } = to else { return None };
         let from = self.open_rollout(&group.name).and_then(|open| open.from.as_ref());
         let mut earlier = from.into_iter().chain(&group.previous);
-        earlier.find(|release| *configuration == release.configuration && *version == Some(release.version))
+        earlier.find(|spec| *configuration == spec.configuration && *version == Some(spec.version))
     }
 
-    /// Replaces the assigned release by an earlier one. Variables in which the two differ get their earlier values,
+    /// Replaces the assigned revision by an earlier one. Variables in which the two differ get their earlier values,
     /// unless they were changed since. Otherwise the next edit would roll out the values that were just withdrawn.
-    pub(super) fn withdraw(&self, group: &mut Group, target: Option<ReleaseRef>) {
-        let [withdrawn, restored] = [&group.assigned, &target].map(|release| self.releases.get(&release.as_ref()?.id));
+    pub(super) fn withdraw(&self, group: &mut Group, target: Option<RevisionSpecRef>) {
+        let [withdrawn, restored] = [&group.assigned, &target].map(|spec| self.revision_specs.get(&spec.as_ref()?.id));
         if let Some((withdrawn, restored)) = withdrawn.zip(restored) {
             let mut variables = group.variables.clone();
             let undone = restored.variables.iter();
@@ -246,7 +246,7 @@ impl Fleet {
                 group.variables = variables;
             }
         }
-        // After several steps back, the files of `apply` still declare the release that was withdrawn first.
+        // After several steps back, the files of `apply` still declare the revision that was withdrawn first.
         let first = group.withdrawn.filter(|first| target.as_ref().is_none_or(|target| target.id != *first));
         group.withdrawn = first.or(group.assigned.as_ref().map(|assigned| assigned.id));
         (group.flow, group.volume) = target.as_ref().map_or((group.flow, group.volume), switches_of);
@@ -317,7 +317,7 @@ impl Fleet {
     }
 }
 
-/// Returns a group before its first edit. A group that takes the place of `renamed` continues with its releases.
+/// Returns a group before its first edit. A group that takes the place of `renamed` continues with its revisions.
 fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Option<&Group>) -> Group {
     Group {
         name: Arc::clone(name),
@@ -348,21 +348,21 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
     }
 }
 
-fn switches_of(release: &ReleaseRef) -> Switches {
-    (release.flow, release.counts_volume())
+fn switches_of(spec: &RevisionSpecRef) -> Switches {
+    (spec.flow, spec.counts_volume())
 }
 
-/// Sets the assigned release. A group without one has no settled release either.
-pub(super) fn assign(group: &mut Group, release: Option<ReleaseRef>) {
-    match &release {
+/// Sets the assigned revision. A group without one has no settled revision either.
+pub(super) fn assign(group: &mut Group, spec: Option<RevisionSpecRef>) {
+    match &spec {
         None => group.previous = group.settled.take().or(group.previous.take()),
-        // The same release may come under a new name.
-        Some(release) if group.settled.as_ref().is_some_and(|settled| settled.id == release.id) => {
-            group.settled = Some(release.clone());
+        // The same revision may come under a new name.
+        Some(spec) if group.settled.as_ref().is_some_and(|settled| settled.id == spec.id) => {
+            group.settled = Some(spec.clone());
         }
         Some(_) => {}
     }
-    group.assigned = release;
+    group.assigned = spec;
 }
 
 fn check_limits(put: &PutGroup) -> Result<(), Rejection> {

@@ -88,7 +88,7 @@ impl Fleet {
         let team = owner.as_ref();
         let secret = self.secret(team, name).ok_or_else(|| Rejection::UnknownSecret(Arc::clone(name)))?;
         if let Some((group, _)) =
-            self.releases_in_use().find(|(_, release)| release.team.as_ref() == team && release.uses_secret(name))
+            self.specs_in_use().find(|(_, spec)| spec.team.as_ref() == team && spec.uses_secret(name))
         {
             return Err(Rejection::SecretInUse { secret: Arc::clone(name), group: Arc::clone(group) });
         }

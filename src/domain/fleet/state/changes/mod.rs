@@ -132,7 +132,7 @@ impl Fleet {
         let changed = self.changed_groups(before);
         for name in &changed {
             let renamed = session.intents.get(name).and_then(|intent| intent.renames.as_deref());
-            self.number_release(cx, before, (name, renamed), &session.explanation);
+            self.number_spec(cx, before, (name, renamed), &session.explanation);
         }
         self.roll_out(cx, &mut session)?;
         if !session.explanation.comment.is_empty() {
@@ -147,7 +147,7 @@ impl Fleet {
             || !self.secrets.changed_since(&before.secrets).is_empty();
         if is_effective {
             self.meta_mut().last_change = cx.index;
-            self.drop_unused_releases(cx, session.intents.len());
+            self.drop_unused_specs(cx, session.intents.len());
             self.drop_unused_values(cx, before);
             self.drop_old_rollouts(cx, session.intents.len());
         }
@@ -224,9 +224,9 @@ impl Fleet {
             let started = group.rollout.filter(|id| before.rollout(*id).is_none());
             fields.extend(started.map(|id| ("rollout", Json::text(id))));
             subject.rollout = started;
-            let had = before.group(&target).and_then(|old| old.assigned.as_ref()).map(|release| release.id);
-            let assigned = group.assigned.as_ref().filter(|release| Some(release.id) != had || started.is_some());
-            if let Some(revision) = assigned.and_then(|release| self.revision_of(&target, release.id)) {
+            let had = before.group(&target).and_then(|old| old.assigned.as_ref()).map(|spec| spec.id);
+            let assigned = group.assigned.as_ref().filter(|spec| Some(spec.id) != had || started.is_some());
+            if let Some(revision) = assigned.and_then(|spec| self.revision_of(&target, spec.id)) {
                 fields.insert("revision_name", Json::text(revision));
                 subject.revision = Some(revision.name());
                 // A renamed group inherits revisions that are new to its name only.

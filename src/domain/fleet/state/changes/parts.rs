@@ -4,14 +4,18 @@ use std::sync::Arc;
 
 use super::Rendered;
 use crate::outcome::Rejection;
-use crate::records::{Part, ReleaseRef, TemporaryPart};
+use crate::records::{Part, RevisionSpecRef, TemporaryPart};
 use crate::state::limits::{OVERLAY_PARTS_MAX, PARTS_MAX, RECIPE_BYTES_MAX, TEMPORARY_PART_BYTES_MAX};
 use crate::state::sizes::encoded_bytes;
 use crate::state::{Fleet, limit_reached};
 
 impl Fleet {
-    /// Returns the release that a proposer has rendered from the stored version `found`.
-    pub(super) fn rendered_release(&self, found: ReleaseRef, rendered: &Rendered) -> Result<ReleaseRef, Rejection> {
+    /// Returns the revision that a proposer has rendered from the stored version `found`.
+    pub(super) fn rendered_spec(
+        &self,
+        found: RevisionSpecRef,
+        rendered: &Rendered,
+    ) -> Result<RevisionSpecRef, Rejection> {
         let Rendered { base, parts, .. } = rendered;
         check_count(parts.len())?;
         if encoded_bytes(&(base, parts)) > RECIPE_BYTES_MAX {
@@ -23,13 +27,13 @@ impl Fleet {
         Ok(found.made_of(base.clone(), parts.clone(), self.meta.hash_key))
     }
 
-    /// Checks the temporary parts of a group that has the release `assigned`.
+    /// Checks the temporary parts of a group that has the revision `assigned`.
     pub(super) fn check_temporary(
         &self,
         parts: &[Arc<TemporaryPart>],
-        assigned: Option<&ReleaseRef>,
+        assigned: Option<&RevisionSpecRef>,
     ) -> Result<(), Rejection> {
-        check_count(parts.len() + assigned.map_or(0, |release| release.parts().len()))?;
+        check_count(parts.len() + assigned.map_or(0, |spec| spec.parts().len()))?;
         let is_first = |(index, temporary): &(usize, &Arc<TemporaryPart>)| {
             parts.iter().take(*index).all(|earlier| !earlier.part.adds_same_as(&temporary.part))
         };

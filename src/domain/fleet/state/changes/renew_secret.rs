@@ -9,7 +9,7 @@ use super::edit_group::assign;
 use super::roll_out::Cause;
 use super::{Edit, Session};
 use crate::outcome::Rejection;
-use crate::records::{AuditAction, BlockedRevision, Group, Release, ReleaseRef, Rollout, RolloutState};
+use crate::records::{AuditAction, BlockedRevision, Group, RevisionSpec, RevisionSpecRef, Rollout, RolloutState};
 use crate::state::Fleet;
 use crate::state::context::Context;
 
@@ -25,7 +25,7 @@ pub(super) fn by_group<'a>(edits: &[&'a Edit]) -> BTreeMap<&'a str, Vec<&'a Arc<
 }
 
 impl Fleet {
-    /// Applies one edit, together with the later ones of its group. A release with only some of the new values may be
+    /// Applies one edit, together with the later ones of its group. A revision with only some of the new values may be
     /// blocked, and must not exist even between two edits.
     pub(super) fn renew_secret(
         &mut self,
@@ -54,16 +54,18 @@ impl Fleet {
         });
         let current = current.collect::<Result<Vec<_>, _>>()?;
         let key = self.meta.hash_key;
-        let renew = |release: &ReleaseRef| {
-            current.iter().fold(release.clone(), |release, (secret, value)| release.with_secret(secret, *value, key))
+        let renew = |spec: &RevisionSpecRef| {
+            current.iter().fold(spec.clone(), |spec, (secret, value)| spec.with_secret(secret, *value, key))
         };
-        let uses_any = |release: &&ReleaseRef| secrets.iter().any(|secret| release.uses_secret(secret));
-        // If the assigned release is blocked, the value goes into the one that agents run, unless that has no use for it.
-        let kept = self.target_release(&group).into_iter().chain(&group.assigned).find(uses_any);
-        let Some((kept, stored)) = kept.and_then(|kept| Some((kept.clone(), self.releases.get(&kept.id)?))) else {
+        let uses_any = |spec: &&RevisionSpecRef| secrets.iter().any(|secret| spec.uses_secret(secret));
+        // If the assigned revision is blocked, the value goes into the one that agents run, unless that has no use for
+        // it.
+        let kept = self.target_spec(&group).into_iter().chain(&group.assigned).find(uses_any);
+        let Some((kept, stored)) = kept.and_then(|kept| Some((kept.clone(), self.revision_specs.get(&kept.id)?)))
+        else {
             return self.rely_on_open_rollout(session, &group, secrets, renew);
         };
-        let renewed = Release { reference: renew(&kept), variables: stored.variables.clone() };
+        let renewed = RevisionSpec { reference: renew(&kept), variables: stored.variables.clone() };
         if self.blocked_revision(name, renewed.reference.id).is_some() && self.revokes(session, &kept, secrets) {
             // The current value has failed here, so the group would be left without one.
             return Err(Rejection::RevisionBlocked(Arc::clone(name)));
@@ -80,47 +82,49 @@ impl Fleet {
             return Err(blocked_by(open));
         }
 
-        // A release that was stopped while it had the working value is at fault itself. `apply` must not bring it back
+        // A revision that was stopped while it had the working value is at fault itself. `apply` must not bring it back
         // with the new one. If it only had another value of a further secret, the two values may belong together.
-        let is_at_fault = |release: &ReleaseRef| {
-            let mut used = secrets.iter().filter(|secret| release.uses_secret(secret));
-            let differs = !release.has_inputs_of(&kept) || release.collector() != kept.collector();
-            used.all(|secret| release.secret(secret) == kept.secret(secret)) && uses_any(&release) && differs
+        let is_at_fault = |spec: &RevisionSpecRef| {
+            let mut used = secrets.iter().filter(|secret| spec.uses_secret(secret));
+            let differs = !spec.has_inputs_of(&kept) || spec.collector() != kept.collector();
+            used.all(|secret| spec.secret(secret) == kept.secret(secret)) && uses_any(&spec) && differs
         };
         let blocked_revisions =
-            self.blocked_revisions(name).iter().filter(|blocked| is_at_fault(&blocked.release)).cloned();
+            self.blocked_revisions(name).iter().filter(|blocked| is_at_fault(&blocked.spec)).cloned();
         for blocked in blocked_revisions.collect::<Vec<_>>() {
-            let release = renew(&blocked.release);
-            let twin = blocked.twin.map(|_| release.twin());
-            self.block_revision(cx, name, BlockedRevision { release, twin, ..blocked });
+            let spec = renew(&blocked.spec);
+            let twin = blocked.twin.map(|_| spec.twin());
+            self.block_revision(cx, name, BlockedRevision { spec, twin, ..blocked });
         }
-        let withdrawn = group.withdrawn.take().and_then(|id| self.releases.get(&id));
-        if let Some(withdrawn) = withdrawn.filter(|release| is_at_fault(&release.reference)) {
-            let withdrawn = Release { reference: renew(&withdrawn.reference), variables: withdrawn.variables.clone() };
+        let withdrawn = group.withdrawn.take().and_then(|id| self.revision_specs.get(&id));
+        if let Some(withdrawn) = withdrawn.filter(|spec| is_at_fault(&spec.reference)) {
+            let withdrawn =
+                RevisionSpec { reference: renew(&withdrawn.reference), variables: withdrawn.variables.clone() };
             group.withdrawn = Some(withdrawn.reference.id);
-            self.put_release(cx, withdrawn)?;
+            self.put_spec(cx, withdrawn)?;
         }
 
         group.flow = kept.flow;
         group.volume = kept.counts_volume();
         assign(&mut group, Some(renewed.reference.clone()));
-        self.put_release(cx, renewed)?;
+        self.put_spec(cx, renewed)?;
         session.intents.entry(Arc::clone(name)).or_default().cause = Cause::Assigned;
         self.store_edited_group(cx, AuditAction::GroupPut, group);
         Ok(())
     }
 
-    /// Handles a group that needs no new release. If its settled release has a revoked value, only the open rollout takes
-    /// that value from the agents. The operator may hurry that rollout, and must name it if it changes anything else.
+    /// Handles a group that needs no new revision. If its settled revision has a revoked value, only the open rollout
+    /// takes that value from the agents. The operator may hurry that rollout, and must name it if it changes anything
+    /// else.
     fn rely_on_open_rollout(
         &self,
         session: &mut Session<'_>,
         group: &Group,
         secrets: &[&Arc<str>],
-        renew: impl Fn(&ReleaseRef) -> ReleaseRef,
+        renew: impl Fn(&RevisionSpecRef) -> RevisionSpecRef,
     ) -> Result<(), Rejection> {
-        let is_revoked = |release: &&ReleaseRef| {
-            secrets.iter().filter_map(|secret| release.secret(secret)).any(|id| !self.may_offer_value(id))
+        let is_revoked = |spec: &&RevisionSpecRef| {
+            secrets.iter().filter_map(|secret| spec.secret(secret)).any(|id| !self.may_offer_value(id))
         };
         let is_under_way = self.open_rollout(&group.name).is_some_and(|open| open.is_under_way());
         if !is_under_way {
@@ -139,12 +143,12 @@ impl Fleet {
     }
 
     /// Returns the rollout that is under way in a group, if it changes more than the values of the secrets, and
-    /// the operator has not named it. `renew` gives a release the current values.
+    /// the operator has not named it. `renew` gives a revision the current values.
     fn unrelated_rollout(
         &self,
         session: &Session<'_>,
         group: &Group,
-        renew: impl Fn(&ReleaseRef) -> ReleaseRef,
+        renew: impl Fn(&RevisionSpecRef) -> RevisionSpecRef,
     ) -> Option<&Arc<Rollout>> {
         self.open_rollout(&group.name).filter(|open| {
             let is_unrelated = group.settled.as_ref().is_none_or(|settled| renew(settled).id != renew(&open.to).id);
@@ -152,9 +156,9 @@ impl Fleet {
         })
     }
 
-    /// Returns `true` if the change revokes the value that a release has for one of the secrets.
-    fn revokes(&self, session: &Session<'_>, release: &ReleaseRef, secrets: &[&Arc<str>]) -> bool {
-        let mut values = secrets.iter().filter_map(|secret| release.secret(secret));
+    /// Returns `true` if the change revokes the value that a revision has for one of the secrets.
+    fn revokes(&self, session: &Session<'_>, spec: &RevisionSpecRef, secrets: &[&Arc<str>]) -> bool {
+        let mut values = secrets.iter().filter_map(|secret| spec.secret(secret));
         values.any(|id| session.before.may_offer_value(id) && !self.may_offer_value(id))
     }
 }

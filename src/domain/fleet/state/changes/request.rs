@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_ids::{ConfigHash, ReleaseId, RolloutId};
+use ampora_ids::{ConfigHash, RevisionSpecId, RolloutId};
 use serde::{Deserialize, Serialize};
 
 use super::{PutSecret, RolloutCommand, SetLabels};
@@ -27,8 +27,8 @@ pub struct Change {
     pub skip_plan: Option<Arc<str>>,
     /// The open rollouts that may end together with their plans.
     pub replaces: Vec<RolloutId>,
-    /// The data that the releases of the change are meant to drop. With `None`, a rollout inherits the declaration of the
-    /// group's latest rollout, if that had the same release.
+    /// The data that the revisions of the change are meant to drop. With `None`, a rollout inherits the declaration of
+    /// the group's latest rollout, if that had the same revision.
     pub expected_drop: Option<ExpectedDrop>,
     /// The invited cluster that makes the change. It can only start rollouts, and steer those that it controls.
     pub cluster: Option<Arc<str>>,
@@ -53,16 +53,16 @@ pub enum Edit {
         /// The resource version from `If-Match`.
         resource_version: Option<ExpectedResourceVersion>,
     },
-    /// Rolls the open rollout of a group back, or returns all members to an earlier release at once.
+    /// Rolls the open rollout of a group back, or returns all members to an earlier revision at once.
     RollBackGroup {
         /// The group.
         name: Arc<str>,
         /// The resource version from `If-Match`.
         resource_version: Option<ExpectedResourceVersion>,
-        /// The version to return to; `None` for the release before the current one.
+        /// The version to return to; `None` for the revision before the current one.
         to: Option<Assign>,
     },
-    /// Unblocks the revisions of a group, and ends its withdrawal of a release.
+    /// Unblocks the revisions of a group, and ends its withdrawal of a revision.
     RetryGroup {
         /// The group.
         name: Arc<str>,
@@ -90,8 +90,8 @@ pub enum Edit {
         /// Its team; `None` for that of the proposer.
         team: Option<Arc<str>>,
     },
-    /// Assigns a group its release again, with the current value of a secret. All such edits
-    /// of one group make one release.
+    /// Assigns a group its revision again, with the current value of a secret. All such edits
+    /// of one group make one revision.
     RenewSecret { group: Arc<str>, secret: Arc<str> },
     /// Says why the other edits are made.
     Explain(Explanation),
@@ -155,16 +155,16 @@ pub struct PutGroup {
     pub approval: Option<Approval>,
     /// All variables. They reach agents only through `assign`.
     pub variables: Option<Variables>,
-    /// Whether agents are asked for their own metrics; not in a new group. A switch changes the assigned release, even
+    /// Whether agents are asked for their own metrics; not in a new group. A switch changes the assigned revision, even
     /// with [`Assign::Keep`].
     pub flow: Option<bool>,
-    /// See [`crate::records::Group::volume`]. A switch changes the assigned release, like one of flow.
+    /// See [`crate::records::Group::volume`]. A switch changes the assigned revision, like one of flow.
     pub volume: Option<bool>,
     /// See [`crate::records::Group::samples`]. The proposer checks that only an administrator switches it on.
     pub samples: Option<bool>,
     /// See [`crate::records::Group::silence_seconds`]. At most [`crate::state::limits::SILENCE_SECONDS_MAX`].
     pub silence_seconds: Option<u32>,
-    /// The collector, or `Some(None)` for each host's own. It changes the assigned release.
+    /// The collector, or `Some(None)` for each host's own. It changes the assigned revision.
     pub collector: Option<Option<Arc<Collector>>>,
     /// All addresses, at most [`crate::state::limits::ADDRESSES_MAX`].
     pub addresses: Option<Vec<Arc<str>>>,
@@ -192,7 +192,7 @@ pub enum Assign {
         /// Its values and parts; `None` if it has neither.
         rendered: Option<Box<Rendered>>,
     },
-    /// Assigns the release of the group's revision with this number.
+    /// Assigns the group's revision with this number.
     Revision(u32),
 }
 
@@ -232,13 +232,13 @@ pub struct Start {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Arrival {
     pub group: Arc<str>,
-    /// The groups from which they come, or which last gave them a release. `group` inherits their blocked revisions.
+    /// The groups from which they come, or which last gave them a revision. `group` inherits their blocked revisions.
     pub sources: Vec<Arc<str>>,
     /// The group from which all of them come, if there is one.
     pub only_source: Option<Arc<str>>,
-    /// The releases that they have, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`]. `None` stands for a
-    /// configuration that is no release. Agents that have nothing to lose, or take no configuration, are left out.
-    pub releases: Vec<Option<ReleaseId>>,
+    /// The revisions that they have, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`]. `None` stands for a
+    /// configuration that is no revision. Agents that have nothing to lose, or take no configuration, are left out.
+    pub specs: Vec<Option<RevisionSpecId>>,
 }
 
 impl From<Edit> for Change {

@@ -8,8 +8,8 @@ use super::{Arrival, Change, Session};
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::records::{
-    AcceptedLoss, Admission, ExpectedDrop, Gate, Group, Pace, Progress, ReleaseRef, Rollout, RolloutPlan, RolloutState,
-    StagedPlan,
+    AcceptedLoss, Admission, ExpectedDrop, Gate, Group, Pace, Progress, RevisionSpecRef, Rollout, RolloutPlan,
+    RolloutState, StagedPlan,
 };
 use crate::state::Fleet;
 use crate::state::context::Context;
@@ -32,13 +32,13 @@ pub(super) enum Cause {
     /// The assignment is unchanged.
     #[default]
     None,
-    /// Another release is assigned, or none.
+    /// Another revision is assigned, or none.
     Assigned,
     /// The operator asks for a rollout, perhaps with a plan.
     Started(Option<Arc<StagedPlan>>),
-    /// The assigned release may be offered again.
+    /// The assigned revision may be offered again.
     Retried,
-    /// An earlier release is assigned by a group rollback.
+    /// An earlier revision is assigned by a group rollback.
     RolledBack,
 }
 
@@ -52,15 +52,15 @@ struct Situation<'a> {
 }
 
 impl Situation<'_> {
-    /// Returns the open rollout if its release has not settled.
+    /// Returns the open rollout if its revision has not settled.
     fn under_way(&self) -> Option<&Arc<Rollout>> {
         self.open.as_ref().filter(|open| open.is_under_way())
     }
 
-    /// Returns `true` if agents arrive, other than by a rename, that have something else than this release.
-    fn brings_other_than(&self, release: Option<&ReleaseRef>) -> bool {
-        let mut brought = self.arrival.iter().flat_map(|arrival| &arrival.releases);
-        self.intent.renames.is_none() && brought.any(|id| id.is_none() || *id != release.map(|release| release.id))
+    /// Returns `true` if agents arrive, other than by a rename, that have something else than this revision.
+    fn brings_other_than(&self, spec: Option<&RevisionSpecRef>) -> bool {
+        let mut brought = self.arrival.iter().flat_map(|arrival| &arrival.specs);
+        self.intent.renames.is_none() && brought.any(|id| id.is_none() || *id != spec.map(|spec| spec.id))
     }
 
     /// Returns `true` if the operator has asked to leave the plan of `open`.
@@ -99,7 +99,7 @@ impl Fleet {
         for source in situation.arrival.iter().flat_map(|arrival| &arrival.sources) {
             self.inherit_blocked_revisions(cx, &group.name, source);
         }
-        // A rename does not give the teams a release that was stopped for them.
+        // A rename does not give the teams a revision that was stopped for them.
         let renamed = situation.intent.renames.as_ref().filter(|old| !self.stopped_teams(old).is_empty());
         if let Some(old) = renamed
             && group.rollout.is_none()
@@ -108,18 +108,18 @@ impl Fleet {
             group.rollout = old.rollout;
             self.put_group_record(cx, group.clone());
         }
-        let is_blocked = |release: &ReleaseRef| self.blocked_revision(&group.name, release.id).is_some();
-        let target = self.target_release(&group).filter(|target| !is_blocked(target)).cloned();
+        let is_blocked = |spec: &RevisionSpecRef| self.blocked_revision(&group.name, spec.id).is_some();
+        let target = self.target_spec(&group).filter(|target| !is_blocked(target)).cloned();
         if situation.intent.cause == Cause::None
             && situation.open.as_ref().is_some_and(|open| open.is_active() && is_blocked(&open.to))
         {
-            // Agents arrive for which the release of the open rollout is blocked.
+            // Agents arrive for which the revision of the open rollout is blocked.
             return Err(Rejection::RevisionBlocked(group.name));
         }
         // The teams that get another chance follow the plan, as newcomers do.
         let retries_teams = situation.intent.cause == Cause::Retried && self.teams_left_out(&group).next().is_some();
         let has_newcomers = situation.brings_other_than(target.as_ref()) || retries_teams && group.next().is_none();
-        // An agent that brings the new release along must not be sent the settled one first.
+        // An agent that brings the new revision along must not be sent the settled one first.
         let restricts = has_newcomers || group.settled.is_some() && situation.brings_other_than(group.settled.as_ref());
         if restricts && group.admission == Admission::All && !mutants::is_active(Mutant::NewcomersAdmitted) {
             group.admission = Admission::Natives;
@@ -155,7 +155,7 @@ impl Fleet {
     fn check_can_start(&self, cx: &Context<'_>, situation: &Situation<'_>, group: &Group) -> Result<(), Rejection> {
         let is_current = group.assigned.is_none() || group.next().is_none() && group.admission == Admission::All;
         let blocking = situation.open.as_ref().filter(|open| {
-            // Returning to the settled release is a rollback of the open rollout, not a new one.
+            // Returning to the settled revision is a rollback of the open rollout, not a new one.
             if is_current {
                 open.is_under_way()
             } else {
@@ -173,13 +173,13 @@ impl Fleet {
         }
     }
 
-    /// Returns `true` if the release has settled, and all agents have confirmed it or have had their time to do so.
+    /// Returns `true` if the revision has settled, and all agents have confirmed it or have had their time to do so.
     fn is_effectively_complete(&self, cx: &Context<'_>, open: &Rollout) -> bool {
         let watched_until = open.settled_at.map(|at| at + self.rollout_rules().confirm_timeout_ms);
         watched_until.is_some_and(|until| is_confirmed_by_all(open) || cx.fleet_time > until)
     }
 
-    /// Ends the active rollout of a group that no longer wants its release.
+    /// Ends the active rollout of a group that no longer wants its revision.
     fn abandon(&mut self, cx: &mut Context<'_>, situation: &Situation<'_>, reason: &str) -> Result<(), Rejection> {
         let open = situation.open.as_ref().and_then(|open| self.rollout(open.id));
         let Some(open) = open.filter(|open| open.is_active()).cloned() else {
@@ -211,7 +211,7 @@ impl Fleet {
         &self,
         situation: &Situation<'_>,
         group: &Group,
-        to: &ReleaseRef,
+        to: &RevisionSpecRef,
     ) -> (RolloutPlan, Option<RolloutId>) {
         let inherited =
             situation.under_way().filter(|open| open.staged_plan().is_some() && !situation.leaves_plan_of(open));
@@ -225,7 +225,7 @@ impl Fleet {
                 // Files that have failed before are never offered to all agents at once, even with other values.
                 let mut blocked_revisions = self.blocked_revisions(&group.name).iter();
                 let has_failed = *cause == Cause::Retried
-                    || blocked_revisions.any(|blocked| to.may_fail_like(&blocked.release, group.settled.as_ref()));
+                    || blocked_revisions.any(|blocked| to.may_fail_like(&blocked.spec, group.settled.as_ref()));
                 // Neither a rename nor arriving agents end a slow start.
                 let is_slow = situation.under_way().is_some_and(|open| !situation.leaves_plan_of(open));
                 let stays_slow = is_slow && *cause == Cause::None && !situation.intent.has_new_plan;
@@ -241,7 +241,7 @@ impl Fleet {
         cx: &mut Context<'_>,
         situation: &Situation<'_>,
         mut group: Group,
-        to: ReleaseRef,
+        to: RevisionSpecRef,
     ) -> Result<(), Rejection> {
         let (plan, plan_of) = self.choose_plan(situation, &group, &to);
         let newest = self.rollouts(None).next().map_or(0, |newest| newest.id.0);
@@ -298,7 +298,7 @@ fn bypasses_data_gate(situation: &Situation<'_>, open: &Rollout, new: &Rollout) 
     is_stopped && has_new_files && !new.to.flow && open.to.twin() == new.to.id
 }
 
-/// Lets a new rollout continue the open one, which has the same release.
+/// Lets a new rollout continue the open one, which has the same revision.
 fn take_over_from(situation: &Situation<'_>, open: &Rollout, new: &mut Rollout) {
     new.continues = if open.may_have_offered() { open.continues } else { new.id };
     // Another declared drop voids the verdict of the data gate, and the pause that it has caused.
@@ -322,7 +322,7 @@ fn take_over_from(situation: &Situation<'_>, open: &Rollout, new: &mut Rollout) 
     }
 }
 
-/// Returns `true` if a rollout must start again although its release stays: its group is a new one, the operator
+/// Returns `true` if a rollout must start again although its revision stays: its group is a new one, the operator
 /// leaves its plan or declares another drop of data, or it follows a pace that the group no longer has.
 fn restarts(situation: &Situation<'_>, open: &Rollout, group: &Group) -> bool {
     let is_hurried = situation.change.skip_plan.is_some() && open.plan != RolloutPlan::SlowStart;
@@ -344,7 +344,7 @@ fn standing_plan(group: &Group) -> RolloutPlan {
     }
 }
 
-/// Returns `true` if the release has settled and all agents have confirmed it. Only late failures are still awaited.
+/// Returns `true` if the revision has settled and all agents have confirmed it. Only late failures are still awaited.
 fn is_confirmed_by_all(open: &Rollout) -> bool {
     let counts = open.progress.counts;
     let is_unopposed =
@@ -357,15 +357,15 @@ fn new_rollout(
     situation: &Situation<'_>,
     id: RolloutId,
     group: &Group,
-    to: ReleaseRef,
+    to: RevisionSpecRef,
     plan: RolloutPlan,
 ) -> Rollout {
     let unfinished = situation.open.iter().filter(|open| !is_confirmed_by_all(open));
     let mut rollback_targets: Vec<_> = unfinished.flat_map(|open| open.rollback_targets.iter().copied()).collect();
-    rollback_targets.extend(situation.arrival.iter().flat_map(|arrival| arrival.releases.iter().flatten()));
+    rollback_targets.extend(situation.arrival.iter().flat_map(|arrival| arrival.specs.iter().flatten()));
     rollback_targets.sort_unstable();
     rollback_targets.dedup();
-    rollback_targets.retain(|release| *release != to.id);
+    rollback_targets.retain(|spec| *spec != to.id);
     rollback_targets.truncate(ROLLBACK_TARGETS_MAX);
     let held_until = match &plan {
         RolloutPlan::Staged(plan) => plan.start_at.or(plan.window.as_ref().map(|_| cx.wall_time)),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::Change;
 use crate::outcome::Rejection;
 use crate::records::{
-    AcceptedLoss, AuditAction, Gate, PauseCause, ReleaseRef, Rollout, RolloutPlan, RolloutState, StageState,
+    AcceptedLoss, AuditAction, Gate, PauseCause, RevisionSpecRef, Rollout, RolloutPlan, RolloutState, StageState,
 };
 use crate::state::Fleet;
 use crate::state::audit::Json;
@@ -18,11 +18,11 @@ use crate::state::context::Context;
 /// An operator's action on a rollout. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RolloutCommand {
-    /// Makes no further offers. Only agents that were already sent the release run it.
+    /// Makes no further offers. Only agents that were already sent the revision run it.
     Pause,
     /// Continues a paused rollout. The gates count from zero.
     Resume,
-    /// Returns all agents that were sent the release to their rollback target.
+    /// Returns all agents that were sent the revision to their rollback target.
     RollBack,
     /// Closes the current stage. If no stage has been opened yet, removes the scheduled start time instead.
     Advance {
@@ -70,9 +70,7 @@ impl Fleet {
                 let keeps_evidence = change.cluster.is_some() && rollout.gate.is_none();
                 let counted_since = if keeps_evidence { rollout.counted_since } else { cx.fleet_time };
                 let mut resumed = Rollout { gate: None, counted_since, accepted_loss, offering_since, ..rollout };
-                resumed
-                    .stopped_teams
-                    .retain(|stop| keeps_evidence || stop.is_returned || stop.release != resumed.to.id);
+                resumed.stopped_teams.retain(|stop| keeps_evidence || stop.is_returned || stop.spec != resumed.to.id);
                 self.set_rollout_state(cx, resumed, Is::Running, "");
             }
             (Do::RollBack, _) => {
@@ -104,8 +102,12 @@ impl Fleet {
         }
     }
 
-    /// Refuses to return a group to a release with a revoked secret.
-    pub(super) fn check_not_revoked(&self, group: &Arc<str>, target: Option<&ReleaseRef>) -> Result<(), Rejection> {
+    /// Refuses to return a group to a revision with a revoked secret.
+    pub(super) fn check_not_revoked(
+        &self,
+        group: &Arc<str>,
+        target: Option<&RevisionSpecRef>,
+    ) -> Result<(), Rejection> {
         if target.is_some_and(|target| self.is_revoked(target)) {
             Err(Rejection::SecretRevoked(Arc::clone(group)))
         } else {
@@ -113,7 +115,7 @@ impl Fleet {
         }
     }
 
-    /// Rolls an active rollout back, and takes its release from the group.
+    /// Rolls an active rollout back, and takes its revision from the group.
     pub(super) fn roll_back_for_operator(&mut self, cx: &mut Context<'_>, action: AuditAction, rollout: &Rollout) {
         let reason = format!("rolled back by {}", cx.actor);
         if let Some(mut group) = self.roll_back(cx, rollout.clone(), &reason) {

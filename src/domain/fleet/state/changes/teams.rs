@@ -1,4 +1,4 @@
-//! Keeps a group, and everything that its releases are made of, inside its team, whoever makes the change.
+//! Keeps a group, and everything that its revisions are made of, inside its team, whoever makes the change.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ impl Fleet {
         if self.open_rollout(name).is_some_and(|open| open.to.team.as_ref() != team) {
             return Err(Rejection::NameTaken(Arc::clone(name)));
         }
-        if self.blocked_revisions(name).iter().any(|blocked| blocked.release.team.as_ref() != team) {
+        if self.blocked_revisions(name).iter().any(|blocked| blocked.spec.team.as_ref() != team) {
             self.blocked_revisions.remove(cx, name);
         }
         Ok(())

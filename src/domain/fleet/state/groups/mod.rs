@@ -1,7 +1,7 @@
-//! Groups: sets of agents that a selector chooses, with their releases and blocked revisions. `changes` edits them.
+//! Groups: sets of agents that a selector chooses, with their revisions, also blocked ones. `changes` edits them.
 
 mod blocked_revisions;
 pub(super) mod group_index;
 pub(crate) mod move_overlays;
-pub(super) mod releases;
+pub(super) mod revision_specs;
 mod revisions;

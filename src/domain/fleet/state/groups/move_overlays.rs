@@ -91,7 +91,7 @@ impl Fleet {
     /// Returns `true` if an agent has refused the files that it should run, and its temporary parts are not the cause.
     pub fn is_failing(&self, agent: &AgentRecord) -> bool {
         agent.rollout_history.overlay.as_ref().is_some_and(|overlay| overlay.was_failing)
-            || self.desired(agent).version.is_some_and(|release| agent.has_refused(&release) && !agent.runs(&release))
+            || self.desired(agent).version.is_some_and(|spec| agent.has_refused(&spec) && !agent.runs(&spec))
     }
 
     /// Iterates over the agents whose overlay has parts or a tap, in the order of their UIDs.
@@ -135,16 +135,15 @@ impl Fleet {
             attempt.bad_health.expects_restart = true;
         }
         // An earlier failure with the same parts must not count against this attempt.
-        if agent.has_active_overlay() && self.desired(&agent).version.is_some_and(|release| agent.has_refused(&release))
-        {
+        if agent.has_active_overlay() && self.desired(&agent).version.is_some_and(|spec| agent.has_refused(&spec)) {
             Arc::make_mut(&mut agent.config).clear_failure();
         }
         self.follow_overlay(&mut agent);
         self.put_followed_agent(cx, &before, agent);
     }
 
-    /// Withdraws the temporary parts from an agent that has failed with `error`. They take the blame before the release
-    /// does: if the release is at fault, it fails again without them. Returns `false` if the agent has none.
+    /// Withdraws the temporary parts from an agent that has failed with `error`. They take the blame before the
+    /// revision does: if the revision is at fault, it fails again without them. Returns `false` if the agent has none.
     pub(in crate::state) fn blame_overlay(agent: &mut AgentRecord, error: Arc<str>) -> bool {
         let has_parts = agent.has_active_overlay();
         if has_parts && let Some(overlay) = &mut Arc::make_mut(&mut agent.rollout_history).overlay {
@@ -159,18 +158,18 @@ impl Fleet {
         let Some(overlay) = agent.rollout_history.overlay.clone() else {
             return;
         };
-        let Some(release) = self.desired(agent).version else {
+        let Some(spec) = self.desired(agent).version else {
             return;
         };
-        let is_confirmed = agent.stays_on(&release);
-        if is_confirmed || agent.config.sent_hash == Some(agent.hash_of(&release)) {
+        let is_confirmed = agent.stays_on(&spec);
+        if is_confirmed || agent.config.sent_hash == Some(agent.hash_of(&spec)) {
             let sent = overlay.active().iter().map(|temporary| temporary.part.source.hash).collect();
             let followed = Overlay { was_failing: overlay.was_failing && !is_confirmed, sent, ..(*overlay).clone() };
             Arc::make_mut(&mut agent.rollout_history).overlay = Some(Arc::new(followed));
         }
         if overlay.is_empty() && is_confirmed {
             Arc::make_mut(&mut agent.rollout_history).overlay = None;
-        } else if agent.has_refused(&release) && (!overlay.parts.is_empty() || agent.tap_in(&release).is_some()) {
+        } else if agent.has_refused(&spec) && (!overlay.parts.is_empty() || agent.tap_in(&spec).is_some()) {
             let error = Arc::clone(&agent.config.error);
             Self::blame_overlay(agent, error);
         }

@@ -1,13 +1,13 @@
-//! Numbers the releases of each group.
+//! Numbers the revision specs of each group.
 
 use std::ops::Bound::Included;
 use std::sync::Arc;
 
-use ampora_ids::ReleaseId;
+use ampora_ids::RevisionSpecId;
 
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
-use crate::records::{Explanation, Group, Release, ReleaseRef, Revision};
+use crate::records::{Explanation, Group, Revision, RevisionSpec, RevisionSpecRef};
 use crate::state::Fleet;
 use crate::state::context::Context;
 use crate::state::limits::REVISIONS_KEPT;
@@ -23,9 +23,9 @@ impl Fleet {
         self.revisions.get(&Revision::key(group, number))
     }
 
-    /// Returns the revision under which a group has a release.
-    pub fn revision_of(&self, group: &str, release: ReleaseId) -> Option<&Arc<Revision>> {
-        self.revisions(group).find(|revision| revision.release.reference.id == release)
+    /// Returns the revision under which a group has a spec.
+    pub fn revision_of(&self, group: &str, spec: RevisionSpecId) -> Option<&Arc<Revision>> {
+        self.revisions(group).find(|revision| revision.spec.reference.id == spec)
     }
 
     /// Checks that a group could return to a revision.
@@ -34,14 +34,14 @@ impl Fleet {
     /// If one of its versions or its package has been removed, or the value of one of its secrets is revoked, is gone or allows a host
     /// that the secret has lost.
     pub fn check_available(&self, revision: &Revision) -> Result<(), Rejection> {
-        let release = &revision.release.reference;
-        for (name, version, template) in release.versions() {
-            if !self.has_version(name, version, template) || self.check_usable(release.team.as_ref(), name).is_err() {
+        let spec = &revision.spec.reference;
+        for (name, version, template) in spec.versions() {
+            if !self.has_version(name, version, template) || self.check_usable(spec.team.as_ref(), name).is_err() {
                 return Err(Rejection::UnknownVersion { configuration: Arc::clone(name), version });
             }
         }
-        release.collector().map_or(Ok(()), |collector| self.check_collector(collector))?;
-        if self.is_revoked(release) || !release.secret_values().all(|id| self.may_keep_value(id)) {
+        spec.collector().map_or(Ok(()), |collector| self.check_collector(collector))?;
+        if self.is_revoked(spec) || !spec.secret_values().all(|id| self.may_keep_value(id)) {
             Err(Rejection::SecretRevoked(Arc::clone(&revision.group)))
         } else {
             Ok(())
@@ -49,7 +49,7 @@ impl Fleet {
     }
 
     /// Brings the revisions of a group in line with its record after a change. `renamed` is the group whose place it takes.
-    pub(in crate::state) fn number_release(
+    pub(in crate::state) fn number_spec(
         &mut self,
         cx: &mut Context<'_>,
         before: &Self,
@@ -62,22 +62,22 @@ impl Fleet {
         let group = self.groups.get(name).cloned();
         if let Some(assigned) = group.as_ref().and_then(|group| group.assigned.as_ref()) {
             let old = before.group(name).map(Arc::as_ref).or(renamed);
-            let earlier = old.and_then(|old| before.release_under_own_name(before.target_release(old)?));
+            let earlier = old.and_then(|old| before.spec_under_own_name(before.target_spec(old)?));
             if let Some(revision) = self.new_revision(cx, name, assigned, earlier.as_ref()) {
                 self.put_revision(cx, Revision { explanation: explanation.clone(), ..revision });
             } else if let Some(known) = self.revision_of(name, assigned.id)
-                && known.release.reference != *assigned
+                && known.spec.reference != *assigned
             {
                 // Equal files have come under another name, which may outlast the old one.
-                let release = Release { reference: assigned.clone(), variables: known.release.variables.clone() };
-                self.put_revision(cx, Revision { release, ..Revision::clone(known) });
+                let spec = RevisionSpec { reference: assigned.clone(), variables: known.spec.variables.clone() };
+                self.put_revision(cx, Revision { spec, ..Revision::clone(known) });
             }
         }
         let kept = if group.is_some() { REVISIONS_KEPT } else { 0 };
         let old = self.revisions(name).take(self.revisions(name).count().saturating_sub(kept));
-        let is_used = |id| group.iter().flat_map(|group| group.releases()).any(|release| release.id == id);
+        let is_used = |id| group.iter().flat_map(|group| group.specs()).any(|spec| spec.id == id);
         for number in old
-            .filter(|revision| !is_used(revision.release.reference.id))
+            .filter(|revision| !is_used(revision.spec.reference.id))
             .map(|revision| revision.number)
             .collect::<Vec<_>>()
         {
@@ -85,32 +85,36 @@ impl Fleet {
         }
     }
 
-    /// Returns a stored release with the names of `reference`. Another group may have stored equal files under other names.
-    fn release_under_own_name(&self, reference: &ReleaseRef) -> Option<Release> {
-        Some(Release { reference: reference.clone(), variables: self.releases.get(&reference.id)?.variables.clone() })
+    /// Returns a stored spec with the names of `reference`. Another group may have stored equal files under other
+    /// names.
+    fn spec_under_own_name(&self, reference: &RevisionSpecRef) -> Option<RevisionSpec> {
+        Some(RevisionSpec {
+            reference: reference.clone(),
+            variables: self.revision_specs.get(&reference.id)?.variables.clone(),
+        })
     }
 
-    /// Returns the next revision of a group, unless the group has this release under a number already.
+    /// Returns the next revision of a group, unless the group has this spec under a number already.
     fn new_revision(
         &self,
         cx: &Context<'_>,
         group: &Arc<str>,
-        reference: &ReleaseRef,
-        earlier: Option<&Release>,
+        reference: &RevisionSpecRef,
+        earlier: Option<&RevisionSpec>,
     ) -> Option<Revision> {
-        let is_new = self.revision_of(group, reference.id).is_none() || mutants::is_active(Mutant::ReleaseRenumbered);
+        let is_new = self.revision_of(group, reference.id).is_none() || mutants::is_active(Mutant::RevisionRenumbered);
         if !is_new {
             return None;
         }
-        let release = self.release_under_own_name(reference)?;
+        let spec = self.spec_under_own_name(reference)?;
         Some(Revision {
             group: Arc::clone(group),
             number: self.revisions(group).last().map_or(1, |newest| newest.number.saturating_add(1)),
-            summary: release.summary(earlier).into(),
+            summary: spec.summary(earlier).into(),
             parent: earlier
                 .and_then(|earlier| self.revision_of(group, earlier.reference.id))
                 .map(|revision| revision.number),
-            release,
+            spec,
             created_at: cx.wall_time,
             by: Arc::clone(cx.actor),
             explanation: Explanation::default(),

@@ -60,10 +60,10 @@ impl Fleet {
         let old = versions.iter().take(excess).map(|version| version.number);
         let mut removable: BTreeSet<u32> = old.collect();
         for version in versions.iter().take(excess) {
-            let release = configuration.reference_to(version);
+            let spec = configuration.reference_to(version);
             let mut previous = self.groups(None).filter_map(|group| group.previous.as_ref());
-            let is_previous = previous.any(|release| release.uses(&configuration.name, version.number));
-            if is_previous || self.group_needing(&release).is_some() {
+            let is_previous = previous.any(|spec| spec.uses(&configuration.name, version.number));
+            if is_previous || self.group_needing(&spec).is_some() {
                 removable.remove(&version.number);
             }
         }

@@ -29,16 +29,16 @@ const REMOVALS_MAX: usize = 16;
 impl Rollout {
     /// Returns `true` if the rollout may already have reached an agent.
     pub fn may_have_offered(&self) -> bool {
-        // Agents without a configuration get a group's first release before any stage opens.
-        let offers_first_release = self.from.is_none() && self.held_until.is_none();
-        !self.stages.is_empty() || self.settled_at.is_some() || self.continues != self.id || offers_first_release
+        // Agents without a configuration get a group's first revision before any stage opens.
+        let offers_first_revision = self.from.is_none() && self.held_until.is_none();
+        !self.stages.is_empty() || self.settled_at.is_some() || self.continues != self.id || offers_first_revision
     }
 
-    /// Makes the release the one that all members of the group get.
+    /// Makes the revision the one that all members of the group get.
     pub(super) fn settle(&mut self, group: &mut Group, now: FleetTime) {
-        // The release may have been assigned under another name since the start.
-        let release = group.assigned.clone().filter(|assigned| assigned.id == self.to.id);
-        let before = group.settled.replace(release.unwrap_or_else(|| self.to.clone()));
+        // The revision may have been assigned under another name since the start.
+        let spec = group.assigned.clone().filter(|assigned| assigned.id == self.to.id);
+        let before = group.settled.replace(spec.unwrap_or_else(|| self.to.clone()));
         if let Some(before) = before.filter(|before| before.id != self.to.id && !self.is_group_rollback) {
             group.previous = Some(before);
         }
@@ -79,7 +79,7 @@ impl Fleet {
         (&self.derived.open_rollouts).into_iter().filter_map(|(_, id)| self.rollouts.get(id))
     }
 
-    /// Starts to roll an active rollout back. Returns its group as it was before the release settled, for the caller
+    /// Starts to roll an active rollout back. Returns its group as it was before the revision settled, for the caller
     /// to store.
     pub(super) fn roll_back(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, reason: &str) -> Option<Group> {
         let mut group = self.groups.get(&rollout.group).map(|group| (**group).clone());

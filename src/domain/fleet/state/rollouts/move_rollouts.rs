@@ -70,27 +70,27 @@ pub enum Step {
     Suspend,
     /// Ends the soak time. The stage closes, or waits for an operator.
     Pass,
-    /// Makes the release the settled one of the group.
+    /// Makes the revision the settled one of the group.
     Settle,
     /// Records the failure of agents whose bad health has lasted too long, at most [`FAILED_STEP`].
     MarkFailed(Vec<InstanceUid>),
-    /// Pauses the rollout or blocks its release, as its plan says. The data gate acts on the verdict in the census.
+    /// Pauses the rollout or blocks its revision, as its plan says. The data gate acts on the verdict in the census.
     Stop {
         /// The gate that has reached its limit.
         gate: Gate,
         /// The number of agents that the gates count.
         agents: u32,
     },
-    /// Ends a rollout whose release has settled, or a rollback.
+    /// Ends a rollout whose revision has settled, or a rollback.
     End,
     /// Like [`Self::Stop`], for a sign that the planner has compared with a control.
     Halt {
         gate: Gate,
-        /// The number of agents that are blamed on the release.
+        /// The number of agents that are blamed on the revision.
         agents: u32,
         /// The sign in words.
         reason: Arc<str>,
-        /// Whether the release is proven to be worse. Otherwise the rollout only pauses.
+        /// Whether the revision is proven to be worse. Otherwise the rollout only pauses.
         may_roll_back: bool,
     },
     /// Pauses the rollout for this reason, so that resuming it restarts the agents with a stuck queue.
@@ -246,8 +246,7 @@ impl Fleet {
     ) {
         let message = truncate_bytes(message, DETAIL_BYTES_MAX).into();
         let twin = Some(rollout.to.twin()).filter(|twin| rollout.from.as_ref().is_none_or(|from| from.id != *twin));
-        let blocked =
-            BlockedRevision { release: rollout.to.clone(), twin, gate, message, failures, since: cx.wall_time };
+        let blocked = BlockedRevision { spec: rollout.to.clone(), twin, gate, message, failures, since: cx.wall_time };
         // A pause for an outage blames no agent, so its message is all of its reason.
         let reason = if failures == 0 { blocked.message.to_string() } else { blocked.reason() };
         rollout.gate = Some(gate);
@@ -296,8 +295,8 @@ fn explain_stop(progress: &Progress, gate: Gate) -> String {
     }
 }
 
-/// Returns `true` if the release may settle. No stage of an operator's plan is skipped, unless the release replaces no
-/// other files: all members may have it already.
+/// Returns `true` if the revision may settle. No stage of an operator's plan is skipped, unless the revision replaces
+/// no other files: all members may have it already.
 fn may_settle(rollout: &Rollout) -> bool {
     let replaces_files = rollout.from.as_ref().is_some_and(|from| from.hash != rollout.to.hash);
     let has_stages_left = rollout
@@ -308,7 +307,7 @@ fn may_settle(rollout: &Rollout) -> bool {
 
 fn open_stage(cx: &Context<'_>, rollout: &mut Rollout, stage: OpenedStage) {
     // Slow start has any number of batches, so the closed ones are merged. Agents that lose their place in the list
-    // keep the release, because they were sent it.
+    // keep the revision, because they were sent it.
     if rollout.plan == RolloutPlan::SlowStart
         && let [first, second] = &mut rollout.stages[..]
     {

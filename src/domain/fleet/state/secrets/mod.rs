@@ -11,8 +11,8 @@ use ampora_ids::ValueId;
 
 use super::Fleet;
 use super::context::Context;
-use super::limits::{RELEASES_STEP, SECRET_VALUES_KEPT};
-use crate::records::{AgentRecord, Group, Keyring, ReleaseRef, Sealed, Secret, SecretValue};
+use super::limits::{REVISION_SPECS_STEP, SECRET_VALUES_KEPT};
+use crate::records::{AgentRecord, Group, Keyring, RevisionSpecRef, Sealed, Secret, SecretValue};
 
 impl Fleet {
     /// Returns a secret of a team, or one without a team.
@@ -58,38 +58,36 @@ impl Fleet {
         self.secret_value(id).is_some_and(|value| !value.is_revoked && !self.keyring.has_lost(&value.sealed))
     }
 
-    /// Returns `true` if a release has a value that was revoked or lost.
-    pub fn is_revoked(&self, release: &ReleaseRef) -> bool {
-        release.secret_values().any(|id| !self.may_offer_value(id))
+    /// Returns `true` if a revision has a value that was revoked or lost.
+    pub fn is_revoked(&self, spec: &RevisionSpecRef) -> bool {
+        spec.secret_values().any(|id| !self.may_offer_value(id))
     }
 
-    /// Returns `true` if an agent must not get a release, because its files would have a value that was revoked or lost.
-    /// An agent that runs these files keeps them.
-    pub(in crate::state) fn is_revoked_for(&self, agent: &AgentRecord, release: &ReleaseRef) -> bool {
-        self.is_revoked(release)
-            && agent.secrets_of(release).filter_map(|(_, id)| id).any(|id| !self.may_offer_value(id))
-            && !agent.stays_on(release)
+    /// Returns `true` if an agent must not get a revision, because its files would have a value that was revoked or
+    /// lost. An agent that runs these files keeps them.
+    pub(in crate::state) fn is_revoked_for(&self, agent: &AgentRecord, spec: &RevisionSpecRef) -> bool {
+        self.is_revoked(spec)
+            && agent.secrets_of(spec).filter_map(|(_, id)| id).any(|id| !self.may_offer_value(id))
+            && !agent.stays_on(spec)
     }
 
-    /// Returns the values in the releases that an agent was given, and may therefore still report.
+    /// Returns the values in the revisions that an agent was given, and may therefore still report.
     pub fn values_given_to<'a>(&'a self, agent: &'a AgentRecord) -> impl Iterator<Item = ValueId> + 'a {
         let rollback_target = agent
             .attempt()
             .filter(|attempt| attempt.confirmed_at.is_none())
             .and_then(|attempt| attempt.rollback_target);
         let given =
-            agent.rollout_history.release.into_iter().chain(rollback_target).filter_map(|id| self.releases.get(&id));
-        given.flat_map(|release| release.reference.secret_values())
+            agent.rollout_history.spec.into_iter().chain(rollback_target).filter_map(|id| self.revision_specs.get(&id));
+        given.flat_map(|spec| spec.reference.secret_values())
     }
 
     /// Returns `true` if an agent of a team may have been given a value. `agent` is its record, unless it is new.
     pub fn may_have_reached(&self, value: &SecretValue, team: &Arc<str>, agent: Option<&AgentRecord>) -> bool {
         let offers = |group: &Arc<Group>| {
             // An agent that was forgotten may return with any earlier value of the group's secrets.
-            let mut releases = group.assigned.iter().chain(&group.settled).chain(&group.previous);
-            group.team.is_none()
-                && group.admits(Some(team))
-                && releases.any(|release| release.uses_secret(&value.secret))
+            let mut specs = group.assigned.iter().chain(&group.settled).chain(&group.previous);
+            group.team.is_none() && group.admits(Some(team)) && specs.any(|spec| spec.uses_secret(&value.secret))
         };
         value.team.as_ref() == Some(team)
             || agent.is_some_and(|agent| {
@@ -98,7 +96,7 @@ impl Fleet {
             || value.team.is_none() && self.groups.values().any(offers)
     }
 
-    /// Iterates over the groups whose assigned or settled release refers to a team's secret. Visits every group.
+    /// Iterates over the groups whose assigned or settled revision refers to a team's secret. Visits every group.
     pub fn groups_using<'a>(
         &'a self,
         team: Option<&'a Arc<str>>,
@@ -107,7 +105,7 @@ impl Fleet {
         self.groups
             .values()
             .filter(move |group| group.team.as_ref() == team)
-            .filter(|group| group.assigned.iter().chain(&group.settled).any(|release| release.uses_secret(secret)))
+            .filter(|group| group.assigned.iter().chain(&group.settled).any(|spec| spec.uses_secret(secret)))
     }
 
     /// Returns `true` if a value may be offered, and allows no host that its secret has lost since.
@@ -120,25 +118,26 @@ impl Fleet {
         self.may_offer_value(id) && self.secret_value(id).is_some_and(is_within)
     }
 
-    /// Iterates over the releases that keep their secrets from being deleted, each with the name of its group. They
+    /// Iterates over the revisions that keep their secrets from being deleted, each with the name of its group. They
     /// include the rollback targets of open rollouts, which outlast a deleted group until its agents have returned.
-    pub fn releases_in_use(&self) -> impl Iterator<Item = (&Arc<str>, &ReleaseRef)> {
-        let of_groups = self
-            .groups
-            .values()
-            .flat_map(move |group| self.running_releases(group).map(move |release| (&group.name, release)));
+    pub fn specs_in_use(&self) -> impl Iterator<Item = (&Arc<str>, &RevisionSpecRef)> {
+        let of_groups =
+            self.groups.values().flat_map(move |group| self.running_specs(group).map(move |spec| (&group.name, spec)));
         let of_rollouts = self.open_rollouts().flat_map(move |open| {
-            let rollback_targets =
-                open.rollback_targets.iter().filter_map(|id| self.releases.get(id)).map(|target| &target.reference);
-            rollback_targets.chain(&open.from).map(|release| (&open.group, release))
+            let rollback_targets = open
+                .rollback_targets
+                .iter()
+                .filter_map(|id| self.revision_specs.get(id))
+                .map(|target| &target.reference);
+            rollback_targets.chain(&open.from).map(|spec| (&open.group, spec))
         });
         of_groups.chain(of_rollouts)
     }
 
-    /// Returns the values that neither a secret nor a release has.
+    /// Returns the values that neither a secret nor a revision spec has.
     fn unused_values(&self) -> BTreeSet<ValueId> {
-        let of_releases = self.releases.values().flat_map(|release| release.reference.secret_values());
-        let used: BTreeSet<_> = self.secrets.values().map(|secret| secret.value).chain(of_releases).collect();
+        let of_specs = self.revision_specs.values().flat_map(|spec| spec.reference.secret_values());
+        let used: BTreeSet<_> = self.secrets.values().map(|secret| secret.value).chain(of_specs).collect();
         self.secret_values().map(|value| value.id).filter(|id| !used.contains(id)).collect()
     }
 
@@ -152,7 +151,7 @@ impl Fleet {
         }
         let unused = self.unused_values();
         let added = self.secret_values.len().saturating_sub(before.secret_values.len());
-        let dropped: Vec<_> = self.spare_values(&unused).into_iter().take(RELEASES_STEP + added).collect();
+        let dropped: Vec<_> = self.spare_values(&unused).into_iter().take(REVISION_SPECS_STEP + added).collect();
         for id in dropped {
             self.secret_values.remove(cx, &id);
             self.store_keyring(cx, Keyring::clone(&self.keyring));

@@ -51,9 +51,7 @@ impl Command for PutKeyring {
         }
         let keyring = Keyring { key: Some(self.key), data_keys, since: cx.wall_time, ..Keyring::default() };
         fleet.store_keyring(cx, keyring);
-        for group in
-            fleet.groups.values().filter(|group| group.assigned.iter().any(|release| fleet.is_revoked(release)))
-        {
+        for group in fleet.groups.values().filter(|group| group.assigned.iter().any(|spec| fleet.is_revoked(spec))) {
             cx.effect(Effect::GroupChanged { name: Arc::clone(&group.name) });
         }
         let lost = fleet.secrets(None).filter(|secret| fleet.is_lost(secret)).count();

@@ -59,7 +59,7 @@ audiences! {
     Group: group => Audience::private(group.team.as_ref()),
     Notice: notice => Audience::private(notice.team.as_ref()),
     Notification: notification => Audience::private(notification.settings.team.as_ref()),
-    Revision: revision => Audience::private(revision.release.reference.team.as_ref()),
+    Revision: revision => Audience::private(revision.spec.reference.team.as_ref()),
     RoleBinding: binding => Audience::private(binding.team.as_ref()),
     Rollout: rollout => Audience::private(rollout.to.team.as_ref()),
     Sample: sample => Audience::private(sample.team.as_ref()),
@@ -70,7 +70,7 @@ audiences! {
     Configuration: configuration => Audience::shared(configuration.team.as_ref()),
     Policy: policy => Audience::shared(policy.team.as_ref()),
     BlockedRevisions: blocked_revisions => Audience::shared(blocked_revisions.team()),
-    Release: release => Audience::shared(release.reference.team.as_ref()),
+    RevisionSpec: spec => Audience::shared(spec.reference.team.as_ref()),
 
     Incident: incident => match &incident.alert {
         Alert { is_for_all_teams: true, .. } => Audience::AllTeams,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_ids::{ChangeRequestId, ConfigHash, DispatchId, InstanceUid, NodeId, ReleaseId, RolloutId, ValueId};
+use ampora_ids::{ChangeRequestId, ConfigHash, DispatchId, InstanceUid, NodeId, RevisionSpecId, RolloutId, ValueId};
 
 /// A field of a row key.
 pub(super) trait Key: Sized {
@@ -45,7 +45,7 @@ fixed_size! {
     u16: u16::to_be_bytes, u16::from_be_bytes;
     u64: u64::to_be_bytes, u64::from_be_bytes;
     u128: u128::to_be_bytes, u128::from_be_bytes;
-    ReleaseId: |Self(id)| id, Self;
+    RevisionSpecId: |Self(id)| id, Self;
     ValueId: |Self(id)| id, Self;
     InstanceUid: InstanceUid::into_bytes, InstanceUid::from_bytes;
     ConfigHash: |Self(hash)| hash, Self;

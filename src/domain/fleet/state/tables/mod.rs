@@ -13,7 +13,7 @@ pub(super) mod postings;
 
 use std::sync::Arc;
 
-use ampora_ids::{ChangeRequestId, ConfigHash, DispatchId, InstanceUid, NodeId, ReleaseId, RolloutId, ValueId};
+use ampora_ids::{ChangeRequestId, ConfigHash, DispatchId, InstanceUid, NodeId, RevisionSpecId, RolloutId, ValueId};
 use bytes::Bytes;
 
 pub(super) use self::agents::Agents;
@@ -52,7 +52,7 @@ declare::tables! {
     13 enrollment_tokens: Table<EnrollmentToken> as EnrollmentToken(id: Arc<str>), parts: 2, user_data: "enrollment tokens";
     /// The enrollment of an agent.
     14 enrollments: Table<Enrollment> as Enrollment(agent: InstanceUid), parts: 2;
-    /// The blocked releases of a group.
+    /// The blocked revisions of a group.
     15 blocked_revisions: Table<BlockedRevisions> as BlockedRevisions(group: Arc<str>), parts: 68;
     /// The settings for rollouts.
     16 rollout_rules: Single<RolloutRules> as RolloutRules, parts: 1;
@@ -82,8 +82,8 @@ declare::tables! {
     28 regions: Single<Regions> as Regions, parts: 40, user_data: "regions";
     /// The last scheduled backup.
     29 last_backup: Single<LastBackup> as LastBackup, parts: 1, on_restore: clear;
-    /// A release.
-    30 releases: Keyless<Release> as Release(id: ReleaseId), parts: 7;
+    /// A revision spec.
+    30 revision_specs: Keyless<RevisionSpec> as RevisionSpec(id: RevisionSpecId), parts: 7;
     /// A part of a change that has not taken effect.
     31 staged_edits: Table<StageEdits> as StagedEdits(change: u128, part: u16), parts: 65, on_restore: clear;
     /// The stream of an agent's own log. It may have ended.

@@ -70,10 +70,10 @@ impl Fleet {
         }
     }
 
-    /// Notes that an agent which has changed its team runs a release that it got since.
+    /// Notes that an agent which has changed its team runs a revision that it got since.
     pub(super) fn follow_foreign_files(&self, agent: &mut AgentRecord) {
         if agent.rollout_history.has_foreign_files
-            && let Some(given) = agent.rollout_history.release.and_then(|id| self.releases.get(&id))
+            && let Some(given) = agent.rollout_history.spec.and_then(|id| self.revision_specs.get(&id))
             && agent.stays_on(&given.reference)
         {
             Arc::make_mut(&mut agent.rollout_history).has_foreign_files = false;

@@ -147,14 +147,14 @@ impl Log {
         self.outcome(DeleteConfiguration { name: name.into() }.into()).check()
     }
 
-    /// States that agents come from the group `source`, and have its settled release.
+    /// States that agents come from the group `source`, and have its settled revision.
     fn arrival(&self, group: &str, source: &str) -> Edit {
-        let releases = vec![self.fleet.group(source).unwrap().settled.as_ref().map(|settled| settled.id)];
+        let specs = vec![self.fleet.group(source).unwrap().settled.as_ref().map(|settled| settled.id)];
         Edit::Arrive(Arrival {
             group: group.into(),
             sources: vec![source.into()],
             only_source: Some(source.into()),
-            releases,
+            specs,
         })
     }
 
@@ -232,7 +232,7 @@ impl Log {
 
     /// The number of the version that an agent should run; 0 if nothing is offered.
     pub(super) fn desired_version(&self, n: u64) -> u32 {
-        self.fleet.desired(self.agent(n)).version.map_or(0, |release| release.version)
+        self.fleet.desired(self.agent(n)).version.map_or(0, |spec| spec.version)
     }
 
     /// The desired versions of the four agents.
@@ -241,7 +241,7 @@ impl Log {
     }
 
     fn blocked_versions(&self, group: &str) -> Vec<u32> {
-        self.fleet.blocked_revisions(group).iter().map(|blocked| blocked.release.version).collect()
+        self.fleet.blocked_revisions(group).iter().map(|blocked| blocked.spec.version).collect()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests the records of incidents, their limits, and the notifications that hear of them.
 
 use ampora_flow::Signal;
-use ampora_ids::ReleaseId;
+use ampora_ids::RevisionSpecId;
 
 use super::*;
 use crate::outcome::Rejection;
@@ -38,7 +38,7 @@ fn largest_alerts() -> [Alert; 2] {
         of_lost_agents.push(Cause::AgentsLost(Some(group.clone())));
         of_lost_agents.push(Cause::SilentSource { group: group.clone(), source: WatchedSource::Agents });
         of_lost_data.push(Cause::LossWithin(Some(group.clone())));
-        of_lost_data.push(Cause::Release { group: group.clone(), release: ReleaseId([255; 16]) });
+        of_lost_data.push(Cause::RevisionSpec { group: group.clone(), spec: RevisionSpecId([255; 16]) });
     }
     let text = |bytes: usize| Arc::<str>::from("x".repeat(bytes));
     [of_lost_agents, of_lost_data].map(|causes| Alert {

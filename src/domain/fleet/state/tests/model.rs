@@ -91,7 +91,7 @@ fn check_rejection(before: &Fleet, after: &Fleet, applied: &Applied) {
 
 /// The package of every collector that a group runs or can go back to exists.
 fn check_collectors(fleet: &Fleet) {
-    for collector in fleet.groups.values().flat_map(|group| group.releases()).filter_map(|it| it.collector()) {
+    for collector in fleet.groups.values().flat_map(|group| group.specs()).filter_map(|it| it.collector()) {
         assert_eq!(fleet.check_collector(collector), Ok(()));
     }
 }

@@ -1,4 +1,4 @@
-//! Tests how long the fleet keeps the values that no release uses.
+//! Tests how long the fleet keeps the values that no revision uses.
 
 use ampora_ids::{KeyId, ValueId};
 

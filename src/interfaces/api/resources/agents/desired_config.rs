@@ -8,7 +8,7 @@ use ampora_changes::versions::read_files;
 use ampora_collector::composition::{Composition, Layer};
 use ampora_collector::template::{Place, ValueKind};
 use ampora_collector::variables;
-use ampora_fleet::records::{AgentRecord, Release};
+use ampora_fleet::records::{AgentRecord, RevisionSpec};
 use ampora_proto::config::{File, Files};
 use axum::Json;
 use axum::extract::State;
@@ -36,13 +36,13 @@ async fn show(State(api): State<Api>, PathParams(uid): PathParams<String>) -> Re
     let error = failure::render_error(&record, &desired).map(|error| error.message);
     let mut body = DesiredConfig { error, ..DesiredConfig::default() };
     let Some((stored, reference)) =
-        desired.version.and_then(|version| Some((view.fleet.release(version.id)?, version)))
+        desired.version.and_then(|version| Some((view.fleet.revision_spec(version.id)?, version)))
     else {
         return Ok(Json(body));
     };
     body.hash = Some(record.hash_of(&reference).to_string());
     let mut layers = Vec::new();
-    for layer in Layer::of_agent(&Release { reference, variables: stored.variables.clone() }, &record) {
+    for layer in Layer::of_agent(&RevisionSpec { reference, variables: stored.variables.clone() }, &record) {
         let files = read_files(&api, layer.source.template).await?;
         body.sources.push(layer.name.clone());
         layers.push((layer, files));

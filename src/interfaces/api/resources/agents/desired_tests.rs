@@ -180,7 +180,7 @@ async fn after_a_restore_an_agent_is_pending_until_it_reports_and_held_if_it_run
     assert_eq!(condition(false, AgentState::Connected), ConfigCondition::Held);
 }
 
-/// A rollout that only watches its settled release reaches no further agents.
+/// A rollout that only watches its settled revision reaches no further agents.
 #[tokio::test]
 async fn an_agent_that_is_not_admitted_does_not_wait_for_a_rollout_that_has_settled() {
     let (app, ..) = running_fleet().await;

@@ -46,10 +46,10 @@ fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String 
         Some(_) | None => config_hint(uid, error, class),
     };
     let rollback_target = match attempt.zip(desired.version.as_ref()) {
-        Some((attempt, release)) if release.id == attempt.release => "; the agent cannot go back".to_owned(),
-        Some((_, release)) => {
-            let progress = if record.runs(release) { "has returned to" } else { "is sent back to" };
-            format!("; the agent {progress} {}@{}", release.configuration, release.version)
+        Some((attempt, spec)) if spec.id == attempt.spec => "; the agent cannot go back".to_owned(),
+        Some((_, spec)) => {
+            let progress = if record.runs(spec) { "has returned to" } else { "is sent back to" };
+            format!("; the agent {progress} {}@{}", spec.configuration, spec.version)
         }
         None => String::new(),
     };
@@ -99,7 +99,7 @@ pub(super) fn failure_code(record: &AgentRecord, desired: &Desired) -> Option<Co
         .then_some(ConfigErrorCode::SeeCollectorLog)
 }
 
-/// The reason why the release of an agent's group cannot be rendered for the agent.
+/// The reason why the revision of an agent's group cannot be rendered for the agent.
 pub(super) struct RenderError {
     pub(super) code: ConfigErrorCode,
     /// The reason in words, redacted.

@@ -27,7 +27,7 @@ use crate::http::reject::read_error;
 /// Size of a position in a `continue` token: time, stream and sequence number.
 const POSITION_BYTES: usize = 8 + 16 + 8;
 
-/// The releases that an agent may have been offered, by the hash of its offer, each with the start of its rollout.
+/// The revisions that an agent may have been offered, by the hash of its offer, each with the start of its rollout.
 /// Versions with equal files share a hash, so the rollouts of the agent's group come first, and of those the newest.
 #[derive(Default)]
 pub(crate) struct Offers(BTreeMap<String, Vec<(WallTime, DesiredVersion)>>);
@@ -38,12 +38,12 @@ impl Offers {
         let mut rollouts: Vec<_> = fleet.rollouts(None).collect();
         rollouts.sort_by_key(|rollout| desired.group.as_ref().is_none_or(|group| group.name != rollout.group));
         let started = rollouts.iter().map(|rollout| (rollout.started_at, &rollout.to));
-        // The rollouts that brought these releases may have been removed.
+        // The rollouts that brought these revisions may have been removed.
         let older = rollouts.iter().filter_map(|rollout| rollout.from.as_ref()).chain(&desired.version);
         let mut offers = Self::default();
-        for (since, release) in started.chain(older.map(|release| (WallTime::ZERO, release))) {
-            let same_hash = offers.0.entry(agent.hash_of(release).to_string()).or_default();
-            same_hash.push((since, desired_version(agent, release)));
+        for (since, spec) in started.chain(older.map(|spec| (WallTime::ZERO, spec))) {
+            let same_hash = offers.0.entry(agent.hash_of(spec).to_string()).or_default();
+            same_hash.push((since, desired_version(agent, spec)));
         }
         offers
     }

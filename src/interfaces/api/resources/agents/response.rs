@@ -172,9 +172,8 @@ impl<'a> AgentPresenter<'a> {
         let is_error_current = reason == ConfigCondition::CannotRender
             || desired.has_failed()
             || version.is_none_or(|version| record.has_refused(version) || record.download_error(version).is_some());
-        let lacks_key = |release| {
-            record.secrets_of(release).next().is_some()
-                && self.api.backend.vault().missing_key(&self.view.fleet).is_some()
+        let lacks_key = |spec| {
+            record.secrets_of(spec).next().is_some() && self.api.backend.vault().missing_key(&self.view.fleet).is_some()
         };
         let keeps_withdrawn = is_stranded(record, &desired, &self.view.fleet) || runs_expired_part(record, &desired);
         let revision = desired

@@ -117,8 +117,7 @@ async fn check(
             return Ok(checked);
         }
     }
-    if scope.part || group.and_then(|group| group.assigned.as_ref()).is_some_and(|release| !release.parts().is_empty())
-    {
+    if scope.part || group.and_then(|group| group.assigned.as_ref()).is_some_and(|spec| !spec.parts().is_empty()) {
         checked.report.findings.retain(holds_for_part);
     }
     Ok(checked)

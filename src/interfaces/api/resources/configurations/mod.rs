@@ -33,7 +33,7 @@ use ampora_collector::files::holds_for_part;
 use ampora_collector::variables;
 use ampora_fleet::outcome::StoredVersion;
 use ampora_fleet::proposal::{CreateVersion, NoteVersionRead};
-use ampora_fleet::records::{Configuration, ObjectKind, Release, Role, Version};
+use ampora_fleet::records::{Configuration, ObjectKind, RevisionSpec, Role, Version};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_index::index::AgentIndex;
@@ -85,10 +85,9 @@ async fn list(
 pub(crate) fn groups_by_configuration(index: &AgentIndex) -> BTreeMap<Arc<str>, Vec<ConfigurationUser>> {
     let mut groups: BTreeMap<Arc<str>, Vec<ConfigurationUser>> = BTreeMap::new();
     for group in index.fleet.groups(None) {
-        let of_release =
-            group.assigned.iter().flat_map(|release| release.versions()).map(|(name, number, _)| (name, number));
+        let of_spec = group.assigned.iter().flat_map(|spec| spec.versions()).map(|(name, number, _)| (name, number));
         let temporary = group.temporary.iter().map(|temporary| (&temporary.part.configuration, temporary.part.version));
-        for (position, (name, version)) in of_release.chain(temporary).enumerate() {
+        for (position, (name, version)) in of_spec.chain(temporary).enumerate() {
             let users = groups.entry(Arc::clone(name)).or_default();
             if users.last().is_none_or(|last| last.group != group.name) {
                 let agents = index.count_members(&group.name);
@@ -103,8 +102,8 @@ pub(crate) fn groups_by_configuration(index: &AgentIndex) -> BTreeMap<Arc<str>, 
 /// Returns `true` if a group merges a configuration with others, so that it need not be complete.
 fn is_merged(fleet: &Fleet, name: &str) -> bool {
     let with_parts =
-        fleet.groups(None).filter_map(|group| group.assigned.as_ref()).filter(|release| !release.parts().is_empty());
-    with_parts.flat_map(|release| release.versions()).any(|(used, ..)| **used == *name)
+        fleet.groups(None).filter_map(|group| group.assigned.as_ref()).filter(|spec| !spec.parts().is_empty());
+    with_parts.flat_map(|spec| spec.versions()).any(|(used, ..)| **used == *name)
 }
 
 /// `GET /configurations/{name}`: the summary and a page of its versions, newest first.
@@ -150,16 +149,16 @@ async fn version(
     }
     let mut files = read_files(&api, version.hash).await?;
     let mut metadata = version_body(&configuration.name, version, reader.caller.role);
-    let release = find_release(&api, version, query.hash.as_deref())?;
+    let spec = find_spec(&api, version, query.hash.as_deref())?;
     let fleet = api.backend.view().fleet;
     let body = heavy(move || {
-        if let Some(mut release) = release {
+        if let Some(mut spec) = spec {
             if !is_raw {
-                secret_variables::mask(&files, &mut release.variables);
+                secret_variables::mask(&files, &mut spec.variables);
             }
-            if let Ok(rendered) = variables::render(&files, &release.variables, release.reference.base().rules) {
+            if let Ok(rendered) = variables::render(&files, &spec.variables, spec.reference.base().rules) {
                 files = rendered;
-                metadata.hash = release.reference.hash.to_string();
+                metadata.hash = spec.reference.hash.to_string();
             }
         }
         with_files(&fleet, metadata, &files, is_raw)
@@ -168,8 +167,8 @@ async fn version(
     body.map(Json).map_err(|error| read_error(&error))
 }
 
-/// Returns the release of `version` whose rendered files have the requested `hash`, if it is still stored.
-fn find_release(api: &Api, version: &Version, hash: Option<&str>) -> Result<Option<Release>, Problem> {
+/// Returns the revision of `version` whose rendered files have the requested `hash`, if it is still stored.
+fn find_spec(api: &Api, version: &Version, hash: Option<&str>) -> Result<Option<RevisionSpec>, Problem> {
     let Some(text) = hash else {
         return Ok(None);
     };
@@ -177,7 +176,7 @@ fn find_release(api: &Api, version: &Version, hash: Option<&str>) -> Result<Opti
         let detail = "the hash must have 64 hexadecimal digits";
         Problem::at(Code::InvalidParameter, "/query/hash", detail)
     })?;
-    Ok(api.backend.view().fleet.rendering(version.hash, ConfigHash(hash)).map(|release| (**release).clone()))
+    Ok(api.backend.view().fleet.rendering(version.hash, ConfigHash(hash)).map(|spec| (**spec).clone()))
 }
 
 /// Looks up a version by its number or as `newest`. `pointer` is the location of `text` in the request.

@@ -117,14 +117,14 @@ pub(super) fn created_version(
 ) -> CreatedVersion {
     let mut newest_first = configuration.versions.iter().rev();
     let earlier = newest_first.find(|other| other.number < version.number && other.hash == version.hash);
-    let releases = fleet.groups(None).filter_map(|group| group.assigned.as_ref());
+    let specs = fleet.groups(None).filter_map(|group| group.assigned.as_ref());
     let is_other_version =
         |(name, number, _): (&Arc<str>, _, _)| *name == configuration.name && number != version.number;
     CreatedVersion {
         version: version_body(&configuration.name, version, Role::Operator),
         same_bytes_as: earlier.map(|earlier| earlier.number),
         findings,
-        groups_behind: releases.filter(|release| release.versions().any(is_other_version)).count(),
+        groups_behind: specs.filter(|spec| spec.versions().any(is_other_version)).count(),
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_api_types::flow::{FlowPoint, Rates, SignalRates, SilenceCause, VersionMarker};
 use ampora_changes::groups::group_revision;
-use ampora_fleet::records::{ReleaseRef, Rollout, RolloutState};
+use ampora_fleet::records::{RevisionSpecRef, Rollout, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_flow::{AgentPoint, PerSignal, Point};
 use ampora_time::WallTime;
@@ -82,7 +82,7 @@ pub(super) fn markers(
     offered_at: WallTime,
     since: WallTime,
 ) -> impl Iterator<Item = VersionMarker> {
-    let marker = move |(at, from, to): (WallTime, Option<&ReleaseRef>, &ReleaseRef)| VersionMarker {
+    let marker = move |(at, from, to): (WallTime, Option<&RevisionSpecRef>, &RevisionSpecRef)| VersionMarker {
         at: rfc3339(at),
         group: Arc::clone(&rollout.group),
         from: from.map(|from| group_revision(fleet, &rollout.group, from)),

@@ -80,7 +80,7 @@ pub(super) async fn delete(
     })
 }
 
-/// `POST /groups/{name}/retry`: allows the blocked and withdrawn releases of a group again.
+/// `POST /groups/{name}/retry`: allows the blocked and withdrawn revisions of a group again.
 pub(super) async fn retry(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
@@ -96,7 +96,7 @@ pub(super) async fn retry(
     Ok(group_response(&api, &write, &name, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
 }
 
-/// `POST /groups/{name}/rollback`: returns all members to an earlier release at once.
+/// `POST /groups/{name}/rollback`: returns all members to an earlier revision at once.
 pub(super) async fn rollback(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,

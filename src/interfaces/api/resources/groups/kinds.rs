@@ -2,16 +2,16 @@
 
 use ampora_changes::groups::revision_name;
 use ampora_changes::members::UnableCounts;
-use ampora_fleet::records::{ConfigKind, Group, ReleaseRef};
+use ampora_fleet::records::{ConfigKind, Group, RevisionSpecRef};
 use ampora_fleet::state::Fleet;
 use ampora_text::pluralize;
 
 /// Returns the warnings about the target version of a group.
 pub(super) fn warnings(fleet: &Fleet, group: &Group, unable: UnableCounts) -> [Option<String>; 2] {
-    let Some(release) = fleet.target_release(group) else { return [None, None] };
+    let Some(spec) = fleet.target_spec(group) else { return [None, None] };
     [
-        wrong_kind_warning(release, unable.wrong_kind),
-        cannot_render_warning(&revision_name(fleet, &group.name, release), unable.unrenderable),
+        wrong_kind_warning(spec, unable.wrong_kind),
+        cannot_render_warning(&revision_name(fleet, &group.name, spec), unable.unrenderable),
     ]
 }
 
@@ -21,7 +21,7 @@ fn cannot_render_warning(name: &str, unable: usize) -> Option<String> {
 }
 
 fn wrong_kind_warning(
-    ReleaseRef { configuration, version, synopsis, .. }: &ReleaseRef,
+    RevisionSpecRef { configuration, version, synopsis, .. }: &RevisionSpecRef,
     unable: usize,
 ) -> Option<String> {
     let made_for = match synopsis.kind {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ampora_changes::scan::STRIDE;
-use ampora_fleet::records::{Group, ReleaseRef};
+use ampora_fleet::records::{Group, RevisionSpecRef};
 use ampora_fleet::state::Fleet;
 
 use crate::Api;
@@ -43,8 +43,8 @@ fn is_suggestible(name: &str) -> bool {
 }
 
 /// Returns the group's target version if it contains an unnamed file.
-fn target_with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a ReleaseRef> {
-    let version = fleet.target_release(group)?;
+fn target_with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a RevisionSpecRef> {
+    let version = fleet.target_spec(group)?;
     let configuration = fleet.configuration(&version.configuration)?;
     let mut versions = configuration.versions.iter();
     let stored = versions.find(|stored| stored.number == version.version)?;
@@ -53,7 +53,7 @@ fn target_with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a R
 }
 
 /// Looks among a few members for an effective configuration with only named files, and returns its first file name.
-async fn reported_file_name(api: &Api, fleet: &Fleet, group: &Group, version: &ReleaseRef) -> Option<String> {
+async fn reported_file_name(api: &Api, fleet: &Fleet, group: &Group, version: &RevisionSpecRef) -> Option<String> {
     let step = fleet.search(Some(&group.selector)).step(None, STRIDE);
     let mut read_hashes = Vec::new();
     for record in step.agents {

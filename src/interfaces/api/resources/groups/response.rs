@@ -8,7 +8,9 @@ use ampora_changes::groups::{group_revision, pace_name, switch_name};
 use ampora_changes::members::MemberCounts;
 use ampora_changes::parts::parts_body;
 use ampora_changes::sources::ownership;
-use ampora_fleet::records::{BlockedRevision, Group, ObjectKind, ReleaseRef, Role, Rollout, RolloutPlan, Variables};
+use ampora_fleet::records::{
+    BlockedRevision, Group, ObjectKind, RevisionSpecRef, Role, Rollout, RolloutPlan, Variables,
+};
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::phase;
 use ampora_time::timestamp::rfc3339;
@@ -21,8 +23,8 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
     let latest = group.rollout.and_then(|id| fleet.rollout(id));
     let of_assigned =
         latest.filter(|latest| group.assigned.as_ref().is_some_and(|assigned| assigned.id == latest.to.id));
-    let revision = |release: &ReleaseRef| group_revision(fleet, &group.name, release);
-    let target = fleet.target_release(group).map(revision).unwrap_or_default();
+    let revision = |spec: &RevisionSpecRef| group_revision(fleet, &group.name, spec);
+    let target = fleet.target_spec(group).map(revision).unwrap_or_default();
     let body = rest::Group {
         addresses: group.addresses.clone(),
         flow: switch_name(group.flow),
@@ -49,8 +51,8 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         plan: group.plan.as_deref().map(plan_body),
         previous: group.previous.as_ref().map(revision),
         priority: group.priority,
-        blocked: blocked_revisions.last().map(|blocked| blocked_revision_body(blocked, revision(&blocked.release))),
-        blocked_hashes: blocked_revisions.iter().map(|blocked| blocked.release.hash.to_string()).collect(),
+        blocked: blocked_revisions.last().map(|blocked| blocked_revision_body(blocked, revision(&blocked.spec))),
+        blocked_hashes: blocked_revisions.iter().map(|blocked| blocked.spec.hash.to_string()).collect(),
         resource_version: group.resource_version,
         revision_number: target.revision_number,
         revision_summary: target.revision_summary,

@@ -77,8 +77,8 @@ async fn list(
 
 /// `rollouts` are those of the group, newest first.
 fn revision_body(fleet: &Fleet, group: &Group, revision: &Revision, rollouts: &[&Arc<Rollout>]) -> rest::Revision {
-    let release = &revision.release.reference;
-    let latest = rollouts.iter().find(|rollout| rollout.to.id == release.id);
+    let spec = &revision.spec.reference;
+    let latest = rollouts.iter().find(|rollout| rollout.to.id == spec.id);
     rest::Revision {
         number: revision.number,
         summary: Arc::clone(&revision.summary),
@@ -89,11 +89,11 @@ fn revision_body(fleet: &Fleet, group: &Group, revision: &Revision, rollouts: &[
         outcome: latest.map(|rollout| phase::state(rollout)),
         rollout: latest.map(|rollout| rollout.id.to_string()),
         blocked: fleet
-            .blocked_revision(&group.name, release.id)
+            .blocked_revision(&group.name, spec.id)
             .map(|blocked| ampora_redact::text(&blocked.reason()).into_owned()),
-        current: fleet.target_release(group).is_some_and(|target| target.id == release.id),
+        current: fleet.target_spec(group).is_some_and(|target| target.id == spec.id),
         unavailable: fleet.check_available(revision).err().map(|rejection| rejection.to_string()),
-        configuration: group_revision(fleet, &group.name, release),
+        configuration: group_revision(fleet, &group.name, spec),
         volume: revision.volume.and_then(|noted| crate::resources::flow::volume::of_revision(fleet, noted)),
     }
 }

@@ -75,7 +75,7 @@ fn combinations_route() -> Route {
     Route::new(LIST_COMBINATIONS, VIEWER, combinations)
         .across_regions(AcrossRegions::Object)
         .description(
-            "Covers the settled release and the one that is being rolled out, with temporary parts. A group without \
+            "Covers the settled revision and the one that is being rolled out, with temporary parts. A group without \
              members has one combination, unless a part has a selector.",
         )
         .returns(200, "The combinations")
@@ -98,7 +98,7 @@ fn rollback_routes() -> Vec<Route> {
             .errors(&[Code::NothingBlocked, Code::SecretHost]),
         describe_change(Route::change(ROLL_BACK_GROUP, change::rollback))
             .description(
-                "Rolls the open rollout back, or returns all agents to the previous release at once. Plans and \
+                "Rolls the open rollout back, or returns all agents to the previous revision at once. Plans and \
                  windows are ignored. A second call has nothing to return to, unless `to_revision` or `to` names it.",
             )
             .returns(200, "The updated group, or a preview with `dry_run`")

@@ -7,7 +7,7 @@ use ampora_changes::versions::read_files;
 use ampora_collector::check::SourceFile;
 use ampora_collector::own_metrics;
 use ampora_collector::parts::{Part, merge_leniently};
-use ampora_fleet::records::{Group, ReleaseRef, Role, TEAM_LABEL};
+use ampora_fleet::records::{Group, RevisionSpecRef, Role, TEAM_LABEL};
 use ampora_fleet::state::Fleet;
 use ampora_text::pluralize;
 
@@ -33,14 +33,14 @@ async fn flow_warning(api: &Api, group: &Group) -> Option<String> {
     if !group.flow {
         return None;
     }
-    let Some(release) = &group.assigned else {
+    let Some(spec) = &group.assigned else {
         return Some("flow takes effect only once the group has a configuration".to_owned());
     };
     let mut versions = Vec::new();
-    for (.., template) in release.versions() {
+    for (.., template) in spec.versions() {
         versions.push(read_files(api, template).await.ok()?);
     }
-    let declared = release.parts().to_vec();
+    let declared = spec.parts().to_vec();
     let conflict = heavy(move || {
         // Parts that are meant for different agents may conflict.
         let parts = versions.iter().skip(1).zip(&declared);
@@ -49,19 +49,19 @@ async fn flow_warning(api: &Api, group: &Group) -> Option<String> {
         let sources: Vec<_> = files.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
         own_metrics::conflict(&sources)
     });
-    Some(format!("in service::telemetry::metrics of {}, {}", group_version(release), conflict.await.ok()??))
+    Some(format!("in service::telemetry::metrics of {}, {}", group_version(spec), conflict.await.ok()??))
 }
 
 /// Returns a warning if the group has values that no rollout brings to the agents which use them.
 fn older_values_warning(fleet: &Fleet, group: &Group) -> Option<String> {
-    let assigned = fleet.release(group.assigned.as_ref()?.id)?;
-    let name = |release: &ReleaseRef| format!("{}@{}", release.configuration, release.version);
-    let older_values = |release: &ReleaseRef, is_relevant: &dyn Fn(&str) -> bool| {
-        let used = fleet.release(release.id)?.variables.iter();
+    let assigned = fleet.revision_spec(group.assigned.as_ref()?.id)?;
+    let name = |spec: &RevisionSpecRef| format!("{}@{}", spec.configuration, spec.version);
+    let older_values = |spec: &RevisionSpecRef, is_relevant: &dyn Fn(&str) -> bool| {
+        let used = fleet.revision_spec(spec.id)?.variables.iter();
         let older = used.filter(|(name, value)| is_relevant(name) && group.variables.get(*name) != Some(*value));
         let names: Vec<&str> = older.map(|(name, _)| &**name).collect();
         let values = pluralize(names.len(), "an older value", "older values");
-        (!names.is_empty()).then(|| format!("agents run {} with {values} of {}", name(release), names.join(", ")))
+        (!names.is_empty()).then(|| format!("agents run {} with {values} of {}", name(spec), names.join(", ")))
     };
     if let Some(warning) = older_values(group.assigned.as_ref()?, &|_| true) {
         return Some(format!("{warning}; assign it again to roll it out"));

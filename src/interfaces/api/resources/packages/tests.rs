@@ -115,8 +115,8 @@ async fn a_member_that_keeps_its_collector_is_not_restarted_for_the_others() {
     let site = Site::new(&["linux-amd64", ""]).await;
     let hashes = || {
         let fleet = site.app.memory.view().fleet;
-        let release = fleet.group("prod").unwrap().assigned.clone().unwrap();
-        [0, 1].map(|index| fleet.agent(site.agents[index]).unwrap().hash_of(&release))
+        let spec = fleet.group("prod").unwrap().assigned.clone().unwrap();
+        [0, 1].map(|index| fleet.agent(site.agents[index]).unwrap().hash_of(&spec))
     };
     let before = hashes();
     site.app.set_group("prod", collector(164)).await;
@@ -203,8 +203,8 @@ async fn a_host_that_was_absent_needs_the_collector_when_it_returns() {
     let fleet = site.app.memory.view().fleet;
     let agent = fleet.agent(absent).unwrap();
     let desired = fleet.desired(agent);
-    let [(PackageNeed::Now, release)] = fleet.needed_packages(agent, &desired)[..] else { panic!("{desired:?}") };
-    assert_eq!(agent.choice_in(release).unwrap().package.to_string(), "otelcol@0.164.0");
+    let [(PackageNeed::Now, spec)] = fleet.needed_packages(agent, &desired)[..] else { panic!("{desired:?}") };
+    assert_eq!(agent.choice_in(spec).unwrap().package.to_string(), "otelcol@0.164.0");
 }
 
 /// The seventeenth failure.

@@ -205,7 +205,7 @@ fn explain_state(fleet: &Fleet, record: &Rollout, now: Now) -> (String, Option<W
     (reason.to_owned(), until)
 }
 
-/// Returns `true` from the first stage of an operator's plan until the release settles.
+/// Returns `true` from the first stage of an operator's plan until the revision settles.
 fn is_in_planned_stage(record: &Rollout) -> bool {
     record.staged_plan().is_some() && !record.stages.is_empty() && record.settled_at.is_none()
 }

@@ -197,7 +197,7 @@ fn body(api: &Api, fleet: &Fleet, sample: &Sample, figures: Option<BTreeMap<TapP
 fn tapped_agents(fleet: &Fleet, taps: &[Tap]) -> Vec<TappedAgent> {
     let describe = |tap: &Tap| {
         let agent = fleet.agent(tap.agent);
-        let is_running = |agent: &AgentRecord| fleet.desired(agent).version.is_some_and(|release| agent.runs(&release));
+        let is_running = |agent: &AgentRecord| fleet.desired(agent).version.is_some_and(|spec| agent.runs(&spec));
         TappedAgent {
             instance_uid: tap.agent,
             name: agent.map_or_else(

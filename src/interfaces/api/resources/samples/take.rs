@@ -101,7 +101,7 @@ async fn choose_signal(api: &Api, fleet: &Fleet, group: &Group, named: Option<Si
         known = run(move || tapped_signals(&files)).await?;
     }
     // A part for some members may add the pipeline.
-    let has_selectors = group.releases().flat_map(|release| release.parts()).any(|part| part.selector.is_some());
+    let has_selectors = group.specs().flat_map(|spec| spec.parts()).any(|part| part.selector.is_some());
     let chosen = if named.is_some() {
         named.filter(|signal| has_selectors || known.contains(signal))
     } else {

@@ -71,7 +71,7 @@ fn routes() -> Vec<Route> {
             .errors(PUT_ERRORS),
         Route::change(PUT_SECRETS, put_several)
             .description(
-                "Each group gets one release with all new values, so no agent gets only some of them, and a rollback \
+                "Each group gets one revision with all new values, so no agent gets only some of them, and a rollback \
                  restores all. Values that a group has only tried one by one are tried again together.",
             )
             .example(json!({"secrets": {"user": {"value": "an example user"}, "key": {"value": "an example key"}}}))
@@ -183,12 +183,12 @@ type Users<'a> = BTreeMap<(Option<&'a Arc<str>>, &'a Arc<str>), BTreeMap<&'a Arc
 /// Finds the users of all secrets in one pass over the groups and the open rollouts.
 fn users(fleet: &Fleet) -> Users<'_> {
     let mut users = Users::new();
-    for (group, release) in fleet.releases_in_use() {
-        let is_offered = fleet.blocked_revision(group, release.id).is_none();
-        for (name, value) in release.secrets() {
+    for (group, spec) in fleet.specs_in_use() {
+        let is_offered = fleet.blocked_revision(group, spec.id).is_none();
+        for (name, value) in spec.secrets() {
             let offered = if is_offered { value.and_then(|id| fleet.secret_value(id)) } else { None };
             let version = offered.map(|stored| stored.version);
-            users.entry((release.team.as_ref(), name)).or_default().entry(group).or_default().extend(version);
+            users.entry((spec.team.as_ref(), name)).or_default().entry(group).or_default().extend(version);
         }
     }
     users

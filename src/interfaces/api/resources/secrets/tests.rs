@@ -59,11 +59,11 @@ async fn app() -> (TestApp, InstanceUid) {
 /// Returns the numbers of the values that an agent should have.
 fn desired_values(app: &TestApp, uid: InstanceUid) -> Vec<u32> {
     let fleet = app.memory.view().fleet;
-    let release = fleet.desired(fleet.agent(uid).unwrap()).version;
-    release.iter().flat_map(|it| it.secret_values()).map(|id| fleet.secret_value(id).unwrap().version).collect()
+    let spec = fleet.desired(fleet.agent(uid).unwrap()).version;
+    spec.iter().flat_map(|it| it.secret_values()).map(|id| fleet.secret_value(id).unwrap().version).collect()
 }
 
-/// Returns the effect in an answer without the hashes of its releases, which the random id of a new value decides.
+/// Returns the effect in an answer without the hashes of its revisions, which the random id of a new value decides.
 fn effect(answer: &Value) -> Value {
     let mut effect = answer["effect"].clone();
     effect["starts"].as_array_mut().unwrap().iter_mut().for_each(|start| start["to"]["hash"] = Value::Null);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_api_types::incidents::IncidentSeverity;
 use ampora_api_types::summary::{Warning, WarningCode};
 use ampora_changes::secrets::outdated_secrets;
-use ampora_fleet::records::ReleaseRef;
+use ampora_fleet::records::RevisionSpecRef;
 use ampora_fleet::state::Fleet;
 use ampora_secrets::Vault;
 
@@ -39,16 +39,16 @@ pub(super) fn warnings(fleet: &Fleet, vault: &Vault) -> Vec<Warning> {
 
 /// Returns a warning if groups or stopped teams keep a revoked value. It is severe unless rollouts replace them all.
 fn of_revoked_values(fleet: &Fleet) -> Option<Warning> {
-    let revoked = |release: Option<&ReleaseRef>| -> Vec<_> {
-        let values = release.into_iter().flat_map(ReleaseRef::secret_values).filter_map(|id| fleet.secret_value(id));
+    let revoked = |spec: Option<&RevisionSpecRef>| -> Vec<_> {
+        let values = spec.into_iter().flat_map(RevisionSpecRef::secret_values).filter_map(|id| fleet.secret_value(id));
         values.filter(|value| value.is_revoked).map(|value| (&*value.secret, value.team.as_ref())).collect()
     };
     let mut groups = Vec::new();
     let mut secrets = BTreeSet::new();
     let mut is_stuck = false;
     for group in fleet.groups(None) {
-        let [settled, target] = [group.settled.as_ref(), fleet.target_release(group)].map(revoked);
-        let of_teams = fleet.teams_left_out(group).flat_map(|stop| revoked(fleet.release_kept_by(stop)));
+        let [settled, target] = [group.settled.as_ref(), fleet.target_spec(group)].map(revoked);
+        let of_teams = fleet.teams_left_out(group).flat_map(|stop| revoked(fleet.spec_kept_by(stop)));
         let stuck: Vec<_> = target.into_iter().chain(of_teams).collect();
         is_stuck |= !stuck.is_empty();
         groups.extend((!settled.is_empty() || !stuck.is_empty()).then_some(&group.name));

@@ -20,13 +20,13 @@ async fn read(app: &TestApp, token: &str, path: &str) -> Value {
 #[tokio::test]
 async fn a_reference_to_a_secret_resolves_in_the_team_of_the_group() {
     let TwoTeams { app, .. } = TwoTeams::new().await;
-    let release_of = |group| app.memory.view().fleet.group(group).unwrap().assigned.clone().unwrap();
-    let (ours, theirs) = (release_of(OURS), release_of(THEIRS));
+    let spec_of = |group| app.memory.view().fleet.group(group).unwrap().assigned.clone().unwrap();
+    let (ours, theirs) = (spec_of(OURS), spec_of(THEIRS));
     assert_ne!(ours.secret("level"), theirs.secret("level"));
     let renewed =
         send(&app, "admin", Method::PUT, "/secrets/level", json!({"value": "a new value", "team": OURS})).await;
     assert_eq!((&renewed["version"], &renewed["used_by"][0]["group"]), (&json!(2), &json!(OURS)));
-    assert!(release_of(OURS) != ours && release_of(THEIRS) == theirs);
+    assert!(spec_of(OURS) != ours && spec_of(THEIRS) == theirs);
     // Neither a team nor a group without one falls back on the secrets of others.
     app.upload_version("borrowing", &format!("a: '${{ampora:secret.{THEIRS}}}'\n")).await;
     for (token, team) in [(OURS, None), ("admin", Some(OURS)), ("admin", None)] {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_fleet::records::{Attempt, BadHealth, ConfigReport, ConfigStatus, Description, Health, RolloutHistory};
-use ampora_ids::{ConfigHash, NodeId, ReleaseId};
+use ampora_ids::{ConfigHash, NodeId, RevisionSpecId};
 use ampora_time::{BootTime, FleetTime, WallTime};
 
 use super::*;
@@ -217,7 +217,7 @@ fn bad_health_is_proposed_separately_only_if_it_preceded_the_offer() {
 #[test]
 fn a_recovery_is_urgent_only_after_an_offer() {
     let attempt = Attempt {
-        release: ReleaseId([1; 16]),
+        spec: RevisionSpecId([1; 16]),
         rollout: None,
         rollback_target: None,
         offered_at: FleetTime::ZERO,

@@ -40,7 +40,7 @@ fn a_change_is_outdated_once_an_operator_has_changed_a_group() {
 }
 
 #[test]
-fn repeating_an_edit_writes_nothing_even_if_the_release_has_two_names() {
+fn repeating_an_edit_writes_nothing_even_if_the_revision_has_two_names() {
     let mut log = Log::settled();
     log.add_version("copy", 1);
     log.put(PutGroup { assign: Assign::version("copy", None), ..create("h", "env=dev", 0) }).unwrap();

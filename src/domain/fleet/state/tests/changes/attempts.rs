@@ -1,4 +1,4 @@
-//! Tests when a release has failed on one agent, and where the agent goes then.
+//! Tests when a revision has failed on one agent, and where the agent goes then.
 
 use super::*;
 use crate::proposal::{DispatchMove, ExpandDispatch, MoveDispatch};
@@ -37,7 +37,7 @@ fn an_agent_that_fails_returns_at_once_and_counts_once() {
 }
 
 #[test]
-fn a_rollback_does_not_send_an_agent_to_a_settled_release_that_failed_on_it() {
+fn a_rollback_does_not_send_an_agent_to_a_settled_revision_that_failed_on_it() {
     let mut log = Log::settled();
     log.assign(2, Pace::AllAtOnce);
     log.fail_offer(1, 2);
@@ -52,7 +52,7 @@ fn a_rollback_does_not_send_an_agent_to_a_settled_release_that_failed_on_it() {
 }
 
 #[test]
-fn the_rollback_target_skips_releases_that_never_settled() {
+fn the_rollback_target_skips_revisions_that_never_settled() {
     let mut log = confirmed();
     log.assign(3, Pace::SlowStart);
     log.step(OPEN);
@@ -72,7 +72,7 @@ fn a_confirmation_that_is_merged_with_the_next_offer_sets_the_rollback_target() 
 }
 
 #[test]
-fn a_push_tries_a_failed_release_again() {
+fn a_push_tries_a_failed_revision_again() {
     for target in [Target::Agent(uid(1)), crate::state::tests::bulk::target(Some(selector("*")), 4)] {
         let mut log = Log::offering();
         log.fail_offer(1, 2);
@@ -180,7 +180,7 @@ fn a_timeout_of_the_supervisor_counts_only_if_the_agent_stays_unhealthy() {
 }
 
 /// An offer of telemetry repairs a collector whose files had failed. Its supervisor confirms them before it is healthy.
-/// An agent that keeps the error that it had before the offer is no evidence against the release.
+/// An agent that keeps the error that it had before the offer is no evidence against the revision.
 #[test]
 fn an_agent_that_takes_an_earlier_failure_back_has_time_to_become_healthy() {
     for (error, recovers, expected) in
@@ -218,7 +218,7 @@ fn the_status_applied_clears_a_failure_only_if_the_agent_is_healthy() {
     }
 }
 
-/// The agent starts to apply a release, then falls back to the previous one without reporting a failure.
+/// The agent starts to apply a revision, then falls back to the previous one without reporting a failure.
 #[test]
 fn an_agent_that_goes_back_by_itself_has_failed() {
     let mut log = Log::offering();

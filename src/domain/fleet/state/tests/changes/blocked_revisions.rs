@@ -5,7 +5,7 @@ use crate::records::RolloutFailure;
 use crate::state::limits::BLOCKED_REVISIONS_MAX;
 
 #[test]
-fn a_gate_blocks_the_release_and_leaves_an_audit_record() {
+fn a_gate_blocks_the_revision_and_leaves_an_audit_record() {
     for has_settled in [false, true] {
         let mut log = Log::offering();
         assert!(!has_settled || log.step(Step::Settle));
@@ -40,7 +40,7 @@ fn a_reason_is_one_line_that_names_the_problem() {
     let crash = "Agent exited unexpectedly\nCollector log tail:\nError: decoding failed: \n\ninvalid keys: timeuot\n";
     let killed = "PID=7 exited unexpectedly\n[... cut ...]\n{\"msg\":\"Everything is ready\"}";
     let unhealthy = "2 agents became unhealthy for too long or too often";
-    let release = Log::settled().group().settled.clone().unwrap();
+    let spec = Log::settled().group().settled.clone().unwrap();
     for (gate, error, expected) in [
         (Gate::Failed, crash, "2 agents failed: invalid keys: timeuot"),
         (Gate::Failed, "refused:\n  no route", "2 agents failed: refused: no route"),
@@ -49,8 +49,8 @@ fn a_reason_is_one_line_that_names_the_problem() {
         (Gate::Unhealthy, crate::records::NO_REASON, &format!("{unhealthy}: no reason was reported")),
         (Gate::Disconnected, "There were 7 departures.", "There were 7 departures."),
     ] {
-        let (release, message, since) = (release.clone(), error.into(), WallTime::ZERO);
-        let blocked = crate::records::BlockedRevision { release, twin: None, gate, message, failures: 2, since };
+        let (spec, message, since) = (spec.clone(), error.into(), WallTime::ZERO);
+        let blocked = crate::records::BlockedRevision { spec, twin: None, gate, message, failures: 2, since };
         assert_eq!(blocked.reason(), expected);
         assert_eq!(blocked.is_reason_shortened(), !expected.ends_with(error), "{error}");
     }

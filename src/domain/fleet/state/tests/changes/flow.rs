@@ -1,4 +1,4 @@
-//! Tests that flow is part of a release, and the streams of agents' logs.
+//! Tests that flow is part of a revision, and the streams of agents' logs.
 
 use super::*;
 use crate::proposal::StreamLogs;

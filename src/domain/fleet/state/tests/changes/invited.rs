@@ -103,8 +103,8 @@ fn an_invited_cluster_cannot_overrule_a_gate_of_the_standing_plan() {
 fn a_pause_by_an_invited_cluster_leaves_the_gates_their_evidence() {
     let mut log = invited(Grant::Rollouts);
     log.change(by_us(Edit::PutGroup(start(2, Some(canary_plan(GateAction::RollBack)))))).unwrap();
-    let (rollout, release, at) = (log.newest().id, log.newest().to.id, log.newest().counted_since);
-    let stop = StoppedTeam { team: None, release, gate: None, reason: "".into(), is_returned: false, at, kept: None };
+    let (rollout, spec, at) = (log.newest().id, log.newest().to.id, log.newest().counted_since);
+    let stop = StoppedTeam { team: None, spec, gate: None, reason: "".into(), is_returned: false, at, kept: None };
     assert!(log.step(OPEN) && log.step(Step::StopTeam(stop)));
     log.fleet_time += 1000;
     for command in [RolloutCommand::Pause, RolloutCommand::Resume] {

@@ -28,7 +28,7 @@ fn a_group_that_admits_only_natives_admits_an_agent_whose_labels_change() {
 }
 
 #[test]
-fn agents_that_have_the_release_of_their_new_group_start_no_rollout() {
+fn agents_that_have_the_revision_of_their_new_group_start_no_rollout() {
     let mut log = Log::settled();
     log.put(PutGroup { pace: Some(Pace::AllAtOnce), ..create("h", "team=h", 1) }).unwrap();
     log.step(Step::End);
@@ -51,7 +51,7 @@ fn arrivals_restart_a_rollout_but_end_neither_its_pause_nor_its_slow_start() {
 }
 
 #[test]
-fn agents_cannot_be_moved_into_a_rollout_of_their_blocked_release() {
+fn agents_cannot_be_moved_into_a_rollout_of_their_blocked_revision() {
     let mut log = with_second_group();
     log.assign(2, Pace::SlowStart);
     log.step(STOP);
@@ -60,5 +60,5 @@ fn agents_cannot_be_moved_into_a_rollout_of_their_blocked_release() {
     log.step(Step::Settle);
     log.step(Step::End);
     widen(&mut log, 2).unwrap();
-    assert_eq!(log.desired(), [1; 4], "the release has settled there, but not for them");
+    assert_eq!(log.desired(), [1; 4], "the revision has settled there, but not for them");
 }

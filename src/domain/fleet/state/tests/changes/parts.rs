@@ -21,7 +21,7 @@ impl Log {
     }
 
     fn desired_hash(&self, n: u64) -> Option<ConfigHash> {
-        self.fleet.desired(self.agent(n)).version.map(|release| self.agent(n).hash_of(&release))
+        self.fleet.desired(self.agent(n)).version.map(|spec| self.agent(n).hash_of(&spec))
     }
 
     /// Sends an agent its own files, which it applies. Returns its report.
@@ -35,7 +35,7 @@ impl Log {
 }
 
 #[test]
-fn files_stay_proven_through_a_release_that_changes_nothing_for_the_agent() {
+fn files_stay_proven_through_a_revision_that_changes_nothing_for_the_agent() {
     let mut log = Log::settled();
     let earlier = log.fleet.given_offer(log.agent(3));
     log.assign_part(part(2, "env=canary"));

@@ -23,7 +23,7 @@ fn a_standing_plan_overrides_the_pace_and_skip_plan_overrides_both() {
 }
 
 #[test]
-fn the_end_of_a_plan_is_audited_even_if_the_release_stays() {
+fn the_end_of_a_plan_is_audited_even_if_the_revision_stays() {
     let log = Log::in_canary_stage(GateAction::RollBack);
     for version in [2, 3] {
         for (replaces, skip_plan) in [(vec![log.newest().id], None), (Vec::new(), Some("outage".into()))] {
@@ -50,7 +50,7 @@ fn a_request_for_a_rollout_is_rejected_unless_one_starts() {
 }
 
 #[test]
-fn a_new_plan_for_the_same_release_inherits_offers_unless_they_were_rolled_back() {
+fn a_new_plan_for_the_same_revision_inherits_offers_unless_they_were_rolled_back() {
     for is_rolled_back in [false, true] {
         let mut log = Log::in_canary_stage(GateAction::RollBack);
         log.follow_offer(1);
@@ -65,13 +65,13 @@ fn a_new_plan_for_the_same_release_inherits_offers_unless_they_were_rolled_back(
 }
 
 #[test]
-fn a_newer_release_replaces_the_one_being_rolled_out() {
+fn a_newer_revision_replaces_the_one_being_rolled_out() {
     let mut log = Log::offering();
     log.record_offer(1, 2);
     log.assign(3, Pace::SlowStart);
     assert_eq!(log.desired(), [1; 4]);
     log.report_status(1, 2, ConfigStatus::Failed);
-    assert_eq!(log.newest().failures_seen, 0, "failures of the replaced release do not count");
+    assert_eq!(log.newest().failures_seen, 0, "failures of the replaced revision do not count");
     log.assign(1, Pace::SlowStart);
     assert_eq!(log.states(), [RolloutState::Cancelled, RolloutState::Replaced]);
     log.assign(2, Pace::SlowStart);
@@ -101,9 +101,9 @@ fn a_clock_that_goes_back_does_not_make_old_agents_new() {
     assert_eq!([1, 2].map(gets_it), [false, true]);
 }
 
-/// An agent without a configuration has nothing that a bad release could break, so it does not wait for its batch.
+/// An agent without a configuration has nothing that a bad revision could break, so it does not wait for its batch.
 #[test]
-fn agents_without_a_configuration_get_the_first_release_immediately() {
+fn agents_without_a_configuration_get_the_first_revision_immediately() {
     let mut log = Log::with_node();
     for n in 1..=4 {
         log.add_agent(n, "prod");
@@ -127,5 +127,5 @@ fn agents_without_a_configuration_get_the_first_release_immediately() {
     assert_eq!(failed.group().assigned, None);
     log.step(Step::Settle);
     log.assign(2, Pace::SlowStart);
-    assert_eq!(log.desired(), [1; 4], "only the first release skips the rollout");
+    assert_eq!(log.desired(), [1; 4], "only the first revision skips the rollout");
 }

@@ -4,10 +4,10 @@ use super::*;
 use crate::state::limits::{ROLLOUT_KEPT_MS, ROLLOUTS_MAX, VERSIONS_KEPT};
 
 #[test]
-fn each_change_of_the_target_release_starts_one_rollout() {
+fn each_change_of_the_target_revision_starts_one_rollout() {
     let mut log = Log::settled();
     log.assign(1, Pace::AllAtOnce);
-    assert_eq!(log.states(), [], "the group already runs this release");
+    assert_eq!(log.states(), [], "the group already runs this revision");
     log.assign(2, Pace::SlowStart);
     let first = log.newest();
     assert_eq!((first.id, &*first.group, &*first.started_by), (RolloutId(log.index), "g", "somebody"));

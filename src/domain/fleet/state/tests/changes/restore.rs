@@ -41,7 +41,7 @@ fn a_scheduled_rollout_of_another_cluster_is_cancelled() {
 }
 
 #[test]
-fn a_group_without_a_release_has_no_rollout_to_start() {
+fn a_group_without_a_revision_has_no_rollout_to_start() {
     let mut log = Log::settled();
     log.put(unassign()).unwrap();
     restore(&mut log);

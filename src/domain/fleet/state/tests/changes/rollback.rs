@@ -1,9 +1,9 @@
-//! Tests the rollback of groups and of rollouts: the release that stays withdrawn, and those that cannot return.
+//! Tests the rollback of groups and of rollouts: the revision that stays withdrawn, and those that cannot return.
 
 use super::*;
 
 /// Returns a log in which version 1 and then version 2 have settled.
-fn after_two_releases() -> Log {
+fn after_two_revisions() -> Log {
     let mut log = Log::settled();
     log.assign(2, Pace::AllAtOnce);
     log.step(Step::End);
@@ -14,11 +14,11 @@ fn assert_nothing_to_roll_back(log: &mut Log, to: Option<u32>) {
     assert_eq!(log.change(roll_back(to)), Err(Rejection::NothingToRollBack("g".into())));
 }
 
-/// `apply` skips the withdrawn release, which is the one that the files still declare.
+/// `apply` skips the withdrawn revision, which is the one that the files still declare.
 #[test]
-fn going_further_back_keeps_the_first_release_withdrawn() {
+fn going_further_back_keeps_the_first_revision_withdrawn() {
     for rolls_back_first in [false, true] {
-        let mut log = after_two_releases();
+        let mut log = after_two_revisions();
         log.put(start(3, Some(scheduled_plan()))).unwrap();
         let declared = log.newest().to.id;
         if rolls_back_first {
@@ -49,7 +49,7 @@ fn a_rollback_does_not_assign_a_deleted_configuration_whose_files_still_exist() 
 }
 
 #[test]
-fn a_rollback_restores_only_the_release_that_the_rollout_started_from() {
+fn a_rollback_restores_only_the_revision_that_the_rollout_started_from() {
     let mut log = Log::settled();
     log.assign(2, Pace::AllAtOnce);
     log.assign(3, Pace::SlowStart);

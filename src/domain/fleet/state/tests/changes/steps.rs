@@ -93,7 +93,7 @@ fn the_soak_time_adds_up_across_suspensions() {
 }
 
 #[test]
-fn a_paused_rollout_reaches_only_agents_that_were_sent_the_release() {
+fn a_paused_rollout_reaches_only_agents_that_were_sent_the_revision() {
     let mut log = Log::offering();
     log.record_offer(2, 2);
     log.steer(RolloutCommand::Pause).unwrap();

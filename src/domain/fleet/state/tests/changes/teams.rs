@@ -202,22 +202,22 @@ fn a_team_starts_no_rollout_in_a_group_without_a_team() {
 fn no_rollback_target_crosses_teams() {
     let mut log = Log::with_teams();
     let [pay, web] = ["pay", "web"].map(|name| log.fleet.group(name).unwrap().assigned.as_ref().unwrap().id);
-    assert_ne!(pay, web, "equal files must be different releases");
+    assert_ne!(pay, web, "equal files must be different revision specs");
     log.as_team("web", Edit::PutGroup(own_group("web", 3))).unwrap();
     log.change(move_to(1, "web")).unwrap();
     // An offer of the old team may still be on its way to the log.
     log.record_offer(1, 2);
-    assert_ne!(log.agent(1).rollout_history.release, Some(pay));
+    assert_ne!(log.agent(1).rollout_history.spec, Some(pay));
     log.fail_offer(1, 3);
     let desired = log.fleet.desired(log.agent(1)).version;
-    assert!(desired.as_ref().is_none_or(|release| release.team.as_deref() == Some("web")), "{desired:?}");
+    assert!(desired.as_ref().is_none_or(|spec| spec.team.as_deref() == Some("web")), "{desired:?}");
     assert_ne!(log.agent(1).attempt().unwrap().rollback_target, Some(pay));
     log.change(move_to(3, "web")).unwrap();
     log.fail_offer(3, 3);
     assert_eq!(
         log.agent(3).attempt().unwrap().rollback_target,
         None,
-        "the release without a team is no rollback target either"
+        "the revision without a team is no rollback target either"
     );
 }
 
@@ -256,7 +256,7 @@ fn only_an_empty_team_can_be_deleted() {
 }
 
 #[test]
-fn an_agent_has_foreign_files_until_it_runs_a_release_of_its_new_team() {
+fn an_agent_has_foreign_files_until_it_runs_a_revision_of_its_new_team() {
     let mut log = Log::with_teams();
     assert!(!log.agent(1).rollout_history.has_foreign_files);
     log.change(move_to(1, "web")).unwrap();

@@ -1,4 +1,4 @@
-//! Tests releases with variables: what identifies them, when values return, and when they are forgotten.
+//! Tests revisions with variables: what identifies them, when values return, and when they are forgotten.
 
 use super::*;
 use crate::proposal::Rendered;
@@ -52,7 +52,7 @@ fn neither_the_outcome_nor_the_audit_record_holds_values() {
 }
 
 #[test]
-fn a_rollback_restores_the_values_of_the_earlier_release() {
+fn a_rollback_restores_the_values_of_the_earlier_revision() {
     let mut log = rendered_log();
     log.put(render(2, 2)).unwrap();
     log.step(Step::End);
@@ -77,9 +77,9 @@ fn cancelling_keeps_values_unless_they_were_all_that_the_rollout_changed() {
 }
 
 #[test]
-fn a_release_is_forgotten_once_no_group_rollout_or_agent_needs_it() {
+fn a_revision_is_forgotten_once_no_group_rollout_or_agent_needs_it() {
     let mut log = rendered_log();
-    let is_stored = |log: &Log, site: u8| log.fleet.release_with_hash(hash(10 * site + 1)).is_some();
+    let is_stored = |log: &Log, site: u8| log.fleet.spec_with_hash(hash(10 * site + 1)).is_some();
     for site in 2..=5 {
         log.put(render(1, site)).unwrap();
         (2..=4).for_each(|n| log.follow_offer(n));

@@ -118,7 +118,7 @@ fn edit() -> impl Strategy<Value = Edit> {
         group,
         sources: vec![Arc::clone(&source)],
         only_source: is_only.then_some(source),
-        releases: vec![None],
+        specs: vec![None],
     });
     prop_oneof![
         8 => put_group().prop_map(Edit::PutGroup),
@@ -214,8 +214,8 @@ pub(in crate::state::tests) fn rollouts() -> impl Strategy<Value = Proposal> {
             .prop_map(|(gate, reason, may_roll_back)| Step::Halt { gate, agents: 1, reason, may_roll_back }),
         1 => text().prop_map(Step::AskToRestart),
         1 => (option::of(name()), text(), any::<bool>(), any::<u32>()).prop_map(|(team, reason, is_returned, at)| {
-            let (release, at) = (ampora_ids::ReleaseId([0; 16]), ampora_time::FleetTime::from_ms(at.into()));
-            Step::StopTeam(StoppedTeam { team, release, gate: None, reason, is_returned, at, kept: None })
+            let (spec, at) = (ampora_ids::RevisionSpecId([0; 16]), ampora_time::FleetTime::from_ms(at.into()));
+            Step::StopTeam(StoppedTeam { team, spec, gate: None, reason, is_returned, at, kept: None })
         }),
         8 => prop::sample::select(vec![Step::Soak, Step::Suspend, Step::Pass, Step::Settle, Step::End]),
     ];

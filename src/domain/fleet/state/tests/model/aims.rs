@@ -54,7 +54,7 @@ pub(super) fn aim_expansion(dispatch: &mut DispatchId, cursor: &mut Option<Insta
     }
 }
 
-/// Makes an offer, and a report of a failure, refer to a release that is being rolled out.
+/// Makes an offer, and a report of a failure, refer to a revision that is being rolled out.
 fn aim_report(uid: InstanceUid, update: &mut AgentUpdate, fleet: &Fleet) {
     let Some(open) = fleet.open_rollouts().next() else {
         return;

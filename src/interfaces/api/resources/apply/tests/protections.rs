@@ -89,7 +89,7 @@ async fn losing_a_group_counts_toward_the_limit() {
 }
 
 #[tokio::test]
-async fn a_rolled_back_release_is_skipped_until_it_is_retried_even_under_a_new_name() {
+async fn a_rolled_back_revision_is_skipped_until_it_is_retried_even_under_a_new_name() {
     let (app, agents, mut body) = updated_app().await;
     app.write(Method::POST, "/groups/prod/rollback").send().await.ok(200);
     assert!(skipped_reason(&app, &body, "prod").await.contains("edge@2 was rolled back"));
@@ -116,7 +116,7 @@ async fn a_switch_of_flow_brings_no_withdrawn_files_back() {
 }
 
 #[tokio::test]
-async fn a_blocked_revision_survives_a_rename_and_ends_with_a_new_release() {
+async fn a_blocked_revision_survives_a_rename_and_ends_with_a_new_revision() {
     let (app, agents, mut body) = updated_app().await;
     app.take_step("prod", Step::Stop { gate: Gate::Unhealthy, agents: 2 });
     assert!(skipped_reason(&app, &body, "prod").await.contains("edge@2 is blocked"));

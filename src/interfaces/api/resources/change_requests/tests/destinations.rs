@@ -92,7 +92,7 @@ async fn parts_that_only_together_send_a_signal_elsewhere_are_held() {
 }
 
 #[tokio::test]
-async fn a_temporary_part_is_compared_with_the_release_that_a_rollback_brings_back() {
+async fn a_temporary_part_is_compared_with_the_revision_that_a_rollback_brings_back() {
     let site = Site::new("destinations").await;
     site.approved("PUT /groups/prod", version(3)).await;
     site.settle();

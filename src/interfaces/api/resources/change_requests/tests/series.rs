@@ -215,7 +215,7 @@ impl World {
         app.plan_rollouts();
         let fleet = app.memory.view().fleet;
         let agent = fleet.agent(uid).unwrap();
-        if let Some(hash) = fleet.desired(agent).version.map(|release| agent.hash_of(&release)) {
+        if let Some(hash) = fleet.desired(agent).version.map(|spec| agent.hash_of(&spec)) {
             app.report(uid, AgentUpdate { sent_hash: Some(hash), ..AgentUpdate::default() });
             app.report_config(uid, &hash.to_string(), status, "");
         }
@@ -253,7 +253,7 @@ impl World {
             let agent = fleet.agent(uid).unwrap();
             let Some(reference) = fleet.desired(agent).version else { continue };
             let mut layers = Vec::new();
-            for layer in Layer::of_agent(fleet.release(reference.id).unwrap(), agent) {
+            for layer in Layer::of_agent(fleet.revision_spec(reference.id).unwrap(), agent) {
                 let files = ampora_changes::versions::read_files(&app.api, layer.source.template).await.unwrap();
                 layers.push((layer, files));
             }

@@ -241,7 +241,7 @@ async fn further_hosts_of_a_secret_are_held() {
         let request = site.request("PUT /secrets/key", with(&["a.example", "c.example"])).await;
         assert_eq!(request["title"], "The secret key may go to further hosts");
 
-        // Going back to the release with the secret needs no approval.
+        // Going back to the revision with the secret needs no approval.
         site.approved("PUT /groups/prod", version(3)).await;
         site.settle();
         site.approved("PUT /secrets/key", with(&[])).await;
@@ -250,7 +250,7 @@ async fn further_hosts_of_a_secret_are_held() {
 }
 
 #[tokio::test]
-async fn pausing_and_going_back_one_release_are_free_but_retrying_is_not() {
+async fn pausing_and_going_back_one_revision_are_free_but_retrying_is_not() {
     let site = Site::new("always").await;
     site.make("POST /groups/prod/rollback?to=1", Value::Null).await;
     site.settle();

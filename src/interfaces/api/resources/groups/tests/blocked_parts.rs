@@ -1,4 +1,4 @@
-//! Tests that parts do not bring the files of a blocked release back.
+//! Tests that parts do not bring the files of a blocked revision back.
 
 use ampora_fleet::proposal::Step;
 use ampora_fleet::records::{ConfigStatus, Gate};
@@ -12,7 +12,7 @@ use super::put_group;
 use crate::http::backend::Backend;
 use crate::testing::TestApp;
 
-/// Makes a change whose release fails on one agent, and is blocked.
+/// Makes a change whose revision fails on one agent, and is blocked.
 async fn fail_and_block(app: &TestApp, change: Value, failing: InstanceUid) {
     put_group(app, "prod", change).await.ok(200);
     app.answer_offers(&[failing], ConfigStatus::Failed, "no");
@@ -62,7 +62,7 @@ async fn a_part_that_leaves_the_blocked_files_as_they_are_is_refused() {
 }
 
 #[tokio::test]
-async fn a_release_that_no_agent_has_refused_stays_blocked_with_a_part_for_nobody() {
+async fn a_revision_that_no_agent_has_refused_stays_blocked_with_a_part_for_nobody() {
     let (app, _) = app().await;
     put_parts(&app, json!([{"name": "export"}])).await.ok(200);
     app.take_step("prod", Step::Stop { gate: Gate::Disconnected, agents: 3 });

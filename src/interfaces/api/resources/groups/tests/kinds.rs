@@ -109,7 +109,7 @@ async fn a_preview_names_the_collectors_that_a_bridge_would_delete() {
 }
 
 #[tokio::test]
-async fn the_collectors_of_a_bridge_are_taken_from_its_release_if_its_report_cannot_be_read() {
+async fn the_collectors_of_a_bridge_are_taken_from_its_revision_if_its_report_cannot_be_read() {
     let (app, [_, bridge, _]) = mixed_fleet().await;
     let group = put_group(&app, "g", assignment("k8s", "all-at-once")).await.ok(201);
     app.report_config(bridge, group["configuration"]["hash"].as_str().unwrap(), ConfigStatus::Applied, "");

@@ -48,8 +48,8 @@ async fn app_with_first_rules() -> (TestApp, InstanceUid) {
     (app, agent)
 }
 
-/// Gives `prod` a release whose values are typed by [`FileRules::First`], as a restored backup can. No request makes one
-/// for files with labels, so this proposes the release of a short-lived group with other rules.
+/// Gives `prod` a revision whose values are typed by [`FileRules::First`], as a restored backup can. No request makes
+/// one for files with labels, so this proposes the revision of a short-lived group with other rules.
 async fn assign_by_first_rules(app: &TestApp, agent: InstanceUid, edge: &str) {
     let mut with_model = declared_without_parts(edge);
     with_model["groups"] =

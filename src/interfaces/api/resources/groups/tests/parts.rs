@@ -203,7 +203,7 @@ async fn an_agent_whose_offer_cannot_be_rendered_takes_no_part_in_the_rollout() 
 }
 
 #[tokio::test]
-async fn an_agent_returns_to_the_last_release_even_if_it_was_never_offered_that() {
+async fn an_agent_returns_to_the_last_revision_even_if_it_was_never_offered_that() {
     let (app, [nginx, other, _]) = app().await;
     put_parts(&app, json!([{"name": "export", "selector": "app=nginx"}])).await.ok(200);
     app.answer_offers(&[nginx], ConfigStatus::Applied, "");
@@ -274,7 +274,7 @@ async fn apply_checks_parts_as_a_whole_and_tells_a_viewer_nothing_about_a_secret
 }
 
 #[tokio::test]
-async fn the_combinations_of_both_releases_are_listed_with_their_own_variables() {
+async fn the_combinations_of_both_revisions_are_listed_with_their_own_variables() {
     let (app, _) = app().await;
     app.upload_version("export", &export("${ampora:host}:4317")).await;
     let parts = json!([

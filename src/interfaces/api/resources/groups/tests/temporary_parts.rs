@@ -124,7 +124,7 @@ async fn a_temporary_part_is_checked_like_any_other() {
     put_parts(&app, parts).await.problem(422, "validation_failed");
 }
 
-/// Gives `prod` a settled release that needs the label `zone`. The last agent lacks it.
+/// Gives `prod` a settled revision that needs the label `zone`. The last agent lacks it.
 async fn zoned_app() -> (TestApp, [InstanceUid; 3]) {
     let (app, agents) = app().await;
     app.upload_version("edge", &format!("{BASE}extensions: {{note: {{zone: '${{ampora:label.zone}}'}}}}\n")).await;

@@ -88,7 +88,7 @@ async fn clear_addresses(app: &TestApp, uid: InstanceUid, confirms: bool) -> BTr
     let agent = fleet.agent(uid).unwrap();
     let Some(reference) = fleet.desired(agent).version else { return BTreeSet::new() };
     let mut layers = Vec::new();
-    for layer in Layer::of_agent(fleet.release(reference.id).unwrap(), agent) {
+    for layer in Layer::of_agent(fleet.revision_spec(reference.id).unwrap(), agent) {
         let files = ampora_changes::versions::read_files(&app.api, layer.source.template).await.unwrap();
         layers.push((layer, files));
     }
@@ -124,8 +124,7 @@ async fn play(moves: &[Move]) -> Result<(), TestCaseError> {
     // The agents that were in `legacy` before there was a policy, or when it went back by one revision.
     let mut exempt = BTreeSet::from([agents[1]]);
     for step in moves {
-        let rollback_target =
-            app.memory.view().fleet.group("legacy").and_then(|group| Some(group.release_before()?.id));
+        let rollback_target = app.memory.view().fleet.group("legacy").and_then(|group| Some(group.spec_before()?.id));
         match *step {
             Move::Call((line, body), token, group, agent) => {
                 let until = rfc3339(app.memory.now().wall_time + 3_600_000);
@@ -145,7 +144,7 @@ async fn play(moves: &[Move]) -> Result<(), TestCaseError> {
         app.plan_overlays(&mut OverlayPlanner::default());
         let fleet = app.memory.view().fleet;
         let went_back =
-            |group: &Group| &*group.name == "legacy" && fleet.target_release(group).map(|it| it.id) == rollback_target;
+            |group: &Group| &*group.name == "legacy" && fleet.target_spec(group).map(|it| it.id) == rollback_target;
         let members =
             agents.iter().filter(|uid| fleet.group_of(fleet.agent(**uid).unwrap()).is_some_and(|it| went_back(it)));
         exempt.extend(members.filter(|_| rollback_target.is_some()));

@@ -57,7 +57,7 @@ async fn a_rollout_names_its_stopped_teams_until_a_retry_offers_them_the_version
     let open = app.memory.view().fleet.open_rollout("prod").cloned().unwrap();
     let (team, gate, reason) = (Some("pay".into()), Some(Gate::Failed), "3 agents failed: password=hunter22".into());
     let stop =
-        StoppedTeam { team, release: open.to.id, gate, reason, is_returned: true, at: open.counted_since, kept: None };
+        StoppedTeam { team, spec: open.to.id, gate, reason, is_returned: true, at: open.counted_since, kept: None };
     app.take_step("prod", Step::StopTeam(stop));
     let reason = "3 agents failed: password=[REDACTED]";
     for step in [Step::Soak, Step::End] {

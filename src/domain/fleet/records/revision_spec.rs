@@ -1,11 +1,11 @@
-//! Releases: everything that decides what a group runs, and the releases that a group must not get.
+//! Revision specs: everything that decides what a group runs, and the revisions that a group must not get.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use ampora_ids::{ConfigHash, ReleaseId};
+use ampora_ids::{ConfigHash, RevisionSpecId};
 use ampora_text::{counted, truncate_bytes};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
@@ -24,53 +24,53 @@ const QUOTED_BYTES_MAX: usize = 160;
 pub type Variables = BTreeMap<Arc<str>, Arc<str>>;
 
 /// A version with its parts and the values of their variables, and with or without flow. Any node can render the
-/// files from it; they are not stored.
+/// files from it; they are not stored. Groups can share a spec, and each numbers it as a revision of its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Release {
-    /// The identity, with the name under which the release was last assigned.
-    pub reference: ReleaseRef,
+pub struct RevisionSpec {
+    /// The identity, with the name under which the spec was last assigned.
+    pub reference: RevisionSpecRef,
     /// The variables that the version and its parts use.
     pub variables: Variables,
 }
 
-/// Names a release, and holds the facts about it that decisions need. It contains no value of a secret.
+/// Names a revision spec, and holds the facts about it that decisions need. It contains no value of a secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReleaseRef {
+pub struct RevisionSpecRef {
     /// The identity. Versions with equal files have the same one, whatever their names and numbers.
-    pub id: ReleaseId,
-    /// The team of the groups that have the release. It is part of the identity, so teams share no release.
+    pub id: RevisionSpecId,
+    /// The team of the groups that have the spec. It is part of the identity, so teams share no spec.
     pub team: Option<Arc<str>>,
     pub configuration: Arc<str>,
     /// The number of the version.
     pub version: u32,
     /// The hash of the stored files.
     pub template: ConfigHash,
-    /// The hash of the files with their variables replaced, or else of the recipe. An agent is offered the release under
-    /// [`AgentRecord::hash_of`].
+    /// The hash of the files with their variables replaced, or else of the recipe. An agent is offered the revision
+    /// under [`AgentRecord::hash_of`].
     pub hash: ConfigHash,
     /// Whether agents are asked for their own metrics.
     pub flow: bool,
     /// The synopsis of the version.
     pub synopsis: Synopsis,
-    /// The parts, labels, secrets, later rules and the collector; `None` if the release has none of them.
+    /// The parts, labels, secrets, later rules and the collector; `None` if the spec has none of them.
     pub recipe: Option<Arc<Recipe>>,
 }
 
-impl Hash for ReleaseRef {
+impl Hash for RevisionSpecRef {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.id.hash(state);
     }
 }
 
-/// Returns the identity of the release without a team whose stored files `template` are rendered to the files `hash`.
+/// Returns the identity of the spec without a team whose stored files `template` are rendered to the files `hash`.
 /// Both hashes are keyed, so the identity does not allow guessing a value.
-pub fn release_id(template: ConfigHash, hash: ConfigHash, flow: bool) -> ReleaseId {
+pub fn revision_spec_id(template: ConfigHash, hash: ConfigHash, flow: bool) -> RevisionSpecId {
     let digest = Sha256::new().chain_update(template.0).chain_update(hash.0).chain_update([u8::from(flow)]).finalize();
-    ReleaseId(digest.first_chunk().copied().unwrap_or_default())
+    RevisionSpecId(digest.first_chunk().copied().unwrap_or_default())
 }
 
-impl ReleaseRef {
-    /// Returns the release of the same version that has these files and parts. `key` is that of the cluster.
+impl RevisionSpecRef {
+    /// Returns the spec of the same version that has these files and parts. `key` is that of the cluster.
     #[must_use]
     pub fn made_of(mut self, base: LayerSource, parts: Vec<Part>, key: HashKey) -> Self {
         if !parts.is_empty() && self.synopsis.kind == ConfigKind::Other {
@@ -107,23 +107,23 @@ impl ReleaseRef {
         self.versions().any(|(name, number, _)| **name == *configuration && number == version)
     }
 
-    /// Returns `true` if both releases are made of the same stored files, whatever their values and selectors.
+    /// Returns `true` if both specs are made of the same stored files, whatever their values and selectors.
     pub fn has_files_of(&self, other: &Self) -> bool {
         self.versions().map(|(.., template)| template).eq(other.versions().map(|(.., template)| template))
     }
 
-    /// Returns the release that has the same files, with or without flow.
+    /// Returns the spec that has the same files, with or without flow.
     #[must_use]
     pub fn with_flow(self, flow: bool) -> Self {
         Self { flow, ..self }.identified()
     }
 
-    /// Returns `true` if the agents of the release count their records by service.
+    /// Returns `true` if the agents of the revision count their records by service.
     pub fn counts_volume(&self) -> bool {
         self.recipe.as_ref().is_some_and(|recipe| recipe.base.counts_volume)
     }
 
-    /// Returns the release that has the same files, with or without counting. `key` is that of the cluster.
+    /// Returns the spec that has the same files, with or without counting. `key` is that of the cluster.
     #[must_use]
     pub fn with_volume(self, counts_volume: bool, key: HashKey) -> Self {
         if self.counts_volume() == counts_volume {
@@ -134,7 +134,7 @@ impl ReleaseRef {
         self.made_of(base, parts, key)
     }
 
-    /// Returns the release that has the same files, for the groups of a team.
+    /// Returns the spec that has the same files, for the groups of a team.
     #[must_use]
     pub fn in_team(self, team: Option<Arc<str>>) -> Self {
         Self { team, ..self }.identified()
@@ -144,42 +144,42 @@ impl ReleaseRef {
         Self { id: self.id_with(self.flow), ..self }
     }
 
-    fn id_with(&self, flow: bool) -> ReleaseId {
-        let id = release_id(self.template, self.hash, flow);
+    fn id_with(&self, flow: bool) -> RevisionSpecId {
+        let id = revision_spec_id(self.template, self.hash, flow);
         self.team.as_ref().map_or(id, |team| {
             let digest = Sha256::new().chain_update(id.0).chain_update(team.as_bytes()).finalize();
-            ReleaseId(digest.first_chunk().copied().unwrap_or_default())
+            RevisionSpecId(digest.first_chunk().copied().unwrap_or_default())
         })
     }
 
-    /// Returns `true` unless the release belongs to a team that is not the agent's.
+    /// Returns `true` unless the spec belongs to a team that is not the agent's.
     pub(crate) fn may_reach(&self, agent: &AgentRecord) -> bool {
         self.team.is_none() || self.team.as_ref() == agent.team()
     }
 
-    /// Returns the release that differs from this one only in whether flow is on.
-    pub fn twin(&self) -> ReleaseId {
+    /// Returns the spec that differs from this one only in whether flow is on.
+    pub fn twin(&self) -> RevisionSpecId {
         self.id_with(!self.flow)
     }
 }
 
-/// The blocked releases of a group. The row outlives the group, so that deleting a group unblocks nothing.
+/// The blocked revisions of a group. The row outlives the group, so that deleting a group unblocks nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockedRevisions {
     /// The name of the group.
     pub group: Arc<str>,
-    /// The releases, oldest first. At most [`crate::state::limits::BLOCKED_REVISIONS_MAX`].
-    pub releases: Vec<BlockedRevision>,
+    /// The revisions, oldest first. At most [`crate::state::limits::BLOCKED_REVISIONS_MAX`].
+    pub revisions: Vec<BlockedRevision>,
 }
 
-/// A release that no rollout of a group offers until an operator retries it.
+/// A revision that no rollout of a group offers until an operator retries it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockedRevision {
-    pub release: ReleaseRef,
-    /// The release's [twin](ReleaseRef::twin), which is blocked with it. `None` if the rollout only switched
+    pub spec: RevisionSpecRef,
+    /// The revision's [twin](RevisionSpecRef::twin), which is blocked with it. `None` if the rollout only switched
     /// flow, so that the files are not to blame.
-    pub twin: Option<ReleaseId>,
-    /// The gate that stopped the release.
+    pub twin: Option<RevisionSpecId>,
+    /// The gate that stopped the revision.
     pub gate: Gate,
     /// The most frequent error of the agents, or the verdict of the data gate. At most 512 bytes.
     pub message: Arc<str>,
@@ -190,7 +190,7 @@ pub struct BlockedRevision {
 }
 
 impl BlockedRevision {
-    /// Says in one line why the gate stopped the release.
+    /// Says in one line why the gate stopped the revision.
     pub fn reason(&self) -> String {
         let agents = counted(self.failures, "agent", "agents");
         let problem = match self.gate {
