@@ -25,7 +25,7 @@ fn main() -> ExitCode {
         let _ = writeln!(std::io::stderr(), "{error}");
         return ExitCode::FAILURE;
     }
-    // Tests of rolling upgrades let this build play the next version. No released build has debug assertions.
+    // Tests of rolling upgrades make this build act as the next version. No released build has debug assertions.
     if cfg!(debug_assertions) && std::env::var_os("TEST_AS_NEXT_AMPORA").is_some() {
         ampora_fleet::state::Feature::enable_test_level();
     }

@@ -57,7 +57,7 @@ fn serve(sources: Sources, stderr: StderrInfo, dashboard: Dashboard) -> Result<(
     let traces = TraceExport::start(&sources.environment, loaded.config.node.name.as_deref());
     let opamp = &mut loaded.config.opamp;
     fit_connection_limit(&mut opamp.max_connections);
-    // Telemetry gets only the files that agents leave.
+    // Connections for telemetry get only the file descriptors that remain after those for agents.
     if let Some(possible) = process::raise_open_file_limit(opamp.max_connections + opamp.max_telemetry_connections) {
         opamp.max_telemetry_connections = u32::try_from(possible).unwrap_or(0).saturating_sub(opamp.max_connections);
         tracing::debug!(

@@ -46,7 +46,7 @@ pub mod server {
     pub const OFFERS_REMOTE_CONFIG: u64 = 0x2;
     /// Accepts effective configurations.
     pub const ACCEPTS_EFFECTIVE_CONFIG: u64 = 0x4;
-    /// Offers packages, to the agents that take them in Ampora's way.
+    /// Offers packages, but only to agents that report Ampora's attribute for their platform.
     pub const OFFERS_PACKAGES: u64 = 0x8;
     /// Accepts package statuses, which are summarized in the agent's record.
     pub const ACCEPTS_PACKAGES_STATUS: u64 = 0x10;

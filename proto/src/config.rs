@@ -163,7 +163,8 @@ pub fn decode_files(mut bytes: Bytes) -> Result<Files, FilesError> {
     Files::new(files)
 }
 
-/// The plain hash of the files, from which a cluster derives the `config_hash` that it offers and shows.
+/// The unkeyed hash of the files. A cluster combines it with its secret key to get the `config_hash` that it offers and
+/// shows.
 ///
 /// It is SHA-256 over the name, content type, role (always empty) and body of each file, in order of names. The
 /// 64-bit big-endian length of each part precedes it (C-120).

@@ -78,7 +78,7 @@ pub struct Malformed {
     pub detail: Option<String>,
     /// The reply: only the uid and a `BadRequest` error (C-086).
     pub reply: Box<wire::ServerToAgent>,
-    /// The custom message, if the only fault is a missing uid. Gateways send such messages for themselves.
+    /// The custom message, if the only fault is a missing uid. OpAMP gateways send their own messages without a uid.
     pub custom_message: Option<wire::CustomMessage>,
 }
 
@@ -225,7 +225,8 @@ pub fn encode_offer<'a>(files: impl IntoIterator<Item = &'a File>, hash: [u8; 32
     Bytes::from(out)
 }
 
-/// Returns whether `bytes` are an `AgentRemoteConfig` with its files and its hash, as a supervisor stores an offer.
+/// Returns whether `bytes` decode as an `AgentRemoteConfig` that has both files and a hash. A supervisor stores an
+/// offer in this form.
 pub fn is_whole_offer(bytes: &[u8]) -> bool {
     wire::AgentRemoteConfig::decode(bytes).is_ok_and(|offer| offer.config.is_some() && !offer.config_hash.is_empty())
 }

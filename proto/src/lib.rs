@@ -1,7 +1,7 @@
 //! The OpAMP wire format, and the protocol state machine for one agent.
 //!
-//! The crate has no sockets, clocks, randomness or runtime, and depends on no other crate of this repository. Times
-//! and random bytes are arguments; side effects are returned as values.
+//! The crate has no sockets, clocks, randomness or runtime. Times and random bytes are arguments; side effects are
+//! returned as values.
 
 pub mod attributes;
 pub mod capabilities;

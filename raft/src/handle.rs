@@ -125,9 +125,10 @@ pub struct Consensus {
     pub(super) renewals: Arc<Renewals>,
     /// The parts of a snapshot that have been received so far.
     pub(super) incoming: Arc<Mutex<IncomingSnapshot>>,
-    /// Boot time of the last message from the leader, or of the last confirmation of this leader by a quorum; 0 if
-    /// neither has happened.
+    /// The boot clock's reading at the last message from the leader, or at the last confirmation of this leader by a
+    /// quorum; 0 if neither has happened.
     pub(super) contact_ms: Arc<AtomicU64>,
+    /// Detects when the state of this node diverges from the leader's.
     pub(super) agreement: Arc<DigestComparison>,
     log_usage: Arc<Mutex<LogUsage>>,
     /// The term in which this node leads, and the source of fleet time for that term.
@@ -262,7 +263,7 @@ impl Consensus {
         for _ in 0..PURGE_STEPS_MAX {
             let purge_index = self.log_usage.lock().next_purge_index(purged_index);
             let purge_index = if mutants::is_active(Mutant::PurgeBeyondRows) {
-                // This deliberate bug, used in tests, treats a snapshot as durable as soon as it is taken.
+                // This mutant (a deliberate bug for tests), treats a snapshot as durable as soon as it is taken.
                 self.raft.trigger().snapshot().await?;
                 Some(status.snapshot_index).filter(|index| *index > purged_index)
             } else {

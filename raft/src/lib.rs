@@ -1,7 +1,7 @@
 //! Consensus: accepts proposals, replicates them, and applies committed entries to the fleet.
 //!
-//! This crate is the adapter for openraft. [`Consensus`] does not expose its types. The functions that
-//! many crates call return a boxed future, because each of those crates would compile an `async fn` again.
+//! This crate is the adapter for openraft. [`Consensus`] does not expose its types. Functions that many crates call
+//! return a boxed future, because an `async fn` would be compiled again in each calling crate.
 //!
 //! ```text
 //! propose ─▶ stamp ─▶ openraft ─▶ log (ampora-storage, flushed) ─▶ machine: Fleet::apply

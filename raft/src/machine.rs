@@ -45,7 +45,7 @@ pub struct StateMachine {
 /// The assumed size of entries that have no proposal.
 const ENTRY_WITHOUT_PROPOSAL_BYTES: usize = 256;
 
-/// The number of operations from which a batch takes milliseconds to apply.
+/// A batch with at least this many operations takes milliseconds to apply.
 const LARGE_BATCH_OPS: usize = 64;
 
 /// Replaces the content of the store with a snapshot. Returns the new fleet.
@@ -111,7 +111,8 @@ impl StateMachine {
             return;
         };
         if index <= self.last_replayed_index || !crate::note_progress::all_run_this_version(&self.fleet) {
-            // A node also meets the digests of other versions when it catches up after its own upgrade.
+            // Digests of different Ampora versions are not comparable. A node also sees such digests when it replays or
+            // catches up after its own upgrade.
             return;
         }
         if let Some(digest) = note.digest {

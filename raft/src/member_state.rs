@@ -97,8 +97,8 @@ impl Consensus {
         self.change_membership_as_leader(MemberStep::Remove(node)).await?;
         // An index of 0 clears the confirmed index of the member.
         let reset_progress = NoteProgress { confirmed: vec![(node, 0)], ..NoteProgress::default() };
-        let verdict = self.propose_as_leader(reset_progress).await?;
-        verdict.map_err(|rejection| ProposeError::Unavailable(format!("rejected: {rejection}")))?;
+        let result = self.propose_as_leader(reset_progress).await?;
+        result.map_err(|rejection| ProposeError::Unavailable(format!("rejected: {rejection}")))?;
         tracing::warn!(peer.id = node.0, "a member lost log entries that it had confirmed; it rejoins as a learner");
         Ok(())
     }

@@ -69,8 +69,9 @@ impl RecordedProgress {
     }
 }
 
-/// Returns `true` if all nodes last ran the version of this program. Digests are not comparable otherwise, because versions
-/// may differ in how they apply an entry. A node that is down counts too, since it applies the entry when it returns.
+/// Returns `true` if all nodes last ran the same Ampora version as this one. Digests are not comparable otherwise,
+/// because versions may differ in how they apply an entry. A node that is down counts too, since it applies the entry
+/// when it returns.
 pub(super) fn all_run_this_version(fleet: &Fleet) -> bool {
     fleet.nodes().all(|node| &*node.version == env!("CARGO_PKG_VERSION"))
 }

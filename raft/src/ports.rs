@@ -31,7 +31,7 @@ pub struct AppliedState {
 type LeaderId = <TypeConfig as RaftTypeConfig>::LeaderId;
 
 impl AppliedState {
-    /// Returns the state of a new single-node cluster whose data was restored up to `index`.
+    /// Returns the applied state of a new single-node cluster whose data was restored up to `index`.
     pub fn founded(node: NodeId, index: u64) -> Self {
         let last = LogIdOf::<TypeConfig>::new(LeaderId::new_committed(Self::FOUNDING_TERM, node.0), index);
         // There is no address: the listener is not open yet, and no other node needs it.

@@ -23,7 +23,6 @@ pub struct RaftStatus {
     pub node: NodeId,
     /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// The current term.
     pub term: u64,
     /// The index of the last entry in the log.
     pub last_log_index: u64,

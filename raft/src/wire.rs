@@ -27,7 +27,8 @@ pub(super) const PART_BYTES: usize = 512 * 1024;
 /// The maximum size of an encoded message: the largest batch of entries read from the log, plus overhead.
 pub const MESSAGE_BYTES_MAX: usize = 6 * 1024 * 1024;
 
-/// The size that even the smallest row of a snapshot counts for, because it takes more space in memory.
+/// The minimum size that is charged for a row of a snapshot, because a small row takes more space in memory than
+/// encoded.
 const ROW_BYTES_MIN: usize = 256;
 
 /// A request to another node.
@@ -117,7 +118,6 @@ pub(super) struct SnapshotPart {
 pub struct Committed {
     /// The log index.
     pub index: u64,
-    /// The outcome of the entry.
     pub outcome: Outcome,
 }
 
@@ -147,7 +147,7 @@ pub enum ProposeError {
 }
 
 impl ProposeError {
-    /// Returns [`Self::NotLeader`] for a caller that knows no more than who leads.
+    /// Returns [`Self::NotLeader`] with a generic reason. `hint` is the leader, if known.
     pub fn not_leader(hint: Option<NodeId>) -> Self {
         Self::NotLeader { hint, why: "this node is not the leader".to_owned() }
     }

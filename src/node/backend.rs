@@ -58,9 +58,7 @@ const LEADER_POLL: Duration = Duration::from_millis(10);
 
 /// The components that a node creates before it starts serving agents.
 pub(super) struct NodeParts {
-    /// The replicated log.
     pub(super) consensus: Consensus,
-    /// The clocks.
     pub(super) clock: Arc<dyn Clock>,
     pub(super) store: Arc<Store>,
     pub(super) metrics: Metrics,
@@ -295,7 +293,8 @@ impl Backend for NodeBackend {
         async move {
             let waited = self.consensus().read_barrier().await;
             waited.map(|_index| ()).map_err(|error| {
-                // A change meets the barrier first, and must get the same explanation as a proposal without a quorum.
+                // A write request waits for the read barrier before it is proposed, so this error must explain a
+                // missing quorum as the proposal's error would.
                 let lacks_quorum = matches!(error, ProposeError::Unavailable(_)) && !self.consensus().status().quorum;
                 self.explain_error(if lacks_quorum { ProposeError::not_leader(None) } else { error })
             })

@@ -95,7 +95,7 @@ pub(super) async fn wait_for_divergence(consensus: &Consensus) {
 
 /// Stops the tasks of the node in order, each within a part of `time_limit`.
 async fn drain(time_limit: Duration, server: &AgentServer, tasks: NodeTasks, reason: ShutdownReason) {
-    // A removed node is treated like a standalone one, because it cannot propose anything.
+    // A removed node is treated like a standalone node, because it cannot propose anything.
     let has_no_peers = server.node.liveness.is_alone() || reason == ShutdownReason::Removed;
     tasks.singletons.stop();
     if !has_no_peers && tokio::time::timeout(time_limit / 4, hand_over(server)).await.is_err() {
@@ -142,7 +142,7 @@ async fn drain(time_limit: Duration, server: &AgentServer, tasks: NodeTasks, rea
     }
 }
 
-/// Releases the named leases and transfers leadership. Sessions stay valid until they are closed.
+/// Releases the leases of singleton tasks and transfers leadership. Sessions stay valid until they are closed.
 async fn hand_over(server: &AgentServer) {
     let node = server.node.id;
     let epoch = server.node.liveness.epoch();

@@ -46,7 +46,7 @@ pub(super) fn start(
     let final_tasks = &server.node.tasks;
     let renewing = renewal::drive(server.owner.clone(), Handle::current(), final_tasks.stopping());
     final_tasks.spawn_critical_on(raft_runtime, "lease renewal", renewing);
-    // This task takes turns with the sockets, so the busier they are, the larger and cheaper its batches become.
+    // This task shares a runtime with the sockets, so the busier they are, the larger and cheaper its batches become.
     let batching = batches::drive(server.reports.clone(), final_tasks.stopping());
     final_tasks.spawn_critical_on(opamp_runtime, "session batches", batching);
     // The drain waits for this task, which saves the series of the data flow when it stops.
@@ -62,9 +62,10 @@ pub(super) fn start(
     singletons
 }
 
-/// Starts the tasks that tend the agents of this node.
+/// Starts the tasks that maintain the sessions of this node's agents.
 fn start_session_tasks(server: &Arc<AgentServer>, tasks: &Tasks) {
-    // A run that has panicked may have lost changes or timers, so the first three tasks begin with a check of all agents.
+    // A task that restarts after a panic may have lost changes or timers, so the first three tasks begin with a check
+    // of all agents.
     spawn_for(server, tasks, TaskName::Reconciler, |server, stop| {
         server.node.changes.check_all();
         reconcile::drive(server.owner.clone(), stop)
@@ -100,8 +101,8 @@ fn spawn_for<F>(
     tasks.spawn_restarting(name, move |stop| start(&server, stop));
 }
 
-/// Starts the tasks that read through the API: the choice of taps, and the search for alerts. The drain waits for
-/// that search, because it saves a file.
+/// Starts the tasks that read through the API: one chooses the taps for samples, and the other detects incidents. The
+/// drain waits for incident detection, because it saves a file.
 pub(super) fn start_watching(config: &Config, server: &Arc<AgentServer>, api: ampora_api::Api) {
     let tasks = &server.node.tasks;
     let samples_api = api.clone();
@@ -143,7 +144,8 @@ fn start_cluster_tasks(
     let flow = server.flow.clone();
     let roll_out = move |lease| rollout::perform(lease, flow.clone());
     leases::spawn(singletons, node, TaskName::Rollout, leases::ROLLOUT, lock_delay, roll_out);
-    // A repeated message is harmless, so the next holder need not wait. It may have to report the loss of the last one.
+    // A duplicate notification is harmless, so the next holder of this lease starts without a lock delay. It may have
+    // to report that the previous holder is down.
     let sender = Sender::new(config);
     let flow = server.flow.clone();
     let notify = move |lease| notifications::perform(lease, sender.clone(), flow.clone());

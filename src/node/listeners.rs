@@ -73,8 +73,9 @@ pub(super) fn certificate_file(tls: &TlsSection) -> Option<PathBuf> {
 /// The OpAMP listener, which is bound but not yet served, and the addresses of all listeners.
 #[derive(Debug)]
 pub(super) struct BoundListeners {
-    /// The socket of the OpAMP listener. It refuses connections until it is passed to [`listen_for_agents`], because a
-    /// collector that waits for the answer to its last export fails its next configuration.
+    /// The socket of the OpAMP listener. It refuses connections until it is passed to [`listen_for_agents`]. Queued
+    /// connections would be worse: a stopping collector waits for the answer to its last export, and that delay makes
+    /// its next configuration fail.
     pub(super) opamp: TcpSocket,
     /// The bound address of the OpAMP listener.
     pub(super) opamp_address: SocketAddr,
@@ -87,7 +88,6 @@ pub(super) struct BoundListeners {
 /// The listeners for operators and their tools. They are served before the OpAMP listener.
 #[derive(Debug)]
 pub(super) struct OperatorListeners {
-    /// The admin listener.
     pub(super) admin: TcpListener,
     /// The listener for probes and metrics, if `metrics.listen` is set.
     pub(super) metrics: Option<TcpListener>,

@@ -95,10 +95,7 @@ pub enum RunError {
     Consensus(#[from] StartError),
     /// The log panicked while it started.
     #[error("the replicated log panicked at start")]
-    Panicked {
-        /// The panic.
-        source: tokio::task::JoinError,
-    },
+    Panicked { source: tokio::task::JoinError },
     /// A proposal made during startup was not committed.
     #[error("cannot register this node in the fleet")]
     Propose(#[from] ProposeError),
@@ -117,7 +114,6 @@ pub enum RunError {
         /// The configuration key.
         key: &'static str,
         address: SocketAddr,
-        /// The I/O error.
         source: io::Error,
     },
     /// A file, directory or thread could not be set up.
@@ -125,7 +121,6 @@ pub enum RunError {
     Setup {
         /// The resource concerned.
         what: &'static str,
-        /// The I/O error.
         source: io::Error,
     },
     /// The metrics recorder could not be installed.
@@ -205,7 +200,7 @@ pub async fn run(
         }
     };
 
-    // The first reports of agents may hold secrets, which only a node with the key can remove.
+    // The first reports of agents may contain secrets, which only a node with the secrets key can redact.
     keys.acquire_missing().await;
     let (server, history) = build_server(&config, &keys, clock, changes, node, epoch)?;
     expose_agents(&config, &server, &history, &peering, &peer_service, &backend);

@@ -10,7 +10,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::run::RunError;
 
-/// How far the nice value of a Raft thread is below that of the node. The thread then weighs as much as nine others.
+/// The amount by which a Raft thread's nice value is lowered. The scheduler then weighs it like nine ordinary threads.
 const RAFT_PRIORITY: i32 = 10;
 
 /// A runtime that an async task may drop. Dropping it cancels its tasks.
@@ -29,14 +29,15 @@ impl DedicatedRuntime {
     /// Fails if the runtime cannot be created.
     pub(super) fn for_raft() -> Result<Self, RunError> {
         let mut builder = Builder::new_multi_thread();
-        // The panic hook knows the tasks of openraft by the name of this thread.
-        // A task may apply or encode a large entry, so tokio's default of 61 tasks between two looks at timers and sockets
-        // would delay heartbeats.
+        // The panic hook recognizes openraft's tasks by the name of this thread.
+        // A task may apply or encode a large entry, so tokio's default of polling timers and sockets only every 61
+        // tasks would delay heartbeats.
         builder.worker_threads(1).thread_name("raft").event_interval(7);
-        let ordinary = getpriority_process(None).unwrap_or_default();
-        // The threads for blocking work would inherit the priority.
-        builder.on_thread_start(move || set_nice_value(ordinary));
-        // Only the worker parks. `block_in_place` makes another thread the worker.
+        let ordinary_nice_value = getpriority_process(None).unwrap_or_default();
+        // Reset the priority of each new thread, or the threads for blocking work would inherit the raised one.
+        builder.on_thread_start(move || set_nice_value(ordinary_nice_value));
+        // Raise the priority when a thread first parks, because only the worker thread parks. `block_in_place` can make
+        // another thread the worker.
         builder.on_thread_park(move || {
             thread_local!(static HAS_PARKED: Cell<bool> = const { Cell::new(false) });
             if !HAS_PARKED.replace(true) {

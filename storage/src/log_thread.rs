@@ -14,8 +14,8 @@ use tokio::sync::oneshot;
 /// The number of waiting jobs at which callers block.
 const JOBS_MAX: usize = 1024;
 
-/// The wait for a result from which the disk is slow. A *stall* lasts until a result takes less.
-const SLOW: Duration = Duration::from_millis(250);
+/// The disk counts as slow if a job takes longer than this. A *stall* ends with the first faster job.
+const SLOW_THRESHOLD: Duration = Duration::from_millis(250);
 
 type Job = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
@@ -58,23 +58,25 @@ impl LogThread {
             return job();
         }
         let (sender, result) = sync_channel(1);
-        let (running, ended) = oneshot::channel();
+        // Nothing is sent on this channel: dropping the guard signals that the job has ended.
+        let (done_guard, done) = oneshot::channel();
         self.submit(move || {
             // The caller may have been cancelled.
             drop(sender.send(job()));
-            drop(running);
+            drop(done_guard);
             Ok(())
         })?;
-        self.wait(ended).await;
+        self.wait(done).await;
         result.recv().map_err(|_| earlier_failure())?
     }
 
-    /// Waits without blocking until a job has ended, or the stall has reached its limit.
-    async fn wait(&self, mut ended: oneshot::Receiver<()>) {
+    /// Waits without blocking until a job has ended, or the stall has reached `stall_max`. In the second case, the
+    /// caller then blocks the Raft thread on purpose, so that a leader with a hung disk is replaced.
+    async fn wait(&self, mut done: oneshot::Receiver<()>) {
         let earlier = *self.stalled.lock();
         let mut waited = Duration::ZERO;
-        while tokio::time::timeout(SLOW, &mut ended).await.is_err() {
-            waited += SLOW;
+        while tokio::time::timeout(SLOW_THRESHOLD, &mut done).await.is_err() {
+            waited += SLOW_THRESHOLD;
             if earlier + waited >= self.stall_max {
                 break;
             }
@@ -108,7 +110,7 @@ mod tests {
         let other_task = async {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
             let _ = end_stall.send(());
-            // Blocking keeps the paused clock from running ahead of the thread.
+            // Block until the log thread is idle, or Tokio would auto-advance its paused clock.
             let (done, idle) = sync_channel(1);
             thread.submit(move || done.send(()).map_err(io::Error::other)).unwrap();
             idle.recv().unwrap();

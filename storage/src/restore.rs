@@ -54,7 +54,6 @@ pub enum RestoreError {
     Io {
         /// The operation.
         step: &'static str,
-        /// The cause.
         source: io::Error,
     },
 }
@@ -131,6 +130,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         options: &StoreOptions,
     ) -> Result<UnfinishedRestore, RestoreError> {
         check_empty(path)?;
+        // Unlike `restore`, `recover` keeps the node's key and address, and marks the other members as removed.
         let start_cluster = if cluster.is_survivor { Fleet::recover } else { Fleet::restore };
         let changes = start_cluster(
             &mut self.fleet,
@@ -151,6 +151,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         let mut backup_rows = BackupRows::open(&mut self.file)?;
         let fleet = &self.fleet;
         let in_memory = fleet.rows();
+        // `puts` holds the changes to disk-only rows, in which `None` removes a row.
         let (added, removed): (Vec<_>, Vec<_>) = changes.puts.into_iter().partition(|(_, row)| row.is_some());
         let added = added.into_iter().filter_map(|(key, row)| row.map(|row| (key, row)));
         let keep = |key: &RowKey| key.kind().is_disk_only && removed.iter().all(|(removed, _)| removed != key);
@@ -204,7 +205,7 @@ impl<'a, F: Read> BackupRows<BufReader<&'a mut F>> {
 }
 
 impl<R: Read> BackupRows<R> {
-    /// Returns the next row, with what an older format did not store in it.
+    /// Returns the next row, with the fields that an older format did not store filled in.
     fn next_completed(&mut self, fleet: &Fleet) -> Option<Result<(RowKey, Row), BackupError>> {
         let mut read = self.next()?;
         if let Ok((_, row)) = &mut read {

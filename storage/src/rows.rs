@@ -73,7 +73,7 @@ struct PendingRows {
     puts: BTreeMap<RowKey, Option<Row>>,
     /// A caller waits for durability: write without delay, then flush.
     urgent: bool,
-    /// Whether new segments carry the fleet.
+    /// Whether new segments carry a copy of the whole fleet, from which the journal writes a checkpoint.
     is_checkpoint_due: bool,
     stopped: bool,
     failed: Option<String>,

@@ -90,7 +90,6 @@ pub enum OpenError {
         path: PathBuf,
         /// The operation that failed.
         step: &'static str,
-        /// The cause.
         source: io::Error,
     },
 }
@@ -273,8 +272,8 @@ fn check_format(path: &Path) -> Result<bool, OpenError> {
     }
 }
 
-/// Checks that no other version has left a format that this program cannot read. Call this before anything in the
-/// directory is changed. All other problems are left to [`Store::open`].
+/// Checks only that this program can read the directory's format. Call this before anything in the directory is
+/// changed. All other problems are left to [`Store::open`].
 ///
 /// # Errors
 /// Fails if the format is retired or newer.

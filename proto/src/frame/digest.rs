@@ -8,16 +8,17 @@ use std::array::from_fn;
 const SEED: u64 = 0x8C3E_5D1B_A96F_4723;
 const FACTOR: u64 = 0xD1B5_4A32_D192_ED03;
 
-/// The number of words that are hashed independently, and the size of the input from which that is done.
+/// The number of hash states that are updated independently.
 const LANES: usize = 4;
+/// Inputs of at least this size are hashed in lanes.
 const LANES_BYTES_MIN: usize = 512;
 
 /// Hashes `bytes`. The value is the same on every machine. It is neither stored nor sent to another node.
 pub fn digest(bytes: &[u8]) -> u64 {
-    // Unmixed, a difference in the length could cancel one in the first word.
+    // Mix the length first. Otherwise a difference in length could cancel a difference in the first word.
     let mut state = mix(SEED ^ length_u64(bytes));
     let (words, rest) = bytes.as_chunks::<8>();
-    // The processor computes the lanes side by side, which matters for an effective configuration.
+    // The CPU computes the lanes in parallel, which speeds up large messages such as effective configurations.
     let (rows, words) = if bytes.len() < LANES_BYTES_MIN { (&[][..], words) } else { words.as_chunks::<LANES>() };
     if !rows.is_empty() {
         let step = |lanes: [u64; LANES], row: &[_; LANES]| from_fn(|at| mix(lanes[at] ^ u64::from_le_bytes(row[at])));

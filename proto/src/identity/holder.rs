@@ -76,8 +76,8 @@ pub struct Sender {
     pub sequence: u64,
     /// The sequence number of the previous message that was served under the uid.
     pub previous: Option<u64>,
-    /// The sender was on its connection at this time or later: the time at which the last ping that its socket has
-    /// answered was sent, or the arrival of a poll.
+    /// The latest time at which the sender is known to have been on its connection. For a socket, this is when the last
+    /// answered ping was sent. For a poll, it is the time of arrival.
     pub proven_at: BootTime,
 }
 
@@ -115,7 +115,7 @@ impl Holder {
             self.touch_contest(now);
             return UidAction::NewUid { fingerprint };
         }
-        let verdict = match self.connection {
+        let action = match self.connection {
             None => {
                 self.set_holder(sender);
                 UidAction::Serve
@@ -129,7 +129,7 @@ impl Holder {
         if self.connection == Some(sender.connection) {
             self.last_sequence = sender.sequence;
         }
-        verdict
+        action
     }
 
     /// Notes a pong from a socket that carries only this agent. It matters only for displaced agents and newcomers.
@@ -141,8 +141,8 @@ impl Holder {
             return Some(UidAction::NewUid { fingerprint });
         }
         let holder = self.connection.filter(|holder| *holder != connection)?;
-        let position = self.find(|agent| agent.connection == connection && proven_at >= agent.at)?;
-        Some(self.handle_sign_of_life(holder, position, None, now)).filter(|verdict| *verdict != UidAction::Bystander)
+        let position = self.find_displaced(|agent| agent.connection == connection && proven_at >= agent.at)?;
+        Some(self.handle_sign_of_life(holder, position, None, now)).filter(|action| *action != UidAction::Bystander)
     }
 
     /// Ends the probe that [`UidAction::Probe`] started for the agent on `connection`. The result takes effect with
@@ -176,7 +176,7 @@ impl Holder {
     /// Notes that this node took the session from another live node. The agents on this node then count as late
     /// arrivals, unless this node is only taking the session back.
     pub fn record_remote_takeover(&mut self, now: BootTime) {
-        if self.has_reclaimed() || self.find(|agent| agent.connection == OTHER_NODE).is_some() {
+        if self.has_reclaimed() || self.find_displaced(|agent| agent.connection == OTHER_NODE).is_some() {
             return;
         }
         let contest = self.touch_contest(now);
@@ -228,7 +228,7 @@ impl Holder {
     }
 
     /// The index of the first displaced agent that satisfies a condition.
-    fn find(&self, is_wanted: impl Fn(&Displaced) -> bool) -> Option<usize> {
+    fn find_displaced(&self, is_wanted: impl Fn(&Displaced) -> bool) -> Option<usize> {
         self.contest.as_ref()?.displaced.iter().position(is_wanted)
     }
 
@@ -288,9 +288,10 @@ impl Holder {
         }
         let is_other = self.fingerprint.is_some() && self.fingerprint != sender.fingerprint;
         // Clones that started together use the same sequence numbers, so one seems to continue the other's sequence.
-        let clone_index = self.find(|agent| agent.fingerprint == sender.fingerprint && agent.sequence == self.sequence);
+        let clone_index =
+            self.find_displaced(|agent| agent.fingerprint == sender.fingerprint && agent.sequence == self.sequence);
         if is_other && (self.has_sequence_break || sender.breaks_sequence() || clone_index.is_some()) {
-            let returning_index = self.find(|agent| {
+            let returning_index = self.find_displaced(|agent| {
                 agent.fingerprint == sender.fingerprint
                     && (is_recent(agent.at, now) || sender.sequence > agent.sequence)
             });
@@ -316,17 +317,17 @@ impl Holder {
             }
             if are_different(sender.fingerprint, self.fingerprint)
                 && let Some(position) =
-                    self.find(|agent| agent.fingerprint == sender.fingerprint && is_recent(agent.at, now))
+                    self.find_displaced(|agent| agent.fingerprint == sender.fingerprint && is_recent(agent.at, now))
             {
                 return self.restore_holder(holder, position, sender.connection, now);
             }
-            if let Some(position) = self.find(|agent| {
+            if let Some(position) = self.find_displaced(|agent| {
                 agent.connection == sender.connection && (agent.connection != POLLS || is_recent(agent.at, now))
             }) {
                 return self.handle_sign_of_life(holder, position, sender.fingerprint, now);
             }
-            let alive_index = self.find(|agent| agent.alive_at.is_some_and(|at| is_recent(at, now)));
-            let just_displaced_index = self.find(|agent| now < agent.at + TAKEOVER_MS);
+            let alive_index = self.find_displaced(|agent| agent.alive_at.is_some_and(|at| is_recent(at, now)));
+            let just_displaced_index = self.find_displaced(|agent| now < agent.at + TAKEOVER_MS);
             if alive_index.and(just_displaced_index).is_some() {
                 return UidAction::Bystander;
             }
@@ -341,7 +342,7 @@ impl Holder {
     /// A message that does not continue the sequence of that socket is not late: the agent has been elsewhere, and a
     /// gateway has brought it back. It then no longer counts as displaced.
     fn may_be_late(&mut self, sender: Sender) -> bool {
-        let position = self.find(|agent| agent.connection == sender.connection && agent.connection != POLLS);
+        let position = self.find_displaced(|agent| agent.connection == sender.connection && agent.connection != POLLS);
         let Some(position) = position else { return false };
         let Some(contest) = &mut self.contest else { return false };
         let agent = &mut contest.displaced[position];

@@ -14,7 +14,7 @@ impl Session {
         self.set_desired_shared(hash.map(SharedHash::new));
     }
 
-    /// Like [`Self::set_desired`], with a hash that other sessions may have too.
+    /// Like [`Self::set_desired`], but the hash's allocation can be shared with other sessions.
     pub fn set_desired_shared(&mut self, hash: Option<SharedHash>) {
         self.offers.set_desired(hash);
         self.drop_unassigned_pushes();

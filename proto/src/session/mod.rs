@@ -51,7 +51,7 @@ use crate::wire;
 
 /// Identifies one connection of an agent. All HTTP polls of an agent share one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-// Without its alignment, an optional key takes 9 bytes of each session instead of 16.
+// When packed, an `Option<ConnectionKey>` takes 9 bytes of each session instead of 16.
 #[repr(Rust, packed)]
 pub struct ConnectionKey(pub u64);
 
@@ -110,7 +110,7 @@ pub struct Session {
     startup: Startup,
     offers: OfferState,
     telemetry: TelemetryState,
-    /// Most agents take no packages.
+    /// Boxed because most agents accept no packages.
     packages: Option<Box<packages::PackageOffers>>,
     /// Deliveries that are queued or await their result. Most agents never have any.
     deliveries: Option<Box<DeliveryQueue>>,
@@ -188,9 +188,9 @@ impl Session {
 
         let instance_uid = std::mem::take(&mut message.instance_uid);
         let goodbye = message.agent_disconnect.is_some();
-        let repeated = step == SequenceStep::Repeat;
+        let is_repetition = step == SequenceStep::Repeat;
         let components = self.components_digest_to_request(&message, context);
-        let report = if repeated {
+        let report = if is_repetition {
             self.telemetry.messages_lost();
             self.doubt_packages();
             None
@@ -202,9 +202,9 @@ impl Session {
         };
         // The disconnect takes effect last. The rest of its message is processed as usual (C-264).
         self.is_attached = !goodbye;
-        let reply = self.reply(instance_uid, repeated, components, context, &mut events);
+        let reply = self.reply(instance_uid, is_repetition, components, context, &mut events);
         self.drain_events(&mut events);
-        MessageOutcome { reply, report, goodbye: goodbye && !repeated, events }
+        MessageOutcome { reply, report, goodbye: goodbye && !is_repetition, events }
     }
 
     /// Returns the next server-initiated message, over WebSocket only. Restart commands precede offers, and each
@@ -261,7 +261,8 @@ impl Session {
         }
     }
 
-    /// Makes an offer that was left out of its message due again. Returns `false` if there is none.
+    /// Makes the last offer due again, because the caller left it out of its message. Returns `false` if there is no
+    /// unwritten offer.
     pub fn repeat_omitted_offer(&mut self) -> bool {
         self.offers.forget_unwritten()
     }
@@ -295,7 +296,7 @@ impl Session {
         let deliveries = self.deliveries.as_ref();
         let has_push = deliveries.is_some_and(|queue| queue.has_pushes());
         let delivery_due_at = deliveries.and_then(|queue| queue.next_deadline());
-        let order_due_at = if !self.can_initiate() {
+        let send_due_at = if !self.can_initiate() {
             None
         } else if deliveries.is_some_and(|queue| queue.has_restarts()) {
             Some(self.offers.applying_until(self.recipient()).unwrap_or(BootTime::ZERO))
@@ -303,7 +304,7 @@ impl Session {
             let earliest = deliveries.and_then(|queue| queue.restarting_until()).unwrap_or(BootTime::ZERO);
             self.offers.due_at(self.recipient(), has_push).map(|at| at.max(earliest))
         };
-        delivery_due_at.into_iter().chain(self.startup.due_at().or(order_due_at)).min()
+        delivery_due_at.into_iter().chain(self.startup.due_at().or(send_due_at)).min()
     }
 
     /// Ends deliveries whose deadline has passed.
@@ -377,7 +378,7 @@ impl Session {
     fn reply(
         &mut self,
         uid: Bytes,
-        repeated: bool,
+        is_repetition: bool,
         components_digest: Option<NonZeroU64>,
         context: &mut MessageContext<'_>,
         events: &mut Vec<SessionEvent>,
@@ -412,7 +413,7 @@ impl Session {
         let may_offer = may_deliver && !self.awaits_restart(now);
         let offer = if !may_offer {
             None
-        } else if repeated && self.reply_had_offer {
+        } else if is_repetition && self.reply_had_offer {
             self.offers.hash_to_repeat()
         } else {
             self.take_offer(now)

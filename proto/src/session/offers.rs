@@ -79,8 +79,8 @@ enum Recovery {
     Retried,
 }
 
-/// The hash of a configuration. The desired, the offered and the reported one are usually the same, also for many agents,
-/// and then share their memory.
+/// The hash of a configuration. The desired, offered and reported hashes are usually equal, even across many agents, so
+/// they share one allocation.
 pub type SharedHash = Arc<[u8; 32]>;
 
 /// A configuration that failed on the agent. It is not offered again automatically, except for one retry.
@@ -128,7 +128,7 @@ pub(super) struct OfferState {
     desired: Option<SharedHash>,
     /// `None` if the agent has no configuration (C-125), has not reported one, or has a foreign hash.
     reported: Option<SharedHash>,
-    /// The reported hash has another length, so it is never from this server (C-140).
+    /// The reported hash does not have 32 bytes, so it cannot come from this server (C-140).
     reported_foreign: bool,
     /// The last status was FAILED.
     reported_failed: bool,
@@ -136,7 +136,8 @@ pub(super) struct OfferState {
     reported_applying: bool,
     /// The next status is the first of a new process.
     has_restarted: bool,
-    /// The last status was such a first one, and APPLYING like the one before.
+    /// The last status was the first of a new process, and both it and the previous status were APPLYING. The restart
+    /// has therefore interrupted the application of a configuration.
     was_interrupted: bool,
     /// Boxed because it is rare.
     failure: Option<Box<FailedConfig>>,
@@ -293,7 +294,7 @@ impl OfferState {
     /// Returns the time until which the last offer counts as being applied, unless the agent reports its result.
     pub(super) fn applying_until(&self, recipient: Recipient) -> Option<BootTime> {
         let offered = self.offered.as_ref().filter(|offered| offered.tries > 0 && recipient.reports_status())?;
-        // A supervisor does not answer an offer of what it runs.
+        // A supervisor reports no status if it is offered the configuration that it already runs.
         let has_result = (offered.answered || self.is_in_use(*offered.hash)) && !self.reported_applying;
         (!has_result).then_some(offered.at + TURN_WAIT_MS)
     }

@@ -1,8 +1,8 @@
-//! Decides when to offer an agent its packages. They are known here only by their hash.
+//! Decides when to offer an agent its packages. This module sees only the hash of the whole set of packages.
 //!
 //! An offer is made if the agent has reported another hash (C-222), and only once. It is repeated if the agent may lack
-//! it: after a new connection or process, a repeated message, or the report of yet another hash. An agent tries a failed
-//! package again only with a new offer (C-224), so the caller can also ask for one.
+//! it: after a new connection or process, a repeated message, or the report of yet another hash. An agent tries a
+//! failed package again only with a new offer (C-224), so the caller can also force an offer with `repeat_packages`.
 
 use super::Session;
 use crate::capabilities::agent::ACCEPTS_PACKAGES;

@@ -16,7 +16,8 @@ use crate::wire;
 pub const OUTSTANDING_MAX: usize = 16;
 /// After a restart command was written, its effect must be visible within this time.
 pub const RESTART_CONFIRM_MS: u64 = 120_000;
-/// The longest time for which an offer waits for the end of a restart, and a restart for the result of an offer.
+/// Offers and restarts wait for each other, for at most this time: an offer for the end of a restart, and a restart for
+/// the result of an offer.
 ///
 /// Both restart a collector, and a supervisor that gets them together reports the offer as failed.
 pub const TURN_WAIT_MS: u64 = 30_000;

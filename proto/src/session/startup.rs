@@ -1,7 +1,8 @@
 //! Holds back offers and commands while a supervisor starts.
 //!
 //! A supervisor connects before it has loaded its stored configuration. If an offer arrives in between, the supervisor
-//! may run the stored configuration and report the offered one as applied. See `docs/adr/2026-12-29-starting-supervisors.md`.
+//! may run the stored configuration and report the offered one as applied. See
+//! `docs/adr/2026-12-29-starting-supervisors.md`.
 
 use ampora_time::BootTime;
 
@@ -18,7 +19,8 @@ pub(super) struct Startup {
 }
 
 impl Startup {
-    /// Begins the wait at a first message with blank health and no effective configuration. Other health ends it.
+    /// Begins the wait if an agent's first message has an empty health report and no effective configuration. A health
+    /// report that is not empty ends the wait.
     pub(super) fn observe(&mut self, message: &wire::AgentToServer, now: BootTime) {
         let Some(health) = &message.health else {
             return;

@@ -15,7 +15,7 @@ use crate::capabilities::agent;
 /// The own telemetry that an agent is asked for. It always includes metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwnTelemetry {
-    /// Tells the credential from the other ones that the agent has had.
+    /// Distinguishes the current credential from the agent's earlier ones.
     pub credential_tag: [u8; 4],
     /// Whether the agent is also asked for its log.
     pub has_logs: bool,
@@ -26,17 +26,20 @@ pub struct OwnTelemetry {
 pub struct TelemetryChange {
     /// The telemetry to offer; `None` to withdraw it (C-203).
     pub to: Option<OwnTelemetry>,
-    /// If the message switches metrics on or off for the desired configuration, and the agent has that already, its hash.
+    /// The hash of the desired configuration, if the message switches metrics on or off without offering files because
+    /// the agent already has them.
     pub kept_hash: Option<[u8; 32]>,
 }
 
-/// How far the last offer or withdrawal has come.
+/// The delivery state of the last offer or withdrawal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
+    /// It was added to a message that has not been written yet.
     Taken,
     Written,
     /// The agent has sent a message since, or the offer was made in an earlier session.
     Arrived,
+    /// The agent may have missed or forgotten it, so it must be sent again.
     InDoubt,
 }
 
@@ -78,7 +81,8 @@ impl TelemetryState {
 }
 
 impl Session {
-    /// Sets the telemetry that the agent should send. Signals for which it lacks the capability are not offered (C-143).
+    /// Sets the telemetry that the agent should send. Signals for which it lacks the capability are not offered
+    /// (C-143).
     pub fn set_telemetry(&mut self, desired: Option<OwnTelemetry>) {
         self.telemetry.desired = desired;
     }
@@ -93,7 +97,8 @@ impl Session {
         self.telemetry.offered
     }
 
-    /// Returns the hash of the desired configuration, if the agent has it and it has not failed.
+    /// Returns the hash of the desired configuration if the agent has reported it or was offered it last, unless it
+    /// failed there.
     pub fn delivered_config(&self) -> Option<[u8; 32]> {
         self.offers.delivered().filter(|hash| self.offers.failed_hash() != Some(*hash))
     }

@@ -11,7 +11,7 @@ static VARIABLE: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"^(?<name>ampora:[A-Za-z0-9_./-]+|(?:env:)?[A-Za-z0-9_.-]+)(?::-(?<default>.*))?$")
         .expect("the pattern is valid")
 });
-/// An address, a URL or a target of gRPC, in which each reference is masked with `$`.
+/// Matches an address, a URL or a gRPC target, after each character of its references has been replaced with `$`.
 static ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = r"(?x) ^ (?: (?: dns | passthrough ) :// [^/]* / | (?<scheme> [A-Za-z0-9+.$-]+ ) :// )?
         (?<user> [^/?\#]* @ )?
@@ -32,27 +32,29 @@ pub(crate) fn host(endpoint: &str) -> &str {
     rest.rsplit_once(':').map_or(rest, |(host, _)| host)
 }
 
-/// The parts of an address or URL. References stay, without whatever could be a credential.
+/// The parts of an address or URL. `${…}` references are kept, but anything in them that could be a credential is
+/// removed.
 pub(crate) struct Address {
-    /// The scheme in lower case, unless it is missing or names a resolver of gRPC.
+    /// The scheme in lower case, unless it is missing or names a gRPC resolver, such as `dns`.
     pub(crate) scheme: Option<String>,
     pub(crate) host: String,
     pub(crate) port: Option<String>,
-    /// Whether the credentials or the port have a reference, whose value could name another host.
+    /// Whether the scheme, the credentials or the port contain a reference, whose value could change the host.
     pub(crate) may_name_other_host: bool,
 }
 
 impl Address {
     /// Parses an address or URL; `None` if it names no host.
     ///
-    /// `default_port` applies if neither the address nor its scheme gives a port, and no reference may hold one.
+    /// `default_port` applies if neither the address nor its scheme gives a port, and the host does not end in a
+    /// reference, which could include a port.
     pub(crate) fn parse(endpoint: &str, default_port: Option<&str>) -> Option<Self> {
         let endpoint = endpoint.trim();
         // The separators within a reference are not those of the address.
         let masked = REFERENCE.replace_all(endpoint, |found: &Captures<'_>| "$".repeat(found[0].len()));
         let parts = ADDRESS.captures(&masked)?;
-        let shown = |name| parts.name(name).map(|part| shown_references(&endpoint[part.range()]));
-        let host = shown("host")?;
+        let sanitized = |name| parts.name(name).map(|part| sanitize_references(&endpoint[part.range()]));
+        let host = sanitized("host")?;
         let scheme = parts.name("scheme").map(|scheme| scheme.as_str().to_ascii_lowercase());
         let implied_port = match scheme.as_deref() {
             _ if host.ends_with('}') => None,
@@ -64,7 +66,7 @@ impl Address {
         Some(Self {
             scheme,
             host: if host.contains('$') { host } else { host.to_ascii_lowercase() },
-            port: shown("port").or(implied_port.map(str::to_owned)),
+            port: sanitized("port").or(implied_port.map(str::to_owned)),
             may_name_other_host: others.any(|part| part.as_str().contains('$')),
         })
     }
@@ -79,14 +81,15 @@ pub(crate) fn host_and_port(endpoint: &str, default_port: Option<&str>) -> Optio
     })
 }
 
-/// Returns the DNS server that a target of gRPC names.
+/// Returns the DNS server in a gRPC target of the form `dns://SERVER/NAME`.
 pub(crate) fn resolver(endpoint: &str) -> Option<String> {
     host_and_port(endpoint.trim().strip_prefix("dns://")?.split_once('/')?.0, None)
 }
 
-/// Shortens each reference to what cannot be a credential: the name of a variable, and the address in its default.
-fn shown_references(text: &str) -> String {
-    let shown = REFERENCE.replace_all(text, |found: &Captures<'_>| {
+/// Removes possible credentials from each reference. Only the name of a variable, and the host and port of its default,
+/// are kept.
+fn sanitize_references(text: &str) -> String {
+    let sanitized = REFERENCE.replace_all(text, |found: &Captures<'_>| {
         let Some(variable) = VARIABLE.captures(&found[1]) else {
             return "${…}".to_owned();
         };
@@ -95,5 +98,5 @@ fn shown_references(text: &str) -> String {
             None => format!("${{{}}}", &variable["name"]),
         }
     });
-    shown.into_owned()
+    sanitized.into_owned()
 }

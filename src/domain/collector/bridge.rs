@@ -54,7 +54,8 @@ fn has_managed_labels(root: &YamlNode) -> bool {
 
 /// Checks each file by itself, because each describes another collector. Returns `None` if no file is a resource.
 ///
-/// The report has pipelines only for a single file. It requires no components, which depend on the image.
+/// The report has pipelines only for a single file. It lists no required components, because the available ones depend
+/// on each collector's image.
 pub(crate) fn check(files: &Files) -> Option<CheckReport> {
     let roots: Vec<_> = files.iter().map(|file| parse(&file.body).filter(is_resource)).collect();
     roots.iter().flatten().next()?;
@@ -79,7 +80,7 @@ pub(crate) fn check(files: &Files) -> Option<CheckReport> {
     Some(CheckReport { findings, unchecked, required_components: Vec::new(), ..report })
 }
 
-/// Checks everything around `spec.config`. `root` is `None` if the file is not a resource.
+/// Checks the resource apart from the content of `spec.config`. `root` is `None` if the file is not a resource.
 fn check_resource(file: &File, root: Option<&YamlNode>) -> Vec<Finding> {
     let error = |path: &[&str], message: &str| {
         let start = SourceRange::point(0, 1, 1);
@@ -142,13 +143,13 @@ fn check_config(file: &File, root: &YamlNode) -> Option<CheckReport> {
 /// Replaces the text before `range` with spaces and drops the text after it, so that the rest keeps its positions.
 fn keep_only(text: &str, range: SourceRange) -> String {
     let mut kept = String::new();
-    let mut at = (1, 1);
+    let mut position = (1, 1);
     for character in text.chars() {
-        if at >= (range.end_line, range.end_column) {
+        if position >= (range.end_line, range.end_column) {
             break;
         }
-        kept.push(if character == '\n' || at >= (range.line, range.column) { character } else { ' ' });
-        at = if character == '\n' { (at.0 + 1, 1) } else { (at.0, at.1 + 1) };
+        kept.push(if character == '\n' || position >= (range.line, range.column) { character } else { ' ' });
+        position = if character == '\n' { (position.0 + 1, 1) } else { (position.0, position.1 + 1) };
     }
     kept
 }
@@ -177,7 +178,9 @@ spec:
         let checked = check_files(&files(named));
         assert_eq!(checked.required, []);
         let findings = checked.report.findings.iter();
-        findings.map(|it| format!("{}:{}:{} {}", it.file, it.line, it.column, it.rule)).collect()
+        findings
+            .map(|finding| format!("{}:{}:{} {}", finding.file, finding.line, finding.column, finding.rule))
+            .collect()
     }
 
     #[test]

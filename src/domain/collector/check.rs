@@ -47,7 +47,7 @@ use super::template::{self, Problem, Reference, Template, ValueError, ValueKind}
 use super::tree::{self, SourceRange, YamlNode, YamlValue};
 use super::yaml::{self, SyntaxError};
 
-/// Maximum number of findings in a report. A shortened report still has a finding of each rule that is broken.
+/// Maximum number of findings in a report. A truncated report keeps at least one finding of each rule that is broken.
 pub const FINDINGS_MAX: usize = 100;
 
 /// A file of a configuration.
@@ -55,14 +55,12 @@ pub const FINDINGS_MAX: usize = 100;
 pub struct SourceFile<'a> {
     /// The file name, which may be empty.
     pub name: &'a str,
-    /// The file content.
     pub body: &'a [u8],
 }
 
 /// An issue at one location in a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// The severity of the issue.
     pub severity: Severity,
     /// The stable name of the rule that produced this finding, such as `unused_component`.
     pub rule: &'static str,
@@ -102,8 +100,8 @@ pub enum Unchecked {
     /// A file could not be read, or no file is meant for a collector.
     #[strum(to_string = "everything except the YAML syntax")]
     Content,
-    /// Everything about settings except the names, types and allowed values that the table has, and the commonest
-    /// rules between them.
+    /// Only the names, types and allowed values in the table of settings are checked, and the most common rules between
+    /// settings.
     #[strum(to_string = "most rules between settings, and nested languages such as OTTL")]
     Settings,
     /// The signals of the components that the check does not know.
@@ -115,7 +113,7 @@ pub enum Unchecked {
     /// The components were compared with those of the agents that report theirs.
     #[strum(to_string = "whether agents that do not report their components have these")]
     UnreportedComponents,
-    /// The settings of the components that the table lacks.
+    /// The settings of the components that are not in the table of settings.
     #[strum(to_string = "the settings of the less common components")]
     OtherComponents,
     /// The files contain references such as `${env:NAME}`.
@@ -145,7 +143,7 @@ pub struct CheckReport {
     pub extensions: Vec<String>,
     /// The component types that the configuration requires.
     pub required_components: Vec<Component>,
-    /// The limits of this check.
+    /// The aspects that this check did not cover.
     pub unchecked: BTreeSet<Unchecked>,
 }
 
@@ -208,7 +206,7 @@ fn read_file(body: &[u8], file: usize, findings: &mut Findings) -> Option<YamlNo
     };
     let text = yaml::decode_text(body).ok()?;
     if summary.has_more_documents
-        && let Some(line) = ignored_line(&text)
+        && let Some(line) = first_ignored_line(&text)
     {
         let message = "collectors read the first document only and ignore the rest";
         findings.warning("ignored_document", SourceRange::point(file, line, 1), &[], message);
@@ -223,7 +221,7 @@ fn read_file(body: &[u8], file: usize, findings: &mut Findings) -> Option<YamlNo
 
 /// Returns the number of the line on which the content after the first document begins, or 1 if no marker precedes
 /// it. Returns `None` if only markers and comments follow the first document.
-fn ignored_line(text: &str) -> Option<usize> {
+fn first_ignored_line(text: &str) -> Option<usize> {
     let lines = (1..).zip(text.lines().map(|line| line.split('#').next().unwrap_or(line).trim_end()));
     let is_marker = |(_, line): &(usize, &str)| line.starts_with("---") || *line == "...";
     let is_content = |(_, line): &(usize, &str)| !["", "---", "..."].contains(line) && !line.starts_with('%');
@@ -287,24 +285,25 @@ pub fn undefined_variables<'a>(
     group: &'a str,
     values: &'a Variables,
 ) -> impl Iterator<Item = Finding> + 'a {
-    undefined(files, ValueKind::Variable, "undefined_variable", move |name| {
+    find_undefined(files, ValueKind::Variable, "undefined_variable", move |name| {
         (!values.contains_key(name)).then(|| format!("group {group} has no variable {name:?}"))
     })
 }
 
 /// Finds references to secrets that do not exist.
 pub fn undefined_secrets(files: &Files, exists: impl Fn(&str) -> bool) -> impl Iterator<Item = Finding> {
-    undefined(files, ValueKind::Secret, "undefined_secret", move |name| {
+    find_undefined(files, ValueKind::Secret, "undefined_secret", move |name| {
         (!exists(name)).then(|| format!("there is no secret {name:?}"))
     })
 }
 
-/// Returns a finding for each reference of this kind that has no default, and about whose name `complain` has a message.
-fn undefined(
+/// Returns a finding for each reference of this kind that has no default. `message_if_undefined` gets the name in the
+/// reference, and returns `None` if that name is defined.
+fn find_undefined(
     files: &Files,
     kind: ValueKind,
     rule: &'static str,
-    complain: impl Fn(&str) -> Option<String>,
+    message_if_undefined: impl Fn(&str) -> Option<String>,
 ) -> impl Iterator<Item = Finding> {
     template::references(files)
         .into_iter()
@@ -314,7 +313,7 @@ fn undefined(
             Some(Finding {
                 severity: Severity::Warning,
                 rule,
-                message: complain(&name)?,
+                message: message_if_undefined(&name)?,
                 location: SourceRange {
                     end_column: columns.end,
                     ..SourceRange::point(file, place.line, columns.start)

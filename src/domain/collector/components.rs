@@ -47,7 +47,8 @@ impl ComponentKind {
         <&str>::from(self).into()
     }
 
-    /// Returns whether a component of this kind can stand in a list of the kind `role`.
+    /// Returns whether a component of this kind may appear in a list of the kind `role`. A connector may appear among
+    /// receivers and exporters.
     pub(crate) fn can_act_as(self, role: Self) -> bool {
         self == role || (self == Self::Connector && matches!(role, Self::Receiver | Self::Exporter))
     }
@@ -118,8 +119,8 @@ pub(super) fn current_type(kind: ComponentKind, name: &str) -> String {
     known.find(|current| written.is_former_name_of(current)).cloned().unwrap_or(written.name)
 }
 
-/// Returns the key of a type in a table that holds for both its former and its new name, such as `otlphttp` and
-/// `otlp_http`.
+/// Returns a spelling that is the same for the former and the new name of a type, such as `otlphttp` and `otlp_http`.
+/// Tables of types use it as their key.
 pub(super) fn normalize_type(name: &str) -> String {
     let compact = name.replace('_', "").to_ascii_lowercase();
     if compact == "otlpgrpc" {

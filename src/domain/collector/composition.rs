@@ -1,6 +1,7 @@
 //! Makes the files of a revision: fills in the variables of the configuration and of each part, and merges them.
 //!
-//! The result is shared by all agents that have the same parts, and only takes the values of each.
+//! The result is shared by all agents that have the same parts. Only each agent's labels and secrets remain to be
+//! filled in.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -47,7 +48,7 @@ impl Layer {
         layers
     }
 
-    /// Returns a temporary part.
+    /// Returns the layer of a temporary part, with the variables that were saved when the part was added.
     pub fn of_temporary(temporary: &TemporaryPart) -> Self {
         Self::of_part(&temporary.part, &temporary.variables)
     }
@@ -63,7 +64,10 @@ impl Layer {
     }
 }
 
-/// Describes the stored files `template`, which with their variables are `filled` and have the hash `hash`.
+/// Builds the `LayerSource` of a layer.
+///
+/// `template` is the hash of its stored files. `filled` and `hash` are the files with their variables filled in, and
+/// the hash of those.
 pub fn source(template: ConfigHash, hash: ConfigHash, filled: &Template, secrets: UsedSecrets) -> LayerSource {
     let mut labels = BTreeMap::new();
     for reference in filled.references().iter().filter(|reference| reference.kind == ValueKind::Label) {
@@ -93,7 +97,7 @@ pub enum CompositionError {
     /// The setting at this place could take a secret to a host that it does not allow.
     #[error("{0}: {1}")]
     Host(Origin, Box<HostError>),
-    /// The secrets cannot be followed beyond this place.
+    /// Because of this place, the components that hold secrets cannot be determined.
     #[error("{0}: {1}")]
     Untraceable(Origin, Untraceable),
     /// The agent would report the secret at this place as one of its labels.
@@ -122,7 +126,8 @@ impl Composition {
         Self::compose(layers, false, Generated::default())
     }
 
-    /// Like [`Self::new`], with the components that Ampora adds to an offer.
+    /// Like [`Self::new`], but also adds the components that Ampora generates for an offer: counters for volume, and a
+    /// tap, which sends samples.
     ///
     /// # Errors
     /// See [`Self::new`].
@@ -146,15 +151,16 @@ impl Composition {
             Some((base, parts)) => parts::merge_all(base.name, base.files, parts, is_lenient, generated)?,
             None => parts::merge("", &Files::default(), &[])?,
         };
-        // A temporary part may have later rules than the revision, and must not change how that is filled in.
+        // A temporary part may have newer `FileRules` than the revision, but must not change how the revision is filled
+        // in. The first layer that has labels or secrets therefore decides.
         let mut sources = layers.iter().map(|(layer, _)| &layer.source);
         let rules = sources.find(|source| !source.is_fixed()).map_or(FileRules::First, |source| source.rules);
         let template = Template::new(&merged.files, rules).map_err(|error| locate(&merged, error))?;
         Ok(Self { merged, template, secret_uses: OnceLock::new() })
     }
 
-    /// Like [`Self::new`], but a later value replaces an earlier one in every conflict. This is for describing files whose
-    /// values are masked, or whose parts are meant for different agents.
+    /// Like [`Self::new`], but a later value replaces an earlier one in every conflict. This is for describing files
+    /// whose values are masked, or whose parts are meant for different agents.
     ///
     /// # Errors
     /// Fails if a variable cannot be filled in, or if a layer is not a collector's YAML.
@@ -182,8 +188,10 @@ impl Composition {
         self.merged.origin(place)
     }
 
-    /// Checks that each secret can reach only the hosts that `hosts_of` gives for its name, and becomes no label. The first
-    /// call parses the files if they have secrets.
+    /// Checks that each secret can reach only the hosts that `hosts_of` gives for its name, and that no secret would be
+    /// reported as a label of the agent.
+    ///
+    /// The first call parses the files if they have secrets.
     ///
     /// # Errors
     /// Returns the first setting that could take a secret elsewhere.

@@ -21,7 +21,7 @@ use crate::{bridge, pipelines, synopsis, yaml};
 
 /// The maximum number of addresses, and of exporters without one, that are listed for a configuration.
 const LISTED_MAX: usize = 256;
-/// The maximum length of each.
+/// The maximum length of a listed address or exporter ID.
 const TEXT_BYTES_MAX: usize = 512;
 
 /// The places to which a configuration sends data. No text contains credentials.
@@ -31,7 +31,7 @@ pub struct Destinations {
     pub addresses: BTreeSet<String>,
     /// Each address with each signal that it gets. The name of an unknown signal is empty.
     pub signals: BTreeSet<(String, &'static str)>,
-    /// The IDs of the exporters that send data to an address which their settings do not state, or not readably.
+    /// The IDs of the exporters that send data to an address which is missing from their settings or cannot be parsed.
     pub unknown: BTreeSet<String>,
     /// Whether there may be more: a file cannot be read, a reference stands for exporters, or a limit was reached.
     pub is_incomplete: bool,
@@ -74,16 +74,16 @@ pub fn with_labels<'a>(address: &str, label: impl Fn(&str) -> Option<&'a str>) -
     Some(ampora_redact::text(&filled).into_owned())
 }
 
-/// The ways by which data and its own metrics leave one collector.
+/// A summary of how one collector exports data and its own metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outlets {
     /// The first address of each exporter, by its ID and the name of the signal.
     exporters: BTreeMap<String, BTreeMap<&'static str, Arc<str>>>,
     /// The setting that keeps the collector's own metrics from reaching Ampora.
     pub obstacle: Option<Obstacle>,
-    /// The pipelines before the exporters.
+    /// The pipelines that lead to the exporters.
     pub topology: Topology,
-    /// Tells the components that Ampora may have added to the files.
+    /// The prefix that identifies the components which Ampora may have added to the files.
     pub generated: Prefix,
 }
 

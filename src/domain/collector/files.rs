@@ -1,5 +1,5 @@
-//! Checks the files of a version, each in the format that its content type names, and reports the result as the REST API
-//! does.
+//! Checks the files of a version, each in the format that its content type names, and reports the result as the REST
+//! API does.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::tree::{self, YamlNode};
 use crate::yaml::{self, SyntaxError};
 
 /// The rules that only a complete configuration has to meet.
-const RULES_OF_THE_WHOLE: [&str; 7] = [
+const COMPLETENESS_RULES: [&str; 7] = [
     "incomplete_pipeline",
     "missing_extension",
     "missing_setting",
@@ -53,7 +53,7 @@ pub struct CheckedFiles {
     pub report: CheckedConfiguration,
     /// The component types that a collector needs to run the files.
     pub required: Vec<Component>,
-    /// The limits of the check, which `report` has in words.
+    /// The aspects that were not checked. `report.not_checked` has the same as text.
     pub unchecked: BTreeSet<Unchecked>,
 }
 
@@ -98,10 +98,11 @@ pub fn limit_findings(findings: &mut Vec<Finding>) {
     }
 }
 
-/// Returns `true` if a finding also holds for files that are merged with others. Those can resolve some findings, such as
-/// a component that is not defined or not used.
+/// Returns `true` if a finding stays valid when the files are merged with others.
+///
+/// A merge can resolve some findings, such as a component that is not defined or not used.
 pub fn holds_for_part(finding: &Finding) -> bool {
-    !RULES_OF_THE_WHOLE.contains(&&*finding.rule)
+    !COMPLETENESS_RULES.contains(&&*finding.rule)
 }
 
 /// Checks the files as those of one collector.

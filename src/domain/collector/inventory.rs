@@ -25,9 +25,9 @@ pub struct Inventory {
     pub name: String,
     /// The components, the pipelines and the other settings, in source order.
     pub entries: Vec<Entry>,
-    /// Whether no reference decides which components are in use.
+    /// Whether all components in use are known, because no `${…}` reference hides any.
     pub knows_components: bool,
-    /// The maps that hold the entries, without those.
+    /// The configuration with all entries removed, so that only the enclosing maps remain.
     skeleton: Value,
 }
 
@@ -59,7 +59,9 @@ struct Usage {
 /// The id and type under which `service::telemetry` counts as an exporter, if it pushes anywhere.
 const OWN_TELEMETRY: &str = "telemetry";
 
-/// Returns the field `kind` or `type` and its value, if a text looks like such a value but no component can have it.
+/// Corrects a text that looks like a component's `kind` or `type` in a policy, but that no component has.
+///
+/// Returns the name of the field and the correct value, such as `kind` and `receiver` for `receivers`.
 #[must_use]
 pub fn misspelling(text: &str) -> Option<(&'static str, String)> {
     if let Some(kind) = ComponentKind::ALL.into_iter().find(|kind| kind.section() == text) {
@@ -71,14 +73,14 @@ pub fn misspelling(text: &str) -> Option<(&'static str, String)> {
             let current = current_type(kinds.find(|kind| <&str>::from(kind) == prefix)?, name);
             (current != name).then(|| ("type", format!("{prefix}/{current}")))
         }
-        // The receiver has kept this name.
+        // Only the exporter `otlp` was renamed. The receiver still has this name.
         None if text == "otlp" => None,
         None => Some(("type", kinds.map(|kind| current_type(kind, text)).find(|current| current != text)?)),
     }
 }
 
-/// Returns `false` if a collector may read files in another way than Ampora, because they spell a setting in two ways, or
-/// have a key or value in Base64.
+/// Returns `false` if a collector may parse the files differently than Ampora: they write one setting both with and
+/// without `::`, or have a key or value in Base64.
 pub(crate) fn is_read_alike(roots: &[YamlNode]) -> bool {
     let mut is_alike = second_spelling(roots).is_none();
     roots.iter().for_each(|root| walk(root, &mut Vec::new(), &mut |_, node| is_alike &= !is_encoded(node)));
@@ -92,25 +94,25 @@ pub(crate) fn is_read_alike(roots: &[YamlNode]) -> bool {
 pub fn of(files: &Files) -> Option<Vec<Inventory>> {
     let file_names: Arc<[String]> = files.iter().map(|file| file.name.clone()).collect();
     let mut written = Vec::new();
-    let mut own = Vec::new();
+    let mut collector_trees = Vec::new();
     let mut roots = Vec::new();
     let mut secrets = Vec::new();
     for (index, file) in files.iter().enumerate() {
         let tree = files::written_tree(file, index).ok()?;
         secrets.extend(check::locate_secrets(&yaml::decode_text(&file.body).ok()?, index));
         if bridge::is_resource(&tree) {
-            // These arguments of a collector add to its files.
+            // The arguments `--set` and `--config` add configuration that cannot be seen here.
             ["set", "config"].iter().all(|key| !tree.has(&["spec", "args", key])).then_some(())?;
             roots.push((file.name.clone(), check::expand_paths(tree.at(&["spec", "config"])?.clone())));
         } else if let Some(expanded) = Some(check::expand_paths(tree.clone())).filter(check::is_for_collector) {
-            own.push((&*file.name, expanded));
+            collector_trees.push((&*file.name, expanded));
         } else if !tree.entries().is_empty() || tree.text().is_some() && !tree.is_null() {
             return None;
         }
         written.push(tree);
     }
-    if roots.is_empty() || !own.is_empty() {
-        roots.push((String::new(), check::merge_trees(own)));
+    if roots.is_empty() || !collector_trees.is_empty() {
+        roots.push((String::new(), check::merge_trees(collector_trees)));
     }
     let is_map = |(_, root): &(String, YamlNode)| matches!(root.value, YamlValue::Map(_));
     (is_read_alike(&written) && roots.iter().all(is_map)).then_some(())?;
@@ -124,18 +126,20 @@ impl Inventory {
         let skeleton = split(root, &mut Vec::new(), &mut |path, key, node| {
             let kind = ComponentKind::ALL.into_iter().find(|kind| path.len() == 2 && path[0] == kind.section());
             let id = Id::of(key).text;
-            let pushes = *path == ["service", OWN_TELEMETRY] && !endpoints::of_own_telemetry(node).is_empty();
-            let kind = kind.filter(|kind| outline.is_used(*kind, &id)).or(pushes.then_some(ComponentKind::Exporter));
+            let is_pushing = *path == ["service", OWN_TELEMETRY] && !endpoints::of_own_telemetry(node).is_empty();
+            let kind =
+                kind.filter(|kind| outline.is_used(*kind, &id)).or(is_pushing.then_some(ComponentKind::Exporter));
             let usage = kind.map(|kind| {
-                let has_it = |(role, ids): (ComponentKind, &Ids)| kind.can_act_as(role) && ids.contains(&id);
-                let pipelines = outline.pipelines.iter().filter(|pipeline| pipeline.lists().into_iter().any(has_it));
+                let lists_component = |(role, ids): (ComponentKind, &Ids)| kind.can_act_as(role) && ids.contains(&id);
+                let pipelines =
+                    outline.pipelines.iter().filter(|pipeline| pipeline.lists().into_iter().any(lists_component));
                 let signals = pipelines.map(|pipeline| pipeline.id.type_name().to_owned()).collect();
-                let mut own: Vec<SourceRange> = Vec::new();
+                let mut own_secrets: Vec<SourceRange> = Vec::new();
                 walk(node, &mut Vec::new(), &mut |_, child| {
-                    own.extend(secrets_in(child, secrets).iter().take(SECRETS_PER_VALUE_MAX).copied());
+                    own_secrets.extend(secrets_in(child, secrets).iter().take(SECRETS_PER_VALUE_MAX).copied());
                 });
-                own.sort_unstable_by_key(start_of);
-                Usage { kind, id: id.clone(), signals, secrets: own }
+                own_secrets.sort_unstable_by_key(start_of);
+                Usage { kind, id: id.clone(), signals, secrets: own_secrets }
             });
             let place = place(file_names, key.location);
             let file_names = Arc::clone(file_names);
@@ -225,7 +229,8 @@ impl Entry {
         self.endpoints().iter().map(|endpoint| place(&self.file_names, endpoint.location)).collect()
     }
 
-    /// Iterates over the settings that hold no others. Each comes as its line, with this entry as it would be without it.
+    /// Iterates over the leaf settings. Yields the line of each, with a copy of this entry from which that setting is
+    /// removed.
     pub fn without_each_setting(&self) -> impl Iterator<Item = (Place, Self)> {
         let mut settings = Vec::new();
         walk(&self.node, &mut Vec::new(), &mut |_, node| {
@@ -281,7 +286,7 @@ fn remove(node: &mut YamlNode, at: SourceRange) {
     }
 }
 
-/// Converts a value. A scalar without quotes is a flag or a number if it is spelled like one.
+/// Converts a value. A scalar without quotes is a boolean or a number if it is spelled like one.
 fn to_json(node: &YamlNode) -> Value {
     match &node.value {
         _ if node.is_null() => Value::Null,

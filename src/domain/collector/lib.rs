@@ -1,4 +1,8 @@
 //! Parses, checks, merges, renders and adopts OpenTelemetry Collector configurations. All functions are pure.
+//!
+//! In this crate, a *reference* is a `${…}` substitution: either the collector's, such as `${env:NAME}`, or Ampora's,
+//! which is `${ampora:…}` for a variable, a label or a secret. A value is *written out* if it has no reference. The
+//! *bridge* is the OpAMP bridge of the Kubernetes operator.
 
 mod address;
 pub mod adopt;

@@ -1,15 +1,16 @@
 //! Finds the settings that keep a collector from sending its own metrics to Ampora.
 //!
-//! A supervisor adds the offered reader before it merges the configuration, and a list in the configuration replaces it.
-//! Such a list therefore needs a reader for Ampora of its own. That reader names `URL` and [`CREDENTIAL`], which the
-//! agent's owner replaces in each offer, so that no stored file contains a credential.
+//! A supervisor adds the metric reader that Ampora offers before it merges the configuration, so a `readers` list in
+//! the configuration replaces that reader. Such a list therefore needs its own reader for Ampora. That reader contains
+//! the placeholders `URL` and [`CREDENTIAL`]. The node that serves the agent replaces them in each offer, so that no
+//! stored file contains a credential.
 
 use crate::check::{self, SourceFile};
 use crate::tree::{SourceRange, YamlNode};
 
 /// Stands for the URL to which the agent sends its metrics.
 const URL: &str = "${env:AMPORA_METRICS_URL}";
-/// Stands for the URL below which the components that Ampora adds send.
+/// Stands for the base URL to which the components that Ampora generates send their data.
 pub(crate) const BASE_URL: &str = "${env:AMPORA_TELEMETRY_URL}";
 /// Stands for the agent's credential.
 pub const CREDENTIAL: &str = "${env:AMPORA_METRICS_CREDENTIAL}";
@@ -31,7 +32,7 @@ pub fn complete(text: &str, base_url: &str, credential: &str) -> String {
     text.replace(URL, &format!("{base_url}/v1/metrics")).replace(BASE_URL, base_url).replace(CREDENTIAL, credential)
 }
 
-/// Returns a sentence that says why these files defeat the offer of own metrics and how to change that, if they do.
+/// If these files keep the collector's own metrics from reaching Ampora, returns a sentence with the cause and the fix.
 #[must_use]
 pub fn conflict(files: &[SourceFile<'_>]) -> Option<String> {
     find_conflict(&check::merged(files)?).map(|(_, text)| text)
@@ -50,7 +51,7 @@ pub(crate) fn find_conflict(root: &YamlNode) -> Option<(SourceRange, String)> {
     Some((location, text))
 }
 
-/// A setting that defeats the offer of own metrics.
+/// A setting that keeps the collector's own metrics from reaching Ampora.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// The level of the metrics is `none`.
@@ -105,7 +106,7 @@ mod tests {
         let text = config(&format!("{{readers: [{PROMETHEUS_READER}, {}]}}", ampora_reader()));
         let report = check::check(&[SourceFile { name: "", body: text.as_bytes() }]);
         let rules: Vec<_> = report.findings.iter().map(|finding| finding.rule).collect();
-        assert!(!["own_metrics", "plain_secret", "invalid_yaml"].iter().any(|it| rules.contains(it)), "{rules:?}");
+        assert!(!["own_metrics", "plain_secret", "invalid_yaml"].iter().any(|rule| rules.contains(rule)), "{rules:?}");
         let completed = complete(&text, "http://a", "key");
         assert!(completed.contains("endpoint: \"http://a/v1/metrics\"") && completed.contains("\"Bearer key\""));
     }

@@ -1,14 +1,15 @@
-//! The pipelines of merged files as plain lists, for the code that rewires them: taps, counters and replays.
+//! The pipelines of merged files as plain lists, for the code that adds taps (which send samples), adds counters for
+//! volume, or replays samples.
 
 use ampora_flow::Signal;
 
 use crate::components::normalize_type;
 use crate::tree::{YamlNode, YamlValue};
 
-/// The most pipelines that are rewired.
+/// The maximum number of pipelines. Files with more are not rewired.
 const PIPELINES_MAX: usize = 64;
 
-/// The most components in one list of a pipeline.
+/// The maximum number of components in one list of a pipeline.
 const LIST_LEN_MAX: usize = 64;
 
 /// The processors that do nothing to the content of records.
@@ -28,8 +29,8 @@ pub(crate) struct Pipeline {
 }
 
 impl Pipeline {
-    /// Returns the number of leading processors up to the last one that asks its host, if only transparent ones come
-    /// between them. A tap goes behind these, because no replay could run them.
+    /// Returns the length of the leading run of host-bound and transparent processors, up to the last host-bound one. A
+    /// tap is inserted after that run, because a replay cannot run host-bound processors.
     pub(crate) fn host_bound_lead(&self) -> usize {
         let lead = self.processors.iter().take_while(|id| is_transparent(id) || is_host_bound(id));
         lead.zip(1..).filter(|(id, _)| is_host_bound(id)).last().map_or(0, |(_, count)| count)
@@ -77,7 +78,7 @@ pub(crate) fn is_connector(root: &YamlNode, id: &str) -> bool {
     settings(root, "connectors", id).is_some()
 }
 
-/// Returns the type in an ID, in the one spelling that holds for all versions of collectors.
+/// Returns the type in an ID, normalized so that it is the same for all collector versions.
 pub(crate) fn type_of(id: &str) -> String {
     normalize_type(id.split('/').next().unwrap_or(id))
 }

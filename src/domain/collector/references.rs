@@ -49,7 +49,7 @@ impl Written<'_> {
     }
 }
 
-/// Returns the references in a text, also invalid ones, but not those in the default of another.
+/// Returns the references in a text, including invalid ones, but not those nested in the default of another reference.
 pub(crate) fn scan(text: &str) -> impl Iterator<Item = Written<'_>> {
     let mut offset = 0;
     std::iter::from_fn(move || {
@@ -69,7 +69,8 @@ pub(crate) fn scan(text: &str) -> impl Iterator<Item = Written<'_>> {
     })
 }
 
-/// Returns the text before the closing brace, which is empty if the line has none, and the number of bytes read.
+/// Returns the text before the closing brace, and the number of bytes read. The text is empty if the line has no
+/// closing brace.
 fn content(rest: &str) -> (&str, usize) {
     let mut depth = 0_usize;
     for (index, character) in rest.char_indices() {

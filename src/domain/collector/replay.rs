@@ -1,8 +1,9 @@
-//! Rewires a configuration for a replay: a listener replaces the receivers of each pipeline, and a sink gets the records
-//! after each step.
+//! Rewrites a configuration for a replay, which runs a sample of records through its processors.
 //!
-//! The document has only processors and connectors of listed types, which read no file and open no connection. It has no
-//! reference that a collector would look up.
+//! A listener replaces the receivers of each pipeline, and a sink gets the records after each processor, or *step*.
+//!
+//! The document has only processors and connectors of listed types, which read no file and open no connection. It has
+//! no reference that a collector would look up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,10 +20,10 @@ use crate::validation::document;
 /// The value of every secret in a replay, and of labels that are not known.
 pub const PLACEHOLDER: &str = "ampora-placeholder";
 
-/// The most steps in all pipelines. The sink gets a copy of the sample for each.
+/// The maximum number of steps in all pipelines. The sink gets a copy of the sample for each.
 const STEPS_MAX: usize = 128;
 
-/// The types whose result depends only on each request.
+/// The component types whose output depends only on the current request.
 const EXACT: [&str; 16] = [
     "attributes",
     "count",
@@ -55,7 +56,7 @@ const STATEFUL: [&str; 8] = [
 ];
 
 /// The texts in settings that make a step approximate, each with the reason.
-const DOUBTS: [(&[&str], &str); 3] = [
+const APPROXIMATION_SIGNS: [(&[&str], &str); 3] = [
     (&[PLACEHOLDER], "a placeholder stands for a secret or a label in its settings"),
     (
         &["from_context", "request[", "otelcol.client", "otelcol.grpc"],
@@ -64,11 +65,11 @@ const DOUBTS: [(&[&str], &str); 3] = [
     (&[".flags", "(flags", "\"flags ", " flags "], "it reads `flags`, in which the replay numbers the records"),
 ];
 
-/// The components of the collector that replays.
+/// The version and the components of the collector binary that runs replays.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Build {
     pub version: String,
-    /// The names of its types, by section and by the spelling that holds for all versions.
+    /// The names of its types, by section and by normalized type.
     types: BTreeMap<(String, String), String>,
 }
 
@@ -76,7 +77,8 @@ impl Build {
     /// Reads the output of `otelcol components`.
     ///
     /// # Errors
-    /// Fails with the reason if the text is something else, or if the collector lacks a component that every replay needs.
+    /// Fails with the reason if the text is something else, or if the collector lacks a component that every replay
+    /// needs.
     pub fn parse(text: &str) -> Result<Self, String> {
         let root = crate::synopsis::parse(text.as_bytes());
         let version = root.as_ref().and_then(|root| root.at(&["buildinfo", "version"])?.text());
@@ -98,7 +100,7 @@ impl Build {
     }
 }
 
-/// The treatment of a processor or connector.
+/// How a replay handles a processor or connector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Treatment {
     /// It runs as on an agent.
@@ -141,10 +143,11 @@ impl ReplayedComponent {
                 && text.contains(':')
                 && !["${env:", "${ampora:"].iter().any(|prefix| text.starts_with(prefix))
         };
-        let doubt = DOUBTS.into_iter().find(|(signs, _)| signs.iter().any(|sign| settings.contains(sign)));
+        let approximation =
+            APPROXIMATION_SIGNS.into_iter().find(|(signs, _)| signs.iter().any(|sign| settings.contains(sign)));
         let skipped = |reason: &str| Treatment::Skipped(reason.to_owned());
         let approximate = |reason: &str| Treatment::Approximate(reason.to_owned());
-        let treatment = match doubt {
+        let treatment = match approximation {
             _ if pipelines::is_transparent(id) => Treatment::Transparent,
             _ if pipelines::is_host_bound(id) => skipped("it asks its host or the network"),
             _ if !EXACT.contains(&&*kind) && !STATEFUL.contains(&&*kind) => skipped("Ampora does not replay its type"),
@@ -192,7 +195,8 @@ pub struct Plan {
     pub lanes: Vec<Lane>,
     /// The connectors that the pipelines use. One that does not run counts as an exporter.
     pub connectors: BTreeMap<String, ReplayedComponent>,
-    /// The receivers of the files that these are compared with. None of them can be a sample's receiver under a new name.
+    /// The receivers of the old files with which these are compared. `route` never takes one of them for a renamed
+    /// receiver of the sample.
     pub earlier_receivers: BTreeSet<String>,
     /// The name of the exporter for OTLP/HTTP.
     exporter: String,
@@ -240,8 +244,10 @@ impl Plan {
         self.connectors.get(id).is_some_and(ReplayedComponent::runs)
     }
 
-    /// Returns the indices of the lanes that get a batch from one of these receivers, or else from a new one of their types.
-    /// Without any receiver, they are all lanes of the signal that have a receiver.
+    /// Returns the indices of the lanes into which a batch from one of these `receivers` is fed.
+    ///
+    /// If no lane has such a receiver, a new receiver of the same type is taken to be the renamed one. If `receivers`
+    /// is empty, all lanes of the signal that have a receiver are returned.
     pub fn route(&self, signal: Signal, receivers: &[Arc<str>]) -> Vec<usize> {
         let matching = |is_meant: &dyn Fn(&str) -> bool| {
             let is_fed =
@@ -267,8 +273,10 @@ impl Plan {
         fed.any(|lane| lane.exporters.iter().any(|(id, _)| id == exporter))
     }
 
-    /// Writes the configuration. Lane `n` listens on `ports[n]`, and sends its records after `k` steps to `SINK/n/k`, if
-    /// the last of those steps runs. It sends them before its first step only if a connector feeds it.
+    /// Writes the configuration.
+    ///
+    /// Lane `n` listens on `ports[n]`, and sends its records after `k` steps to `SINK/n/k`, if the last of those steps
+    /// runs. It sends them before its first step only if a connector feeds it or none of its steps runs.
     pub fn document(&self, ports: &[u16], sink: &str) -> String {
         let mut root = json!({"receivers": {}, "exporters": {}, "service": {"telemetry": {
             "metrics": {"level": "none"},

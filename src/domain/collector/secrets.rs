@@ -1,5 +1,5 @@
-//! Follows secrets through a configuration: the components that hold a stored secret, and the variables from which
-//! settings take one in plain text, as [`ampora_redact`] defines it.
+//! Traces secrets through a configuration. Finds the components that hold a stored secret, and the variables whose
+//! values end up as plain-text secrets, as [`ampora_redact`] defines them.
 
 mod connections;
 mod forms;
@@ -21,8 +21,8 @@ pub(crate) use self::holders::{is_encoded, second_spelling};
 use crate::references::{self, ValueKind};
 use crate::variables;
 
-/// Returns the names of the variables that the files use where a secret of at least the certainty `threshold` stands.
-/// If the files cannot be rendered, these are all variables.
+/// Returns the names of the variables that the files use as secrets, with at least the certainty `threshold`. If the
+/// files cannot be rendered, returns all variables.
 #[must_use]
 pub fn secret_variables(files: &Files, values: &Variables, threshold: Certainty) -> BTreeSet<Arc<str>> {
     // The files are rendered with a unique marker in each value. Only the letters and digits of the value stay, because

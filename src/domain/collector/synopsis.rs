@@ -32,7 +32,8 @@ thread_local! {
         RefCell::new(LruCache::new(RECENT_REPORTS));
 }
 
-/// Returns the synopsis of a version. Takes time in proportion to the size of the files.
+/// Returns the synopsis of a version: the kind of agent that its files are for, and their pipelines. Takes time in
+/// proportion to the size of the files.
 #[must_use]
 pub fn of_version(files: &Files) -> Synopsis {
     let roots: Vec<_> = files.iter().map(|file| (file, parse(&file.body))).collect();

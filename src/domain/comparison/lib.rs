@@ -1,26 +1,32 @@
-//! The one comparison behind all gates: a sign counts against a revision only as far as it is worse than the control.
+//! The statistical comparison that all gates use.
 //!
-//! `docs/reference/gates.md` states the rule for operators. The test of chance is the exact conditional test for two
+//! A *sign* is an event that may indicate a bad revision, such as a failure or the departure of an agent. The *control*
+//! is the set of agents with which those on the new revision are compared. A sign counts against the new revision only
+//! if it is more frequent there than in the control.
+//!
+//! `docs/reference/gates.md` states the rule for operators. The significance test is the exact conditional test for two
 //! Poisson rates (Przyborowski and Wilenski, Biometrika 31, 1940).
 
 /// A rate is higher than another if it is at least this multiple of it.
 const FACTOR: f64 = 3.0;
 
-/// A difference is proven if equal rates would produce it at most this often. A gate looks many times in one rollout.
-const PROVEN_CHANCE: f64 = 0.000_1;
+/// A difference is proven if its p-value is at most this. The limit is low because a gate tests many times in one
+/// rollout.
+const PROVEN_P_VALUE: f64 = 0.000_1;
 
-/// A difference in an ordinary sign is noise if equal rates would produce it more often than this.
-const NOISE_CHANCE: f64 = 0.005;
+/// A difference in an ordinary sign is noise if its p-value is at least this.
+const NOISE_P_VALUE: f64 = 0.005;
 
-/// The number of agents with a fault against which a single agent of the control does not count.
+/// If at least this many agents on the new revision have a fault, a single faulty agent in the control is ignored.
 pub const OUTVOTING_AGENTS: u32 = 3;
 
 /// The kind of a sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sign {
-    /// A working fleet does not show it, such as a failure, a reported error or lost data. Its exposure is in agents.
+    /// An event that does not occur in a working fleet, such as a failure, a reported error or lost data. Its exposure
+    /// is a number of agents.
     Fault,
-    /// A working fleet shows it all the time, such as the departure of a pod.
+    /// An event that occurs all the time in a working fleet, such as the departure of a pod.
     Ordinary,
 }
 
@@ -29,7 +35,8 @@ pub enum Sign {
 pub struct Rate {
     /// The number of times that the sign was seen.
     pub signs: u32,
-    /// The amount of evidence: the agents that could have shown the sign, times the time if the sides differ in it.
+    /// The amount of evidence: the agents that could have shown the sign, multiplied by the observed time if that
+    /// differs between the sides.
     pub exposure: u64,
 }
 
@@ -69,20 +76,21 @@ pub fn compare(sign: Sign, new: Rate, control: Rate) -> Answer {
     if new.signs == 0 || f64::from(new.signs) < FACTOR * expected {
         return Answer::Same;
     }
-    match chance(new.signs, control.signs, new_exposure / (new_exposure + control_exposure)) {
-        ..=PROVEN_CHANCE => Answer::Worse,
-        NOISE_CHANCE.. if sign == Sign::Ordinary && control.signs > 0 => Answer::Same,
+    match p_value(new.signs, control.signs, new_exposure / (new_exposure + control_exposure)) {
+        ..=PROVEN_P_VALUE => Answer::Worse,
+        NOISE_P_VALUE.. if sign == Sign::Ordinary && control.signs > 0 => Answer::Same,
         _ => Answer::Unproven,
     }
 }
 
-/// Returns the probability that at most `others` of `own + others` signs miss a side that each hits with `share`.
-fn chance(own: u32, others: u32, share: f64) -> f64 {
-    let all = f64::from(own) + f64::from(others);
-    let odds = ((1.0 - share) / share).ln();
+/// Returns the p-value: the probability that at most `control_signs` of all signs occur in the control, if each sign
+/// occurs on the new revision with the probability `new_share`.
+fn p_value(new_signs: u32, control_signs: u32, new_share: f64) -> f64 {
+    let all = f64::from(new_signs) + f64::from(control_signs);
+    let log_odds = ((1.0 - new_share) / new_share).ln();
     // The terms are logarithms, because the first ones are too small for a float.
-    let terms = (0..=others).map(f64::from).scan(all * share.ln(), |term, misses| {
-        Some(std::mem::replace(term, *term + odds + ((all - misses) / (misses + 1.0)).ln()))
+    let terms = (0..=control_signs).map(f64::from).scan(all * new_share.ln(), |term, misses| {
+        Some(std::mem::replace(term, *term + log_odds + ((all - misses) / (misses + 1.0)).ln()))
     });
     terms.map(f64::exp).sum()
 }
@@ -119,8 +127,8 @@ mod tests {
     #[test]
     fn the_chance_is_the_tail_of_the_binomial_distribution() {
         for (own, others, share, expected) in [(3, 0, 0.5, 0.125), (2, 1, 0.5, 0.5), (3, 2, 0.2, 0.057_92)] {
-            assert!((chance(own, others, share) - expected).abs() < 1e-9, "{own} and {others}");
+            assert!((p_value(own, others, share) - expected).abs() < 1e-9, "{own} and {others}");
         }
-        assert!((chance(5_000, 5_000, 0.5) - 0.504).abs() < 1e-3);
+        assert!((p_value(5_000, 5_000, 0.5) - 0.504).abs() < 1e-3);
     }
 }

@@ -157,7 +157,7 @@ fn has_recovered(fleet: &Fleet, delivery: &Delivery) -> bool {
     (is_confirmed || is_unobserved) && agent.health.as_ref().is_none_or(|health| health.healthy)
 }
 
-/// Returns `true` if an agent has a session and has not fallen silent.
+/// Returns `true` if an agent has a valid session and is not recorded as silent.
 pub(crate) fn is_connected(fleet: &Fleet, uid: InstanceUid) -> bool {
     fleet.agent(uid).is_some_and(|agent| fleet.session_valid(agent) && fleet.silence(agent).is_none())
 }

@@ -12,7 +12,6 @@ use ampora_ids::{DispatchId, Fence, InstanceUid, NodeId, RolloutId};
 pub enum Effect {
     /// The session of an agent has a new owner or none. The previous owner must detach the agent.
     SessionMoved {
-        /// The agent.
         uid: InstanceUid,
         /// The previous owner.
         from: NodeId,
@@ -21,22 +20,15 @@ pub enum Effect {
     },
     /// The record of an agent changed.
     AgentChanged {
-        /// The agent.
         uid: InstanceUid,
-        /// Whether labels, name, type or version changed or the agent's rollout history did, so that its desired
-        /// revision may differ.
+        /// Whether the agent's labels, name, type, version or rollout history changed, so that its desired revision may
+        /// differ.
         may_change_desired: bool,
     },
     /// A group was created, changed or removed, so that desired configurations may differ.
-    GroupChanged {
-        /// The group.
-        name: Arc<str>,
-    },
+    GroupChanged { name: Arc<str> },
     /// A configuration has a new version.
-    ConfigurationChanged {
-        /// The configuration.
-        name: Arc<str>,
-    },
+    ConfigurationChanged { name: Arc<str> },
     /// A dispatch was created or changed.
     DispatchChanged { dispatch: DispatchId },
     /// A delivery was queued or changed.
@@ -46,10 +38,7 @@ pub enum Effect {
     /// A token changed.
     TokensChanged,
     /// A named lease was granted, released or lost.
-    LeaseChanged {
-        /// The lease.
-        name: Arc<str>,
-    },
+    LeaseChanged { name: Arc<str> },
     /// The trusted peers or their addresses changed.
     PeersChanged,
     /// The record of a rollout was created, changed or removed. Desired configurations depend only on groups.

@@ -64,13 +64,13 @@ pub enum Mutant {
     NewcomersAdmitted,
     /// A group that takes the agents of another does not inherit its blocked revisions.
     BlockLeftBehind,
-    /// A stage soaks and passes although none of its agents works.
+    /// A stage passes after its waiting time although none of its agents works.
     EvidenceIgnored,
     /// A rollback ends without waiting for its agents.
     RollbackEndsEarly,
     /// Canaries that have left are not replaced.
     CanariesNotReplaced,
-    /// The effect of a change overlooks agents that change groups.
+    /// The preview of a change's effect omits agents that change groups.
     MovesNotAnnounced,
     /// A package is deleted although a group needs it.
     UsedPackageDeleted,

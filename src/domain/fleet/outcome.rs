@@ -95,15 +95,15 @@ outcomes! {
         group: Option<Arc<Group>>,
         /// Whether that group was created.
         created: bool,
-        /// The latest rollout of that group, or the rollout that was steered.
+        /// The latest rollout of that group, or the rollout that a command addressed.
         rollout: Option<RolloutId>,
     },
     /// The dispatch after the change.
     Dispatch(Arc<Dispatch>),
     /// The result for a set of deliveries.
     Deliveries as ChangedDeliveries {
-        /// The positions of the marks that took effect, in order. For a proposal without marks, only the length
-        /// matters: it is the number of changed deliveries.
+        /// The positions of the marks (changes to the state of deliveries) that took effect, in order. For a proposal
+        /// without marks, only the length matters: it is the number of changed deliveries.
         taken: Vec<u16>,
         /// Whether deliveries remain because the entry reached its limit.
         more: bool,
@@ -121,7 +121,7 @@ outcomes! {
     Token(Arc<Token>),
     /// The enrollment token was created.
     EnrollmentToken(Arc<EnrollmentToken>),
-    /// The result of a tick.
+    /// The result of a tick, the entry that renews the liveness leases of nodes.
     Ticked as TickResult {
         /// Nodes whose renewal was rejected because their epoch is not live. All other renewals took effect.
         fenced: Vec<NodeId>,
@@ -145,7 +145,7 @@ outcomes! {
         /// The last term in which the transfer may be carried out.
         term: u64,
     },
-    /// The change waits in this request.
+    /// The change waits for approval in this change request.
     Requested(ChangeRequestId),
     /// The change request has ended in this way.
     Decided(Ending),
@@ -219,7 +219,7 @@ pub enum Rejection {
     /// Parts of the body are missing.
     #[error("the body of {0} is incomplete")]
     BodyIncomplete(ConfigHash),
-    /// The part does not match the earlier ones.
+    /// This part of an upload does not match the earlier parts.
     #[error("the upload of body {0} started with another number of parts")]
     BodyMismatch(ConfigHash),
     /// The configuration does not exist.
@@ -300,7 +300,7 @@ pub enum Rejection {
     /// The proposer does not hold the lease under this fence.
     #[error("lease {0} is not held under this fence")]
     StaleLease(Arc<str>),
-    /// The proposal is reserved for operators, or is already wrapped.
+    /// The proposal cannot be made under a lease, because it is reserved for operators or is already wrapped.
     #[error("this proposal cannot be made under a lease")]
     NotUnderLease,
     /// The node is shutting down and accepts no leases.
@@ -375,7 +375,7 @@ pub enum Rejection {
         /// The actor that started it.
         started_by: Arc<str>,
     },
-    /// The version is already settled in the group.
+    /// The version is already fully rolled out in the group.
     #[error("no agent would change: group {0} already runs this version")]
     NoChange(Arc<str>),
     /// The version is blocked in the group.
@@ -390,7 +390,8 @@ pub enum Rejection {
     /// A gate of the rollout has reached its limit.
     #[error("a gate has stopped rollout {0}: resume it or roll it back")]
     GateExceeded(RolloutId),
-    /// The change would deliver the files that the data gate has stopped, only without flow.
+    /// The change would roll out the files that the data gate has stopped, but with flow switched off, so that the gate
+    /// could not see their loss.
     #[error("the data gate has stopped rollout {0}, and would not see its loss without flow: roll it back first")]
     BlindsDataGate(RolloutId),
     /// The link to another cluster cannot be changed in this way.
@@ -406,7 +407,8 @@ pub enum Rejection {
         /// The first group that uses it.
         group: Arc<str>,
     },
-    /// The revision to which a group would return has a value that was revoked or lost.
+    /// The revision to which a group would return uses a secret whose value was revoked, or which no longer allows one
+    /// of its hosts.
     #[error(
         "the earlier revision of group {0} has a secret that was revoked or has lost a host: name its version to get the current value"
     )]

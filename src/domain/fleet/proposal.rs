@@ -1,7 +1,7 @@
 //! Proposals: the commands that change the fleet, and the log entries made from them.
 //!
-//! Each kind of proposal is a type with its own file in [`crate::state`]. That file states who may propose it
-//! and its output, and applies it. This module lists the kinds by their features, and re-exports their types.
+//! Each kind of proposal is a type with its own file in [`crate::state`]. That file defines who may propose it, its
+//! output, and how it is applied. This module lists the kinds by their features, and re-exports their types.
 //!
 //! Entries are stored, so new variants must be added at the end of an enum. This also applies to the enums inside a
 //! proposal.
@@ -97,7 +97,8 @@ pub trait Command: Into<Proposal> {
     /// The result of the proposal if it takes effect.
     type Output: Output;
 
-    /// Returns who may make this particular proposal. Only a kind whose steps differ in that overrides the method.
+    /// Returns who may make this particular proposal. Override this only if the answer depends on the proposal's
+    /// content.
     fn proposer(&self) -> ProposerKind {
         Self::PROPOSER
     }
@@ -151,7 +152,8 @@ macro_rules! proposals {
                 }
             }
 
-            /// The lowest feature level at which every voter can apply this proposal, ignoring one that it wraps.
+            /// The lowest feature level at which every voter can apply this proposal, ignoring any proposal that it
+            /// wraps.
             fn own_level(&self) -> u16 {
                 match self {
                     $($(#[$cfg])? Self::$name(_) => Feature::$feature.level(),)+

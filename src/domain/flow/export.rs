@@ -7,17 +7,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::signal::Signal;
 
-/// The most components that count for one agent. A component counts once for each of its signals.
+/// The maximum number of (component, signal) pairs that are tracked per agent.
 pub const MAX_COMPONENTS: usize = 96;
 /// The longest ID of a component, and the longest host name, in bytes. Series with a longer ID are ignored.
 pub const MAX_NAME_BYTES: usize = 128;
 /// No real counter reaches this value, and sums of counters below it cannot overflow.
 pub(crate) const MAX_COUNT: u64 = 1 << 53;
 
-/// One export. Its times come from the collector's clock, which may be wrong.
+/// One push of a collector's own metrics. Its times come from the collector's clock, which may be wrong.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Export {
-    /// The start of the counters. Another value means another process.
+    /// The start time of the counters. A different value means that the collector has restarted.
     pub start: WallTime,
     /// The time of the export.
     pub at: WallTime,
@@ -32,11 +32,8 @@ pub struct Export {
 /// The place of a component in a pipeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Kind {
-    /// A receiver.
     Receiver,
-    /// A processor.
     Processor,
-    /// An exporter.
     Exporter,
 }
 

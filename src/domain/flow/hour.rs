@@ -46,7 +46,8 @@ impl AgentPoint {
     }
 }
 
-/// Most columns of most agents are zero for the whole hour, and those take no memory.
+/// The means of each minute of the last hour, stored as one column per value. Most columns of most agents are zero for
+/// the whole hour, and those take no memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hour {
     /// The latest minute, counted from 1970. Index 0 of a column is this minute, and higher indices are earlier.
@@ -63,10 +64,10 @@ impl Hour {
     pub(crate) fn record(&mut self, point: &AgentPoint, elapsed_ms: u64) {
         let minute = point.at.as_ms() / MINUTE_MS;
         let minute = if minute + 1 == self.minute { self.minute } else { minute };
-        let at_most_all = |minutes: u64| usize::try_from(minutes).map_or(MINUTES, |minutes| minutes.min(MINUTES));
-        // If the node's clock was set back further, the recorded minutes no longer have a place.
-        let shift = at_most_all(minute.checked_sub(self.minute).unwrap_or(u64::MAX));
-        let spanned = at_most_all(minute - (point.at - elapsed_ms).as_ms() / MINUTE_MS).min(shift).max(1);
+        let clamp_to_hour = |minutes: u64| usize::try_from(minutes).map_or(MINUTES, |minutes| minutes.min(MINUTES));
+        // If the node's clock was set back by more than a minute, all recorded minutes are discarded.
+        let shift = clamp_to_hour(minute.checked_sub(self.minute).unwrap_or(u64::MAX));
+        let spanned = clamp_to_hour(minute - (point.at - elapsed_ms).as_ms() / MINUTE_MS).min(shift).max(1);
         self.covered_ms = elapsed_ms.saturating_add(if shift == 0 { self.covered_ms } else { 0 });
         self.minute = minute;
         self.known = self.known << shift | ((1 << spanned) - 1);

@@ -1,9 +1,9 @@
 //! The rules that turn collectors' own metrics into rates and verdicts. This crate has no I/O and reads no clock.
 //!
-//! Any node decodes a request into an [`Export`]. The agent's owner records it in the agent's [`Track`], which gives a
-//! [`Report`] for the agent's page, a [`Delta`] for the [`Sums`] of groups and destinations, and [`Evidence`] for the
-//! data gate, [`verdict`]. A [`Series`] keeps the rates of one group or destination for a week, and a
-//! [`SourceWatch`] tells when a source has fallen silent.
+//! Any node decodes a request into an [`Export`]. The node that holds the agent's session records it in the agent's
+//! [`Track`], which gives a [`Report`] for the agent's page, a [`Delta`] for the [`Sums`] of groups and destinations,
+//! and [`Evidence`] for the data gate, [`verdict`]. A [`Series`] keeps the rates of one group or destination for a
+//! week, and a [`SourceWatch`] tells when a source has fallen silent.
 //!
 //! `docs/reference/data-gate.md` explains the gate.
 

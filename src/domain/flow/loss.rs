@@ -10,7 +10,7 @@ use crate::{
     signal::Signal,
 };
 
-/// An agent *suffers* if more than this percentage of a component's items is refused or fails.
+/// An agent counts as losing data if more than this percentage of a component's items is refused or fails.
 pub(crate) const SUFFERING_PERCENT: u64 = 1;
 
 /// The way in which items are lost.
@@ -37,7 +37,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Returns the kind of component at which a source dries up; `None` if items are lost after they have arrived.
+    /// Returns the kind of component whose input has decreased; `None` if items are lost after they have arrived.
     ///
     /// Less input may have a reason outside the collector, so it is only weak evidence.
     pub(crate) fn source(self) -> Option<Kind> {
@@ -48,7 +48,8 @@ impl Cause {
         }
     }
 
-    /// Returns `true` if the configuration itself drops the items, so that a declared drop can excuse the loss.
+    /// Returns `true` if the configuration itself may drop the items, so that the loss is accepted if the change has
+    /// declared an expected drop.
     pub fn may_be_intended(self) -> bool {
         matches!(self, Self::Filtered | Self::Missing) || self.source().is_some()
     }

@@ -1,4 +1,4 @@
-//! Numbers in two bytes, for series.
+//! A lossy two-byte floating-point format, which keeps stored time series small.
 
 use serde::{Deserialize, Serialize};
 

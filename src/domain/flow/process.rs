@@ -34,6 +34,7 @@ pub(crate) struct Component {
     pub(crate) passed: u64,
     pub(crate) dropped: u64,
     pub(crate) queue_capacity: u32,
+    /// The counts of the latest intervals, newest first.
     pub(crate) steps: [IntervalCounts; INTERVALS],
     /// Bit `n` is set if the component counted an item in interval `n`.
     pub(crate) activity: u32,
@@ -48,7 +49,7 @@ pub(crate) struct IntervalCounts {
 }
 
 impl Process {
-    /// Returns the number of intervals whose steps are known.
+    /// Returns the number of intervals whose counts are known.
     pub(crate) fn intervals(&self) -> usize {
         INTERVALS.min(self.seen as usize)
     }
@@ -87,7 +88,7 @@ impl Process {
         counts
     }
 
-    /// Returns `true` if no one of the known intervals has less than half of the items of another.
+    /// Returns `true` if the lowest rate in these intervals is at least half of the highest.
     pub(crate) fn is_even(&self, intervals: std::ops::Range<usize>, items: impl Fn(usize) -> u64) -> bool {
         let rates =
             || intervals.clone().map(|interval| items(interval) as f64 / self.lengths_ms[interval].max(1) as f64);
@@ -99,7 +100,7 @@ impl Process {
         self.of(Kind::Exporter, signal).filter_map(Component::queue_share).fold(0.0, f64::max)
     }
 
-    /// Takes the next export, `elapsed_ms` after the previous one. Returns whether that gave an interval.
+    /// Records the next export, `elapsed_ms` after the previous one. Returns `true` if that gave a valid interval.
     ///
     /// If the time is unknown, or a counter fell or grew absurdly, the export only becomes the base for the next.
     pub(crate) fn advance(&mut self, readings: &[Reading], elapsed_ms: Option<u64>) -> bool {
@@ -124,13 +125,13 @@ impl Process {
 
     fn component(&mut self, reading: &Reading) -> Option<&mut Component> {
         let Reading { kind, signal, id, .. } = reading;
-        let is_it = |other: &Component| other.kind == *kind && other.signal == *signal && other.id == *id;
-        let index = self.components.iter().position(is_it).unwrap_or(self.components.len());
+        let is_same = |other: &Component| other.kind == *kind && other.signal == *signal && other.id == *id;
+        let index = self.components.iter().position(is_same).unwrap_or(self.components.len());
         if index == self.components.len() && index < MAX_COMPONENTS {
             self.components.push(Component {
                 kind: *kind,
                 signal: *signal,
-                id: self.shared(id),
+                id: self.interned(id),
                 destination: None,
                 passed: 0,
                 dropped: 0,
@@ -142,13 +143,13 @@ impl Process {
         if let Some(destination) = &reading.destination
             && self.components.get(index)?.destination.as_ref() != Some(destination)
         {
-            self.components[index].destination = Some(self.shared(destination));
+            self.components[index].destination = Some(self.interned(destination));
         }
         self.components.get_mut(index)
     }
 
     /// Returns the copy of a name that another component holds, because most components serve several signals.
-    fn shared(&self, name: &Arc<str>) -> Arc<str> {
+    fn interned(&self, name: &Arc<str>) -> Arc<str> {
         let mut names = self.components.iter().flat_map(|other| other.destination.iter().chain([&other.id]));
         Arc::clone(names.find(|other| *other == name).unwrap_or(name))
     }

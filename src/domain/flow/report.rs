@@ -34,7 +34,7 @@ pub struct Report {
     pub state: State,
     /// The reason for [`State::Losing`].
     pub loss: Option<Loss>,
-    /// The arrival of the last export, by the owner's clock.
+    /// The arrival of the last export, by the clock of the node that holds the agent's session.
     pub at: WallTime,
     /// Whether three exports have been missed since.
     pub stale: bool,
@@ -92,11 +92,11 @@ pub struct ExporterRates {
     pub failed: f64,
     /// The share of the queue that is in use, from 0 to 1; `None` without a queue.
     pub queue_share: Option<f64>,
-    /// The fate of its items.
     pub delivery: Delivery,
 }
 
-/// The fate of an exporter's items. The first two variants are encoded like the `bool` that they replace.
+/// Whether an exporter's items reach their destination. The first two variants are encoded like the `bool` that they
+/// replace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Delivery {
     /// The items that it counts as sent were delivered.
@@ -143,8 +143,8 @@ impl<'a> Window<'a> {
         self.process.lengths_ms[..self.intervals].iter().fold(0, |sum, length| sum.saturating_add(*length))
     }
 
-    /// Returns the items of a signal. Only confirmed items are sent, and a copy that a processor drops is not filtered
-    /// as long as another copy may go on.
+    /// Returns the counts of a signal. Items count as sent only if their exporter confirms delivery. If a receiver
+    /// feeds several pipelines, a dropped copy does not count as filtered as long as another copy may pass.
     pub(crate) fn counts(self, signal: Signal) -> Counts {
         let mut counts = self.process.sum(signal, |component| match component.items(0..self.intervals) {
             (_, failed) if self.is_unconfirmed(component) => (0, failed),

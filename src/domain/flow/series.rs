@@ -51,7 +51,7 @@ impl Series {
         self.trim();
     }
 
-    /// Takes over the slots of another node's copy that this copy lacks, or knows fewer minutes of.
+    /// Merges another node's copy of the series. A slot is copied if it is missing here, or covers fewer minutes here.
     pub fn fill_from(&mut self, other: &Self) {
         let missing: Vec<u64> = other.tiers[0].keys().filter(|key| !self.tiers[0].contains_key(key)).copied().collect();
         for (own, theirs) in self.tiers.iter_mut().zip(&other.tiers) {

@@ -1,4 +1,7 @@
-//! Decides whether a source has fallen silent, or only pauses as it has before.
+//! Decides whether a source of data has fallen silent, or only pauses as it has before.
+//!
+//! A *source* is a signal or a receiver of a group, or the presence of its agents. A *span* is the time for which a
+//! source may stop (`--silence`). A *slot* is a quarter of an hour.
 //!
 //! `docs/guides/incidents.md` states the rule, and the study in `silence/study.rs` measures it.
 
@@ -13,22 +16,23 @@ use serde::{Deserialize, Serialize};
 /// A source is steady after it has been active for this many spans.
 const STEADY_SPANS: u64 = 6;
 
-/// The fewest items that must be missing. A source that sends by chance misses as many once in 500 million pauses.
+/// The fewest items that must be missing at the usual rate. If items arrive at random times, the chance of such a gap
+/// is one in 500 million.
 const MISSING_ITEMS_MIN: f64 = 20.0;
 
 /// The resolution in which pauses are remembered.
 const SLOT_MS: u64 = 15 * 60_000;
-const DAY: u64 = 96;
-const WEEK: u64 = 7 * DAY;
+const DAY_SLOTS: u64 = 96;
+const WEEK_SLOTS: u64 = 7 * DAY_SLOTS;
 
-/// The number of slots that are remembered. They cover a week, [`COMPARED`] and [`LEEWAY`].
-const SLOTS: u64 = 768;
+/// The number of slots that are remembered. They cover a week, [`COMPARED_SLOTS`] and [`LEEWAY_SLOTS`].
+const RING_SLOTS: u64 = 768;
 
 /// The slots by which a familiar pause may begin earlier or end later. They also cover a change of daylight saving time.
-const LEEWAY: u64 = 6;
+const LEEWAY_SLOTS: u64 = 6;
 
 /// The number of the latest slots of a pause that are compared with an earlier day.
-const COMPARED: u64 = 48;
+const COMPARED_SLOTS: u64 = 48;
 
 /// The days of the last week on which a pause must have occurred to be daily. A weekend has only two.
 const DAILY_MIN: u64 = 3;
@@ -49,7 +53,7 @@ pub enum Activity {
     Unknown,
 }
 
-/// The past of one source, as far as silence depends on it. It takes about 150 bytes.
+/// The history of one source, from which silence is detected. It takes about 150 bytes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SourceWatch {
     /// The slots of its first and of its latest observation.
@@ -57,16 +61,16 @@ pub struct SourceWatch {
     slot: u64,
     /// One bit for each slot, in a ring, that is set if the source paused in that slot.
     pauses: [u64; 12],
-    /// The start of the activity that no pause has broken, and its end so far.
+    /// The start of the latest uninterrupted activity, and its end so far.
     active_from: WallTime,
     active_until: WallTime,
-    /// Whether it is steady whatever the length of that activity.
+    /// Whether the source counts as steady, however briefly it has been active.
     is_trusted: bool,
     /// Whether it has been idle since `active_until`.
     is_idle: bool,
     /// The mean rate of the last few spans.
     rate: f64,
-    /// The longest unexpected gap that ended by itself. It halves in about a day.
+    /// The longest unexpected pause that ended before it counted as silence. The value halves in about a day.
     gap_ms: u64,
     /// The longest pause that has ended.
     longest_ms: u64,
@@ -80,7 +84,7 @@ impl SourceWatch {
         Self { first_slot: slot, slot, active_from: now, active_until: now, is_trusted, ..Self::default() }
     }
 
-    /// Begins to watch a source that others have found to be silent.
+    /// Begins to watch a source that already has an open incident for silence.
     pub fn silent(since: WallTime) -> Self {
         Self { is_idle: true, is_silent: true, ..Self::new(since, true) }
     }
@@ -102,7 +106,7 @@ impl SourceWatch {
 
     /// Returns `true` if the source has had no item for longer than pauses are remembered.
     pub fn is_over(&self, now: WallTime) -> bool {
-        now.ms_since(self.active_until) > WEEK * SLOT_MS
+        now.ms_since(self.active_until) > WEEK_SLOTS * SLOT_MS
     }
 
     /// Takes the next observation. `span_ms` is the time for which a steady source may stop.
@@ -131,10 +135,10 @@ impl SourceWatch {
     fn resume(&mut self, rate: f64, at: WallTime, span_ms: u64) {
         let elapsed_ms = at.ms_since(self.active_until);
         if std::mem::take(&mut self.is_idle) {
-            // A source that has just come back is watched closely, so that a flapping cause stays one incident.
-            let is_forgiven = !self.is_silent && self.is_unexpected(elapsed_ms, span_ms);
+            // A source that returns from a short silence still counts as steady, so that flapping stays one incident.
+            let ended_before_silence = !self.is_silent && self.is_unexpected(elapsed_ms, span_ms);
             self.longest_ms = self.longest_ms.max(elapsed_ms);
-            if is_forgiven {
+            if ended_before_silence {
                 self.gap_ms = self.gap_ms.max(elapsed_ms);
             } else if elapsed_ms >= span_ms {
                 self.active_from = at;
@@ -153,34 +157,35 @@ impl SourceWatch {
         is_steady && self.rate * seconds(pause_ms) >= MISSING_ITEMS_MIN && !self.is_familiar(pause_ms)
     }
 
-    /// Returns `true` if the pause recurs daily or weekly. Its length tells of a short job that has not run.
+    /// Returns `true` if the pause recurs daily or weekly, and is not much longer than the longest earlier pause. The
+    /// check of the length detects a short scheduled job that has not run.
     fn is_familiar(&self, pause_ms: u64) -> bool {
-        let days_since = |slot: u64| (slot.saturating_sub(self.first_slot) / DAY).min(7);
+        let days_since = |slot: u64| (slot.saturating_sub(self.first_slot) / DAY_SLOTS).min(7);
         let needed = days_since(self.active_until.as_ms() / SLOT_MS).clamp(1, DAILY_MIN);
-        let known = days_since(self.slot + LEEWAY);
-        let mut like_days = (1..=known).filter(|days| self.paused_alike(days * DAY)).zip(1..);
-        let recurs = like_days.any(|(_, count)| count == needed) || known == 7 && self.paused_alike(WEEK);
-        recurs && pause_ms <= self.longest_ms + 2 * LEEWAY * SLOT_MS
+        let known = days_since(self.slot + LEEWAY_SLOTS);
+        let mut similar_days = (1..=known).filter(|days| self.paused_similarly(days * DAY_SLOTS)).zip(1..);
+        let recurs = similar_days.any(|(_, count)| count == needed) || known == 7 && self.paused_similarly(WEEK_SLOTS);
+        recurs && pause_ms <= self.longest_ms + 2 * LEEWAY_SLOTS * SLOT_MS
     }
 
     /// Returns `true` if the source paused at this time `earlier` slots ago, and for about as long.
-    fn paused_alike(&self, earlier: u64) -> bool {
+    fn paused_similarly(&self, earlier: u64) -> bool {
         let (start, end) = self.pause_slots().into_inner();
         let count = |from: u64| {
-            let slots = from.saturating_sub(earlier + LEEWAY)..=(end + LEEWAY).saturating_sub(earlier);
+            let slots = from.saturating_sub(earlier + LEEWAY_SLOTS)..=(end + LEEWAY_SLOTS).saturating_sub(earlier);
             slots.filter(|slot| self.pauses[word(*slot)] & bit(*slot) != 0).count() as u64
         };
-        count(end) > 0 && count(start) + 2 * LEEWAY > end - start
+        count(end) > 0 && count(start) + 2 * LEEWAY_SLOTS > end - start
     }
 
     /// Returns the latest slots of the present pause.
     fn pause_slots(&self) -> RangeInclusive<u64> {
-        (self.active_until.as_ms() / SLOT_MS).clamp(self.slot.saturating_sub(COMPARED), self.slot)..=self.slot
+        (self.active_until.as_ms() / SLOT_MS).clamp(self.slot.saturating_sub(COMPARED_SLOTS), self.slot)..=self.slot
     }
 
-    /// Moves on to a later slot, and forgets what the ring had in the slots up to it.
+    /// Moves on to a later slot, and clears the bits of the ring that the new slots reuse.
     fn advance(&mut self, slot: u64) {
-        for passed in (self.slot + 1).max(slot.saturating_sub(SLOTS))..=slot {
+        for passed in (self.slot + 1).max(slot.saturating_sub(RING_SLOTS))..=slot {
             self.mark(passed, false);
             self.gap_ms -= self.gap_ms.div_ceil(128);
         }
@@ -194,7 +199,7 @@ impl SourceWatch {
 }
 
 fn word(slot: u64) -> usize {
-    usize::try_from(slot % SLOTS / 64).unwrap_or_default()
+    usize::try_from(slot % RING_SLOTS / 64).unwrap_or_default()
 }
 
 fn bit(slot: u64) -> u64 {

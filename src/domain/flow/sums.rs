@@ -9,12 +9,11 @@ use crate::{
     signal::{PerSignal, Rates, Signal},
 };
 
-/// The most destinations to which the agents of one node give a name. Traffic to further ones counts under
-/// [`OTHER_DESTINATIONS`].
+/// The most destinations that one node counts separately. Traffic to further ones counts under [`OTHER_DESTINATIONS`].
 pub const MAX_DESTINATIONS: usize = 256;
 /// The name under which destinations beyond the limit count. No host has this name.
 pub const OTHER_DESTINATIONS: &str = "(other)";
-/// The most destinations to which one agent can give a name, so that it cannot use up the limit.
+/// The most destinations of one agent that are counted separately, so that one agent cannot use up the node's limit.
 const MAX_DESTINATIONS_PER_AGENT: usize = 16;
 
 /// The name of a group, or `None` for the agents without one.
@@ -119,7 +118,7 @@ impl Sums {
             let is_unconfirmed = exporter.delivery == Delivery::Unconfirmed;
             let unnamed = (is_unconfirmed && exporter.destination.is_none()).then(|| OTHER_DESTINATIONS.into());
             if let Some(destination) = exporter.destination.as_ref().or(unnamed.as_ref()) {
-                let name = admitted(&agent.destinations, destination, MAX_DESTINATIONS_PER_AGENT);
+                let name = name_within_limit(&agent.destinations, destination, MAX_DESTINATIONS_PER_AGENT);
                 let sum = &mut agent.destinations.entry(name).or_default()[exporter.signal];
                 *(if is_unconfirmed { &mut sum.rates.accepted } else { &mut sum.rates.sent }) += exporter.sent;
                 sum.rates.failed += exporter.failed;
@@ -153,15 +152,15 @@ impl Sums {
         group.losing = group.losing.saturating_add(other.losing);
         group.signals.merge(&other.signals);
         for (destination, sums) in &other.destinations {
-            let name = admitted(&self.destinations, destination, names_max);
+            let name = name_within_limit(&self.destinations, destination, names_max);
             group.destinations.entry(Arc::clone(&name)).or_default().merge(sums);
             self.destinations.entry(name).or_default().merge(sums);
         }
     }
 }
 
-/// Returns the name under which a destination counts.
-fn admitted<T>(known: &BTreeMap<Arc<str>, T>, destination: &Arc<str>, limit: usize) -> Arc<str> {
+/// Returns the destination's own name, or `OTHER_DESTINATIONS` if it is new and `known` has reached `limit`.
+fn name_within_limit<T>(known: &BTreeMap<Arc<str>, T>, destination: &Arc<str>, limit: usize) -> Arc<str> {
     if known.len() < limit || known.contains_key(destination) {
         Arc::clone(destination)
     } else {

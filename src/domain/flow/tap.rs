@@ -1,4 +1,7 @@
 //! The places in a collector's pipelines at which Ampora taps or counts records.
+//!
+//! A *tap* is an exporter that Ampora adds in order to get copies of records. It sits at an *entrance*, near the
+//! receivers, or at an *exit*, just before the exporters.
 
 use std::sync::Arc;
 
@@ -8,7 +11,7 @@ use crate::signal::Signal;
 
 /// The header in which the exporters that Ampora adds name their places, as a JSON list of [`TapPoint`].
 ///
-/// A tap names one. For volume, the name of each metric is an index into the list.
+/// The list of a tap has one item. In an export of volume, the name of each metric is an index into the list.
 pub const POINTS_HEADER: &str = "Ampora-Points";
 
 /// The path to which taps send their batches.

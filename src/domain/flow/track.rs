@@ -1,4 +1,8 @@
-//! The state that an agent's owner keeps between exports.
+//! The state that an agent's *owner*, the node that holds its session, keeps between two exports of the collector's own
+//! metrics.
+//!
+//! A *process* is one run of the collector. The agent's *past* is the baseline with which the data gate compares a new
+//! revision.
 
 use std::{num::NonZeroU64, sync::Arc};
 
@@ -16,8 +20,8 @@ use crate::{
 
 /// An export arrives at most this long after it was made: the collector gives up after that.
 const MAX_DELAY_MS: u64 = 30_000;
-/// The data gate asks more often than this while a rollout is open.
-const MARK_MS: u64 = 60_000;
+/// A pinned past expires if nobody asks for it for this long. During a rollout, the data gate asks more often.
+const PINNED_PAST_MS: u64 = 60_000;
 /// The most cores that a collector can use.
 const MAX_CORES: f64 = 4096.0;
 
@@ -32,11 +36,10 @@ pub struct Track {
     latest: Option<Latest>,
     process: Process,
     wiring: Arc<Wiring>,
-    /// The current process as it was when the data gate began to ask about it, and the time of the latest question.
-    marked: Option<Box<(Past, WallTime)>>,
+    pinned_past: Option<Box<PinnedPast>>,
     /// The agent's own start time of the process before the current one; zero if there was none.
     previous_start: WallTime,
-    /// Whether the current process may become the agent's past.
+    /// Whether the current process may serve as a baseline; see `set_proven`.
     is_proven: bool,
     earlier: Option<Earlier>,
     hour: Hour,
@@ -45,7 +48,7 @@ pub struct Track {
 /// The latest export.
 #[derive(Clone, Copy, Debug)]
 struct Latest {
-    /// The two times of the export.
+    /// The start of the process and the time of the export, by the agent's clock.
     start: WallTime,
     at: WallTime,
     /// The same two instants by the owner's clock.
@@ -54,6 +57,13 @@ struct Latest {
     memory_bytes: Option<NonZeroU64>,
     cpu_ms: Option<u64>,
     cpu_cores: Option<f64>,
+}
+
+/// A baseline from the current process, which is kept while the data gate keeps asking for evidence.
+#[derive(Clone, Debug)]
+struct PinnedPast {
+    past: Past,
+    last_asked: WallTime,
 }
 
 /// A process that has ended.
@@ -73,7 +83,7 @@ impl Track {
             latest: None,
             process: Process::default(),
             wiring: Arc::default(),
-            marked: None,
+            pinned_past: None,
             previous_start: WallTime::ZERO,
             is_proven: true,
             earlier: None,
@@ -81,8 +91,9 @@ impl Track {
         }
     }
 
-    /// Says whether the current process runs a proven revision. The data gate compares only with such a process, or a
-    /// second attempt with the same fault would look as good as the first. Call it before each export and evidence.
+    /// Says whether the current process runs a *proven* revision: the one to which the agent would roll back. Only such
+    /// a process serves as a baseline, because a second attempt with the same fault would otherwise look as good as the
+    /// first. Call this before each call of `record` and `evidence`.
     pub fn set_proven(&mut self, is_proven: bool) {
         self.is_proven = is_proven;
     }
@@ -157,7 +168,7 @@ impl Track {
 
     fn end_process(&mut self) {
         let process = std::mem::take(&mut self.process);
-        self.marked = None;
+        self.pinned_past = None;
         let Some(latest) = self.latest else {
             return;
         };
@@ -245,7 +256,7 @@ impl Track {
             earlier.filter(|earlier| was_reporting(earlier.ended)).map(|earlier| earlier.past.clone())
         } else {
             let proven = if self.is_proven { None } else { self.earlier.as_ref().map(|earlier| earlier.past.clone()) };
-            was_reporting(latest.arrived).then(|| proven.unwrap_or_else(|| self.mark(now)))
+            was_reporting(latest.arrived).then(|| proven.unwrap_or_else(|| self.pin_past(now)))
         };
         Evidence {
             process: self.process.clone(),
@@ -259,11 +270,13 @@ impl Track {
         }
     }
 
-    /// Returns the past of the current process. It stays the same while the gate keeps asking, once it is known well.
-    fn mark(&mut self, now: WallTime) -> Past {
-        let kept = self.marked.take().filter(|mark| !mark.0.is_brief && now.ms_since(mark.1) < MARK_MS);
-        let past = kept.map_or_else(|| Past::of(&self.process), |mark| mark.0);
-        self.marked = Some(Box::new((past.clone(), now)));
+    /// Returns a baseline from the current process. Once that covers enough intervals, it stays the same while the data
+    /// gate keeps asking.
+    fn pin_past(&mut self, now: WallTime) -> Past {
+        let pinned = self.pinned_past.take();
+        let kept = pinned.filter(|pinned| !pinned.past.is_brief && now.ms_since(pinned.last_asked) < PINNED_PAST_MS);
+        let past = kept.map_or_else(|| Past::of(&self.process), |pinned| pinned.past);
+        self.pinned_past = Some(Box::new(PinnedPast { past: past.clone(), last_asked: now }));
         past
     }
 }

@@ -10,7 +10,7 @@ use crate::{
     signal::{PerSignal, Signal},
 };
 
-/// The ID under which [`decode_metrics`](crate::decode_metrics) reports tail samplers, whose counters name none.
+/// The ID under which [`decode_metrics`](crate::decode_metrics) reports tail samplers, whose counters have no ID.
 pub const TAIL_SAMPLER: &str = "tail_sampling";
 
 /// The meaning of one configuration's counters. By default, every counter means what it says.
@@ -32,7 +32,7 @@ impl Wiring {
         self.unconfirmed.contains_key(exporter)
     }
 
-    /// Adds the doubts about another configuration, such as one with other parts.
+    /// Adds the facts about another configuration, such as one with other parts.
     pub fn merge(&mut self, other: &Self) {
         self.unconfirmed.extend(other.unconfirmed.clone());
         for signal in Signal::ALL {

@@ -1,4 +1,8 @@
-//! Finds the policies that a group breaks, tells new violations from those that it has already, and blames a line.
+//! Finds the policies that a group breaks, tells new violations from existing ones, and finds the line that causes
+//! each.
+//!
+//! An *inventory* is the configuration of one collector. Its *entries* are the components, the pipelines and the other
+//! settings of `service`.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -23,14 +27,15 @@ use crate::{change_value, mode_name};
 /// The maximum number of entries, and of settings in one, that are tried to find the line of a violation.
 const SUSPECTS_MAX: usize = 256;
 
-/// Some policies. Each is parsed when a group first needs it, and has one budget for all groups.
+/// Evaluates a set of policies. Each is parsed on first use, and has one evaluation budget for all groups.
 pub struct PolicyEvaluator {
     rules: Vec<Rule>,
 }
 
 struct Rule {
     policy: Arc<Policy>,
-    /// The condition and the selection of groups. Another version may have stored what this one cannot parse.
+    /// The condition, and the expression that selects the groups. Parsing can fail if another version of Ampora has
+    /// stored the policy.
     parsed: OnceLock<Result<(Expression, Option<Expression>), String>>,
 }
 
@@ -39,15 +44,15 @@ struct Rule {
 pub struct Facts {
     /// The name of the group.
     pub name: Arc<str>,
-    /// The team, whose policies apply beside those without a team.
+    /// The group's team. Its policies apply in addition to those without a team.
     pub team: Option<Arc<str>>,
     /// The variable `group`. Without it, the conditions that read it are left out.
     pub group: Option<Value>,
-    /// The variable `change`, likewise.
+    /// The variable `change`. Without it, the conditions that read it are left out.
     pub change: Option<Value>,
     /// The variable `group` before the change. Without it, every violation is new.
     pub earlier: Option<Value>,
-    /// Whether the change leaves all files as they are, so that those which cannot be judged are an old violation.
+    /// Whether the change leaves all files as they are. Files that cannot be evaluated are then no new violation.
     pub keeps_files: bool,
 }
 
@@ -62,24 +67,38 @@ pub enum Files {
     Merged(Merged),
 }
 
-/// The judgment of one group.
+/// The evaluation of all policies on one group. It collects the violations of each combination of parts.
 pub struct Case<'a> {
     name: Arc<str>,
     setting: Setting,
     earlier: Option<Setting>,
     keeps_files: bool,
-    /// Whether the group gets another collector, which no violation of the last one excuses.
+    /// Whether the group gets another collector. Violations of policies that mention `collector` then count as new.
     has_new_collector: bool,
-    /// The policies that apply, by their numbers, each with whether it applied before the change.
-    applying: Vec<(usize, &'a Policy, &'a Expression, bool)>,
-    /// The worst violation of each policy, with whether it is new.
-    found: BTreeMap<usize, (bool, Violation)>,
+    applying: Vec<ApplyingPolicy<'a>>,
+    /// One violation for each broken policy, by the policy's index. A new violation replaces an existing one.
+    found: BTreeMap<usize, FoundViolation>,
     /// The names of the policies that read a variable which is not given.
     pub unjudged: Vec<Arc<str>>,
 }
 
+/// A policy that selects the group.
+struct ApplyingPolicy<'a> {
+    /// The index in `PolicyEvaluator::rules`.
+    number: usize,
+    policy: &'a Policy,
+    expression: &'a Expression,
+    /// Whether the policy also applied before the change. Otherwise every violation is new.
+    applied_before: bool,
+}
+
+struct FoundViolation {
+    is_new: bool,
+    violation: Violation,
+}
+
 /// The inventories of some files, or the reason why they have none.
-type Reading = Result<Vec<Inventory>, String>;
+type Inventories = Result<Vec<Inventory>, String>;
 
 impl Files {
     /// The files of a group whose parts allow too many combinations.
@@ -91,7 +110,7 @@ impl Files {
         ))
     }
 
-    fn read(&self) -> Reading {
+    fn read(&self) -> Inventories {
         match self {
             Self::None => Ok(Vec::new()),
             Self::Unknown(reason) => Err(reason.clone()),
@@ -111,12 +130,12 @@ impl Files {
 }
 
 impl PolicyEvaluator {
-    /// Creates an evaluator.
+    /// Creates an evaluator without parsing the policies yet.
     pub fn new(policies: impl IntoIterator<Item = Arc<Policy>>) -> Self {
         Self { rules: policies.into_iter().map(|policy| Rule { policy, parsed: OnceLock::new() }).collect() }
     }
 
-    /// Begins the judgment of a group.
+    /// Begins the evaluation of a group, and selects the policies that apply to it.
     #[must_use]
     pub fn case(&self, facts: &Facts) -> Case<'_> {
         let no_change = change_value(0, Some(Default::default()));
@@ -134,8 +153,8 @@ impl PolicyEvaluator {
             found: BTreeMap::new(),
             unjudged: Vec::new(),
         };
-        let reaches = |(_, rule): &(usize, &Rule)| rule.policy.team.is_none() || rule.policy.team == facts.team;
-        for (number, Rule { policy, parsed }) in self.rules.iter().enumerate().filter(reaches) {
+        let is_for_team = |(_, rule): &(usize, &Rule)| rule.policy.team.is_none() || rule.policy.team == facts.team;
+        for (number, Rule { policy, parsed }) in self.rules.iter().enumerate().filter(is_for_team) {
             let parse = || {
                 Ok((
                     Expression::of_policy(&policy.expression)?,
@@ -181,7 +200,8 @@ impl<'a> Case<'a> {
             Verdict::Holds => {
                 let applied = self.earlier.as_ref().is_some_and(|earlier| selects(earlier) == Verdict::Holds);
                 let is_judged_anew = self.has_new_collector && policy.expression.contains("collector");
-                self.applying.push((number, policy, expression, applied && !is_judged_anew));
+                let applied_before = applied && !is_judged_anew;
+                self.applying.push(ApplyingPolicy { number, policy, expression, applied_before });
             }
         }
     }
@@ -189,14 +209,14 @@ impl<'a> Case<'a> {
     /// Returns `true` if judging further files cannot change the result.
     #[must_use]
     pub fn is_decided(&self) -> bool {
-        self.applying.iter().all(|(number, ..)| self.found.get(number).is_some_and(|(is_new, _)| *is_new))
+        self.applying.iter().all(|applying| self.found.get(&applying.number).is_some_and(|found| found.is_new))
     }
 
-    /// Judges the files of one combination of parts. `had` returns the files that the same members have without the
-    /// change. Unless `is_in_use` is set, files with which no collector would start are not blamed.
-    pub fn evaluate(&mut self, files: &Files, had: impl FnOnce() -> Files, is_in_use: bool) {
-        // Incomplete files may have been excused, so completing them must not make their violations old ones.
-        let baseline = || Some(had()).filter(|had| !had.are_incomplete() || files.are_incomplete());
+    /// Evaluates the files of one combination of parts. `old_files` returns the files that the same members have before
+    /// the change. Unless `is_in_use` is set, violations are ignored in files with which no collector would start.
+    pub fn evaluate(&mut self, files: &Files, old_files: impl FnOnce() -> Files, is_in_use: bool) {
+        // Violations in incomplete files may have been ignored. They must count as new once the files are complete.
+        let baseline = || Some(old_files()).filter(|old| !old.are_incomplete() || files.are_incomplete());
         let new = LazyCell::new(|| files.read());
         let old = LazyCell::new(|| baseline().unwrap_or(Files::None).read());
         let is_excused = LazyCell::new(|| !is_in_use && files.are_incomplete());
@@ -204,17 +224,17 @@ impl<'a> Case<'a> {
             Vec::from_iter(new.iter().flatten().map(|inventory| Scope::whole(&self.setting, inventory)))
         });
         let mut broken = Vec::new();
-        for &(number, policy, expression, applied) in &self.applying {
-            // A violation is worth its line only if it is the first, or the first new one.
-            let mut known = self.found.get(&number).map(|(is_new, _)| *is_new);
-            let earlier = if applied { self.earlier.as_ref() } else { None };
+        for &ApplyingPolicy { number, policy, expression, applied_before } in &self.applying {
+            // Finding the line is costly, so do it only for a policy's first violation, and for its first new one.
+            let mut known_is_new = self.found.get(&number).map(|found| found.is_new);
+            let earlier = if applied_before { self.earlier.as_ref() } else { None };
             for (index, clause) in
                 expression.clauses.iter().enumerate().filter(|(_, clause)| !self.setting.lacks_input_of(clause))
             {
                 let test = Test { id: (number, index), expression, clause };
                 let mut note = |is_new, verdict, blame: &dyn Fn() -> Option<Place>| {
-                    if known < Some(is_new) {
-                        known = Some(is_new);
+                    if known_is_new < Some(is_new) {
+                        known_is_new = Some(is_new);
                         broken.push((number, policy, is_new, verdict, blame()));
                     }
                 };
@@ -260,17 +280,17 @@ impl<'a> Case<'a> {
             source: origin.map(|origin| origin.source),
             error: if let Verdict::Failed(reason) = verdict { Some(reason.clone()) } else { None },
         };
-        self.found.insert(number, (is_new, violation));
+        self.found.insert(number, FoundViolation { is_new, violation });
     }
 
     /// Returns one violation for each policy that the group breaks: a new one, if there is any.
     #[must_use]
     pub fn violations(self) -> Vec<Violation> {
-        self.found.into_values().map(|(_, violation)| violation).collect()
+        self.found.into_values().map(|found| found.violation).collect()
     }
 }
 
-/// Returns whether the violation of a clause is new, and the entries of which one may be to blame.
+/// Returns whether the violation of a clause is new, and the entries that may cause it, changed ones first.
 fn compare<'a>(test: Test<'_>, new: &Scope<'a>, before: Option<(&Setting, &Inventory)>) -> (bool, Vec<&'a Entry>) {
     let entries = &new.inventory.entries;
     let Some((setting, old)) = before else { return (true, entries.iter().collect()) };
@@ -283,22 +303,23 @@ fn compare<'a>(test: Test<'_>, new: &Scope<'a>, before: Option<(&Setting, &Inven
     (is_new, [changed, kept].concat())
 }
 
-/// Returns `true` if some entries break a clause in another way than files without any entry, whose verdict is `of_none`.
-fn break_by_themselves(test: Test<'_>, scope: &Scope<'_>, entries: Vec<&Entry>, of_none: &Verdict) -> bool {
+/// Returns `true` if these entries alone break a clause, and their verdict is of another kind than `empty_verdict`, the
+/// verdict on files without any entry.
+fn break_by_themselves(test: Test<'_>, scope: &Scope<'_>, entries: Vec<&Entry>, empty_verdict: &Verdict) -> bool {
     let verdict = scope.only(entries).evaluate(test);
-    verdict != Verdict::Holds && discriminant(&verdict) != discriminant(of_none)
+    verdict != Verdict::Holds && discriminant(&verdict) != discriminant(empty_verdict)
 }
 
-/// Finds the first entry that breaks a clause by itself. Returns the line of the setting without which it would not, or
-/// else that of the endpoint which breaks the clause, or else that of the entry.
+/// Finds the first entry that breaks a clause by itself. Returns the line of the setting whose removal changes the
+/// verdict, or else the line of the endpoint that breaks the clause, or else the line of the entry.
 fn blame(test: Test<'_>, scope: &Scope<'_>, suspects: &[&Entry]) -> Option<Place> {
-    let of_none = scope.only(Vec::new()).evaluate(test);
+    let empty_verdict = scope.only(Vec::new()).evaluate(test);
     let mut suspects = suspects.iter().take(SUSPECTS_MAX);
-    let entry = suspects.find(|entry| break_by_themselves(test, scope, vec![entry], &of_none))?;
+    let entry = suspects.find(|entry| break_by_themselves(test, scope, vec![entry], &empty_verdict))?;
     // An expression may fail without the setting that it reads.
     let with_all = discriminant(&scope.only(vec![entry]).evaluate(test));
-    let mends = |(_, without): &(Place, Entry)| discriminant(&scope.only(vec![without]).evaluate(test)) != with_all;
-    let setting = entry.without_each_setting().take(SUSPECTS_MAX).find(mends).map(|(place, _)| place);
+    let is_cause = |(_, without): &(Place, Entry)| discriminant(&scope.only(vec![without]).evaluate(test)) != with_all;
+    let setting = entry.without_each_setting().take(SUSPECTS_MAX).find(is_cause).map(|(place, _)| place);
     let endpoint = || {
         if test.clause.reads("config") {
             return None;

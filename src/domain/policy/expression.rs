@@ -31,17 +31,17 @@ const TYPES: &str = "bool bytes double int list map null_type optional optional_
 const DEPTH_MAX: u16 = 24;
 /// The stack of the parser, which needs about 150 kB for each level of nesting unless it is optimized.
 const PARSER_STACK_BYTES: usize = 32 * 1024 * 1024;
-/// The most that one evaluation may read; see [`size`].
+/// The maximum total [`size`] of the values that one evaluation may read.
 const BUDGET: usize = 1_000_000;
-/// How often an evaluation may read its variables without leaving less for the next. All evaluations of an expression
-/// thus take time in proportion to the judged files.
-const READINGS_FREE: usize = 64;
+/// Before each evaluation, the budget is refilled by this multiple of the size of its input. The time of all
+/// evaluations of an expression is thus proportional to the size of the evaluated files.
+const BUDGET_REFILL_FACTOR: usize = 64;
 /// The cost of matching one byte with a regular expression.
 const MATCHED_BYTE_COST: usize = 8;
 /// The maximum size of a compiled regular expression.
 const PATTERN_BYTES_MAX: usize = 32 * 1024;
 
-/// The names of the functions that are added to an expression. No expression can spell them.
+/// The names of the functions that are added to an expression. They are not valid in CEL, so no user can call them.
 const CHARGE: &str = "@charge";
 const MATCHES: &str = "@matches";
 
@@ -94,7 +94,7 @@ pub(crate) struct Expression {
     pub(crate) clauses: Vec<Clause>,
     text: Arc<str>,
     env: Arc<Env>,
-    /// The budget is exhausted at 0.
+    /// The remaining budget.
     left: Arc<AtomicUsize>,
 }
 
@@ -130,10 +130,11 @@ impl Expression {
         let mut env = Env::stdlib().with_optional_support(true);
         let parsed = env.parser().max_recursion_depth(DEPTH_MAX).parse_with_source_info(text);
         let (root, source) = parsed.map_err(|mut errors| {
-            let first = errors.errors.drain(..).next().map(|error| (error.pos, error.msg)).unwrap_or_default();
-            let [line, column] = [first.0.0, first.0.1].map(|number| usize::try_from(number).unwrap_or(0).max(1));
-            // The parser goes on to list its tokens, or to print its own types.
-            let message = match first.1.split(" expecting {").next().unwrap_or_default() {
+            let (position, raw_message) =
+                errors.errors.drain(..).next().map(|error| (error.pos, error.msg)).unwrap_or_default();
+            let [line, column] = [position.0, position.1].map(|number| usize::try_from(number).unwrap_or(0).max(1));
+            // Remove the parser's list of expected tokens, and replace messages that show its internal types.
+            let message = match raw_message.split(" expecting {").next().unwrap_or_default() {
                 text if text.contains("ParseError") => "the expression is nested too deeply",
                 text => text,
             };
@@ -158,6 +159,7 @@ impl Expression {
                 let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
                 SyntaxError { line: before.matches('\n').count() + 1, column, message }
             })?;
+            // The last two counts are those of `components` and `config`.
             let reads = std::mem::take(&mut rewriter.reads);
             clauses.push(Clause { expr, reads, is_per_component: is_all && reads[2..] == [1, 0] });
         }
@@ -169,9 +171,9 @@ impl Expression {
 
     /// Evaluates one of the clauses. `input` is the [`size`] of the variables.
     pub(crate) fn evaluate(&self, clause: &Clause, variables: &Variables<'_>, input: usize) -> Verdict {
-        let allowance = READINGS_FREE.saturating_mul(input + self.text.len() / 32);
+        let allowance = BUDGET_REFILL_FACTOR.saturating_mul(input + self.text.len() / 32);
         self.left.store(self.left.load(Ordering::Relaxed).saturating_add(allowance).min(BUDGET), Ordering::Relaxed);
-        // An iteration may build every literal of the expression.
+        // Each iteration is charged by the length of the expression, because it may build every literal in it.
         let is_exhausted = || charge(&self.left, 1 + self.text.len() / 32).is_err();
         let mut context = Context::with_env(Arc::clone(&self.env));
         context.set_variable_resolver(variables);
@@ -219,7 +221,7 @@ struct Rewriter<'a> {
     bound: Vec<String>,
     reads: [usize; 4],
     patterns: Vec<Regex>,
-    /// The fields that the clause selects, and its texts with the ids of their nodes.
+    /// The fields that the clause selects, and its string literals with the ids of their nodes.
     fields: Vec<String>,
     texts: Vec<(u64, String)>,
 }
@@ -230,7 +232,8 @@ impl<'a> Rewriter<'a> {
         Self { env, variables, bound, reads: [0; 4], patterns, fields, texts }
     }
 
-    /// Also refuses a kind or type that no component can have, because a policy that forbids it would never be broken.
+    /// Rewrites a clause. Also refuses a string that names a kind or type which no component can have, because a policy
+    /// that forbids it would never be broken.
     fn rewrite_clause(&mut self, clause: &mut IdedExpr) -> Result<(), Mistake> {
         self.rewrite(clause)?;
         let fields = std::mem::take(&mut self.fields);
@@ -319,7 +322,7 @@ impl<'a> Rewriter<'a> {
     /// Returns whether a name stands for data that has to be charged; `None` if it is unknown.
     fn is_variable(&mut self, name: &str) -> Option<bool> {
         if self.bound.iter().any(|bound| bound == name) {
-            // A macro builds its result in place, from values that were charged.
+            // The accumulator of a macro, whose name starts with `@`, holds only values that were charged already.
             return Some(!name.starts_with('@'));
         }
         let Some(index) = self.variables.iter().position(|variable| *variable == name) else {

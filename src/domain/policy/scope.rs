@@ -11,7 +11,10 @@ use crate::expression::{Clause, Expression, Variables, Verdict};
 use crate::values::{Data, data, list, size};
 
 /// A value with its [`size`].
-pub(crate) struct Measured(Data, usize);
+pub(crate) struct Measured {
+    data: Data,
+    size: usize,
+}
 
 impl Measured {
     pub(crate) fn of(value: &Value) -> Self {
@@ -20,28 +23,28 @@ impl Measured {
 
     fn new(data: Data) -> Self {
         let size = size(&*data);
-        Self(data, size)
+        Self { data, size }
     }
 }
 
-/// A component, which most combinations of a group's parts have in common.
+/// A component with its cached verdicts. Most combinations of a group's parts have the same components.
 struct Component {
     entry: Entry,
     value: Value,
     /// A list with only this component.
     alone: Measured,
-    /// The verdicts on it alone, by the numbers of the policy and of the clause.
+    /// The verdicts on `alone`, by the indices of the policy and of the clause.
     verdicts: RefCell<BTreeMap<(usize, usize), Verdict>>,
 }
 
-/// The variables that do not depend on files, and the components that have been judged with them.
+/// The CEL variables that do not depend on files, and a cache of the components that were evaluated with them.
 pub(crate) struct Setting {
     group: Option<Measured>,
     change: Option<Measured>,
     components: RefCell<BTreeMap<Vec<String>, Vec<Rc<Component>>>>,
 }
 
-/// The most forms of one component that are remembered.
+/// The most *forms* of one component, which have the same ID and different settings, that are cached.
 const FORMS_MAX: usize = 16;
 
 impl Setting {
@@ -57,11 +60,11 @@ impl Setting {
     /// Evaluates a clause with these values of `components` and `config`.
     pub(crate) fn evaluate(&self, expression: &Expression, clause: &Clause, files: [Option<&Measured>; 2]) -> Verdict {
         let all = [self.group.as_ref(), self.change.as_ref(), files[0], files[1]];
-        let input = all.iter().flatten().map(|measured| measured.1).sum();
-        expression.evaluate(clause, &Variables(all.map(|variable| variable.map(|measured| &*measured.0))), input)
+        let input = all.iter().flatten().map(|measured| measured.size).sum();
+        expression.evaluate(clause, &Variables(all.map(|variable| variable.map(|measured| &*measured.data))), input)
     }
 
-    /// Evaluates a clause for one component that no file has.
+    /// Evaluates a clause as if `component` were the only component. The verdict is not cached.
     pub(crate) fn evaluate_with(&self, expression: &Expression, clause: &Clause, component: Value) -> Verdict {
         self.evaluate(expression, clause, [Some(&Measured::of(&Value::Array(vec![component]))), None])
     }

@@ -34,15 +34,15 @@ pub fn group_value(group: &Group, collector: Option<&Arc<Collector>>) -> Value {
     described_group([&group.name, team, &group.selector.source, approval, plan], collector)
 }
 
-/// Returns the variable `group` from its fields.
+/// Returns the variable `group` from its fields. `collector` holds a name and a version.
 #[must_use]
 pub fn described_group([name, team, selector, approval, plan]: [&str; 5], collector: [&str; 2]) -> Value {
     let collector = json!({"name": collector[0], "version": collector[1]});
     json!({"name": name, "team": team, "selector": selector, "approval": approval, "plan": plan, "collector": collector})
 }
 
-/// Returns the variable `change`. `destinations` has the added ones, the removed ones, and those of the removed ones that
-/// are known to get no data. Without it, an expression that reads it fails.
+/// Returns the variable `change`. `destinations` holds three lists: the added destinations, the removed ones, and the
+/// removed ones that are known to get no data. If it is `None`, an expression that reads `change.destinations` fails.
 #[must_use]
 pub fn change_value(agents: usize, destinations: Option<[Vec<&str>; 3]>) -> Value {
     let mut change = json!({"agents": agents});

@@ -102,7 +102,7 @@ fn is_stand_in(value: &str) -> bool {
         name.is_some_and(|name| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b" _-.<>".contains(&byte)))
     });
     let is_path = value.starts_with("./") || value.strip_prefix('/').is_some_and(|rest| rest.contains('/'));
-    // The scanner of `key=value` ends a value at a space or a brace, and so within the action of a template.
+    // The scanner of `key=value` ends a value at a space or a brace, which can be inside a Go template's `{{ … }}`.
     let starts_action =
         lower.strip_prefix("{{").is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '$', '-']))
             || lower.trim_start_matches('{').starts_with(" .");

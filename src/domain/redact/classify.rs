@@ -165,7 +165,7 @@ pub(super) fn sensitivity(name: &str) -> Sensitivity {
     })
 }
 
-/// Returns a hash for the place of a text in a cache.
+/// Returns a hash from which the index of a text in a cache is derived.
 pub(super) fn hash(text: &str) -> usize {
     text.bytes().fold(0, |hash: usize, byte| hash.wrapping_mul(31).wrapping_add(byte.into()))
 }

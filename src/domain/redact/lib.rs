@@ -165,22 +165,22 @@ pub fn text_at(text: &str, threshold: Certainty) -> Cow<'_, str> {
     if text.len() < 12 && text.bytes().all(is_bare) {
         return Cow::Borrowed(text);
     }
-    let place = (text.len() <= HARMLESS_BYTES_MAX).then(|| classify::hash(text) % HARMLESS_TEXTS);
-    if place.is_some_and(|at| RECENT_HARMLESS.with_borrow(|texts| texts[at] == text)) {
+    let cache_index = (text.len() <= HARMLESS_BYTES_MAX).then(|| classify::hash(text) % HARMLESS_TEXTS);
+    if cache_index.is_some_and(|at| RECENT_HARMLESS.with_borrow(|texts| texts[at] == text)) {
         return Cow::Borrowed(text);
     }
     let mut candidates = Vec::new();
     patterns::find_by_shape(text, 0..text.len(), &mut candidates);
     patterns::find_in_pairs(text, 0..text.len(), &mut candidates);
     if candidates.is_empty() {
-        place.inspect(|at| RECENT_HARMLESS.with_borrow_mut(|texts| text.clone_into(&mut texts[*at])));
+        cache_index.inspect(|at| RECENT_HARMLESS.with_borrow_mut(|texts| text.clone_into(&mut texts[*at])));
         return Cow::Borrowed(text);
     }
     let edits = candidates.into_iter().map(|candidate| Edit::part(text, candidate)).collect();
     edit::apply(text, edit::select(text, edits, threshold), |_, _| REPLACEMENT)
 }
 
-/// Redacts a shared string, reusing it if nothing changes.
+/// Redacts a short text in an `Arc`, which is reused if nothing changes.
 #[must_use]
 pub fn shared(original: &Arc<str>) -> Arc<str> {
     match text(original) {

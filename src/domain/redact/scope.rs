@@ -34,7 +34,7 @@ pub(super) struct SecretScope {
     pub(super) headers: bool,
     /// Inside one of the [`PROCESSING_KEYS`], where texts mention secrets far more often than they hold one.
     pub(super) processing: bool,
-    /// The evidence of the nearest key.
+    /// How strongly the nearest key suggests a secret.
     pub(super) evidence: Evidence,
     parent: Parent,
 }

@@ -22,7 +22,7 @@ const PATTERNS: [(u8, Evidence, &str); 11] = [
     (b';', Strong, r#"; *(?i:password|pwd) *=(?<secret>[^;"'\n]+)"#),
     // A password that starts like a port.
     (b'@', Strong, r"://[^\s:/@]*:(?<secret>\d+[/,#?][^\s@=]*[^\s@/])@"),
-    // A token in the path or in the query. The hash in a link to source code is none.
+    // A token in the path or in the query. A commit hash in a link to source code is not a token.
     (b'/', Weak, r#"://[^\s"']*?/(?<revision>(?:blob|commit|tree)/)?(?<secret>[[:alnum:]_=-]{40,})"#),
     (b'=', Weak, r#"[?&]code=(?<secret>[^\s&"']+)"#),
     // `OTEL_EXPORTER_OTLP_HEADERS=name=value,name=value`.

@@ -1,5 +1,8 @@
 //! Redacts a configuration without parsing it, if it differs from a parsed one only in simple values.
 //!
+//! A *leaf* is a scalar value. It is *simple* if it is short and has no YAML syntax; see `simple_value`. Its *place* is
+//! its position in the structure, which is secret below a key such as `password`.
+//!
 //! The result is that of [`crate::body`], for these reasons:
 //!
 //! - A simple value cannot change the structure of a document, so every leaf keeps its place.
@@ -17,14 +20,20 @@ use crate::{REPLACEMENT, Span, classify, find_unstructured_edits, yaml};
 /// differently.
 const VALUE_BYTES_MAX: usize = 512;
 
-/// A parsed configuration.
+/// A parsed configuration, with which similar configurations can be redacted without parsing them.
 #[derive(Debug)]
 pub struct Template {
     text: String,
     /// The replacements that redact the text, in order.
     edits: Vec<Edit>,
-    /// The leaves that may change, in order. Each comes with whether its place is secret.
-    leaves: Vec<(Span, bool)>,
+    /// The leaves that may change, in order.
+    leaves: Vec<Leaf>,
+}
+
+#[derive(Debug)]
+struct Leaf {
+    span: Span,
+    is_in_secret_place: bool,
 }
 
 impl Template {
@@ -34,7 +43,7 @@ impl Template {
         let text = String::from_utf8_lossy(bytes).into_owned();
         let (edits, leaves) = match yaml::scan(&text) {
             Some(yaml::YamlSecrets { edits, simple_leaves, secret_places, .. }) => {
-                let with_place = |span: Span| (span.clone(), secret_places.contains(&span.start));
+                let with_place = |span: Span| Leaf { is_in_secret_place: secret_places.contains(&span.start), span };
                 (edits, simple_leaves.into_iter().map(with_place).collect())
             }
             None => (find_unstructured_edits(&text), Vec::new()),
@@ -68,7 +77,8 @@ impl Template {
         let mut at = 0;
         let mut edits = &self.edits[..];
         for (line, new_line) in lines {
-            let (leaf, is_secret) = self.last_leaf_of(&line).filter(|(leaf, _)| leaf.start >= at)?;
+            let Leaf { span: leaf, is_in_secret_place } =
+                self.last_leaf_of(&line).filter(|leaf| leaf.span.start >= at)?;
             let before = self.text.get(line.start..leaf.start)?;
             let after = self.text.get(leaf.end..line.end)?;
             let new = str::from_utf8(new_line).ok()?.strip_prefix(before)?.strip_suffix(after)?;
@@ -77,7 +87,7 @@ impl Template {
             if classify::holds_secret(old_value) != classify::holds_secret(new_value) {
                 return None;
             }
-            if *is_secret {
+            if *is_in_secret_place {
                 // The edit of the old value hides the new one.
                 continue;
             }
@@ -95,9 +105,9 @@ impl Template {
     }
 
     /// Returns the leaf that ends a line.
-    fn last_leaf_of(&self, line: &Span) -> Option<&(Span, bool)> {
-        let leaf = self.leaves[..self.leaves.partition_point(|(leaf, _)| leaf.end <= line.end)].last()?;
-        matches!(self.text.get(leaf.0.end..)?.split('\n').next(), Some("" | "\r")).then_some(leaf)
+    fn last_leaf_of(&self, line: &Span) -> Option<&Leaf> {
+        let leaf = self.leaves[..self.leaves.partition_point(|leaf| leaf.span.end <= line.end)].last()?;
+        matches!(self.text.get(leaf.span.end..)?.split('\n').next(), Some("" | "\r")).then_some(leaf)
     }
 
     /// Appends a range of the text with its edits. Returns `None` if an edit is not within the range.

@@ -22,7 +22,8 @@ pub(super) struct YamlSecrets {
     pub(super) placeholder_offset: Option<usize>,
     /// The plain and quoted leaves outside of flow style that have no tag, in order and with their quotes.
     pub(super) simple_leaves: Vec<Span>,
-    /// The starts of the leaves that are redacted because of their place, whatever their text is unless it is harmless.
+    /// The start offsets of the leaves that are redacted because of their position, such as under the key `password`.
+    /// Any text there is redacted unless it is harmless.
     pub(super) secret_places: BTreeSet<usize>,
 }
 
@@ -70,6 +71,12 @@ impl ScalarSpan {
             ScalarStyle::Literal | ScalarStyle::Folded => Some(0),
         }
     }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CollectionKind {
+    Map,
+    List,
 }
 
 /// A map or list whose end the parser has not reached yet.
@@ -139,11 +146,11 @@ pub(super) fn scan(text: &str) -> Option<YamlSecrets> {
             }
             Event::MappingStart(style, anchor, _) => {
                 is_structured = true;
-                scanner.open(true, style == StructureStyle::Flow, anchor);
+                scanner.open(CollectionKind::Map, style == StructureStyle::Flow, anchor);
             }
             Event::SequenceStart(style, anchor, _) => {
                 is_structured = true;
-                scanner.open(false, style == StructureStyle::Flow, anchor);
+                scanner.open(CollectionKind::List, style == StructureStyle::Flow, anchor);
             }
             Event::MappingEnd | Event::SequenceEnd => scanner.close(),
             Event::Alias(anchor) => scanner.visit_alias(anchor),
@@ -295,11 +302,12 @@ impl SecretScanner {
         let mut parts = Vec::new();
         patterns::find_in_lines(&comments, &mut parts);
         patterns::find_by_shape(&comments, 0..comments.len(), &mut parts);
-        // Comments are full of examples.
+        // The evidence is weak, because comments often hold examples.
         self.edits.extend(to_edits(&comments, parts, self.gap_start, Evidence::Weak));
     }
 
-    fn open(&mut self, is_map: bool, in_flow: bool, anchor: usize) {
+    fn open(&mut self, kind: CollectionKind, in_flow: bool, anchor: usize) {
+        let is_map = kind == CollectionKind::Map;
         let scope = self.scope(false);
         let parent = self.collections.last();
         let in_sequence = parent.is_some_and(|parent| !parent.is_map);

@@ -1,5 +1,5 @@
-//! Batches: requests of OTLP. A batch is never split or merged, because its records share resources that a statement
-//! may write to.
+//! Batches: OTLP export requests. A batch is never split or merged, because its records share resources that an OTTL
+//! statement may write to.
 
 use std::sync::Arc;
 
@@ -14,13 +14,16 @@ use prost::Message;
 use crate::record::{Context, Item, Record};
 use crate::wire::{self, Room};
 
-/// The lowest bit of a record's `flags` that holds its number in a replay. OTLP defines the bits below it.
+/// A replay stores each record's number in its `flags`, from this bit upward. OTLP defines the bits below it.
 pub(crate) const NUMBER_SHIFT: u32 = 10;
 
 /// The most [repeated bytes](Batch::repeated_bytes) of a tap's batch, as a multiple of its size.
 const REPETITION_MAX: usize = 100;
 
-/// A request of one signal.
+/// The key for a text that is not the value of an attribute.
+const NO_KEY: &str = "";
+
+/// An OTLP export request of one signal.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Batch {
     pub(crate) data: Data,
@@ -48,7 +51,7 @@ pub enum BatchError {
     TooLarge,
 }
 
-/// Changes a text, which is the value of the attribute with the given key, if it has one.
+/// Changes a text in place. The first argument is the key of the attribute whose value the text is, or else `NO_KEY`.
 type Edit<'a> = dyn FnMut(&str, &mut String) + 'a;
 
 impl Batch {
@@ -68,7 +71,8 @@ impl Batch {
     /// Decodes the first records of a request: at most `records`, with about `bytes` in all.
     ///
     /// # Errors
-    /// Fails if it is malformed, if more than twice `bytes` would remain, or if its records share too much.
+    /// Fails if it is malformed, if more than twice `bytes` would remain, or if copying the resources and scopes into
+    /// each record would multiply the size by more than `REPETITION_MAX`.
     pub fn decode_first(signal: Signal, request: &[u8], records: usize, bytes: usize) -> Result<Self, BatchError> {
         let first = wire::first_records(signal, request, Room { records, bytes }).map_err(|_| BatchError::Malformed)?;
         let batch = (first.len() <= 2 * bytes).then(|| Self::decode(signal, &first)).transpose()?;
@@ -112,7 +116,7 @@ impl Batch {
         }
     }
 
-    /// Returns the signal.
+    /// Returns the signal of all records in the batch.
     pub fn signal(&self) -> Signal {
         match self.data {
             Data::Traces(_) => Signal::Traces,
@@ -121,7 +125,7 @@ impl Batch {
         }
     }
 
-    /// Gives the records the numbers after `last`, and advances it.
+    /// Numbers the records consecutively from `last + 1`, and updates `last`.
     pub(crate) fn number(&mut self, last: &mut u32) {
         self.for_each_flags(&mut |flags| {
             *last += 1;
@@ -154,7 +158,7 @@ impl Batch {
             Data::Traces(data) => {
                 for parent in &mut data.resource_spans {
                     let scopes = parent.scope_spans.iter_mut().map(|scope| (&mut scope.scope, &mut scope.schema_url));
-                    edit_origin((&mut parent.resource, &mut parent.schema_url), scopes, edit);
+                    edit_resource_and_scopes((&mut parent.resource, &mut parent.schema_url), scopes, edit);
                     parent
                         .scope_spans
                         .iter_mut()
@@ -165,10 +169,10 @@ impl Batch {
             Data::Logs(data) => {
                 for parent in &mut data.resource_logs {
                     let scopes = parent.scope_logs.iter_mut().map(|scope| (&mut scope.scope, &mut scope.schema_url));
-                    edit_origin((&mut parent.resource, &mut parent.schema_url), scopes, edit);
+                    edit_resource_and_scopes((&mut parent.resource, &mut parent.schema_url), scopes, edit);
                     for log in parent.scope_logs.iter_mut().flat_map(|scope| &mut scope.log_records) {
-                        log.body.iter_mut().for_each(|body| edit_value("", body, edit));
-                        [&mut log.event_name, &mut log.severity_text].into_iter().for_each(|text| edit("", text));
+                        log.body.iter_mut().for_each(|body| edit_value(NO_KEY, body, edit));
+                        [&mut log.event_name, &mut log.severity_text].into_iter().for_each(|text| edit(NO_KEY, text));
                         edit_attributes(&mut log.attributes, edit);
                     }
                 }
@@ -176,11 +180,11 @@ impl Batch {
             Data::Metrics(data) => {
                 for parent in &mut data.resource_metrics {
                     let scopes = parent.scope_metrics.iter_mut().map(|scope| (&mut scope.scope, &mut scope.schema_url));
-                    edit_origin((&mut parent.resource, &mut parent.schema_url), scopes, edit);
+                    edit_resource_and_scopes((&mut parent.resource, &mut parent.schema_url), scopes, edit);
                     for metric in parent.scope_metrics.iter_mut().flat_map(|scope| &mut scope.metrics) {
                         [&mut metric.name, &mut metric.description, &mut metric.unit]
                             .into_iter()
-                            .for_each(|text| edit("", text));
+                            .for_each(|text| edit(NO_KEY, text));
                         edit_attributes(&mut metric.metadata, edit);
                         for_each_point(metric, &mut |_, attributes, exemplars| {
                             edit_attributes(attributes, edit);
@@ -194,7 +198,7 @@ impl Batch {
         }
     }
 
-    /// Takes the batch apart. The bytes of each resource, scope and metric are divided among its records.
+    /// Splits the batch into records. The bytes of each resource, scope and metric are divided among its records.
     pub fn into_records(self) -> Vec<Record> {
         let mut records = Vec::new();
         let mut add = |resource: Option<Resource>, url: String, scopes: Vec<Scope>| {
@@ -271,38 +275,38 @@ pub(crate) fn for_each_point(metric: &mut Metric, visit: &mut VisitPoint<'_>) {
     }
 }
 
-fn edit_origin<'a>(
+fn edit_resource_and_scopes<'a>(
     (resource, url): (&mut Option<Resource>, &mut String),
     scopes: impl Iterator<Item = (&'a mut Option<InstrumentationScope>, &'a mut String)>,
     edit: &mut Edit<'_>,
 ) {
     resource.iter_mut().for_each(|resource| edit_attributes(&mut resource.attributes, edit));
-    edit("", url);
+    edit(NO_KEY, url);
     for (scope, url) in scopes {
-        edit("", url);
+        edit(NO_KEY, url);
         let Some(InstrumentationScope { name, version, attributes, .. }) = scope else { continue };
-        [name, version].into_iter().for_each(|text| edit("", text));
+        [name, version].into_iter().for_each(|text| edit(NO_KEY, text));
         edit_attributes(attributes, edit);
     }
 }
 
 fn edit_span(span: &mut Span, edit: &mut Edit<'_>) {
-    [&mut span.name, &mut span.trace_state].into_iter().for_each(|text| edit("", text));
-    span.status.iter_mut().for_each(|status| edit("", &mut status.message));
+    [&mut span.name, &mut span.trace_state].into_iter().for_each(|text| edit(NO_KEY, text));
+    span.status.iter_mut().for_each(|status| edit(NO_KEY, &mut status.message));
     edit_attributes(&mut span.attributes, edit);
     for event in &mut span.events {
-        edit("", &mut event.name);
+        edit(NO_KEY, &mut event.name);
         edit_attributes(&mut event.attributes, edit);
     }
     for link in &mut span.links {
-        edit("", &mut link.trace_state);
+        edit(NO_KEY, &mut link.trace_state);
         edit_attributes(&mut link.attributes, edit);
     }
 }
 
 fn edit_attributes(attributes: &mut [KeyValue], edit: &mut Edit<'_>) {
     for KeyValue { key, value, .. } in attributes {
-        edit("", key);
+        edit(NO_KEY, key);
         value.iter_mut().for_each(|value| edit_value(key, value, edit));
     }
 }

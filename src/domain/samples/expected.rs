@@ -60,7 +60,7 @@ impl Output {
         self.0.values().map(Vec::len).sum()
     }
 
-    /// Lets the fields with these names match any value, and sorts the records that share a number by the others.
+    /// Lets the `varying` fields match any value. Records with the same number are sorted by their remaining fields.
     #[must_use]
     pub fn ignoring(mut self, varying: &BTreeSet<String>) -> Self {
         for records in self.0.values_mut() {
@@ -71,7 +71,7 @@ impl Output {
         self
     }
 
-    /// Writes the file.
+    /// Returns the text of a file of expected output.
     pub fn to_lines(&self) -> String {
         let lines = self.0.iter().flat_map(|((exporter, signal, record), all)| {
             all.iter().map(|fields| Line {
@@ -99,11 +99,11 @@ impl Output {
             for index in 0..old.len().max(new.len()) {
                 found.push(match (old.get(index), new.get(index)) {
                     (Some(old), Some(new)) => format!("{name} differs at {exporter}:{}", field_differences(old, new)),
-                    (Some(old), None) => format!("{name} does not reach {exporter}: {}", gist(old)),
+                    (Some(old), None) => format!("{name} does not reach {exporter}: {}", body_or_name(old)),
                     (None, new) => {
                         format!(
                             "{name} is not expected at {exporter}: {}",
-                            new.map_or_else(String::new, |fields| gist(fields))
+                            new.map_or_else(String::new, |fields| body_or_name(fields))
                         )
                     }
                 });
@@ -122,7 +122,7 @@ fn field_differences(old: &Fields, new: &Fields) -> String {
     lines.collect()
 }
 
-fn gist(fields: &Fields) -> String {
+fn body_or_name(fields: &Fields) -> String {
     ["body", "name"].into_iter().find_map(|name| fields.get(name)).map(shown).unwrap_or_default()
 }
 

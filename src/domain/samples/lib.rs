@@ -1,8 +1,8 @@
-//! The rules for real records: reading and masking them, and comparing what two configurations make of them. This crate
-//! has no I/O.
+//! Reads and masks the records of samples, and compares what two configurations do to them. This crate has no I/O.
 //!
-//! A [`Batch`] is one request of OTLP. A replay [numbers](Input) the records of some batches, runs them through a
-//! collector, and gathers what each step passes on in a [`Run`]. A [`Comparison`] matches the records by their numbers.
+//! A [`Batch`] is one OTLP export request. A replay [numbers](Input) the records of some batches, runs them through a
+//! collector, and gathers the output of each step in a [`Run`]. A [`Comparison`] matches the records by their numbers.
+//! In a replay, a *lane* is a pipeline, a *step* is one of its processors, and an *exit* is an exporter with a signal.
 //! See `docs/adr/2026-12-30-samples.md`.
 
 mod batch;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::batch::{Batch, Data};
 
-/// The content of such a file.
+/// The content of a sample's file.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SampleFile {
     /// The group from which the sample was taken.
@@ -78,7 +78,7 @@ impl SampleFile {
         Ok(file)
     }
 
-    /// Writes the file.
+    /// Returns the text of the file.
     pub fn to_lines(&self) -> String {
         let line = |batch: &Batch| {
             let mut line = match &batch.data {
@@ -96,7 +96,7 @@ impl SampleFile {
     }
 }
 
-/// Removes the fields that a reader fills in by itself. They would double the file.
+/// Removes the fields that have their default value. They would double the size of the file.
 fn drop_defaults(value: &mut Value) {
     value.as_array_mut().into_iter().flatten().for_each(drop_defaults);
     let Some(fields) = value.as_object_mut() else { return };

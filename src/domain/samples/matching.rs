@@ -1,7 +1,7 @@
 //! Matches two sets of records by their numbers.
 //!
-//! A copy repeats a number, an aggregate keeps that of one member, and a new record has 0. Among the records with one
-//! number, the equal ones are matched first, and the others in the order of their fields.
+//! A copied record keeps its number, an aggregated record has the number of one of its inputs, and a new record has 0.
+//! Among the records with the same number, equal ones are matched first, and the rest in the order of their fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::Record;
 
-/// One record on both sides.
+/// A record before and after a step or a change.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pair<'a> {
     pub(crate) outcome: Outcome,

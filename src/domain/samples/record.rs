@@ -18,10 +18,10 @@ use serde_json::{Value, json};
 use crate::batch::{NUMBER_SHIFT, for_each_point, framed, share};
 use crate::sensitive;
 
-/// The names of the levels of logs. Each stands for four numbers.
+/// The names of the levels of logs. Each covers four values of `severity_number`.
 pub(crate) const LEVELS: [&str; 6] = ["Trace", "Debug", "Info", "Warn", "Error", "Fatal"];
 
-/// The beginnings of the texts that stand for an error in a record without a number for its level.
+/// The prefixes of `severity_text` that mark an error in a record without a `severity_number`.
 const ERROR_TEXTS: [&str; 6] = ["err", "fatal", "crit", "alert", "emerg", "panic"];
 
 /// The values of a record that are set, by names such as `body` and `attributes.http.route`.
@@ -32,7 +32,7 @@ pub(crate) type Fields = BTreeMap<String, Value>;
 pub struct Record {
     /// Its number in a replay; 0 if it has none.
     pub number: u32,
-    /// Its encoded size, with its share of what it has in common with others of its batch.
+    /// Its encoded size, including its share of the resource, the scope and the metric to which it belongs.
     pub bytes: u64,
     pub(crate) context: Arc<Context>,
     pub(crate) item: Item,
@@ -103,7 +103,7 @@ impl Item {
         share(&mut records[first..], framed(whole.encoded_len()));
     }
 
-    /// Sorts the attributes, and takes the number out of the flags.
+    /// Sorts the attributes. Removes the record's number from its `flags`, and returns that number.
     fn normalize(&mut self) -> u32 {
         let mut number = 0;
         let mut normalize = |flags: &mut u32, attributes: &mut Vec<KeyValue>| {
@@ -140,7 +140,7 @@ fn sort_value(value: &mut AnyValue) {
 }
 
 impl Record {
-    /// Returns the signal.
+    /// Returns the signal to which the record belongs.
     pub fn signal(&self) -> Signal {
         match self.item {
             Item::Span(_) => Signal::Traces,
@@ -173,7 +173,7 @@ impl Record {
         }
     }
 
-    /// Returns the index in [`LEVELS`] of a log record that has a number for its level.
+    /// Returns the index in [`LEVELS`] of a log record that has a `severity_number`.
     pub(crate) fn level(&self) -> Option<usize> {
         let Item::Log(log) = &self.item else { return None };
         usize::try_from(log.severity_number.checked_sub(1)?)
@@ -194,25 +194,26 @@ impl Record {
 
     /// Returns the fields that differ, each with its value in this record and in the other.
     pub(crate) fn differences(&self, other: &Self, ignored: &BTreeSet<String>) -> BTreeMap<String, [Option<Value>; 2]> {
-        let is_near = self.context == other.context;
-        let [own, mut theirs] = [self, other].map(|record| if is_near { record.own_fields() } else { record.fields() });
+        let has_same_context = self.context == other.context;
+        let [own, mut theirs] =
+            [self, other].map(|record| if has_same_context { record.own_fields() } else { record.fields() });
         let mut found = BTreeMap::new();
         for (name, value) in own {
-            let later = theirs.remove(&name);
-            found.extend((later.as_ref() != Some(&value)).then_some((name, [Some(value), later])));
+            let their_value = theirs.remove(&name);
+            found.extend((their_value.as_ref() != Some(&value)).then_some((name, [Some(value), their_value])));
         }
         found.extend(theirs.into_iter().map(|(name, value)| (name, [None, Some(value)])));
         found.retain(|name, _| !ignored.contains(name));
         found
     }
 
-    /// Returns all fields.
+    /// Returns the fields of the record, including those of its resource and scope.
     pub(crate) fn fields(&self) -> Fields {
         let mut fields = self.own_fields();
         let Context { resource, scope } = &*self.context;
         add_attributes(&mut fields, "resource", &resource.attributes);
         add_attributes(&mut fields, "scope.attributes", &scope.attributes);
-        add_set(&mut fields, [("scope.name", json!(scope.name)), ("scope.version", json!(scope.version))]);
+        add_if_set(&mut fields, [("scope.name", json!(scope.name)), ("scope.version", json!(scope.version))]);
         fields
     }
 
@@ -236,7 +237,7 @@ impl Record {
                     ("time_unix_nano", json!(log.time_unix_nano)),
                     ("trace_id", hex::encode(&log.trace_id).into()),
                 ];
-                add_set(&mut fields, values);
+                add_if_set(&mut fields, values);
             }
         }
         fields
@@ -249,7 +250,7 @@ impl Record {
 
     pub(crate) fn sensitive_fields(&self) -> BTreeSet<(String, SensitiveKind)> {
         let mut found = BTreeSet::new();
-        for (name, value) in self.fields().into_iter().filter(|(name, _)| !is_opaque(name)) {
+        for (name, value) in self.fields().into_iter().filter(|(name, _)| !is_never_masked(name)) {
             found.extend(sensitive::kinds(&name, &text(&value)).map(|kind| (name.clone(), kind)));
         }
         found
@@ -259,14 +260,14 @@ impl Record {
     pub fn shown(&self) -> rest::Record {
         let all = self.fields();
         let mask =
-            |name: &str, value| if is_opaque(name) { text(value) } else { sensitive::masked(name, &text(value)) };
+            |name: &str, value| if is_never_masked(name) { text(value) } else { sensitive::masked(name, &text(value)) };
         let fields: BTreeMap<_, _> =
             all.iter().map(|(name, value)| (sensitive::masked("", name), mask(name, value))).collect();
         let times = ["time_unix_nano", "start_time_unix_nano", "observed_time_unix_nano"];
         let time = times.into_iter().find_map(|name| text(all.get(name)?).parse::<u64>().ok());
         let first = |names: &[&str]| names.iter().find_map(|name| fields.get(*name)).cloned();
         let level = self.level().map(|level| LEVELS[level].to_owned()).or_else(|| first(&["severity_text"]));
-        // The points of one metric differ only in these.
+        // Show the attributes and the value, because the points of one metric differ in nothing else.
         let point = (self.signal() == Signal::Metrics).then(|| {
             let pairs = fields
                 .iter()
@@ -291,8 +292,9 @@ impl Record {
     }
 }
 
-/// Returns `true` for the fields whose digits are no customer's: IDs of traces, times and measurements.
-fn is_opaque(field: &str) -> bool {
+/// Returns `true` for the fields that are never masked, although their digits may look like a card number: IDs of
+/// traces and spans, times and measurements.
+fn is_never_masked(field: &str) -> bool {
     ["trace_id", "span_id", "parent_span_id", "as_int", "as_double", "sum"].contains(&field)
         || field.ends_with("_unix_nano") && !field.contains('.')
 }
@@ -325,7 +327,7 @@ fn add_span(fields: &mut Fields, span: &Span) {
         ("trace_id", hex::encode(&span.trace_id).into()),
         ("trace_state", json!(span.trace_state)),
     ];
-    add_set(fields, values);
+    add_if_set(fields, values);
 }
 
 /// Adds a metric with one point. The five kinds of points have many fields, which keep their names from OTLP.
@@ -336,7 +338,7 @@ fn add_point(fields: &mut Fields, metric: &Metric) {
     });
     add_attributes(fields, "metadata", &metric.metadata);
     let texts = [("name", &metric.name), ("description", &metric.description), ("unit", &metric.unit)];
-    add_set(fields, texts.map(|(name, text)| (name, json!(text))));
+    add_if_set(fields, texts.map(|(name, text)| (name, json!(text))));
     for (kind, data) in json!(metric.data).as_object().into_iter().flatten() {
         fields.insert("type".to_owned(), snake_case(kind).into());
         let of_point = data["dataPoints"][0].as_object().into_iter().flatten();
@@ -355,7 +357,7 @@ fn snake_case(name: &str) -> String {
     })
 }
 
-fn add_set<const N: usize>(fields: &mut Fields, values: [(&str, Value); N]) {
+fn add_if_set<const N: usize>(fields: &mut Fields, values: [(&str, Value); N]) {
     fields.extend(values.into_iter().filter(|(_, value)| is_set(value)).map(|(name, value)| (name.to_owned(), value)));
 }
 

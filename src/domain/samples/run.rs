@@ -11,7 +11,7 @@ use crate::{Batch, BatchError, Record};
 /// The most [repeated bytes](Batch::repeated_bytes) after all steps of a run.
 const REPEATED_BYTES_MAX: usize = 512 * 1024 * 1024;
 
-/// Numbered batches.
+/// The batches of a replay, in which every record has a number.
 #[derive(Debug, Default)]
 pub struct Input {
     batches: Vec<(Batch, Vec<Record>)>,
@@ -67,15 +67,17 @@ pub struct Run {
     pub(crate) plan: Plan,
     pub(crate) input: Arc<Input>,
     pub(crate) failures: Vec<Failure>,
-    /// The records that the sink has got, by the index of their lane and the number of steps that they have passed.
+    /// The records that the collector has sent back, by the index of their lane and the number of steps that they have
+    /// passed.
     points: BTreeMap<(usize, usize), Vec<Record>>,
 }
 
 impl Run {
-    /// Decodes the requests that the sink has got, each with its lane and its number of steps.
+    /// Decodes the requests that the collector has sent back. Each comes with the index of its lane and the number of
+    /// steps that it has passed.
     ///
     /// # Errors
-    /// Fails if a request is malformed, or if the records share too much.
+    /// Fails if a request is malformed, or if the repeated resources and scopes exceed `REPEATED_BYTES_MAX`.
     pub fn new(
         (name, plan, input): (String, Plan, Arc<Input>),
         requests: Vec<((usize, usize), impl AsRef<[u8]>)>,
@@ -92,7 +94,7 @@ impl Run {
         Ok(Self { name, plan, input, failures, points })
     }
 
-    /// Returns the records of a lane after some of its steps.
+    /// Returns the records of the lane at `index` after its first `passed` steps.
     pub(crate) fn after(&self, index: usize, passed: usize) -> Vec<&Record> {
         let lane = &self.plan.lanes[index];
         let passed = lane.steps[..passed].iter().rposition(|step| step.runs()).map_or(0, |last| last + 1);
@@ -114,7 +116,7 @@ impl Run {
         (0..self.plan.lanes.len()).filter(|index| !self.after(*index, 0).is_empty()).collect()
     }
 
-    /// Returns the address and the records of each exporter of those lanes.
+    /// Returns the address and the records of each exporter of the lanes that records enter.
     pub(crate) fn exits(&self) -> BTreeMap<Exit, (Option<Arc<str>>, Vec<&Record>)> {
         let mut exits = BTreeMap::<_, (_, Vec<_>)>::new();
         for index in self.used_lanes() {

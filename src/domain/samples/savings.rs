@@ -71,7 +71,7 @@ pub fn propose(run: &Run) -> Vec<Proposal> {
     for ((target, signal), bytes) in ranked.into_iter().filter(|((target, _), _)| target.is_harmless()) {
         let proposal = target.proposal(run, signal);
         let is_new = proposals.iter().all(|other| other.name != proposal.name);
-        // Two targets of exactly one size are the same records.
+        // Two targets that save exactly the same bytes almost certainly match the same records.
         if is_new
             && proposals.iter().filter(|other| other.kind == proposal.kind).count() < PER_KIND_MAX
             && sizes.insert(bytes)
@@ -85,7 +85,8 @@ pub fn propose(run: &Run) -> Vec<Proposal> {
 
 /// Returns the targets to which a record belongs, each with the bytes that it would save.
 fn targets(record: &Record, fields: &Fields) -> Vec<(Target, u64)> {
-    // Points that lose an attribute may collide, and a resource's attributes are counted once for each batch.
+    // Metrics are left out, because points that lose an attribute may collide. So are the attributes of resources,
+    // which are sent only once for each batch.
     let attributes =
         fields.iter().filter(|(name, _)| name.starts_with("attributes.") && record.signal() != Signal::Metrics);
     let mut found: Vec<_> = attributes
@@ -142,13 +143,13 @@ impl Target {
                 r#" and severity_number < SEVERITY_NUMBER_ERROR and not IsMatch(severity_text, "(?i)^(err|fatal|crit|alert|emerg|panic)")"#,
             ),
         };
-        let of = |service: &str| match service {
+        let describe_service = |service: &str| match service {
             "" => (" without a service".to_owned(), r#"resource.attributes["service.name"] == nil"#.to_owned()),
             name => (format!(" of {name}"), format!(r#"resource.attributes["service.name"] == {}"#, quoted(name))),
         };
         match self {
             Self::Level(service, level) => {
-                let (whose, from) = of(service);
+                let (whose, from) = describe_service(service);
                 let [name, next] = [*level, level + 1].map(|index| LEVELS[index].to_uppercase());
                 let condition = format!(
                     "{from} and severity_number >= SEVERITY_NUMBER_{name} and severity_number < SEVERITY_NUMBER_{next}"
@@ -160,13 +161,13 @@ impl Target {
                 (format!("route {route}"), format!("Drop the {records} of the route {route}"), condition)
             }
             Self::Message(service, text) if signal == Signal::Logs => {
-                let (whose, from) = of(service);
+                let (whose, from) = describe_service(service);
                 let pattern = quoted(&format!("^{}", escape(text)));
                 let title = format!("Drop the logs{whose} that begin with {}", quoted(text.trim_end()));
                 (format!("{service} {text}"), title, format!("{from} and IsMatch(body, {pattern}){no_error}"))
             }
             Self::Message(service, name) => {
-                let (whose, from) = of(service);
+                let (whose, from) = describe_service(service);
                 (
                     format!("{service} {name}"),
                     format!("Drop the {records} {}{whose}", quoted(name)),
@@ -227,7 +228,7 @@ fn escape(text: &str) -> String {
 }
 
 impl Proposal {
-    /// Returns the saving that the replay of the part has shown, unless it has shown none.
+    /// Returns the saving that `replay` has measured for the part, or `None` if the part saves no bytes.
     pub fn confirmed(self, replay: Replay) -> Option<Saving> {
         let Self { kind, name, title, part } = self;
         let counts = matching::sum(replay.exporters.iter().map(|exporter| exporter.counts));

@@ -85,19 +85,19 @@ fn is_mask(text: &str) -> bool {
         || lower == "null"
 }
 
-/// Finds cards in a run of digits, spaces and dashes. Other numbers may stand beside them, after a space.
+/// Finds card numbers in a run of digits, spaces and dashes. The run may also hold other numbers, separated by spaces.
 fn cards(text: &str, run: Range<usize>) -> Vec<Range<usize>> {
     let bytes = text.as_bytes();
-    let joins = |at: Option<usize>, beyond: Option<usize>| match at.and_then(|at| bytes.get(at)) {
+    let continues_word = |at: Option<usize>, beyond: Option<usize>| match at.and_then(|at| bytes.get(at)) {
         Some(b'.' | b'-' | b'_') => beyond.and_then(|at| bytes.get(at)).is_some_and(u8::is_ascii_alphanumeric),
         other => other.is_some_and(u8::is_ascii_alphanumeric),
     };
     let mut found = Vec::new();
     let mut start = run.start;
     while start < run.end {
-        let is_start = bytes[start].is_ascii_digit() && !joins(start.checked_sub(1), start.checked_sub(2));
+        let is_start = bytes[start].is_ascii_digit() && !continues_word(start.checked_sub(1), start.checked_sub(2));
         let mut ends =
-            (start + 14..=run.end.min(start + 19)).filter(|end| is_start && !joins(Some(*end), Some(end + 1)));
+            (start + 14..=run.end.min(start + 19)).filter(|end| is_start && !continues_word(Some(*end), Some(end + 1)));
         let end = ends.find(|end| bytes[end - 1].is_ascii_digit() && is_card(&text[start..*end]));
         found.extend(end.map(|end| start..end));
         start = end.unwrap_or(start + 1);
@@ -135,7 +135,8 @@ fn replace(key: &str, text: &str, with: impl Fn(&SensitiveKind, &str) -> String)
     result + &text[end..]
 }
 
-/// Returns the value of the attribute `key`, with the kind of each sensitive text in its place.
+/// Replaces each sensitive part of `text` with a mask such as `[masked secret]`. `key` is the attribute whose value the
+/// text is, or empty if there is none.
 pub fn masked(key: &str, text: &str) -> String {
     replace(key, text, |kind, _| format!("[masked {}]", noun(kind)))
 }

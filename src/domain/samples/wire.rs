@@ -1,4 +1,4 @@
-//! Cuts an encoded request of OTLP short without decoding it. Decoded records can take fifty times their encoded size.
+//! Truncates an encoded OTLP request without decoding it. Decoded records can take fifty times their encoded size.
 
 use ampora_flow::Signal;
 use prost::DecodeError;
@@ -7,10 +7,10 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, encode
 /// The numbers of the fields that lead to a log record or a span: those of resources, of scopes and of records.
 const RECORD_PATH: [&[u32]; 3] = [&[1], &[2], &[2]];
 
-/// Those that lead to a data point. A metric has its points in one of five fields.
+/// The numbers of the fields that lead to a data point. A metric has its points in one of five fields.
 const POINT_PATH: [&[u32]; 5] = [&[1], &[2], &[2], &[5, 7, 9, 10, 11], &[1]];
 
-/// The room for further records.
+/// The number of records and bytes that may still be kept.
 pub(crate) struct Room {
     pub(crate) records: usize,
     pub(crate) bytes: usize,

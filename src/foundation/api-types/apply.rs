@@ -23,7 +23,7 @@ endpoints! {
     APPLY = POST "/api/v1/apply" query(ChangeQuery) body(ApplyRequest) -> ApplyResult;
 }
 
-/// The objects that should exist. Only an administrator can change others than configurations, groups and secrets.
+/// The objects that should exist. Objects other than configurations, groups and secrets need an administrator.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApplyRequest {
@@ -106,7 +106,7 @@ pub struct ApplyResult {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct SkippedGroup {
     pub group: Arc<str>,
-    /// Why the group is skipped, and what ends that.
+    /// Why the group is skipped, and how to resolve it.
     pub reason: String,
 }
 

@@ -1,6 +1,7 @@
 //! One-line summaries of audit records, such as `configuration edge@6 -> edge@7`.
 //!
-//! A node does not send them, because two exports of a record must be equal, whichever versions made them.
+//! A node does not add them to audit records, because two exports of a record must be equal, even if different versions
+//! of Ampora made them.
 
 use std::collections::BTreeMap;
 

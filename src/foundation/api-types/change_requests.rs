@@ -41,6 +41,7 @@ named_enum! {
         Applied = "applied",
         Rejected = "rejected",
         Withdrawn = "withdrawn",
+        /// The state on which the request was based has changed since.
         Outdated = "outdated",
         Expired = "expired",
     }
@@ -49,12 +50,19 @@ named_enum! {
 named_enum! {
     /// The effect on a group for which a change needs approval.
     ApprovalCause {
+        /// The group is deleted, or demands less approval afterwards.
         Weakening = "weakening",
+        /// Agents may enter or leave the group, now or later.
         Members = "members",
+        /// New labels may alter the files of a member.
         Labels = "labels",
+        /// The group gets a new secret or a new value of one, or a secret may go to further hosts.
         Secret = "secret",
+        /// The group may send data to a new place.
         Destination = "destination",
+        /// The group demands approval of every change.
         Edit = "edit",
+        /// The group gets another collector.
         Collector = "collector",
     }
 }
@@ -64,7 +72,9 @@ named_enum! {
     ConsequenceKind {
         Destination = "destination",
         Secret = "secret",
+        /// A group is less protected afterwards, for example because it demands less approval.
         Protection = "protection",
+        /// Agents move to another group.
         Move = "move",
         Restart = "restart",
         Unchanged = "unchanged",
@@ -129,7 +139,8 @@ pub struct ChangeRequest {
     pub groups: Vec<RequestedGroup>,
     /// The objects that change.
     pub edits: Vec<RequestedEdit>,
-    /// The effect, as it was when the change was requested. An operator who reads one open request gets the present one.
+    /// The effect, as it was when the change was requested. If an operator gets a single open request, the effect is
+    /// computed again.
     pub effect: Effect,
     /// Omitted while the request is open.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -94,8 +94,8 @@ pub struct Effect {
     /// The policies that the changed groups break. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub policies: Vec<Violation>,
-    /// The replays on the newest samples of up to three groups. Only a change request has them, and the dry run of a
-    /// caller who may read those samples.
+    /// The replays on the newest samples of up to three groups. Present only in a change request, and in the dry run of
+    /// a caller who may read those samples.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replays: Vec<ChangeReplay>,
     /// Whether the change needs a `comment`, because a source owns what it edits. A note names the source.
@@ -105,7 +105,7 @@ pub struct Effect {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approval: Vec<ApprovalReason>,
     /// The effect in words, apart from `diffs`, `notes`, `policies`, `replays` and `approval`.
-    // A change request stores its effect without them.
+    // A change request stores its effect without the sentences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(required)]
     pub sentences: Vec<Sentence>,

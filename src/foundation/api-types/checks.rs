@@ -25,7 +25,7 @@ pub struct CheckScope {
     /// Reports the components that members of this group lack.
     #[param(example = "prod")]
     pub group: Option<String>,
-    /// Checks the files as a part: what the configuration of a group may supply is no finding.
+    /// Checks the files as a part. Anything that a group's configuration could supply is not reported as missing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub part: bool,
     /// Reports the components that are missing on agents that match this selector.

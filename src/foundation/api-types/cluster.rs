@@ -69,7 +69,7 @@ pub struct AgentCounts {
     pub unknown: usize,
     pub stale: usize,
     pub disconnected: usize,
-    /// Those of `disconnected` that have said goodbye.
+    /// Those of `disconnected` that have announced their shutdown with `AgentDisconnect`.
     pub left: usize,
     /// Agents that match the filter `config=failed`.
     pub config_failed: usize,

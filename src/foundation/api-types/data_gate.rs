@@ -30,7 +30,7 @@ named_enum! {
         Pending = "pending",
         /// The new version seems to lose data, and the next report decides.
         Suspect = "suspect",
-        /// The new version delivers.
+        /// The new version delivers its data.
         Ok = "ok",
         /// The new version loses data, and the old one does not.
         Losing = "losing",

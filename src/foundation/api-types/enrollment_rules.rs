@@ -58,7 +58,7 @@ pub struct JwtRule {
     pub audience: Arc<str>,
     /// From 1 to 8 claims that the JWT must have, as in a role binding.
     pub claims: BTreeMap<Arc<str>, Arc<str>>,
-    /// The claim whose every value is one agent, such as `kubernetes.io.node.name`.
+    /// The claim that identifies an agent, such as `kubernetes.io.node.name`. Each distinct value is one agent.
     pub identity: Arc<str>,
     /// The issuer's public keys as the text of a JWK set. Without it, the nodes fetch them from the issuer.
     pub keys: Option<Arc<str>>,

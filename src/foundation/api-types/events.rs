@@ -27,6 +27,7 @@ closed_enum! {
         LeaderChanged = "leader.changed",
         RegionChanged = "region.changed",
         SummaryChanged = "summary.changed",
+        /// The client may have missed events, and must read the current state again.
         Resync = "resync",
     }
 }

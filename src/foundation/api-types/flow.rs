@@ -189,7 +189,7 @@ pub struct AgentFlow {
     pub cpu_cores: Option<f64>,
     /// The last hour, or the time since the agent's current owner took it over if that is shorter.
     pub series: FlowSeries,
-    /// With `region`: the name of the cluster.
+    /// Only with the query parameter `region`: the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,
@@ -266,11 +266,11 @@ pub struct FleetFlow {
     /// The hosts outside the fleet, once for each signal, with problems first.
     pub destinations: Vec<DestinationFlow>,
     pub edges: Vec<FlowEdge>,
-    /// The course of `signals`.
+    /// The history of `signals`.
     pub series: FlowSeries,
     /// The names of the nodes whose agents are missing from the figures.
     pub missing_nodes: Vec<Arc<str>>,
-    /// With `region`: the regions whose data is missing.
+    /// Only with the query parameter `region`: the regions whose data is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub incomplete: Option<Vec<MissingRegion>>,
@@ -309,7 +309,7 @@ pub struct GroupFlow {
     pub tier: u32,
     pub agents: FlowAgents,
     pub signals: SignalRates,
-    /// With `region`: the name of the cluster.
+    /// Only with the query parameter `region`: the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,
@@ -332,10 +332,10 @@ pub struct DestinationFlow {
     /// The time since which the first of them has been losing data.
     pub losing_since: Option<String>,
     pub fullest_queue: Option<FullestQueue>,
-    /// The course of `sent`, with one value for each of `series.points`. Null is a gap. It is empty with a
-    /// filter other than `group=NAME`.
+    /// The history of `sent`, with one value for each of `series.points`. Null is a gap. It is empty with a filter
+    /// other than `group=NAME`.
     pub trend: Vec<Option<f64>>,
-    /// With `region`: the name of the cluster.
+    /// Only with the query parameter `region`: the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,
@@ -367,7 +367,7 @@ pub struct FlowEdge {
     pub unconfirmed: f64,
     /// The agents that lose data on this edge now.
     pub losing: usize,
-    /// With `region`: the name of the cluster.
+    /// Only with the query parameter `region`: the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,

@@ -108,7 +108,8 @@ pub struct PutGroup {
     #[schema(value_type = Option<PackageVersion>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub collector: Option<Option<PackageVersion>>,
-    /// Replaces all parts, also the temporary ones: at most 32. A change of the others is rolled out like a new version.
+    /// Replaces all parts, including the temporary ones: at most 32. A change of the permanent parts is rolled out like
+    /// a new version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parts: Option<Vec<Part>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -125,19 +126,19 @@ pub struct PutGroup {
     /// rolled out like a new version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub flow: Option<Switch>,
-    /// Whether the members count their records by service. It needs `flow`, which it switches on unless the request
-    /// names that. New groups default to `off`. A change is rolled out like a new version.
+    /// Whether the members count their records by service. It needs `flow`, and switches `flow` on unless the request
+    /// sets it. New groups default to `off`. A change is rolled out like a new version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume: Option<Switch>,
-    /// Whether up to three members get taps, through which records can reach Ampora. Only an administrator can switch
-    /// it on. New groups default to `off`. A change restarts those collectors, and takes no revision.
+    /// Whether up to three members get taps, which send copies of records to Ampora for samples. Only an administrator
+    /// can switch it on. New groups default to `off`. A change restarts those collectors, and creates no revision.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub samples: Option<Switch>,
     /// Replaces the hosts by which other collectors reach this group, each as `HOST` or `HOST:PORT`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub addresses: Option<Vec<Arc<str>>>,
-    /// The time for which a steady source may stop before an incident opens: at most a day, or 0 for never. New groups
-    /// default to 300.
+    /// The time for which a steady signal or receiver may stop before an incident opens: at most a day, or 0 for never.
+    /// New groups default to 300.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 86_400)]
     pub silence_seconds: Option<u32>,
@@ -200,7 +201,8 @@ pub struct Part {
     /// Lets its values replace different earlier ones, instead of failing with 422 `parts_conflict`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub r#override: bool,
-    /// The end of a temporary part, in RFC 3339. Such a part comes and goes by slow start, apart from any rollout.
+    /// The end of a temporary part, in RFC 3339. Such a part is added and removed by slow start, independently of any
+    /// rollout.
     #[schema(format = DateTime)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
@@ -219,7 +221,7 @@ pub struct GroupList {
     pub applied_index: u64,
     pub r#continue: Option<String>,
     pub items: Vec<Group>,
-    /// With `region`: the regions whose data is missing.
+    /// Only with the query parameter `region`: the regions whose data is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub incomplete: Option<Vec<MissingRegion>>,
@@ -273,7 +275,7 @@ pub struct Group {
     pub parts: Vec<Part>,
     /// The standing plan, which takes precedence over `pace`.
     pub plan: Option<GroupPlan>,
-    /// The previously settled version, which a rollback restores.
+    /// The previous fully rolled-out version, which a rollback restores.
     pub previous: Option<GroupVersion>,
     pub priority: i32,
     /// The most recently blocked version.
@@ -297,7 +299,7 @@ pub struct Group {
     pub selector: Arc<str>,
     /// The version that members run until a rollout of `next` reaches them.
     pub settled: Option<GroupVersion>,
-    /// The time for which a steady source may stop before an incident opens; 0 for never.
+    /// The time for which a steady signal or receiver may stop before an incident opens; 0 for never.
     pub silence_seconds: u32,
     /// The source that owns the group. Omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -322,7 +324,7 @@ pub struct Group {
     pub warnings: Option<Vec<String>>,
     /// The progress of a slow start, which offers a version to growing batches of agents.
     pub slow_start: Option<SlowStartBatch>,
-    /// With `region`: the name of the cluster.
+    /// Only with the query parameter `region`: the name of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,
@@ -330,7 +332,7 @@ pub struct Group {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub team: Option<Arc<str>>,
-    /// The teams whose agents can be members of this group without a team. Omitted if there are none.
+    /// For a group without a team: the teams whose agents can be members. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub teams: Vec<Arc<str>>,
 }
@@ -348,7 +350,7 @@ pub struct GroupCombinations {
     /// True if a revision has more than 256 combinations, of which the others are not listed.
     pub truncated: bool,
     pub versions: Vec<CombinedVersion>,
-    /// With `region`: the name of the cluster.
+    /// Only with the query parameter `region`: the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,

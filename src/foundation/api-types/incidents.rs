@@ -19,13 +19,13 @@ named_enum! {
         NoQuorum = "no_quorum",
         /// Agents refuse or give up data.
         DataLoss = "data_loss",
-        /// A steady source of a group has stopped, or the group has lost all its agents.
+        /// A steady signal or receiver of a group has stopped, or the group has lost all its agents.
         Silence = "silence",
         /// A gate has paused a rollout, or has blocked its revision.
         RolloutStopped = "rollout_stopped",
         /// Agents are unhealthy, or their configuration has failed.
         AgentsFailing = "agents_failing",
-        /// Agents have vanished without a goodbye, and none have taken their place.
+        /// Agents have vanished without announcing their shutdown, and none have taken their place.
         AgentsLost = "agents_lost",
         /// Agents do not get their revision until someone acts.
         AgentsBlocked = "agents_blocked",
@@ -63,7 +63,7 @@ named_enum! {
         DataLoss = "data_loss",
         /// A steady signal or receiver has stopped, or a group has no agent left.
         Silence = "silence",
-        /// Agents have vanished without a goodbye.
+        /// Agents have vanished without announcing their shutdown.
         AgentsLost = "agents_lost",
         /// Connected agents no longer send heartbeats.
         AgentsStale = "agents_stale",
@@ -148,7 +148,7 @@ pub struct Incident {
     pub since: String,
     /// The time at which the cause ended. Null while the incident is open.
     pub until: Option<String>,
-    /// In a summary with `region`: the name of the cluster.
+    /// Only in a summary with the query parameter `region`: the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,

@@ -13,9 +13,13 @@ endpoints! {
 closed_enum! {
     /// A kind of agent.
     AgentKind {
+        /// A collector that a supervisor runs, so that Ampora can configure and restart it.
         Supervisor = "supervisor",
+        /// A collector with the OpAMP extension, which only reports.
         Extension = "extension",
+        /// Supervised collectors in pods.
         Kubernetes = "kubernetes",
+        /// Another program that uses an OpAMP client library.
         Client = "client",
     }
 }
@@ -62,13 +66,13 @@ pub struct Onboarding {
     pub needs_token: bool,
     /// A reason why the agent might not reach the endpoint.
     pub note: Option<String>,
-    /// That rule; null if the issuer is unknown.
+    /// The enrollment rule to store if `needs_rule` is true; null if the issuer is unknown.
     pub rule: Option<OnboardingRule>,
     /// For Kubernetes, the first step is the file for `kubectl` or Helm.
     pub steps: Vec<OnboardingStep>,
     /// The `exchange_only` of a suitable enrollment token.
     pub token_exchange_only: bool,
-    /// Its `ttl_seconds`.
+    /// The `ttl_seconds` of a suitable enrollment token.
     pub token_ttl_seconds: u64,
 }
 

@@ -1,4 +1,4 @@
-//! `/packages`: the collectors that hosts can be given, and how far an agent is with that of its group.
+//! `/packages`: the collector binaries that Ampora can give to hosts, and each agent's progress in installing one.
 
 use std::fmt;
 use std::sync::Arc;
@@ -76,7 +76,8 @@ pub struct PackageFile {
 }
 
 closed_enum! {
-    /// How far an agent is with the collector of its group. These are the values of the filter key `collector_state`.
+    /// An agent's progress in installing the collector of its group. These are the values of the filter key
+    /// `collector_state`.
     CollectorState {
         /// `error` says why it does not run.
         Failed = "failed",
@@ -85,7 +86,7 @@ closed_enum! {
         Downloading = "downloading",
         /// The agent has verified the package, and waits for its stage.
         Stored = "stored",
-        /// The agent has been offered the switch, and has not confirmed it yet.
+        /// The agent has been told to start the new collector, and has not confirmed it yet.
         Starting = "starting",
         Running = "running",
         /// The agent keeps its own collector: its group names none, or its supervisor takes none.

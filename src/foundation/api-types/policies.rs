@@ -94,7 +94,7 @@ pub struct Violation {
     pub group: Arc<str>,
     /// The message of the policy.
     pub message: Arc<str>,
-    /// Whether the violation refuses the change. One that the group has already does not.
+    /// Whether the change is refused because of this violation. A violation that the group already had refuses nothing.
     pub denies: bool,
     /// The configuration or part that breaks the policy, as `NAME@VERSION`. Null if no line is to blame.
     pub source: Option<Arc<str>>,

@@ -29,9 +29,9 @@ named_enum! {
 }
 
 closed_enum! {
-    /// The fate of a record.
+    /// What a step or a change does to a record.
     Outcome {
-        /// It is the same on both sides.
+        /// The record is unchanged.
         Kept = "kept",
         Changed = "changed",
         Dropped = "dropped",
@@ -72,9 +72,13 @@ named_enum! {
 named_enum! {
     /// The data that a saving drops.
     SavingKind {
+        /// The logs of one service at one level.
         Level = "level",
+        /// The records of one HTTP route.
         Route = "route",
+        /// The logs of one service with the same beginning, or its spans or metrics with the same name.
         Message = "message",
+        /// One attribute.
         Attribute = "attribute",
     }
 }
@@ -199,12 +203,12 @@ pub struct OutcomeCounts {
 }
 
 impl OutcomeCounts {
-    /// Returns the number of records on the first side.
+    /// Returns the number of records before the step or the change.
     pub fn before(&self) -> u64 {
         self.kept + self.changed + self.dropped
     }
 
-    /// Returns the number of records on the second side.
+    /// Returns the number of records after the step or the change.
     pub fn after(&self) -> u64 {
         self.kept + self.changed + self.added
     }
@@ -238,16 +242,17 @@ pub struct ReplayedStep {
     pub counts: OutcomeCounts,
     /// The number of times that a statement or condition of the processor has failed.
     pub failures: u64,
-    /// The same place under the files of `against`. Null without those.
+    /// The figures at the same place with the files of `against`. Null if the replay is compared with the sample
+    /// itself.
     pub against: Option<EarlierStep>,
 }
 
-/// A place in a pipeline under the files that a replay compares with.
+/// The figures at one step with the files of `against`.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct EarlierStep {
     /// Whether those files lack the processor. The figures are then those of the place where it now stands.
     pub new: bool,
-    /// Whether it has other settings in them.
+    /// Whether the processor has other settings in those files.
     pub edited: bool,
     /// The records after it.
     pub records: u64,
@@ -317,7 +322,7 @@ pub struct ServiceOutcome {
     pub counts: OutcomeCounts,
 }
 
-/// One record on both sides.
+/// One record before and after a step or a change.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RecordChange {
     #[schema(value_type = Outcome)]

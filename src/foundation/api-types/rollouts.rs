@@ -116,7 +116,7 @@ pub struct RolloutList {
     pub applied_index: u64,
     pub r#continue: Option<String>,
     pub items: Vec<Rollout>,
-    /// With `region`: the regions whose data is missing.
+    /// Only with the query parameter `region`: the regions whose data is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub incomplete: Option<Vec<MissingRegion>>,
@@ -183,7 +183,7 @@ pub struct Rollout {
     pub stopped_teams: Vec<StoppedTeam>,
     /// The time at which a scheduled rollout starts, the change window opens, or soaking ends.
     pub until: Option<String>,
-    /// With `region`: the name of the cluster.
+    /// Only with the query parameter `region`: the name of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,
@@ -245,7 +245,7 @@ pub struct RolloutCounts {
 /// A team for which a rollout was stopped. A retry of the group offers it the version again.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct StoppedTeam {
-    /// Null if the team only held the others back.
+    /// The gate that stopped the team. Null if the team was stopped only because it held up the other teams.
     pub gate: Option<Gate>,
     pub reason: String,
     /// Whether its agents were rolled back. Otherwise those that have the version keep it.
@@ -326,7 +326,7 @@ pub struct RolloutPreview {
     /// The time at which the first stage would open; null if it would open immediately.
     pub starts_at: Option<String>,
     pub to: GroupVersion,
-    /// With `region`: the name of the cluster.
+    /// Only with the query parameter `region`: the name of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,

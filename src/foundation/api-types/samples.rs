@@ -1,6 +1,7 @@
 //! `/samples`: real records from the taps of a group, which one node keeps in its memory for an hour.
 //!
-//! A record is a log record, a span or a metric point. Every size is in the measure [`MEASURE`].
+//! A *tap* is an exporter that Ampora adds to a collector in order to get copies of records. A record is a log record,
+//! a span or a metric point. Every size is in the measure [`MEASURE`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -97,7 +98,7 @@ pub struct SampleList {
 pub struct GroupSamples {
     /// The agents that have a standing tap, or are getting one.
     pub taps: Vec<TappedAgent>,
-    /// The reason why no agent has one.
+    /// The reason why no agent has a tap.
     pub no_taps: Option<String>,
     /// The reason why this node cannot replay.
     pub no_replay: Option<String>,

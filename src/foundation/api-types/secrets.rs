@@ -117,7 +117,7 @@ pub struct Secret {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SecretUser {
     pub group: Arc<str>,
-    /// The numbers of the values that the group has settled on or is rolling out, in ascending order.
+    /// The numbers of the values that the group has fully rolled out or is rolling out, in ascending order.
     pub versions: Vec<u32>,
 }
 

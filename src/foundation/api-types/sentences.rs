@@ -31,7 +31,9 @@ named_enum! {
         /// A version has failed in another group.
         FailedElsewhere = "failed_elsewhere",
         Changed = "changed",
+        /// Connected agents lose their assignment, and keep what they run.
         Unmanaged = "unmanaged",
+        /// Agents get another configuration when they reconnect.
         Offline = "offline",
         /// A group takes agents that had none.
         Joined = "joined",
@@ -76,7 +78,7 @@ fn facts(effect: &Effect, mood: Mood) -> Facts {
     let mut facts: Facts =
         effect.failures.iter().map(|failure| (SentenceKind::FailedElsewhere, failure.to_string())).collect();
     facts.extend(agent_facts(effect, mood));
-    if abandoning_group(effect).is_none() {
+    if group_left_by_unmanaged(effect).is_none() {
         facts.extend(move_facts(&effect.moved, mood));
     }
     facts.extend(effect.ends.iter().map(|ended| (SentenceKind::RolloutEnds, end_text(ended, mood))));
@@ -96,7 +98,7 @@ fn facts(effect: &Effect, mood: Mood) -> Facts {
 }
 
 /// Returns the group that the unmanaged agents leave, if they end up in none and no other agent moves.
-fn abandoning_group(effect: &Effect) -> Option<&str> {
+fn group_left_by_unmanaged(effect: &Effect) -> Option<&str> {
     match &effect.moved[..] {
         [MovedAgents { from, to: None, agents }] if *agents == effect.unmanaged => from.as_deref(),
         _ => None,
@@ -120,7 +122,7 @@ fn agent_facts(effect: &Effect, mood: Mood) -> Facts {
     if unmanaged > 0 {
         let they_run = pluralize(unmanaged, "it runs", "they run");
         let them = pluralize(unmanaged, "it", "them");
-        let cause = abandoning_group(effect).map(|from| format!(", because no group takes {them} from {from}"));
+        let cause = group_left_by_unmanaged(effect).map(|from| format!(", because no group takes {them} from {from}"));
         let agents = agents(unmanaged);
         let cause = cause.unwrap_or_default();
         let text = format!("{agents} {will} become unmanaged and keep what {they_run}{cause}");

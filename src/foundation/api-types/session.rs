@@ -33,6 +33,7 @@ named_enum! {
     Authentication {
         Token = "token",
         Cookie = "cookie",
+        /// A trusted proxy has named the user, or another region has made the call.
         Proxy = "proxy",
         Jwt = "jwt",
     }

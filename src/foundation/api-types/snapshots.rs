@@ -23,6 +23,7 @@ pub struct Snapshot {
     /// The time at which the snapshot is dropped, unless newer ones evict it earlier.
     pub expires_at: String,
     pub id: String,
+    /// The `cluster_id` of the cluster of which the snapshot was taken.
     pub lineage: String,
     /// The node that holds the snapshot.
     pub node_id: u64,

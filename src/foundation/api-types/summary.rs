@@ -43,7 +43,8 @@ named_enum! {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct FleetSummary {
     pub agents: AgentTotals,
-    /// Numbers of agents by the values of the filter key `config`.
+    /// Numbers of agents by the detailed state of their configuration, such as `held`. These are the values of the
+    /// filter key `config`.
     pub config: BTreeMap<String, usize>,
     /// Numbers of agents by the values of the filter key `config_state`.
     pub config_states: BTreeMap<String, usize>,
@@ -58,7 +59,7 @@ pub struct FleetSummary {
     /// Data points for the last 24 hours, or since this node started if that is shorter. Empty in the event stream.
     pub trend: Vec<TrendPoint>,
     pub applied_index: u64,
-    /// With `region`: the regions whose data is missing.
+    /// Only with the query parameter `region`: the regions whose data is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub incomplete: Option<Vec<MissingRegion>>,
@@ -71,9 +72,10 @@ pub struct AgentTotals {
     pub healthy: usize,
     pub unhealthy: usize,
     pub unknown: usize,
+    /// Agents that have stopped sending messages or have lost their node, but do not count as disconnected yet.
     pub stale: usize,
     pub disconnected: usize,
-    /// Those of `disconnected` that have said goodbye.
+    /// Those of `disconnected` that have announced their shutdown with `AgentDisconnect`.
     pub left: usize,
 }
 
@@ -103,7 +105,7 @@ pub struct Warning {
     pub severity: IncidentSeverity,
     /// The warning in one sentence.
     pub text: String,
-    /// More about it, such as the reason of a pause or the title of a change request.
+    /// Further details, such as the reason why a rollout is paused, or the title of a change request.
     pub message: Option<Arc<str>>,
     /// At most 10 of the affected groups, but all groups of a change request.
     pub groups: Vec<Arc<str>>,
@@ -112,7 +114,7 @@ pub struct Warning {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub change_request: Option<String>,
-    /// With `region`: the name of the cluster.
+    /// Only with the query parameter `region`: the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,

@@ -68,8 +68,8 @@ pub struct VolumeRow {
     pub bytes_per_second: Option<f64>,
     /// Whether the mean size of other services stands in for that of records which no tap has seen.
     pub rough: bool,
-    /// The row's share of its signal at its destination, or in a row for a destination of all rows: from 0 to 1, by bytes
-    /// if they are known, and otherwise by records.
+    /// From 0 to 1: a service's share of the signal at its destination, or a destination's share of all rows. It is by
+    /// bytes if they are known, and otherwise by records.
     pub share: f64,
 }
 

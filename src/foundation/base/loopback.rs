@@ -1,4 +1,4 @@
-//! Recognizes addresses that lead each machine to itself.
+//! Recognizes loopback addresses in URLs.
 
 use url::{Host, Url};
 

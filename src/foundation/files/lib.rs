@@ -92,7 +92,7 @@ impl Replacement {
         &self.file
     }
 
-    /// Returns the temporary name.
+    /// Returns the path of the temporary file, not that of the destination.
     pub fn path(&self) -> &Path {
         &self.path
     }

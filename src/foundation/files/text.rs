@@ -12,7 +12,8 @@ pub fn read_text(source: impl Read, bytes_max: u64) -> io::Result<String> {
     String::from_utf8(read_unmarked(source, bytes_max)?).map_err(|_| not_text())
 }
 
-/// Like [`read_text`], for a format such as PEM, whose comments may have any encoding.
+/// Like [`read_text`], but does not require UTF-8, for a format such as PEM, whose comments may have any encoding.
+/// Removes a byte order mark, and converts UTF-16 that has such a mark to UTF-8.
 ///
 /// # Errors
 /// Fails with [`ErrorKind::FileTooLarge`] above the limit, which is enforced while reading, because pipes and devices

@@ -1,4 +1,4 @@
-//! Identifiers of the replicated fleet. Each has its own type, so that they cannot be confused.
+//! Identifiers in the *fleet*, the state that Raft replicates. Each has its own type, so that they cannot be confused.
 
 pub mod quota;
 pub mod refusal;
@@ -56,7 +56,7 @@ number! {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ConfigHash(pub [u8; 32]);
 
-/// Identifies a revision spec by its content.
+/// A hash of the content of a revision (its *spec*), as opposed to the number of the revision.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RevisionSpecId(pub [u8; 16]);
 
@@ -82,12 +82,10 @@ impl BodyHash {
 
 /// Identifies a sampled span of a trace, so that spans on any node can name it as their parent.
 ///
-/// The fleet stores it, but decides nothing by it.
+/// The replicated state stores it, but no decision depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceContext {
-    /// The id of the trace.
     pub trace_id: [u8; 16],
-    /// The id of the span.
     pub span_id: [u8; 8],
 }
 

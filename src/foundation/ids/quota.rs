@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A quota key's share of what the other quota keys of its team leave of the team's share.
+/// The percentage that one quota key may hold of its team's share, after subtracting what the team's other keys hold.
 const PERCENT_WITHIN_TEAM: usize = 95;
 
 /// The addresses that count as one client: an IPv4 address, or an IPv6 /64, in which a client can choose freely.
@@ -24,7 +24,7 @@ impl From<IpAddr> for ClientNetwork {
     }
 }
 
-/// The party to which the use of a limit is charged. The quota keys of a team are adjacent in their order.
+/// The party to which the use of a limit is charged. The quota keys of a team sort next to each other.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuotaKey {
     team: Option<Arc<str>>,
@@ -60,20 +60,21 @@ impl QuotaKey {
         Self { team, ..self }
     }
 
-    /// Returns the team.
+    /// Returns the team whose share is charged; `None` if the key has a share of its own.
     pub fn team(&self) -> Option<&Arc<str>> {
         self.team.as_ref()
     }
 
-    /// Returns the quota key that stands for the whole team, and precedes all others of it. A quota key without a team
-    /// stands for itself.
+    /// Returns the quota key that stands for the whole team, and sorts before all other keys of that team. A quota key
+    /// without a team stands for itself.
     #[must_use]
     pub fn party(&self) -> Self {
         if self.team.is_some() { Self::default().in_team(self.team.clone()) } else { self.clone() }
     }
 }
 
-/// Returns the item that holds the most within the [party](QuotaKey::party) that holds the most.
+/// Finds the [party](QuotaKey::party) that holds the most units in total, and returns its largest item. Each element of
+/// `holders` is a quota key, the units that the item holds, and the item.
 pub fn largest_holder<T>(holders: impl IntoIterator<Item = (QuotaKey, u32, T)>) -> Option<T> {
     let mut parties = BTreeMap::<QuotaKey, (u64, u32, Option<T>)>::new();
     for (quota_key, held, item) in holders {
@@ -92,12 +93,12 @@ pub fn largest_holder<T>(holders: impl IntoIterator<Item = (QuotaKey, u32, T)>) 
 pub struct ActiveTeams(Arc<AtomicUsize>);
 
 impl ActiveTeams {
-    /// Returns the number, which is at least 1.
+    /// Returns the number of active teams, but at least 1.
     pub fn count(&self) -> usize {
         self.0.load(Ordering::Relaxed).max(1)
     }
 
-    /// Sets the number.
+    /// Sets the number of active teams for all clones.
     pub fn set(&self, count: usize) {
         self.0.store(count, Ordering::Relaxed);
     }
@@ -105,8 +106,8 @@ impl ActiveTeams {
 
 /// The amounts of one limit that its quota keys hold.
 ///
-/// A team may hold a fixed percentage of the capacity that the others leave. No list of quota keys is needed, and one
-/// that is alone can use nearly everything.
+/// A team may hold a fixed percentage of the capacity that the others leave. No list of quota keys is needed, and a key
+/// without competitors can use nearly everything.
 #[derive(Debug)]
 pub struct Shares {
     capacity: usize,
@@ -126,8 +127,8 @@ impl Shares {
         Self { capacity, percent, division: None, total: 0, teams: BTreeMap::new(), held: BTreeMap::new() }
     }
 
-    /// Also keeps each team to an equal part of the capacity, or to `part_min` if that is more. This is for memory,
-    /// which costs the others something even while they need none of it.
+    /// Also limits each team to an equal part of the capacity, or to `part_min` if that is more. This is for memory,
+    /// whose use affects the other teams even while they need none.
     pub fn divide_among(&mut self, teams: &ActiveTeams, part_min: usize) {
         self.division = Some((teams.clone(), part_min));
     }
@@ -171,7 +172,7 @@ impl Shares {
         }
     }
 
-    /// Returns `units` that the quota key has taken.
+    /// Releases `units` that were charged to the quota key.
     pub fn give_back(&mut self, quota_key: &QuotaKey, units: usize) {
         if subtract(&mut self.held, quota_key, units) {
             subtract(&mut self.teams, &quota_key.team, units);
@@ -179,12 +180,12 @@ impl Shares {
         }
     }
 
-    /// Returns the units that are held.
+    /// Returns the units that all quota keys hold together.
     pub fn total(&self) -> usize {
         self.total
     }
 
-    /// Returns the units that a team holds, or all quota keys without one.
+    /// Returns the units that a team holds, or for `None` those of all quota keys without a team.
     pub fn held_by(&self, team: Option<&Arc<str>>) -> usize {
         self.teams.get(&team.cloned()).copied().unwrap_or(0)
     }
@@ -203,7 +204,7 @@ fn percent_of(amount: usize, percent: usize) -> usize {
     amount.saturating_mul(percent).div_ceil(100)
 }
 
-/// Lowers an amount, and removes it if it reaches zero. Returns whether there was one.
+/// Lowers an amount, and removes it if it reaches zero. Returns whether `key` had an amount.
 fn subtract<K: Ord>(amounts: &mut BTreeMap<K, usize>, key: &K, units: usize) -> bool {
     let Some(amount) = amounts.get_mut(key) else { return false };
     *amount -= units;

@@ -39,7 +39,7 @@ impl From<io::Error> for ArchiveError {
     }
 }
 
-/// The facts about the file of a package.
+/// The sizes, hashes and platform that unpacking has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unpacked {
     /// The whole file.
@@ -50,7 +50,8 @@ pub struct Unpacked {
     pub platform: Option<Platform>,
 }
 
-/// Reads a file to its end, and writes its program to `output`. Pass [`io::sink`] to learn only the facts.
+/// Reads a file to its end, and writes its program to `output`. Pass [`io::sink`] to get only the sizes, hashes and
+/// platform.
 ///
 /// # Errors
 /// If the file is damaged, too large, or does not have exactly one program. `output` may then have been written to.
@@ -120,7 +121,7 @@ fn read_head(input: impl Read) -> io::Result<Vec<u8>> {
     Ok(head)
 }
 
-/// Reads `e_machine`, whose byte order the table includes.
+/// Reads the ELF field `e_machine`. Each pattern below has the byte order of its architecture.
 fn platform_of(head: &[u8]) -> Option<Platform> {
     if !head.starts_with(ELF) {
         return None;
@@ -198,7 +199,7 @@ mod tests {
             let mut output = Vec::new();
             let unpacked = unpack(file, &mut output).unwrap();
             assert_eq!(output, PROGRAM);
-            assert_eq!([unpacked.file, unpacked.program], [file, PROGRAM].map(|it| measure(it).unwrap()));
+            assert_eq!([unpacked.file, unpacked.program], [file, PROGRAM].map(|bytes| measure(bytes).unwrap()));
             assert_eq!(unpacked.platform, "linux-arm64".parse().ok());
         }
     }

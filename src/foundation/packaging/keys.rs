@@ -61,7 +61,8 @@ impl PublicKey {
 }
 
 impl Signature {
-    /// Returns `true` if the holder of [`Self::key`] has signed the manifest. The caller decides whether to trust that key.
+    /// Returns `true` if the holder of [`Self::key`] has signed the manifest. The caller decides whether to trust that
+    /// key.
     pub fn is_genuine(&self) -> bool {
         UnparsedPublicKey::new(&ED25519, self.key.0).verify(self.manifest.to_string().as_bytes(), &self.bytes).is_ok()
     }

@@ -2,8 +2,8 @@
 //!
 //! A *package* is one version of a collector, with one file for each platform. An upgrade has two steps:
 //!
-//! 1. **Store.** The node offers the files that a host needs as OpAMP add-ons, each named by its [`PackageId`]. The hash
-//!    of an add-on is [`PackageId::hash`], and its signature has one [`Signature`] per line. Nothing restarts.
+//! 1. **Store.** The node offers the files that a host needs as OpAMP add-ons, each named by its [`PackageId`]. The
+//!    hash of an add-on is [`PackageId::hash`], and its signature has one [`Signature`] per line. Nothing restarts.
 //! 2. **Switch.** The ordinary offer of a configuration has one more file, a [`Choice`].
 //!
 //! See `docs/adr/2026-12-30-upgrades.md`.

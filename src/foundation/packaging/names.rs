@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 /// The maximum length of the name of a package, of its version, and of a platform.
 const NAME_BYTES_MAX: usize = 63;
 
-/// A text does not have the form that is described here.
+/// A text is malformed. The field describes the expected form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected {0}")]
 pub struct SyntaxError(pub(crate) &'static str);
@@ -67,7 +67,7 @@ impl PackageId {
         &self.name
     }
 
-    /// The version.
+    /// The semantic version of the collector, such as `0.164.0`.
     pub fn version(&self) -> &Version {
         &self.version
     }
@@ -111,7 +111,7 @@ impl Platform {
         Self(format!("{}-{architecture}", std::env::consts::OS))
     }
 
-    /// Returns the text.
+    /// Returns the platform as `OS-ARCHITECTURE`.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -164,11 +164,11 @@ impl FromStr for Choice {
     }
 }
 
-fn is_word(text: &str, marks: &[u8]) -> bool {
+fn is_word(text: &str, allowed_punctuation: &[u8]) -> bool {
     let is_plain = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     text.len() <= NAME_BYTES_MAX
         && text.as_bytes().first().is_some_and(is_plain)
-        && text.bytes().all(|byte| is_plain(&byte) || marks.contains(&byte))
+        && text.bytes().all(|byte| is_plain(&byte) || allowed_punctuation.contains(&byte))
 }
 
 #[cfg(test)]

@@ -15,7 +15,6 @@ const MALFORMED: SyntaxError = SyntaxError("a signature as `ampora admin package
 pub struct Content {
     /// The size in bytes.
     pub size: u64,
-    /// The hash.
     pub sha256: Digest,
 }
 

@@ -87,7 +87,8 @@ impl TokenBucket {
     }
 }
 
-/// One bucket for each key, such as a client. Beyond its size, the map forgets the bucket that is full soonest.
+/// One bucket for each key, such as a client. Above `keys_max` keys, the map evicts the bucket that will be full
+/// soonest.
 #[derive(Debug)]
 pub struct Buckets<K> {
     /// The bucket of a key that the map does not hold.

@@ -24,17 +24,17 @@ pub struct Cli {
     /// Connection options given before the subcommand.
     #[command(flatten)]
     pub connection: ConnectionArgs,
-    /// The subcommand.
     #[command(subcommand)]
     pub command: Command,
 }
 
 /// Parses the words of a command line, which begin with the program's name.
 ///
-/// It names options without effect on standard error. After a usage error or a request for help, it exits the process.
+/// Warns on standard error about options that have no effect. After a usage error or a request for help, it exits the
+/// process.
 pub fn parse(words: Vec<OsString>) -> Cli {
     let mut command = Cli::command();
-    // Arranging the help is much slower than parsing, so it is left until there is something to explain.
+    // Building the help texts is much slower than parsing, so do it only for a usage error or a request for help.
     let matches = command
         .try_get_matches_from_mut(&words)
         .unwrap_or_else(|_| help::command(words.iter().any(|word| word == "--help-all")).get_matches_from(&words));

@@ -4,7 +4,7 @@ use clap::{Arg, ArgAction, Command, CommandFactory};
 
 use crate::args::Cli;
 
-/// The top-level commands by task. Only `--help-all` shows the last task.
+/// The top-level commands, grouped under headings. Only `--help-all` shows the last heading.
 const TASKS: [(&str, &[&str]); 5] = [
     ("Start", &["demo", "login", "logout", "context", "dashboard", "enroll"]),
     ("Watch", &["status", "agents", "flow", "samples", "timeline"]),
@@ -13,7 +13,8 @@ const TASKS: [(&str, &[&str]); 5] = [
     ("Shell", &["completions", "man"]),
 ];
 
-/// The options in the `--help` of a command that has too many: their heading, id, value and text.
+/// The options that `--help` shows for a command that has too many to list. Each entry has a heading, the clap id, an
+/// optional replacement for the value name, and a short help text.
 type Selection = [(&'static str, &'static str, Option<&'static str>, &'static str)];
 
 const ROOT_OPTIONS: &Selection = &[

@@ -28,11 +28,9 @@ mod tests;
 /// The properties of the process that commands depend on.
 #[derive(Debug, Clone)]
 pub struct ProcessContext {
-    /// The environment variables.
     pub environment: BTreeMap<String, String>,
     /// The name of this machine, when it has one.
     pub host_name: Option<String>,
-    /// The properties of standard error.
     pub stderr: StderrInfo,
     /// Whether standard input is a terminal.
     pub is_input_terminal: bool,

@@ -1,7 +1,7 @@
 //! Finds the options that the parser accepts, but that have no effect on their command line.
 //!
-//! They cause a warning. A new option states its conflicts to the parser instead. An option that only permits something,
-//! such as `--yes`, may go unused, and so may any in a dry run.
+//! Such options only cause a warning. For a new option, declare conflicts in clap instead of adding a rule here. There
+//! are no rules for options that only permit something, such as `--yes`, nor for options that a dry run ignores.
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
@@ -12,7 +12,9 @@ use crate::client::warn_of_no_effect;
 /// A condition on the other options, which are named by their ids.
 enum When {
     Always,
+    /// One of these options is given.
     With(&'static [&'static str]),
+    /// None of these options is given.
     Without(&'static [&'static str]),
     /// The option has this value.
     WithValue(&'static str, &'static str),
@@ -20,7 +22,8 @@ enum When {
     WithoutValue(&'static str, &'static str),
 }
 
-/// A command with its subcommands, the ids of some options, when they have no effect, and why.
+/// The path of a command (which also covers its subcommands), the ids of options, the condition under which they have
+/// no effect, and the reason.
 type Rule = (&'static str, &'static [&'static str], When, &'static str);
 
 /// The options for calling a node.
@@ -130,7 +133,8 @@ impl Given<'_> {
         self.arg.get_long().map_or_else(|| "the argument".to_owned(), |long| format!("--{long}"))
     }
 
-    /// Returns the keys of `KEY=VALUE` that get another value later. For `--set`, that is the way to override a key.
+    /// Returns the keys of `KEY=VALUE` that a later value overrides. `--set` is exempt, because repeating it is the
+    /// intended way to override a key.
     fn repeated_keys(&self) -> impl Iterator<Item = &str> {
         let has_keys = self.arg.get_value_names().into_iter().flatten().any(|name| name.contains('='));
         let values = if has_keys && !self.is_any(&["set"]) { &self.values[..] } else { &[] };

@@ -11,10 +11,11 @@ use super::{EnrollError, file_error, systemd};
 const METRICS_PORT: u16 = 8888;
 
 /// The options of a collector that take a value.
-const OPTIONS: [&str; 3] = ["--config", "--set", "--feature-gates"];
+const OPTIONS_WITH_VALUE: [&str; 3] = ["--config", "--set", "--feature-gates"];
 
-/// The beginnings of the keys in a unit that say how its main process starts and ends, which the supervisor's unit says.
-const OWN_KEYS: [&str; 11] =
+/// Prefixes of the systemd keys that control how a service's main process starts and stops. They are not copied from
+/// the collector's unit, because the supervisor's unit sets its own.
+const LIFECYCLE_KEYS: [&str; 11] =
     ["Exec", "Type", "User", "Restart", "Kill", "PIDFile", "Watchdog", "Notify", "RemainAfter", "Timeout", "Success"];
 
 /// A collector that runs as a service.
@@ -35,7 +36,7 @@ pub(super) fn is_metrics_port_taken() -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST, METRICS_PORT)).is_err()
 }
 
-/// Returns the name and the process of each service that runs `program`, or a program with `otelcol` in its name.
+/// Returns the name and the PID of each service that runs `program`, or a program with `otelcol` in its name.
 pub(super) fn services(program: Option<&Path>) -> Result<Vec<(String, u32)>, EnrollError> {
     let is_collector = |path: &Path| {
         Some(path) == program || path.file_name().is_some_and(|name| name.to_string_lossy().contains("otelcol"))
@@ -45,7 +46,8 @@ pub(super) fn services(program: Option<&Path>) -> Result<Vec<(String, u32)>, Enr
     Ok(services)
 }
 
-/// Returns the words with which a process was started, after systemd and any script have expanded them.
+/// Returns the command line of a running process, in which systemd and any wrapper script have already expanded
+/// variables.
 pub(super) fn command_line(pid: u32) -> Vec<String> {
     let text = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     text.split_terminator('\0').map(str::to_owned).collect()
@@ -67,7 +69,7 @@ impl Collector {
         let process = PathBuf::from(format!("/proc/{pid}"));
         let link = |name: &str| fs::read_link(process.join(name)).map_err(file_error(&process));
         let mut words = command_line(pid).into_iter();
-        // The first word keeps a link that an upgrade switches.
+        // Prefer `argv[0]` to `/proc/PID/exe`: it may be a symlink that a package upgrade points at a new binary.
         let program = words.next().map(PathBuf::from).filter(|path| path.is_absolute());
         let (config_files, arguments) = split_arguments(words, &link("cwd")?).map_err(refuse)?;
         if systemd::query(&["show", "--property=DynamicUser", "--", &service])?.contains("=yes") {
@@ -92,7 +94,7 @@ fn split_arguments(
     let mut files = Vec::new();
     let mut others = Vec::new();
     while let Some(mut word) = words.next() {
-        if OPTIONS.contains(&word.as_str()) {
+        if OPTIONS_WITH_VALUE.contains(&word.as_str()) {
             word = format!("{word}={}", words.next().unwrap_or_default());
         }
         let Some(source) = word.strip_prefix("--config=") else {
@@ -109,20 +111,20 @@ fn split_arguments(
     if files.is_empty() { Err("its main process has no file as --config") } else { Ok((files, others)) }
 }
 
-/// Returns the settings in the sections `[Service]` of a unit and its drop-ins, without [`OWN_KEYS`].
+/// Returns the settings in the sections `[Service]` of a unit and its drop-ins, without [`LIFECYCLE_KEYS`].
 fn unit_settings(unit: &str, service: &str) -> String {
     let lines = Vec::from_iter(unit.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])));
     let mut section = String::new();
     let mut settings = String::new();
     for line in lines.join("\n").replace("\\\n", " ").lines() {
-        let is_own = OWN_KEYS.iter().any(|key| line.starts_with(key)) && !line.starts_with("ExecStartPre");
+        let is_lifecycle = LIFECYCLE_KEYS.iter().any(|key| line.starts_with(key)) && !line.starts_with("ExecStartPre");
         if line.starts_with('[') {
             line.clone_into(&mut section);
-        } else if section == "[Service]" && !line.is_empty() && !is_own {
+        } else if section == "[Service]" && !line.is_empty() && !is_lifecycle {
             settings.extend([line, "\n"]);
         }
     }
-    // In another unit, these specifiers would stand for the name of that unit.
+    // Expand these specifiers now. In the supervisor's unit, they would stand for that unit's name.
     let name = service.trim_end_matches(".service");
     let (prefix, instance) = name.split_once('@').unwrap_or((name, ""));
     let specifiers = [("%n", service), ("%N", name), ("%p", prefix), ("%i", instance), ("%I", instance)];

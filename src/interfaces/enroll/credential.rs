@@ -13,10 +13,10 @@ use super::EnrollError;
 use super::files::{self, Owner};
 use super::supervisor::SupervisorFile;
 
-/// The secret, without a line break, which would fail every poll.
+/// The file with the secret. It has no trailing line break, which would make the `Authorization` header invalid.
 const SECRET: &str = "secret";
 
-/// The key and then the certificate. In one file, a supervisor never finds one without the other.
+/// The file with the key, followed by the certificate. Sharing one file lets both be replaced atomically.
 const CERTIFICATE: &str = "certificate.pem";
 
 /// A copy of `--ca-file`, which the supervisor's user may be unable to read.
@@ -33,7 +33,8 @@ service:
       readers: [{pull: {exporter: {prometheus: {host: localhost, port: 0}}}}]
 ";
 
-/// A secret, or a uid and a key, that the cluster may have stored while the supervisor does not use it yet.
+/// The file with a new credential that the supervisor does not use yet, although the cluster may already have stored
+/// it. It holds a secret, or a uid and a key.
 const PENDING: &str = "pending";
 
 /// The line with which a key in PEM ends.
@@ -45,7 +46,7 @@ pub(super) enum Material {
     Key(Box<KeyPair>),
 }
 
-/// An agent with its secret or key; it has neither if the cluster needs none.
+/// The uid of an agent, with its secret or key. `material` is `None` if the cluster needs no credential.
 pub(super) struct Identity {
     pub(super) uid: Uuid,
     pub(super) material: Option<Material>,
@@ -56,7 +57,7 @@ impl Material {
         Ok(if is_key { Self::Key(KeyPair::generate()?.into()) } else { Self::Secret(entropy::bytes()) })
     }
 
-    /// Returns the part that the cluster gets.
+    /// Returns what is sent to the cluster: the hash of the secret, or a certificate signing request.
     pub(super) fn public_part(&self) -> Result<NewProof, EnrollError> {
         Ok(match self {
             Self::Secret(random) => {
@@ -163,8 +164,8 @@ impl CredentialFiles {
         drop(fs::remove_dir(&self.directory));
     }
 
-    /// Stores an issued credential, and makes `file` refer to it. Returns whether the supervisor has to restart for it,
-    /// which it does not for a certificate.
+    /// Stores an issued credential, and makes `file` refer to it. Returns whether the supervisor has to restart. A new
+    /// certificate needs no restart, because the supervisor reloads it.
     pub(super) fn store(
         &self,
         material: Option<&Material>,
@@ -195,7 +196,8 @@ impl CredentialFiles {
         Ok(needs_restart)
     }
 
-    /// Removes the credential of the other kind. The supervisor's file must no longer refer to it.
+    /// Removes the secret if `is_certificate` is set, and otherwise the certificate. The supervisor's file must no
+    /// longer refer to the removed credential.
     pub(super) fn remove_replaced(&self, is_certificate: bool) -> Result<(), EnrollError> {
         files::remove(&self.path(if is_certificate { SECRET } else { CERTIFICATE })).map(drop)
     }

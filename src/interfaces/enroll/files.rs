@@ -28,8 +28,9 @@ impl Owner {
         fs::metadata(path).ok().map(|metadata| Self { user: metadata.uid(), group: metadata.gid() })
     }
 
-    /// Gives an open file to this owner. Only root can, so another user keeps a file that the owner can read anyway.
-    fn take(self, file: &File) -> io::Result<()> {
+    /// Makes this user and group the owner of an open file. Only root can do that, so it is skipped if another user has
+    /// created the file and the intended owner (root or that same user) can read it anyway.
+    fn chown(self, file: &File) -> io::Result<()> {
         let creator = file.metadata()?.uid();
         let can_read = creator != 0 && [0, creator].contains(&self.user);
         if can_read { Ok(()) } else { fchown(file, Some(self.user), Some(self.group)) }
@@ -42,7 +43,8 @@ const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// The number of symbolic links that are followed on the way to a file.
 const LINKS_MAX: u8 = 40;
 
-/// For root, checks that only `user`, root and the caller of `sudo` can change what a path leads to.
+/// When running as root, checks that only `user`, root and the caller of `sudo` can modify `path`, its parent
+/// directories, and the targets of symlinks among them.
 ///
 /// The collector's user could otherwise make root write any file, or run the service as another user.
 pub(super) fn check_way(path: &Path, user: u32, environment: &Environment) -> Result<(), EnrollError> {
@@ -50,7 +52,7 @@ pub(super) fn check_way(path: &Path, user: u32, environment: &Environment) -> Re
         return Ok(());
     }
     let caller = environment.get("SUDO_UID").and_then(|id| id.parse().ok()).unwrap_or(0);
-    changeable_step(path, &[0, user, caller], LINKS_MAX).map_or(Ok(()), |step| {
+    untrusted_component(path, &[0, user, caller], LINKS_MAX).map_or(Ok(()), |step| {
         Err(EnrollError::Host(format!(
             "another user can change {}, so root does not use {}: correct the owner and the mode of the former",
             step.display(),
@@ -59,17 +61,19 @@ pub(super) fn check_way(path: &Path, user: u32, environment: &Environment) -> Re
     })
 }
 
-/// Returns a directory, link or file on the way to `path` that somebody other than `users` can change.
-fn changeable_step(path: &Path, users: &[u32], links_left: u8) -> Option<PathBuf> {
+/// Returns a component of `path` (a directory, symlink or file) that somebody other than `users` can modify.
+fn untrusted_component(path: &Path, users: &[u32], links_left: u8) -> Option<PathBuf> {
     path.ancestors().find_map(|step| {
-        let found = fs::symlink_metadata(step).ok()?;
-        // The group of a user's own directory is usually private. In a sticky directory, each entry has its owner.
-        let write_bits = if found.gid() == 0 || found.uid() != 0 { 0o002 } else { 0o022 };
-        let is_open = !found.is_symlink() && found.mode() & write_bits != 0 && found.mode() & 0o1000 == 0;
-        if is_open || !users.contains(&found.uid()) || links_left == 0 {
+        let metadata = fs::symlink_metadata(step).ok()?;
+        // Group write access counts only if root owns the entry and the group is not root's: a user's own group is
+        // usually private. A sticky directory is safe, because only its owner can replace an entry.
+        let write_bits = if metadata.gid() == 0 || metadata.uid() != 0 { 0o002 } else { 0o022 };
+        let is_writable_by_others =
+            !metadata.is_symlink() && metadata.mode() & write_bits != 0 && metadata.mode() & 0o1000 == 0;
+        if is_writable_by_others || !users.contains(&metadata.uid()) || links_left == 0 {
             return Some(step.to_owned());
         }
-        changeable_step(&step.parent()?.join(fs::read_link(step).ok()?), users, links_left - 1)
+        untrusted_component(&step.parent()?.join(fs::read_link(step).ok()?), users, links_left - 1)
     })
 }
 
@@ -96,12 +100,12 @@ pub(super) fn create_private_directory(path: &Path, owner: Option<Owner>) -> Res
         fs::create_dir_all(path)?;
         let directory = File::open(path)?;
         directory.set_permissions(Permissions::from_mode(0o700))?;
-        owner.map_or(Ok(()), |owner| owner.take(&directory))
+        owner.map_or(Ok(()), |owner| owner.chown(&directory))
     };
     create().map_err(file_error(path))
 }
 
-/// Gives a directory, if it exists, and everything in it to another owner. No link in it is followed.
+/// Recursively changes the owner of a directory, if it exists. Symlinks in it are not followed.
 pub(super) fn give_away(directory: &Path, owner: Owner) -> Result<(), EnrollError> {
     if !directory.is_dir() {
         return Ok(());
@@ -114,12 +118,13 @@ pub(super) fn give_away(directory: &Path, owner: Owner) -> Result<(), EnrollErro
 
 /// Returns the text of a regular file; `None` if it does not exist.
 ///
-/// A link of another user is followed only to a file of that user, because it could lead to a secret of root.
+/// A symlink of another user is followed only to a file of that user, because it could otherwise expose a secret of
+/// root.
 pub(super) fn read(path: &Path) -> Result<Option<String>, EnrollError> {
     read_regular(path, true)
 }
 
-/// Like [`read`], for a file that has no reason to be a link.
+/// Like [`read`], but fails if the file itself is a symlink.
 pub(super) fn read_unless_link(path: &Path) -> Result<Option<String>, EnrollError> {
     read_regular(path, false)
 }
@@ -137,7 +142,7 @@ fn read_regular(path: &Path, may_be_link: bool) -> Result<Option<String>, Enroll
     }
 }
 
-/// Opens one step of the path after the other, so that no step can be exchanged between its check and its use.
+/// Opens the path one component at a time, so that no component can be swapped between its check and its use.
 fn open_regular(path: &Path, may_be_link: bool) -> io::Result<File> {
     let steps_of = |path: &Path| Vec::from_iter(path.iter().rev().map(OsStr::to_owned));
     let open = |directory: &File, name: &OsStr, flags: OFlags| {
@@ -156,7 +161,7 @@ fn open_regular(path: &Path, may_be_link: bool) -> io::Result<File> {
             link_owners.push(found.uid());
             steps.extend(steps_of(Path::new(OsStr::from_bytes(readlinkat(&step, "", Vec::new())?.as_bytes()))));
         } else if steps.is_empty() && found.is_file() {
-            // The file may have become a pipe meanwhile, which would wait for a writer.
+            // Use `NONBLOCK`: the file may have been replaced with a FIFO, and opening that would wait for a writer.
             let file = open(&directory, &name, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY)?;
             let opened = file.metadata()?;
             let trusted = [0, rustix::process::geteuid().as_raw(), opened.uid()];
@@ -173,7 +178,7 @@ fn open_regular(path: &Path, may_be_link: bool) -> io::Result<File> {
     Err(io::Error::other("it is not a regular file"))
 }
 
-/// Replaces a file in one durable step. Returns `false` if it has this text already.
+/// Replaces a file atomically and durably. Returns `false` if it has this text already.
 pub(super) fn write(path: &Path, text: &str, mode: u32, owner: Option<Owner>) -> Result<bool, EnrollError> {
     let is_changed = read(path)?.as_deref() != Some(text);
     if !is_changed && owner.is_none_or(|owner| Owner::of(path).is_some_and(|current| current.user == owner.user)) {
@@ -184,7 +189,7 @@ pub(super) fn write(path: &Path, text: &str, mode: u32, owner: Option<Owner>) ->
         let mut file = replacement.file();
         file.write_all(text.as_bytes())?;
         file.set_permissions(Permissions::from_mode(mode))?;
-        owner.map_or(Ok(()), |owner| owner.take(file))?;
+        owner.map_or(Ok(()), |owner| owner.chown(file))?;
         replacement.commit()
     };
     replace().map(|()| is_changed).map_err(file_error(path))
@@ -211,7 +216,7 @@ mod tests {
             (home.path().join("open"), home.path().join("link"), Owner::of(home.path()).unwrap().user);
         fs::create_dir(&open).unwrap();
         symlink("open", &link).unwrap();
-        let step = |users: &[u32]| changeable_step(&link.join("file"), users, LINKS_MAX);
+        let step = |users: &[u32]| untrusted_component(&link.join("file"), users, LINKS_MAX);
         assert_eq!((step(&[0, user]), step(&[])), (None, Some(link.clone())));
         fs::set_permissions(&open, Permissions::from_mode(0o777)).unwrap();
         assert_eq!(step(&[0, user]), Some(open));
@@ -249,7 +254,7 @@ mod tests {
         symlink(&file, &to_file).unwrap();
         symlink(".", &to_directory).unwrap();
         let are_read =
-            || [to_file.clone(), to_directory.join("file")].map(|path| read(&path).is_ok_and(|it| it.is_some()));
+            || [to_file.clone(), to_directory.join("file")].map(|path| read(&path).is_ok_and(|text| text.is_some()));
         assert_eq!(are_read(), [true; 2]);
         // Only root can give a link away.
         if [&to_file, &to_directory].iter().all(|link| lchown(link, Some(4711), None).is_ok()) {

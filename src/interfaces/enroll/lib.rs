@@ -1,4 +1,6 @@
-//! The command `enroll`: gets a credential for the supervisor on this host, and writes the supervisor's file.
+//! The command `enroll`: gets a credential for the supervisor on this host, and writes the supervisor's configuration,
+//! which this crate calls the *supervisor's file*. There are two supervisors: the *stock* one is the upstream
+//! `opampsupervisor`, and Ampora's *own* is `ampora-supervisor`.
 //!
 //! The host creates its secret or key, and stores it as *pending* before it asks the cluster. It changes the files that
 //! the supervisor reads only after the answer. The cluster accepts the previous credential until the new one is used,
@@ -89,35 +91,30 @@ pub struct EnrollArgs {
     #[arg(default_value_if("run", "true", "0"))]
     retry_for: u64,
     /// File of the supervisor, which is created or changed
-    #[arg(long, value_name = "FILE", default_value = "/etc/opampsupervisor/config.yaml", help_heading = PATHS)]
+    #[arg(long, value_name = "FILE", default_value = "/etc/opampsupervisor/config.yaml", help_heading = PATHS_HEADING)]
     pub supervisor_config: PathBuf,
     /// Program of the supervisor [default: opampsupervisor in PATH]
-    #[arg(long, value_name = "FILE", help_heading = PATHS)]
+    #[arg(long, value_name = "FILE", help_heading = PATHS_HEADING)]
     supervisor: Option<PathBuf>,
     /// Program of the collector [default: from the supervisor's file, or otelcol-contrib or otelcol in PATH]
-    #[arg(long, value_name = "FILE", help_heading = PATHS)]
+    #[arg(long, value_name = "FILE", help_heading = PATHS_HEADING)]
     collector: Option<PathBuf>,
     /// Directory in which the supervisor keeps its state [default: from its file, or /var/lib/otelcol/supervisor]
-    #[arg(long, value_name = "DIR", help_heading = PATHS)]
+    #[arg(long, value_name = "DIR", help_heading = PATHS_HEADING)]
     storage_dir: Option<PathBuf>,
     /// Directory for the systemd units
-    #[arg(long, value_name = "DIR", default_value = "/etc/systemd/system", help_heading = PATHS)]
+    #[arg(long, value_name = "DIR", default_value = "/etc/systemd/system", help_heading = PATHS_HEADING)]
     unit_dir: PathBuf,
 }
 
-const PATHS: &str = "Paths";
+const PATHS_HEADING: &str = "Paths";
 
 /// The reason why a host was not enrolled.
 #[derive(Debug, thiserror::Error)]
 pub enum EnrollError {
     /// A file cannot be read or written.
     #[error("cannot use {}", path.display())]
-    File {
-        /// The file or directory.
-        path: PathBuf,
-        /// The I/O error.
-        source: io::Error,
-    },
+    File { path: PathBuf, source: io::Error },
     /// The token cannot be read.
     #[error("cannot read {}", .0.display())]
     Token(PathBuf, #[source] io::Error),
@@ -127,7 +124,7 @@ pub enum EnrollError {
     /// Writing to standard output failed.
     #[error("cannot write to standard output")]
     Output(#[source] io::Error),
-    /// The options, the files or the programs of the host do not allow it.
+    /// The options, or the host's files or programs, prevent enrolling. The text says why.
     #[error("{0}")]
     Host(String),
     /// The TLS files cannot be used.
@@ -149,7 +146,6 @@ pub enum EnrollError {
     Refused(String),
 }
 
-/// The result of enrolling.
 struct Enrolled<'a> {
     identity: Identity,
     issued: Issued,
@@ -159,7 +155,7 @@ struct Enrolled<'a> {
     needs_restart: bool,
 }
 
-/// Runs the command. Only `ampora-supervisor` has `own`.
+/// Runs the command. `own` has the additional options of `ampora-supervisor enroll`, and is `None` for `ampora enroll`.
 ///
 /// # Errors
 /// Fails if the host was not enrolled, or its supervisor does not run.
@@ -181,7 +177,8 @@ pub fn run(args: &EnrollArgs, own: Option<&OwnArgs>, environment: &Environment) 
     report(&enrolled, &start_command(args, for_own.is_some(), &enrolled.file.path))
 }
 
-/// Returns the command that starts the supervisor with the file `settings`, and never a second one beside a service.
+/// Returns the command with which the user starts the supervisor with the file `settings`. If `ampora-supervisor` is
+/// involved and a unit is installed, that is a restart of the service, so that no second supervisor runs beside it.
 fn start_command(args: &EnrollArgs, is_for_own: bool, settings: &Path) -> String {
     match files::read(&args.unit_dir.join(service::SUPERVISOR)).ok().flatten() {
         Some(unit) if is_for_own || OwnCommand::in_unit(&unit).is_some() => {
@@ -269,7 +266,7 @@ async fn enroll<'a>(
     if let Some(units) = &units {
         needs_restart |= proxy.as_ref().map_or(Ok(false), |proxy| units.pass_on(proxy))?;
         let installed = units.install(&mut file, &credentials, needs_restart);
-        // The certificate needs its renewals even if a collector could not be taken over.
+        // Schedule the renewal even if the installation has failed, for example in taking over a collector.
         let end = issued.expires_at.as_deref().and_then(parse_rfc3339);
         let lifetime_seconds = end.map(|end| end.ms_since(SystemClock.wall_time()) / 1_000);
         installed.and(units.schedule_renewal(&file, owner, lifetime_seconds))?;
@@ -278,7 +275,7 @@ async fn enroll<'a>(
     Ok(Enrolled { identity, issued, file, proxy, needs_restart: needs_restart && units.is_none() })
 }
 
-/// Returns the uid, and the secret or key for which to ask. A new one is stored as pending first.
+/// Returns the uid, and the secret or key, with which to enroll. A new secret or key is first stored as pending.
 fn choose_identity(
     args: &EnrollArgs,
     file: &SupervisorFile<'_>,
@@ -286,7 +283,7 @@ fn choose_identity(
     has_token: bool,
 ) -> Result<Identity, EnrollError> {
     let current = credentials.current(file)?;
-    // The supervisor prefers the uid in its storage, but a credential opens only its own.
+    // The supervisor prefers the uid in its storage, but a credential is valid only for the uid it was issued to.
     let known_uid = current.as_ref().map(|identity| identity.uid).or(file.stored_uid()?).or(file.configured_uid());
     let wants_certificate = args.certificate || current.as_ref().is_some_and(Identity::is_certificate);
     let current = if args.new_identity { None } else { current };

@@ -1,7 +1,8 @@
 //! The options, keys, user and unit that only `ampora-supervisor` gets when a host enrolls.
 //!
-//! Both supervisors have the same file, storage and name of the unit, so a switch changes only the text of that unit.
-//! That text is also the only record of `--min-version` and `--allow-root`.
+//! The stock supervisor and `ampora-supervisor` use the same configuration file, storage directory and unit name, so
+//! switching between them changes only the text of that unit. That text is also the only record of `--min-version` and
+//! `--allow-root`.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -19,10 +20,10 @@ use super::service::{account, word};
 use super::supervisor::SupervisorFile;
 use super::{EnrollError, Environment, file_error};
 
-/// The unit, as the packages have it.
+/// The systemd unit that the operating system packages ship, used here as a template.
 const UNIT: &str = include_str!("../../../deploy/systemd/opampsupervisor.service");
 
-/// The user for a host that has none for its collector.
+/// The system user that is created if the host has no user for its collector.
 const USER: &str = "ampora-supervisor";
 
 /// The options that `ampora-supervisor enroll` has in addition to those of `ampora enroll`.
@@ -46,7 +47,8 @@ pub struct OwnArgs {
 }
 
 impl OwnArgs {
-    /// Returns the keys that the host will have, and the new minimum; `None` if neither changes, or they cannot be read.
+    /// Returns the signing keys that the host will trust, and the new `--min-version`. Returns `None` if neither
+    /// changes, or if the keys cannot be read.
     pub fn new_trust(&self) -> Option<(Vec<PublicKey>, Option<semver::Version>)> {
         let kept = || self.min_version.as_ref().and_then(|_| files::read(&self.trusted_keys).ok()?);
         Some((PublicKey::all_from_pem(&self.read_keys().ok()?.or_else(kept)?).ok()?, self.min_version.clone()))
@@ -63,7 +65,7 @@ impl OwnArgs {
             }
             let keys = PublicKey::all_from_pem(&pem).map_err(|error| refuse(&error.to_string()))?;
             text.extend(keys.into_iter().map(PublicKey::to_pem));
-            // Without an environment, not even the caller of `sudo` may be able to change the keys.
+            // Pass no `SUDO_UID`, so that only root may be able to change the keys, not the caller of `sudo`.
             files::check_way(&files::absolute(&self.trusted_keys)?, 0, &Environment::new())?;
         }
         Ok(Some(text).filter(|text| !text.is_empty()))
@@ -100,7 +102,7 @@ impl OwnArgs {
 pub(super) struct OwnCommand(String);
 
 impl OwnCommand {
-    /// Returns the command for this program, with the options of the `installed` one unless `args` replace them.
+    /// Builds the command that runs `program`. Options that `args` does not set are kept from the `installed` command.
     pub(super) fn new(args: &OwnArgs, program: &Path, installed: Option<&Self>) -> Result<Self, EnrollError> {
         let mut command = format!("{} run --trust {}", word(program), word(&files::absolute(&args.trusted_keys)?));
         let version = args.min_version.as_ref().map(ToString::to_string);

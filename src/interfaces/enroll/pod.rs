@@ -1,7 +1,8 @@
 //! `ampora enroll --run`: runs the supervisor as the main process of a container, and keeps its credential valid.
 //!
-//! The supervisor starts as soon as it has something to run: its stored files, a credential, or the fallback. Enrolling
-//! goes on beside it for as long as the pod lives, so a cluster that has lost the credential gets it again.
+//! The supervisor starts as soon as it has a stored configuration, a credential, or the file of `--fallback`. The
+//! enrollment request is repeated for as long as the pod lives, so that a cluster that has lost the credential gets it
+//! again.
 
 use std::convert::Infallible;
 use std::fs;
@@ -20,20 +21,21 @@ use super::supervisor::SupervisorFile;
 use super::{EnrollArgs, EnrollError, enroll, file_error, files, read_token, request, supervisor_program};
 use crate::{Environment, variable};
 
-/// The pause between two requests of a pod that waits for its credential, before its random part.
+/// The pause between two enrollment requests until the pod has a credential. Up to 50 % of jitter is added.
 const JOINING_PAUSE: Duration = Duration::from_secs(4);
 
-/// The same for a pod that has one.
+/// The pause between two enrollment requests once the pod has a credential.
 const JOINED_PAUSE: Duration = Duration::from_secs(60);
 
-/// The time for the supervisor to stop, and for the collector to validate a file. A pod gets 30 s to end.
+/// The timeout for the supervisor to stop, and for the collector to validate a file. It is below the 30 s that
+/// Kubernetes gives a pod to terminate.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The directory in which a Kubernetes node keeps the logs of its pods.
 const POD_LOGS: &str = "/var/log/pods";
 
 /// The feature gate with which a collector stores a checkpoint only after it has passed on the lines before it.
-const LINES_GATE: &str = "stanza.synchronousLogEmitter";
+const SYNCHRONOUS_LOGS_GATE: &str = "stanza.synchronousLogEmitter";
 
 struct Pod<'a> {
     args: &'a EnrollArgs,
@@ -65,7 +67,8 @@ pub(super) async fn run(args: &EnrollArgs, environment: &Environment) -> Result<
     result
 }
 
-/// Fails without a place for the pod's files. Only warns of the node's directories, which few sources need.
+/// Fails if `directory` is not writable. Missing mounts of the Kubernetes node's directories cause only a warning,
+/// because few receivers need them.
 fn check_mounts(directory: &Path, environment: &Environment) -> Result<(), EnrollError> {
     let of_node = variable(environment, "HOST_ROOT").into_iter().flat_map(|root| [(root, "/"), (POD_LOGS, POD_LOGS)]);
     for (mount, source) in of_node.filter(|(mount, _)| !Path::new(mount).is_dir()) {
@@ -88,7 +91,8 @@ impl<'a> Pod<'a> {
             self.restart(None).await?;
         }
         loop {
-            let answer = self.watching(async { enroll(args, None, token(args)?, environment).await }).await?;
+            let answer =
+                self.while_supervisor_runs(async { enroll(args, None, token(args)?, environment).await }).await?;
             let note = match &answer {
                 Ok(enrolled) => format!("This pod is the agent {}.", enrolled.issued.instance_uid),
                 Err(error) => format!("{}; the pod keeps trying", request::reason(error)),
@@ -110,12 +114,12 @@ impl<'a> Pod<'a> {
             }
             let pause = if has_joined { JOINED_PAUSE } else { JOINING_PAUSE };
             let [random] = entropy::bytes();
-            self.watching(sleep(pause + pause * u32::from(random) / 512)).await?;
+            self.while_supervisor_runs(sleep(pause + pause * u32::from(random) / 512)).await?;
         }
     }
 
-    /// Does some work, unless the supervisor ends first.
-    async fn watching<T>(&mut self, work: impl Future<Output = T>) -> Result<T, EnrollError> {
+    /// Awaits `work`, but fails if the supervisor exits first.
+    async fn while_supervisor_runs<T>(&mut self, work: impl Future<Output = T>) -> Result<T, EnrollError> {
         let Some(supervisor) = &mut self.supervisor else { return Ok(work.await) };
         tokio::select! {
             result = work => Ok(result),
@@ -125,13 +129,14 @@ impl<'a> Pod<'a> {
         }
     }
 
-    /// Returns the supervisor's settings, with the options.
+    /// Reads the supervisor's file, and applies the command's options to it in memory.
     fn file(&self) -> Result<SupervisorFile<'a>, EnrollError> {
         let mut file = SupervisorFile::read(&self.path, Some(&self.program), self.environment)?;
         file.apply(self.args, None).map(|()| file)
     }
 
-    /// Returns the fallback if it exists and the collector accepts it. With any other, the supervisor would not start.
+    /// Returns the fallback if it exists and the collector accepts it. An invalid one would keep the supervisor from
+    /// starting.
     async fn usable_fallback(&mut self) -> Result<Option<&'a Path>, EnrollError> {
         let Some(path) = self.args.fallback.as_deref() else { return Ok(None) };
         let Ok(text) = fs::read_to_string(path) else { return Ok(None) };
@@ -153,16 +158,17 @@ impl<'a> Pod<'a> {
         Ok(Command::new(self.file()?.collector().unwrap_or(Path::new(""))))
     }
 
-    /// Starts the supervisor anew. It gets the fallback until it has a configuration, because a pod that can enroll may
-    /// still be unable to connect.
+    /// Restarts the supervisor. It gets the fallback until it has stored a configuration from the cluster, because a
+    /// pod that can enroll may still be unable to connect.
     async fn restart(&mut self, fallback: Option<&Path>) -> Result<(), EnrollError> {
-        // A collector refuses to start with a gate that it does not have.
-        let has_gate = succeeds(self.collector()?.args(["featuregate", LINES_GATE]).stderr(Stdio::null())).await;
+        // A collector refuses to start with a feature gate that it does not know.
+        let has_gate =
+            succeeds(self.collector()?.args(["featuregate", SYNCHRONOUS_LOGS_GATE]).stderr(Stdio::null())).await;
         self.stop().await;
         let _lock = files::lock_directory_of(&self.path)?;
         let mut file = self.file()?;
         let fallback = if file.can_run_alone() { None } else { fallback };
-        file.configure_for_pod(fallback, has_gate.then_some(LINES_GATE));
+        file.configure_for_pod(fallback, has_gate.then_some(SYNCHRONOUS_LOGS_GATE));
         file.save()?;
         let mut command = Command::new(&self.program);
         command.arg("--config").arg(&self.path).kill_on_drop(true);
@@ -170,7 +176,8 @@ impl<'a> Pod<'a> {
         Ok(())
     }
 
-    /// Lets the supervisor stop its collector and say goodbye. Dropping the handle kills one that takes too long.
+    /// Sends SIGTERM, so that the supervisor stops its collector and disconnects cleanly. After the timeout, dropping
+    /// the handle kills it.
     async fn stop(&mut self) {
         if let Some(supervisor) = &mut self.supervisor
             && let Some(pid) = supervisor.id().and_then(|id| Pid::from_raw(id.try_into().ok()?))

@@ -1,4 +1,5 @@
-//! The proxy that the environment names for the way to the cluster. A service does not inherit that environment.
+//! Finds the HTTP proxy for reaching the cluster in the environment. A systemd service does not inherit that
+//! environment, so the variables have to be passed on to it.
 
 use ampora_base::loopback::has_loopback_host;
 use hyper_util::client::proxy::matcher::Matcher;
@@ -56,7 +57,8 @@ mod tests {
         ] {
             let environment = variables.iter().map(|&(name, value)| (name.into(), value.into())).collect();
             let proxy = Proxy::for_url(&url.parse().unwrap(), &environment);
-            assert_eq!(proxy.map(|it| it.environment_file()).unwrap_or_default(), expected, "{url} {variables:?}");
+            let text = proxy.map(|proxy| proxy.environment_file()).unwrap_or_default();
+            assert_eq!(text, expected, "{url} {variables:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Sends the request for a credential, on the way and with the credential that the supervisor has so far.
+//! Sends the request for a credential, using the supervisor's current endpoint, headers and TLS settings.
 
 use std::error::Error;
 use std::io::Write;
@@ -26,10 +26,10 @@ use super::{EnrollArgs, EnrollError, file_error, files};
 /// The default of `opamp.path`.
 const DEFAULT_PATH: &str = "/v1/opamp";
 
-/// The time for one attempt.
+/// The timeout of one attempt.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The longest wait between two attempts, in seconds, before its random part.
+/// The longest wait between two attempts. Up to 50 % of jitter is added.
 const WAIT_SECONDS_MAX: u64 = 10;
 
 /// The maximum size of an answer.
@@ -48,7 +48,7 @@ pub(super) fn parse_endpoint(text: &str) -> Result<Url, &'static str> {
     Ok(url)
 }
 
-/// Returns the address of the supervisor's file as one of HTTP.
+/// Returns `server.endpoint` from the supervisor's file, with a WebSocket URL converted to HTTP.
 pub(super) fn url(file: &SupervisorFile<'_>) -> Result<Url, EnrollError> {
     let as_http = |text: String| text.strip_prefix("ws").map_or_else(|| text.clone(), |rest| format!("http{rest}"));
     let url = file.text(&["server", "endpoint"]).and_then(|text| Url::parse(&as_http(text)).ok());
@@ -87,14 +87,14 @@ pub(super) async fn send(
         if left.is_zero() {
             return Err(error);
         }
-        // A person who has mistyped the address must not have to wait for the reason.
+        // Print the reason at once, so that a mistyped address is noticed before the retries end.
         let reason = reason(&error);
         if reason != last_reason {
             print_note(&format!("{reason}; trying again for up to {} s", left.as_secs() + 1));
             last_reason = reason;
         }
         let asked_seconds = retry_after.unwrap_or_default().as_secs();
-        // The random part spreads hosts that have started together.
+        // Jitter spreads the retries of hosts that have started together.
         let pause = Duration::from_secs(asked_seconds.max(pause_seconds).min(WAIT_SECONDS_MAX));
         let [random] = entropy::bytes();
         tokio::time::sleep((pause + pause * u32::from(random) / 512).min(left)).await;
@@ -138,7 +138,8 @@ fn client(
         // A host without CA certificates can then enroll too.
         return Ok(builder.tls_certs_only([]).build()?);
     }
-    // These files may belong to the supervisor's user, so only copies of them are passed on.
+    // The supervisor's user may control these paths. Read them with the symlink checks of `files::read`, and give the
+    // TLS library temporary copies.
     let read = |key| files::read(Path::new(&file.text(&["server", "tls", key])?)).ok()?;
     let identity = read("cert_file").zip(read("key_file"));
     let identity =
@@ -157,7 +158,7 @@ fn temporary_copy(text: &str) -> Result<NamedTempFile, EnrollError> {
     copy.map_err(file_error(&std::env::temp_dir()))
 }
 
-/// Returns the reason for a refusal, and the way out.
+/// Returns the reason for a refusal, with a hint on how to resolve it.
 fn explain(status: StatusCode, body: &[u8]) -> String {
     let is = |refusal: EnrollmentRefusal| body == refusal.text().as_bytes();
     let hint = if ![StatusCode::BAD_REQUEST, StatusCode::FORBIDDEN].contains(&status) {

@@ -20,21 +20,24 @@ use super::{EnrollArgs, EnrollError, file_error};
 pub(super) const MARK: &str =
     "# `ampora enroll --install` replaces this file while this line is here. `systemctl edit` adds to it.\n";
 
-/// The name that the supervisor's own package uses too, so that a host never runs two on one storage.
+/// The unit name. The stock supervisor's package uses it too, so that a host never runs two supervisors on one storage
+/// directory.
 pub(super) const SUPERVISOR: &str = "opampsupervisor.service";
 const RENEWAL: &str = "ampora-renew.service";
 const TIMER: &str = "ampora-renew.timer";
 
-/// The drop-in that gives the supervisor the settings of the service that it has taken over.
+/// The drop-in that gives the supervisor the settings of the collector service that it has replaced (`--take-over`).
 const TAKE_OVER: &str = "opampsupervisor.service.d/ampora-take-over.conf";
 
-/// The variables for the proxy. Unlike those in a unit, they are hidden from other users, and may have a password.
+/// The file with the proxy variables. They may contain a password, so they are not in the unit, which all users can
+/// read.
 const PROXY_VARIABLES: &str = "opampsupervisor.service.d/ampora-proxy.env";
 
 /// The file in which a supervisor stores the configuration from the cluster.
 const REMOTE_CONFIG: &str = "last_recv_remote_config.dat";
 
-/// The possible times between two renewals, in seconds. With few steps, each run of the command chooses the same one.
+/// The possible intervals between two renewals, longest first. A few fixed values ensure that repeated runs choose the
+/// same interval, although the certificate's remaining lifetime differs.
 const RENEWAL_SECONDS: [u64; 5] = [21_600, 3_600, 600, 60, 10];
 
 /// Returns the user that the supervisor runs as: the owner of its storage.
@@ -59,7 +62,7 @@ enum Program {
     Own(OwnCommand),
 }
 
-/// The facts for writing the units, which are checked before the cluster is asked.
+/// The inputs for writing the systemd units. They are checked before the enrollment request is sent.
 pub(super) struct Units {
     directory: PathBuf,
     supervisor: Program,
@@ -83,7 +86,7 @@ impl Units {
         let former = Former::read(&args.unit_dir)?;
         let supervisor = match (own_args, &former.own) {
             (Some(own), installed) if !own.stock => Program::Own(OwnCommand::new(own, &enroller, installed.as_ref())?),
-            // `ampora enroll` switches no supervisor.
+            // `ampora enroll` keeps an installed `ampora-supervisor`.
             (None, Some(installed)) => Program::Own(installed.clone()),
             _ => {
                 let missing = || EnrollError::Host("opampsupervisor is not in PATH: name it with --supervisor".into());
@@ -107,8 +110,9 @@ impl Units {
                 "no running collector was found: start its service, or name that after --take-over".into(),
             ));
         }
-        let is_second = |collector: &Collector| !args.unit_dir.join(condition_of(&collector.service)).is_file();
-        if args.unit_dir.join(TAKE_OVER).is_file() && replaced.as_ref().is_some_and(is_second) {
+        let is_not_taken_over =
+            |collector: &Collector| !args.unit_dir.join(blocking_drop_in(&collector.service)).is_file();
+        if args.unit_dir.join(TAKE_OVER).is_file() && replaced.as_ref().is_some_and(is_not_taken_over) {
             return Err(EnrollError::Host("the supervisor has taken over another collector already".into()));
         }
         let stays = |name: &String| replaced.as_ref().is_none_or(|collector| collector.service != *name);
@@ -195,15 +199,16 @@ impl Units {
         match (former_owner, credentials.owner) {
             (None, owner) => files::create_private_directory(&storage, owner)?,
             (Some(old), Some(new)) if old.user != new.user => give_to(new)?,
-            // The storage may have been taken from root by hand.
+            // An operator may have changed the storage's owner from root by hand, but not that of the credentials.
             (Some(_), Some(new)) if self.own().is_some() => files::give_away(credentials.directory(), new)?,
             (Some(_), _) => {}
         }
         let is_changed = self.write(SUPERVISOR, &unit)? || self.former.runs_other_than(self.own().is_some());
-        let can_return = is_changed && self.former.exists() && self.own().or(self.former.own.as_ref()).is_some();
-        let needs_collector = can_return && self.former.has_collector;
+        let can_restore_former =
+            is_changed && self.former.exists() && self.own().or(self.former.own.as_ref()).is_some();
+        let needs_collector = can_restore_former && self.former.has_collector;
         match self.activate(file, credentials, is_changed || needs_restart, needs_collector) {
-            Err(error) if can_return => {
+            Err(error) if can_restore_former => {
                 former_owner.filter(|owner| owner.user != user).map_or(Ok(()), give_to)?;
                 self.former.restore()?;
                 return Err(EnrollError::Host(format!("the former supervisor runs again, because {error}")));
@@ -242,14 +247,14 @@ impl Units {
 
     /// Starts the supervisor in the place of a collector.
     ///
-    /// The supervisor's unit stops the collector, so that an interruption of this command leaves one of them running.
-    /// The condition keeps an upgrade of the collector's package from starting it again.
+    /// The supervisor's unit stops the collector, so that an interruption of this command leaves one of them running. A
+    /// `ConditionPathExists` on the collector's unit keeps an upgrade of its package from starting it again.
     fn take_over(&self, collector: &Collector, file: &mut SupervisorFile<'_>) -> Result<(), EnrollError> {
         let Collector { service, unit_settings, owner, .. } = collector;
         let user = owner.user;
         let storage = quoted(&file.storage().to_string_lossy());
         let marker = self.directory.join(TAKE_OVER).to_string_lossy().replace('%', "%%");
-        self.write(&condition_of(service), &format!("[Unit]\nConditionPathExists=!{marker}\n"))?;
+        self.write(&blocking_drop_in(service), &format!("[Unit]\nConditionPathExists=!{marker}\n"))?;
         let stop = format!("ExecStartPre=-+systemctl stop {}", quoted(service));
         self.write(TAKE_OVER, &format!("[Service]\n{unit_settings}User={user}\nReadWritePaths={storage}\n{stop}\n"))?;
         file.take_over(collector);
@@ -268,7 +273,7 @@ impl Units {
     ) -> Result<(), EnrollError> {
         systemctl(&["stop", SUPERVISOR])?;
         files::remove(&self.directory.join(TAKE_OVER))?;
-        files::remove(&self.directory.join(condition_of(&collector.service)))?;
+        files::remove(&self.directory.join(blocking_drop_in(&collector.service)))?;
         systemctl(&["daemon-reload"])?;
         systemctl(&["start", &collector.service])?;
         file.give_back(collector);
@@ -307,7 +312,7 @@ impl Units {
         })
     }
 
-    /// Writes a unit or a drop-in, unless someone else has. Returns whether it has changed.
+    /// Writes a unit or a drop-in, unless the existing file lacks `MARK`. Returns whether the file has changed.
     fn write(&self, name: &str, text: &str) -> Result<bool, EnrollError> {
         let path = self.directory.join(name);
         if files::read(&path)?.is_some_and(|stored| !stored.starts_with(MARK)) {
@@ -368,7 +373,8 @@ RestartSec={delay}
     }
 }
 
-/// A host that was switched off renews soon after it starts. The delay spreads a fleet that starts at once.
+/// Returns the timer unit. It also fires soon after boot, in case the host was switched off for long. The random
+/// `delay` spreads the requests of hosts that boot together.
 fn timer_unit(interval: u64, delay: u64) -> String {
     format!(
         "\
@@ -387,13 +393,14 @@ WantedBy=timers.target
     )
 }
 
-/// Returns a time between renewals with which several can fail before a certificate expires.
+/// Returns a renewal interval that is short enough for several renewals to fail before the certificate expires.
 fn renewal_seconds(lifetime_seconds: u64) -> u64 {
     let [.., shortest] = RENEWAL_SECONDS;
     RENEWAL_SECONDS.into_iter().find(|seconds| *seconds <= lifetime_seconds / 5).unwrap_or(shortest)
 }
 
-/// Starts the supervisor with this verb, and checks that it and its collector keep running.
+/// Runs `systemctl start` or `systemctl restart`, as `verb` says, and checks that the supervisor and its collector keep
+/// running.
 fn start(verb: &str, needs_collector: bool, file: &SupervisorFile<'_>) -> Result<(), EnrollError> {
     systemctl(&[verb, SUPERVISOR])?;
     // A configuration from the cluster may stop the collector, which is no fault of this host.
@@ -414,7 +421,7 @@ fn start(verb: &str, needs_collector: bool, file: &SupervisorFile<'_>) -> Result
 }
 
 /// Returns the name of the drop-in that keeps a service from starting after it was taken over.
-fn condition_of(service: &str) -> String {
+fn blocking_drop_in(service: &str) -> String {
     format!("{service}.d/ampora-taken-over.conf")
 }
 

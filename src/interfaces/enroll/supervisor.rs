@@ -1,4 +1,4 @@
-//! The supervisor's file: creates it, or changes only the settings that enrolling concerns.
+//! The supervisor's configuration file: creates it, or changes only the settings that enrolling concerns.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -30,7 +30,8 @@ agent:
 /// The supervisor's own default for `storage.directory`.
 const DEFAULT_STORAGE: &str = "/var/lib/otelcol/supervisor";
 
-/// The variable that names the directory in which the starters keep queues and offsets.
+/// The environment variable with the directory in which the configurations from `ampora configs new` keep their queues
+/// and file offsets.
 const STATE_VARIABLE: &str = "OTELCOL_STATE";
 
 /// The file in the storage directory which holds the uid.
@@ -49,7 +50,8 @@ const LOG_TO_STDOUT: &str = "--set=service::telemetry::logs::output_paths=[stdou
 /// The names under which a collector is looked for, which are also those of its user.
 pub(super) const COLLECTORS: [&str; 2] = ["otelcol-contrib", "otelcol"];
 
-/// The text in a Go program before the minor version of the collector's libraries. The supervisor has no `--version`.
+/// The text that precedes the minor version of the collector's libraries in the build information of a Go binary. The
+/// supervisor has no `--version`, so its binary is searched for this text.
 const VERSION_MARK: &[u8] = b"dep\tgo.opentelemetry.io/collector/config/confighttp\tv0.";
 
 /// The entry of `agent.config_files` for the telemetry that the server offers. It replaces the lists of earlier entries.
@@ -98,7 +100,8 @@ impl<'a> SupervisorFile<'a> {
         self.stored.is_none()
     }
 
-    /// Takes the options into the settings, and the program of the collector that the supervisor replaces.
+    /// Applies the command's options to the settings. Without `--collector`, the binary of the `replaced` collector is
+    /// used.
     pub(super) fn apply(&mut self, args: &EnrollArgs, replaced: Option<&Collector>) -> Result<(), EnrollError> {
         if let Some(endpoint) = &args.endpoint {
             self.set(&["server", "endpoint"], endpoint.as_str());
@@ -120,7 +123,8 @@ impl<'a> SupervisorFile<'a> {
                 args.storage_dir.clone().or(configured.map(beside)).unwrap_or_else(|| DEFAULT_STORAGE.into());
             self.set_path(&["storage", "directory"], &files::absolute(&directory)?);
         }
-        // The starters keep their queues in the default directory, which such a host may be unable to write.
+        // By default, generated configurations keep their queues below `DEFAULT_STORAGE`, which may not be writable on
+        // a host that needs `--storage-dir`.
         if self.is_new() && args.storage_dir.is_some() && !self.environment.contains_key(STATE_VARIABLE) {
             self.set_path(&["agent", "env", STATE_VARIABLE], &self.storage().join("collector"));
         }
@@ -147,8 +151,8 @@ impl<'a> SupervisorFile<'a> {
         self.configured_uid().is_some() && self.storage().join(CONFIGURATION_FILE).is_file()
     }
 
-    /// Removes the stored files that a power failure has damaged. A supervisor does not start with a damaged state, and
-    /// takes no fallback beside a damaged configuration.
+    /// Removes the stored files that a power failure has damaged. A supervisor does not start with a damaged state
+    /// file, and ignores the fallback if a damaged configuration exists.
     pub(super) fn remove_damaged_files(&self) -> Result<(), EnrollError> {
         let [state, configuration] = [STATE_FILE, CONFIGURATION_FILE].map(|name| self.storage().join(name));
         let is_damaged = configuration.is_file() && fs::read(&configuration).is_ok_and(|bytes| !is_whole_offer(&bytes));
@@ -162,7 +166,7 @@ impl<'a> SupervisorFile<'a> {
         Ok(())
     }
 
-    /// Makes the supervisor start its collector with the files and arguments of another.
+    /// Makes the supervisor start its collector with the configuration files and arguments of `collector`.
     pub(super) fn take_over(&mut self, collector: &Collector) {
         self.prepend("config_files", &escaped(&collector.config_files));
         self.prepend("args", &escaped(&collector.arguments));
@@ -170,8 +174,8 @@ impl<'a> SupervisorFile<'a> {
 
     /// Undoes [`Self::take_over`].
     pub(super) fn give_back(&mut self, collector: &Collector) {
-        self.withdraw("config_files", &escaped(&collector.config_files));
-        self.withdraw("args", &escaped(&collector.arguments));
+        self.remove_from_list("config_files", &escaped(&collector.config_files));
+        self.remove_from_list("args", &escaped(&collector.arguments));
     }
 
     /// Adds a file to the collector's configuration that everything else overrides, even the offered telemetry.
@@ -184,10 +188,10 @@ impl<'a> SupervisorFile<'a> {
 
     /// Undoes [`Self::add_defaults`].
     pub(super) fn remove_defaults(&mut self, path: &Path) {
-        self.withdraw("config_files", &escaped(&[path.to_string_lossy().into_owned()]));
+        self.remove_from_list("config_files", &escaped(&[path.to_string_lossy().into_owned()]));
         // A supervisor puts this entry first by itself.
         if self.list("config_files").first().is_some_and(|first| first == OWN_TELEMETRY) {
-            self.withdraw("config_files", &[OWN_TELEMETRY.into()]);
+            self.remove_from_list("config_files", &[OWN_TELEMETRY.into()]);
         }
     }
 
@@ -204,7 +208,7 @@ impl<'a> SupervisorFile<'a> {
     }
 
     /// Removes items from a list under `agent`.
-    fn withdraw(&mut self, key: &str, items: &[Value]) {
+    fn remove_from_list(&mut self, key: &str, items: &[Value]) {
         let mut list = self.list(key);
         list.retain(|item| !items.contains(item));
         self.set_list(key, list);
@@ -275,7 +279,8 @@ impl<'a> SupervisorFile<'a> {
         self.text(&["server", "tls", "cert_file"]).is_some_and(|used| Path::new(&used) == path)
     }
 
-    /// Makes the supervisor trust only these CAs, and its collector, which sends its own telemetry, trust them too.
+    /// Makes the supervisor trust only these CAs. Its collector trusts them in addition to the system's, because it
+    /// sends its own telemetry to the cluster.
     pub(super) fn trust(&mut self, authorities: &Path) {
         let directory = authorities.parent().unwrap_or(authorities).to_string_lossy();
         let others = self.settings["agent"]["env"]["SSL_CERT_DIR"].as_str().unwrap_or(SYSTEM_AUTHORITIES);
@@ -296,7 +301,8 @@ impl<'a> SupervisorFile<'a> {
         self.set(&["server", "headers", "Authorization"], vec![format!("Bearer ${{file:{}}}", secret.display())]);
     }
 
-    /// Makes the supervisor present a certificate. It reads the file only for a handshake, so the interval is free.
+    /// Makes the supervisor present a client certificate. A short `reload_interval` costs nothing, because the file is
+    /// read only during a handshake.
     pub(super) fn use_certificate(&mut self, certificate: &Path) {
         self.remove(&["server", "headers"], &["authorization"]);
         self.remove(&["server", "tls"], &["cert_pem", "key_pem"]);
@@ -313,8 +319,8 @@ impl<'a> SupervisorFile<'a> {
         Ok(has_other_uid && files::remove(&self.storage().join(STATE_FILE))? || is_changed)
     }
 
-    /// Writes the file, and returns whether it has changed. Comments are lost, so the first text is kept beside it,
-    /// without its tokens.
+    /// Writes the file, and returns whether it has changed. Rewriting loses comments, so the original text is saved
+    /// once as `*.original`, with its tokens removed.
     pub(super) fn save(&mut self) -> Result<bool, EnrollError> {
         let is_changed = self.stored.as_ref().is_none_or(|(_, stored)| *stored != self.settings);
         if is_changed {
@@ -376,7 +382,7 @@ fn escaped(texts: &[String]) -> Vec<Value> {
     texts.iter().map(|text| text.replace('$', "$$").into()).collect()
 }
 
-/// Returns the 164 of a supervisor of version 0.164.
+/// Returns the minor version of a supervisor binary, such as 164 for 0.164.
 fn minor_version(program: &Path) -> Option<u32> {
     let bytes = fs::read(program).ok()?;
     let version = bytes.get(memmem::find(&bytes, VERSION_MARK)? + VERSION_MARK.len()..)?;

@@ -10,7 +10,7 @@ use super::service::{MARK, SUPERVISOR};
 use super::systemd::{self, systemctl};
 use super::{EnrollError, collector, files};
 
-/// The supervisor's service as this command has found it.
+/// The state of the supervisor's service before this command changed anything.
 pub(super) struct Former {
     path: PathBuf,
     /// The text of the unit; `None` if the host has none, or only that of the stock supervisor's package.
@@ -35,13 +35,16 @@ impl Former {
         self.unit.is_some() || self.process.is_some()
     }
 
-    /// Returns whether the process is not of this kind, as after a switch that was interrupted.
+    /// Returns whether the running process is the wrong supervisor, as after an interrupted switch. `is_own` says
+    /// whether `ampora-supervisor` is expected. Its first argument is `run`, and that of the stock supervisor is
+    /// `--config`.
     pub(super) fn runs_other_than(&self, is_own: bool) -> bool {
         let other = if is_own { "--config" } else { "run" };
         self.process.is_some_and(|pid| collector::command_line(pid).get(1).is_some_and(|word| word.starts_with(other)))
     }
 
-    /// Checks that a new text of the unit decides which supervisor uses the file `settings`.
+    /// Checks that rewriting the unit is enough to switch supervisors: no file written by someone else sets
+    /// `ExecStart`, and no other service uses the file `settings`.
     pub(super) fn check_replaceable(&self, settings: &Path) -> Result<(), EnrollError> {
         let drop_ins = fs::read_dir(self.path.with_added_extension("d")).into_iter().flatten().flatten();
         let drop_ins = drop_ins.map(|entry| entry.path()).filter(|path| path.extension() == Some("conf".as_ref()));
@@ -77,7 +80,7 @@ impl Former {
         systemctl(&["restart", SUPERVISOR])
     }
 
-    /// Says which supervisor runs now, unless it is the stock one as before.
+    /// Prints which supervisor runs now, unless it is the stock one as before.
     pub(super) fn note_successor(&self, successor: Option<&OwnCommand>) {
         match (&self.own, successor) {
             (None, Some(_)) if self.exists() => print_note(

@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use super::EnrollError;
 
-/// The time between two looks at a service that starts.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// The interval at which a starting service is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The number of looks for which a process must live to count as started.
-const LOOKS_STEADY: u32 = 12;
+/// The number of consecutive polls for which a process must stay alive to count as started.
+const POLLS_UNTIL_STABLE: u32 = 12;
 
-/// The number of looks after which a service has failed to start. They outlast the supervisor's `bootstrap_timeout`.
-const LOOKS_MAX: u32 = 160;
+/// The number of polls after which a service has failed to start. Together they take longer than the supervisor's
+/// `bootstrap_timeout`.
+const POLLS_MAX: u32 = 160;
 
 /// Runs `systemctl`, and returns its output.
 pub(super) fn query(arguments: &[&str]) -> Result<String, EnrollError> {
@@ -39,7 +40,8 @@ pub(super) fn running(pattern: &str) -> Result<Vec<(String, u32)>, EnrollError> 
     Ok(query(&["show", "--property=Id,MainPID", "--", pattern])?.split("\n\n").filter_map(service).collect())
 }
 
-/// Returns whether a service that has just started keeps running, and while `needs_child` says so also one of its children.
+/// Returns whether a service that has just started keeps running. While `needs_child` returns `true`, a child process
+/// (the collector) has to keep running too.
 ///
 /// For systemd, a service has started as soon as its program is executed.
 #[expect(clippy::disallowed_methods, reason = "the command has nothing else to do")]
@@ -47,14 +49,14 @@ pub(super) fn keeps_running(service: &str, needs_child: impl Fn() -> bool) -> Re
     let Some((_, main)) = running(service)?.pop() else { return Ok(false) };
     let mut last = None;
     let mut steady = 0;
-    for _ in 0..LOOKS_MAX {
-        std::thread::sleep(LOOK_INTERVAL);
+    for _ in 0..POLLS_MAX {
+        std::thread::sleep(POLL_INTERVAL);
         if running(service)?.pop().is_none_or(|(_, pid)| pid != main) {
             break;
         }
         let watched = if needs_child() { child_of(main) } else { Some(main) };
         steady = if watched.is_some() && watched == last { steady + 1 } else { 0 };
-        if steady == LOOKS_STEADY {
+        if steady == POLLS_UNTIL_STABLE {
             return Ok(true);
         }
         last = watched;

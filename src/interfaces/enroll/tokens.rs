@@ -5,13 +5,13 @@ use ampora_base::access::secrets::{self, PREFIX};
 /// The text that takes the place of a token.
 const REMOVED: &str = "REMOVED";
 
-/// Splits a text into the words of which tokens consist, each with the character after it.
+/// Splits a text into runs of the characters that a token can contain, each with the separator that follows it.
 fn words(text: &str) -> impl Iterator<Item = (&str, &str)> {
     let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && !"-_".contains(letter);
     text.split_inclusive(is_separator).map(move |piece| piece.split_at(piece.trim_end_matches(is_separator).len()))
 }
 
-/// The secret of an agent is longer than a token.
+/// Returns whether a word is a token. The length excludes an agent's own secret, which is longer.
 fn is_token(word: &str) -> bool {
     word.starts_with(PREFIX) && word.len() == secrets::text([0; 32]).len()
 }

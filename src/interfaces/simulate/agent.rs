@@ -32,7 +32,8 @@ const COMPONENTS: [(&str, &[&str]); 5] = [
     ("connectors", &["count", "failover", "forward"]),
 ];
 
-/// The version of those components. Only a `failover` of this version gets a standing tap.
+/// The version that the agent reports for its components. A node installs a permanent tap (which copies records for
+/// samples) only if the `failover` connector has a suitable version, such as this one.
 const COMPONENTS_VERSION: &str = "v0.146.0";
 
 /// One agent.
@@ -143,7 +144,7 @@ impl SimulatedAgent {
         }
     }
 
-    /// Returns a tree of health in which every exporter of the configuration fails.
+    /// Returns a health report in which every exporter of the configuration fails.
     fn degraded_health(&self) -> wire::ComponentHealth {
         let failing = || self.health(false, "StatusRecoverableError", EXPORT_ERROR);
         let component = |name: String| {

@@ -31,7 +31,7 @@ pub(super) trait Agent: Send {
         None
     }
 
-    /// Builds the messages with which the agent says goodbye, if it does.
+    /// Builds the messages that the agent sends before it disconnects, if any.
     fn last_messages(&mut self) -> Vec<Vec<u8>> {
         Vec::new()
     }
@@ -59,7 +59,8 @@ pub(super) struct Reaction {
 }
 
 impl Reaction {
-    /// Notes what `message` asks for, and lets `sender` adopt the uid that it assigns. The agent adds its responses.
+    /// Records what `message` asks for, and updates the uid of `sender` if the message assigns one. The caller adds the
+    /// responses.
     pub(super) fn to(message: &wire::ServerToAgent, sender: &mut Sender) -> Self {
         Self {
             offered: message.remote_config.is_some(),

@@ -30,7 +30,7 @@ fn merge(old: &mut Value, new: Value) {
     }
 }
 
-/// Returns the names that a tree of health has for the pipelines of a configuration, each with those of its components.
+/// Returns the name of each pipeline with the names of its components, as they appear in a health report.
 pub(super) fn pipeline_names(config: &Value) -> Vec<(String, Vec<String>)> {
     let pipelines = config["service"]["pipelines"].as_object().into_iter().flatten().map(|(name, pipeline)| {
         let components = ["receiver", "processor", "exporter"].map(|kind| component_names(pipeline, kind));

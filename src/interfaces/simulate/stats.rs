@@ -41,7 +41,6 @@ pub(super) struct RunStats {
     latency: Mutex<Option<Histogram<u64>>>,
 }
 
-/// Increments a counter.
 pub(super) fn increment(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }

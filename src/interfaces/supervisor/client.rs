@@ -15,7 +15,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(900);
 
-/// The certificates and the key in PEM, as they are on the disk now.
+/// The PEM text of the configured CA certificates, and of the client certificate with its key.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Credentials {
     authorities: Option<String>,
@@ -37,7 +37,8 @@ impl Credentials {
         Ok(Self { authorities: read(&tls.ca)?, identity })
     }
 
-    /// Returns a client for the server. It follows no redirect, which would take the headers elsewhere.
+    /// Returns a client for the server. It follows no redirects, which would send the configured headers to another
+    /// URL.
     pub(crate) fn for_server(&self, tls: &Tls, url: &Url) -> Result<Client> {
         let trusts_system = self.authorities.is_none() || tls.include_system_ca_certs_pool;
         Ok(self
@@ -46,24 +47,25 @@ impl Credentials {
             .build()?)
     }
 
-    /// Returns a client that also trusts the system's authorities, if it has any, because the URL may be a mirror's.
+    /// Returns a client that also trusts the system's CA certificates, if there are any, because the URL may point to a
+    /// mirror.
     pub(crate) fn for_download(&self, tls: &Tls, url: &Url) -> Result<Client> {
         self.builder(tls, url, true)?.build().or_else(|_| Ok(self.builder(tls, url, false)?.build()?))
     }
 
     fn builder(&self, tls: &Tls, url: &Url, trusts_system: bool) -> Result<ClientBuilder> {
-        let own = Certificate::from_pem_bundle(self.authorities.as_deref().unwrap_or_default().as_bytes())?;
+        let own_cas = Certificate::from_pem_bundle(self.authorities.as_deref().unwrap_or_default().as_bytes())?;
         let mut builder = Client::builder()
             .user_agent(concat!("ampora-supervisor/", env!("CARGO_PKG_VERSION")))
             .http1_only()
             .connect_timeout(CONNECT_TIMEOUT)
             .tls_version_min(tls.min_version)
             .tls_danger_accept_invalid_certs(tls.insecure_skip_verify);
-        builder = if trusts_system { builder.tls_certs_merge(own) } else { builder.tls_certs_only(own) };
+        builder = if trusts_system { builder.tls_certs_merge(own_cas) } else { builder.tls_certs_only(own_cas) };
         if let Some(identity) = &self.identity {
             builder = builder.identity(Identity::from_pem(identity.as_bytes()).context("bad client certificate")?);
         }
-        // Go, and so the stock supervisor, never uses a proxy for its own host.
+        // Like the stock supervisor (through Go's HTTP client), never use a proxy for a loopback address.
         Ok(if has_loopback_host(url) { builder.no_proxy() } else { builder })
     }
 }

@@ -33,7 +33,7 @@ const LOG_BYTES_MAX: u64 = 8 << 20;
 const HANDSHAKES_MAX: usize = 64;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The program of a collector.
+/// The executable of a collector.
 pub(crate) struct Program {
     pub(crate) path: PathBuf,
     /// The signed size and hash; `None` for the host's own collector.
@@ -47,7 +47,8 @@ pub(crate) struct Launch {
 }
 
 impl Launch {
-    /// Verifies the program and reads the files. With `validation`, the program must also accept them.
+    /// Verifies the executable and reads the configuration files. With `validation`, also runs the collector's
+    /// `validate` command on them.
     pub(crate) async fn check(
         settings: Arc<Settings>,
         program: Program,
@@ -67,7 +68,8 @@ impl Launch {
         let launch = read.await.map_err(|error| Failure(Fault::Refused, error.to_string()))??;
         let Some(parameters) = validation else { return Ok(launch) };
         let files = launch.composition.files(&settings, &parameters);
-        let exit = Process::run(&settings, &launch.program, &[&["validate"], launch.gates()].concat(), &files).await;
+        let exit =
+            Process::run(&settings, &launch.program, &[&["validate"], launch.feature_gates()].concat(), &files).await;
         match exit.code {
             0 => Ok(launch),
             code if code == i32::from(NOT_EXECUTABLE) => Err(Failure(Fault::NotExecutable, exit.tail)),
@@ -75,23 +77,23 @@ impl Launch {
         }
     }
 
-    fn gates(&self) -> &'static [&'static str] {
+    fn feature_gates(&self) -> &'static [&'static str] {
         if self.composition.has_pipelines { &[] } else { &["--feature-gates=service.AllowNoPipelines"] }
     }
 
     pub(crate) fn start(&self, settings: &Settings, files: &[Bytes]) -> io::Result<Process> {
         tracing::info!(program = %self.program.display(), "starting the collector");
-        Process::start(settings, &self.program, self.gates(), files)
+        Process::start(settings, &self.program, self.feature_gates(), files)
     }
 }
 
-/// News of the collector. Nothing follows its exit.
+/// An event from the collector. `Exited` is always the last.
 pub(crate) enum Event {
     Message(Box<AgentToServer>),
     Exited(Exit),
 }
 
-/// The supervisor's side of the connection to the extension.
+/// The supervisor's side of the connection to the collector's `opamp` extension.
 pub(crate) struct Endpoint {
     pub(crate) listener: Arc<TcpListener>,
     pub(crate) token: String,
@@ -99,7 +101,8 @@ pub(crate) struct Endpoint {
     pub(crate) to_collector: mpsc::Receiver<ServerToAgent>,
 }
 
-/// Attends to a collector until it has ended. It is asked to end when the sender of `stop` is dropped.
+/// Logs a collector's output and serves its `opamp` extension until the process has ended. Dropping the sender of
+/// `stop` stops the collector.
 pub(crate) async fn attend(
     settings: Arc<Settings>,
     process: io::Result<Process>,
@@ -150,10 +153,12 @@ fn append(path: &Path, open: &mut Option<File>, bytes: &[u8]) -> io::Result<()> 
 impl Endpoint {
     async fn serve(self) -> std::convert::Infallible {
         let Self { listener, token, events, mut to_collector } = self;
-        let token = Sha256::digest(token).into();
+        let token_hash = Sha256::digest(token).into();
         let connections = stream::unfold(listener, async |listener| Some((listener.accept().await, listener)));
-        // Handshakes run side by side, so that a silent stranger does not keep the collector waiting.
-        let mut sockets = pin!(connections.map(|connection| admit(connection, token)).buffer_unordered(HANDSHAKES_MAX));
+        // Handshakes run concurrently, so that another client that connects and sends nothing does not block the
+        // collector.
+        let mut sockets =
+            pin!(connections.map(|connection| admit(connection, token_hash)).buffer_unordered(HANDSHAKES_MAX));
         loop {
             let Some(Some(mut socket)) = sockets.next().await else { continue };
             loop {
@@ -182,8 +187,8 @@ impl Endpoint {
     }
 }
 
-/// Completes the handshake of a client that has the token with this hash.
-async fn admit<A>(accepted: io::Result<(TcpStream, A)>, token: [u8; 32]) -> Option<WebSocketStream<TcpStream>> {
+/// Completes the WebSocket handshake if the SHA-256 of the client's `Authorization` header is `token_hash`.
+async fn admit<A>(accepted: io::Result<(TcpStream, A)>, token_hash: [u8; 32]) -> Option<WebSocketStream<TcpStream>> {
     let Ok((stream, _)) = accepted else {
         sleep(HANDSHAKE_TIMEOUT).await;
         return None;
@@ -191,7 +196,7 @@ async fn admit<A>(accepted: io::Result<(TcpStream, A)>, token: [u8; 32]) -> Opti
     stream.set_nodelay(true).ok()?;
     #[expect(clippy::result_large_err, reason = "the library sets the type")]
     let check = move |request: &Request, response| {
-        if request.headers().get("authorization").is_some_and(|given| Sha256::digest(given)[..] == token) {
+        if request.headers().get("authorization").is_some_and(|given| Sha256::digest(given)[..] == token_hash) {
             return Ok(response);
         }
         let mut refusal = ErrorResponse::new(None);

@@ -1,7 +1,8 @@
-//! Puts the files of a collector in order, and adds those of the supervisor.
+//! Puts a collector's configuration files in merge order, and adds the files that the supervisor generates.
 //!
-//! The collector gets every file as it was written and merges them itself, so no second reader of YAML can change a
-//! value. A later list replaces an earlier one, so the last file repeats the lists to which several files contribute.
+//! The collector gets every file as it was written and merges them itself, so that the supervisor's YAML parser cannot
+//! change a value. In that merge, a later list replaces an earlier one, so the supervisor adds a last file with the
+//! complete lists to which several files contribute.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -43,7 +44,8 @@ enum Layer {
 pub(crate) struct Composition {
     layers: Vec<Layer>,
     extensions: Vec<Value>,
-    /// The list `service::telemetry::resource::attributes`, which a collector refuses beside plain entries.
+    /// The list `service::telemetry::resource::attributes`, if a file has one. A collector refuses a `resource` that
+    /// has both this list and plain key-value entries.
     attributes: Option<Vec<Value>>,
     pub(crate) has_pipelines: bool,
 }
@@ -67,7 +69,7 @@ impl Composition {
                 OWN_TELEMETRY => composition.layers.push(Layer::OwnTelemetry),
                 EXTENSION => {
                     composition.layers.push(Layer::Extension);
-                    composition.enable(&"opamp".into());
+                    composition.enable_extension(&"opamp".into());
                 }
                 REMOTE => {
                     let mut files: Vec<_> = remote_config.config.iter().flat_map(|files| &files.config_map).collect();
@@ -99,7 +101,7 @@ impl Composition {
         let root = parse(&ampora_files::read_text(&*text, u64::MAX)?)?;
         ensure!(root.is_mapping() || root.is_null(), "it is not a map");
         let service = serde_json::to_value(&root["service"])?;
-        service["extensions"].as_array().into_iter().flatten().for_each(|name| self.enable(name));
+        service["extensions"].as_array().into_iter().flatten().for_each(|name| self.enable_extension(name));
         self.has_pipelines |= !service["pipelines"].is_null() && service["pipelines"] != json!({});
         if let Some(attributes) = service["telemetry"]["resource"]["attributes"].as_array() {
             self.attributes = Some(attributes.clone());
@@ -108,7 +110,7 @@ impl Composition {
         Ok(())
     }
 
-    fn enable(&mut self, extension: &Value) {
+    fn enable_extension(&mut self, extension: &Value) {
         if !self.extensions.contains(extension) {
             self.extensions.push(extension.clone());
         }
@@ -155,7 +157,8 @@ impl Composition {
     }
 }
 
-/// Reads the first document, as a collector does. Its parser takes a few spellings that this one refuses.
+/// Parses the first YAML document, as a collector does. The collector's parser accepts a few character sequences that
+/// this one rejects, so a text that fails is parsed again with those replaced.
 fn parse(text: &str) -> Result<yaml_serde::Value> {
     let read = |text: &str| {
         let first = yaml_serde::Deserializer::from_str(text).next();
@@ -182,7 +185,8 @@ fn extension(settings: &Settings, RuntimeParameters { uid, port, token, .. }: &R
     json!({"extensions": {"opamp": {
         "instance_uid": uid.to_string(),
         "server": {"ws": {"endpoint": endpoint, "headers": {"Authorization": token}, "tls": {"insecure": true}}},
-        // The kernel does not end a program with file capabilities when its parent ends.
+        // The collector must watch its parent itself: the kernel's parent-death signal does not apply to a program with
+        // file capabilities.
         "ppid": std::process::id(),
         "ppid_poll_interval": format!("{}ms", settings.orphan_detection_interval.as_millis()),
         "capabilities": {"reports_available_components": settings.has(REPORTS_AVAILABLE_COMPONENTS)},
@@ -190,7 +194,7 @@ fn extension(settings: &Settings, RuntimeParameters { uid, port, token, .. }: &R
     }}})
 }
 
-/// Returns a text that the collector does not expand.
+/// Escapes `$`, so that the collector does not expand references in `text`.
 fn literal(text: &str) -> Value {
     text.replace('$', "$$").into()
 }

@@ -12,7 +12,8 @@ use crate::settings::{Settings, Texts};
 
 pub(crate) const INSTANCE_ID: &str = "service.instance.id";
 
-/// Returns the attributes that are known without a collector, as its extension words them.
+/// Returns the host attributes that are known without a collector, with the same keys and values as the collector's
+/// `opamp` extension reports.
 pub(crate) fn of_host() -> Texts {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let platform = Platform::of_this_program();
@@ -45,7 +46,8 @@ fn replace(reported: Vec<KeyValue>, own: Texts) -> Vec<KeyValue> {
     all.into_iter().map(|(key, value)| KeyValue { key, value }).collect()
 }
 
-/// Returns what a health report means for a trial. An exporter does not count, because its backend may be at fault.
+/// Converts a health report into an input of the state machine. Failing exporters are left out, because their backend
+/// may be at fault rather than the configuration on trial.
 pub(crate) fn read_health(health: &ComponentHealth) -> Input {
     let is_failing = |health: &ComponentHealth| !health.healthy && health.status.ends_with("Error");
     let components = health.component_health_map.values().flat_map(|pipeline| &pipeline.component_health_map);

@@ -1,4 +1,4 @@
-//! The connection to the server, by WebSocket or by polling. It retries for ever.
+//! The connection to the server, by WebSocket or by polling. It retries forever.
 //!
 //! The supervisor keeps its whole state in one message. The link sends the parts of it that have changed.
 
@@ -47,7 +47,7 @@ pub(crate) struct Link {
     /// A poll that has failed, and is repeated as it was.
     unanswered: Option<AgentToServer>,
     custom_message: Option<CustomMessage>,
-    /// The requests of the server that the next message answers.
+    /// The server's `FULL_STATE` and `COMPONENTS` flags, which the next message answers.
     flags: u64,
     interval: Duration,
     backoff_ms: u64,
@@ -78,25 +78,25 @@ impl Link {
         }
     }
 
-    /// Connects once the state has a description, and returns once it has sent a goodbye.
+    /// Connects once the state has a description, and returns once it has sent `agent_disconnect`.
     pub(crate) async fn run(mut self) {
         let _ = self.state.wait_for(|state| state.agent_description.is_some()).await;
         loop {
             let is_socket = self.settings.endpoint.scheme().starts_with("ws");
-            let Err(error) = (if is_socket { self.converse().await } else { self.poll().await }) else { return };
-            let random = Duration::from_millis(self.backoff_ms / 2 + entropy::number() % self.backoff_ms);
-            let pause = self.retry_after.take().unwrap_or(random);
+            let Err(error) = (if is_socket { self.run_websocket().await } else { self.poll().await }) else { return };
+            let jittered_backoff = Duration::from_millis(self.backoff_ms / 2 + entropy::number() % self.backoff_ms);
+            let pause = self.retry_after.take().unwrap_or(jittered_backoff);
             self.backoff_ms = BACKOFF_MS_MAX.min(self.backoff_ms * 3 / 2);
             tracing::warn!("no connection to the server, next try in {pause:?}: {error:#}");
             if timeout(pause, self.state.wait_for(|state| state.agent_disconnect.is_some())).await.is_ok() {
                 return;
             }
-            // The changes during the pause follow a repeated poll at once.
+            // After a failed poll is repeated, send any changes from the pause without waiting for the poll interval.
             self.state.mark_changed();
         }
     }
 
-    async fn converse(&mut self) -> Result<()> {
+    async fn run_websocket(&mut self) -> Result<()> {
         let key = generate_key();
         let request = self.request(Method::GET)?.header(CONNECTION, "Upgrade").header(UPGRADE, "websocket");
         let request = request.header(SEC_WEBSOCKET_VERSION, "13").header(SEC_WEBSOCKET_KEY, &key);
@@ -113,7 +113,7 @@ impl Link {
             let message = self.next_message();
             timeout(REQUEST_TIMEOUT, socket.send(frame(&message))).await??;
             if message.agent_disconnect.is_some() {
-                // To close with unread replies would reset the connection, and could lose the goodbye.
+                // Closing with unread replies would reset the connection, and the disconnect message could be lost.
                 let _ = socket.close(None).await;
                 while let Some(Ok(_)) = socket.next().await {}
                 return Ok(());
@@ -123,8 +123,8 @@ impl Link {
             while self.flags == 0 {
                 let interval = self.interval;
                 tokio::select! {
-                    reply = receive(&mut socket) => self.take(reply?).await,
-                    () = self.news() => break,
+                    reply = receive(&mut socket) => self.handle_reply(reply?).await,
+                    () = self.wait_for_outgoing() => break,
                     () = &mut heartbeat, if has_heartbeats => break,
                 }
                 if self.interval != interval {
@@ -151,9 +151,9 @@ impl Link {
             if is_last {
                 return Ok(());
             }
-            self.take(prost::Message::decode(&*reply)?).await;
+            self.handle_reply(prost::Message::decode(&*reply)?).await;
             if self.flags == 0 {
-                let _ = timeout(self.interval, self.news()).await;
+                let _ = timeout(self.interval, self.wait_for_outgoing()).await;
             }
         }
     }
@@ -182,8 +182,8 @@ impl Link {
         Ok(response)
     }
 
-    /// Waits until there is something to say.
-    async fn news(&mut self) {
+    /// Waits until the state changes or there is a custom message to send.
+    async fn wait_for_outgoing(&mut self) {
         tokio::select! {
             Ok(()) = self.state.changed() => {}
             Some(message) = self.custom_messages.recv() => self.custom_message = Some(message),
@@ -205,7 +205,7 @@ impl Link {
         if flags & COMPONENTS != 0 {
             available_components.clone_from(&state.available_components);
         } else if sent.available_components.is_none() {
-            // The server probably knows the hash.
+            // Send only the hash, because the server probably has the list already.
             available_components.iter_mut().for_each(|list| list.components.clear());
         }
         self.sequence_num += 1;
@@ -223,8 +223,8 @@ impl Link {
         }
     }
 
-    /// Acts on the parts of a message that concern the connection, and passes it on.
-    async fn take(&mut self, message: ServerToAgent) {
+    /// Handles the parts of a message that concern the connection, and passes the message to the main loop.
+    async fn handle_reply(&mut self, message: ServerToAgent) {
         if let Some(error) = &message.error_response {
             tracing::warn!("the server reports an error: {}", error.error_message);
             return;
@@ -254,12 +254,12 @@ pub(crate) fn socket_limits() -> WebSocketConfig {
     WebSocketConfig::default().read_buffer_size(4096).max_message_size(Some(MESSAGE_BYTES_MAX))
 }
 
-/// Encodes a message for a WebSocket, where it follows a header of zero.
+/// Encodes a message for a WebSocket. OpAMP puts a header before it, which is one zero byte.
 pub(crate) fn frame(message: &impl prost::Message) -> Message {
     Message::binary([&[0], &*message.encode_to_vec()].concat())
 }
 
-/// Waits for the next message on a WebSocket. It can be cancelled.
+/// Waits for the next message on a WebSocket. It is cancel safe.
 pub(crate) async fn receive<M, S>(socket: &mut WebSocketStream<S>) -> Result<M>
 where
     M: prost::Message + Default,

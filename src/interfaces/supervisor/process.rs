@@ -1,7 +1,8 @@
 //! Starts programs so that none outlives the supervisor.
 //!
-//! Only a process itself can ask the kernel to kill it with its parent. The supervisor therefore starts its own hidden
-//! command `exec`, which asks for that and then becomes the program. Ambient capabilities pass through both steps.
+//! Only a process itself can ask the kernel to kill it when its parent dies. The supervisor therefore starts its own
+//! hidden command `exec`, which makes that request and then executes the program. Ambient capabilities pass through
+//! both steps.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -38,10 +39,11 @@ pub(crate) fn exec(parent: i32, program: &Path, arguments: &[OsString]) -> io::E
     }
 }
 
-/// The end of a process.
+/// How a process has ended.
 pub(crate) struct Exit {
-    /// The exit code, or -1 after a signal, as the stock supervisor has it.
+    /// The exit code, or -1 after a signal, as the stock supervisor reports it.
     pub(crate) code: i32,
+    /// The last lines of the process's output.
     pub(crate) tail: String,
 }
 
@@ -50,13 +52,13 @@ impl Exit {
         Self { code: NOT_EXECUTABLE.into(), tail: format!("cannot start a process: {error}") }
     }
 
-    /// Describes the end with the words by which the server knows it.
+    /// Describes the exit. The server recognizes this wording.
     pub(crate) fn describe(&self, subject: &str) -> String {
         format!("{subject} exited unexpectedly, exit code={}\nCollector log tail:\n{}", self.code, self.tail)
     }
 }
 
-/// A process with a group of its own, which is killed when this is dropped.
+/// A child process in its own process group. Dropping this value kills the group.
 pub(crate) struct Process {
     child: Child,
     group: Option<Pid>,
@@ -66,7 +68,8 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Starts a program, and adds `--config` for each file. The files are in memory, so a full disk stops no start.
+    /// Starts a program, and adds `--config` for each file. The files are in memory, so a full disk cannot prevent the
+    /// start.
     pub(crate) fn start(settings: &Settings, program: &Path, arguments: &[&str], files: &[Bytes]) -> io::Result<Self> {
         let mut command = Command::new("/proc/self/exe");
         command.arg("exec").arg(std::process::id().to_string()).arg(program).arg("--").args(arguments);
@@ -104,7 +107,7 @@ impl Process {
         let _ = self.group.map(|group| kill_process_group(group, signal));
     }
 
-    /// Passes the output to `log` until the process has ended. It can be cancelled and called again.
+    /// Passes the output to `log` until the process has ended. It is cancel safe.
     pub(crate) async fn wait(&mut self, mut log: impl FnMut(&[u8])) -> Exit {
         let Self { child, output, tail, tail_bytes, .. } = self;
         let mut read = async || {

@@ -1,4 +1,4 @@
-//! Reads the file of the stock supervisor. No setting is ignored silently.
+//! Reads the settings file of the stock supervisor. No setting is ignored silently.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -40,7 +40,7 @@ const IMPLIED: [&str; 4] = [
     "server.tls.reload_interval",
 ];
 
-/// Names with their values.
+/// A map of strings, such as attributes or environment variables.
 pub(crate) type Texts = BTreeMap<String, String>;
 
 /// The settings. Most fields have the names of their keys.
@@ -82,7 +82,7 @@ pub(crate) struct Tls {
     pub(crate) min_version: reqwest::tls::Version,
 }
 
-/// The place of certificates or of a key.
+/// Certificates or a key in PEM format, given as a file or inline.
 pub(crate) enum Pem {
     File(PathBuf),
     Text(String),
@@ -128,7 +128,7 @@ impl Settings {
             log_tail_bytes: tail_kib.clamp(*LOG_TAIL_KIB.start(), *LOG_TAIL_KIB.end()) * 1024,
             log_level: keys.parse("telemetry.logs.level")?.unwrap_or(Level::INFO),
             environment,
-            ignored: keys.rest()?,
+            ignored: keys.into_ignored()?,
         })
     }
 
@@ -137,18 +137,19 @@ impl Settings {
     }
 }
 
-/// Reads a file that a person has written.
+/// Reads a text file of at most `FILE_BYTES_MAX` bytes.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
     ampora_files::read_text(open(path)?, FILE_BYTES_MAX)
 }
 
-/// Opens a file without waiting. The collector's user may have put a pipe in its place, and `enroll` reads it as root.
+/// Opens a file without blocking. The collector's user could have replaced it with a FIFO, on which `enroll`, running
+/// as root, would hang.
 pub(crate) fn open(path: &Path) -> io::Result<File> {
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     Ok(File::from(rustix::fs::open(path, flags, Mode::empty())?))
 }
 
-/// The settings that have not been taken yet, by their dotted keys. A single value is a list of one.
+/// The settings that have not been read yet, by their dotted keys. A single value is stored as a list with one element.
 #[derive(Default)]
 struct Keys(BTreeMap<String, Vec<String>>);
 
@@ -190,18 +191,18 @@ impl Keys {
         Ok(given.map_or(Duration::from_secs(default_seconds), jiff::SignedDuration::unsigned_abs))
     }
 
-    fn below(&mut self, prefix: &str) -> Vec<(String, Vec<String>)> {
+    fn take_prefixed(&mut self, prefix: &str) -> Vec<(String, Vec<String>)> {
         let found = self.0.extract_if(.., |key, _| key.starts_with(prefix));
         found.map(|(key, values)| (key[prefix.len()..].to_owned(), values)).collect()
     }
 
     fn texts(&mut self, prefix: &str) -> Texts {
-        self.below(prefix).into_iter().map(|(name, values)| (name, values.join(","))).collect()
+        self.take_prefixed(prefix).into_iter().map(|(name, values)| (name, values.join(","))).collect()
     }
 
     fn headers(&mut self) -> Result<HeaderMap> {
         let mut headers = HeaderMap::new();
-        for (name, values) in self.below("server.headers.") {
+        for (name, values) in self.take_prefixed("server.headers.") {
             let invalid = || format!("server.headers.{name} is not a valid header");
             for value in values {
                 let value = HeaderValue::try_from(value.trim()).with_context(invalid)?;
@@ -229,14 +230,15 @@ impl Keys {
         })
     }
 
-    /// Returns the keys that have no effect. To ignore one below `server` could weaken or break the connection.
-    fn rest(mut self) -> Result<Vec<String>> {
+    /// Returns the keys that have no effect. Fails for such a key below `server`, because ignoring it could weaken or
+    /// break the connection.
+    fn into_ignored(mut self) -> Result<Vec<String>> {
         self.0.retain(|key, values| {
             let is_implied = IMPLIED.contains(&key.as_str()) && *values != ["false"];
             let is_default = key == "telemetry.logs.output_paths" && *values == ["stdout"];
             !is_implied && !is_default
         });
-        // The scheme of the endpoint decides, as it does for the stock supervisor.
+        // The endpoint's scheme decides whether TLS is used, as it does for the stock supervisor.
         self.0.remove("server.tls.insecure");
         if let Some(key) = self.0.keys().find(|key| key.starts_with("server.")) {
             bail!("ampora-supervisor does not support {key}: remove it, or keep the stock supervisor");

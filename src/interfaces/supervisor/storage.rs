@@ -1,7 +1,8 @@
 //! The storage directory, which is shared with the stock supervisor.
 //!
 //! The [`Record`] has a file of its own. The stock supervisor's files are kept current beside it, so that either
-//! supervisor can follow the other at any time. The one that wrote `persistent_state.yaml` last is right.
+//! supervisor can replace the other at any time. The state of whichever supervisor wrote `persistent_state.yaml` last
+//! takes precedence.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write as _};
@@ -26,7 +27,8 @@ pub(crate) const OWN_TELEMETRY: &str = "last_recv_own_telemetry_config.dat";
 const STATE: &str = "persistent_state.yaml";
 const LAST_RECEIVED: &str = "last_recv_remote_config.dat";
 const LAST_WORKING: &str = "last_working_remote_config.dat";
-/// The first line of [`STATE`]. The stock supervisor drops it when it takes a configuration.
+/// The first line of [`STATE`], which shows that this supervisor wrote it last. The stock supervisor drops the line
+/// when it accepts a configuration.
 const MARK: &str = "# ampora-supervisor keeps more in ampora_state.dat.\n";
 
 pub(crate) struct Storage {
@@ -37,7 +39,7 @@ pub(crate) struct Storage {
 }
 
 impl Storage {
-    /// Opens or creates the directory. `new_uid` counts only if it holds none.
+    /// Opens or creates the directory. `new_uid` is used only if the directory has no stored uid.
     pub(crate) fn open(directory: &Path, new_uid: Uuid) -> anyhow::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         let lock = File::open(directory)?;
@@ -70,7 +72,7 @@ impl Storage {
         &self.record
     }
 
-    /// Returns the message in a file, or `None` if that is absent or damaged.
+    /// Returns the protobuf message in a file, or `None` if the file is missing or damaged.
     pub(crate) fn read<M: Message + Default>(&self, name: &str) -> Option<M> {
         let read = fs::read(self.directory.join(name)).and_then(|bytes| Ok(M::decode(&*bytes)?));
         if let Some(error) = read.as_ref().err().filter(|error| error.kind() != ErrorKind::NotFound) {
@@ -79,14 +81,15 @@ impl Storage {
         read.ok()
     }
 
-    /// Writes a file that the supervisor can do without.
+    /// Writes a file that is not essential. A failure is only logged.
     pub(crate) fn keep(&self, name: &str, bytes: &[u8]) {
         if let Err(error) = self.write(name, bytes) {
             tracing::error!("cannot write {name}: {error}");
         }
     }
 
-    /// Writes a copy of the collector's files for people. It is not synced, because the collector waits for it.
+    /// Writes the collector's files to `effective.yaml`, for people to read. The file is not synced, because that would
+    /// delay the collector's start.
     pub(crate) fn show_effective(&self, files: &[Bytes]) {
         let path = self.directory.join("effective.yaml");
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
@@ -101,8 +104,8 @@ impl Storage {
         self.export()
     }
 
-    /// Writes the uid, and a configuration that the stock supervisor can run. The host's own collector may refuse the
-    /// files of a package.
+    /// Writes the stock supervisor's files: the uid, and a configuration that it can run. A configuration that needs a
+    /// package is left out, because the host's own collector may reject it.
     pub(crate) fn export(&self) -> io::Result<()> {
         let Record { working, trial, status, last_without_package, .. } = &self.record;
         let working =
@@ -148,7 +151,7 @@ impl Storage {
     }
 }
 
-/// Describes an error of the disk, as `fault` unless the disk is full.
+/// Converts a disk error into a failure: `Fault::NoSpace` if the disk is full, and `fault` otherwise.
 pub(crate) fn disk_failure(fault: Fault, error: &io::Error) -> Failure {
     let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
     Failure(if is_full { Fault::NoSpace } else { fault }, format!("cannot write to the storage directory: {error}"))

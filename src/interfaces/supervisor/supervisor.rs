@@ -1,4 +1,4 @@
-//! The main loop: turns what happens into inputs of the machine, and carries out its effects.
+//! The main loop: turns events into inputs of the state machine (`Machine`), and carries out its effects.
 
 use std::collections::VecDeque;
 use std::future::pending;
@@ -36,13 +36,13 @@ use crate::settings::Settings;
 use crate::storage::{DESCRIPTION, OWN_TELEMETRY, Storage, disk_failure};
 
 const QUEUE_LENGTH: usize = 16;
-/// The least time that a collector gets to become healthy.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The minimum time that a collector gets to become healthy.
+const HEALTH_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 /// How long the very first connection waits for the collector to describe itself. Groups select by that description.
 const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(10);
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The collector that exists.
+/// The handles of the collector process.
 struct Running {
     /// Dropping this stops the collector.
     stop: Option<oneshot::Sender<()>>,
@@ -70,6 +70,7 @@ struct Supervisor {
     listener: Arc<TcpListener>,
     events: mpsc::Sender<Event>,
     check: Option<Check>,
+    /// The result of the last successful check, which `Effect::Start` launches.
     checked: Option<Launch>,
     running: Option<Running>,
 }
@@ -84,42 +85,43 @@ pub(crate) async fn run(mut settings: Settings, trust: Trust) -> Result<()> {
     let (event_sender, mut events) = mpsc::channel(QUEUE_LENGTH);
     let (custom_sender, custom_messages) = mpsc::channel(QUEUE_LENGTH);
     let (received_sender, mut received) = mpsc::channel(1);
-    let mut this = Supervisor::open(Arc::new(settings), trust, event_sender, custom_sender).await?;
-    this.packages_changed();
-    this.set_health("StatusStarting", String::new());
-    if this.described.agent_description.is_some() {
-        this.describe();
+    let mut supervisor = Supervisor::open(Arc::new(settings), trust, event_sender, custom_sender).await?;
+    supervisor.packages_changed();
+    supervisor.set_health("StatusStarting", String::new());
+    if supervisor.described.agent_description.is_some() {
+        supervisor.describe();
     }
-    let link = Link::new(Arc::clone(&this.settings), this.state.subscribe(), custom_messages, received_sender);
+    let link =
+        Link::new(Arc::clone(&supervisor.settings), supervisor.state.subscribe(), custom_messages, received_sender);
     let link = Tasks::new().spawn(link.run());
-    let mut undescribed = pin!(sleep(DESCRIPTION_TIMEOUT).fuse());
+    let mut description_timeout = pin!(sleep(DESCRIPTION_TIMEOUT).fuse());
     loop {
-        let pause = this.machine.deadline().map(|at| Duration::from_millis(at.ms_since(SystemClock.boot_time())));
+        let pause = supervisor.machine.deadline().map(|at| Duration::from_millis(at.ms_since(SystemClock.boot_time())));
         let check = async {
-            let Some(check) = &mut this.check else { return pending().await };
+            let Some(check) = &mut supervisor.check else { return pending().await };
             (&mut check.result).await
         };
         tokio::select! {
-            // A collector that gets the same signal as the supervisor has not failed.
+            // Check the signals first: a collector that exits on the same signal must not count as failed.
             biased;
             _ = terminate.recv() => break,
             _ = interrupt.recv() => break,
-            Some(event) = events.recv() => this.hear_collector(event),
-            result = check => this.end_check(result),
-            Some(message) = received.recv() => this.hear_server(message),
-            () = sleep(pause.unwrap_or_default()), if pause.is_some() => this.handle(Input::Tick),
-            () = &mut undescribed => this.describe(),
-            () = this.packages.advance() => this.packages_changed(),
+            Some(event) = events.recv() => supervisor.handle_collector_event(event),
+            result = check => supervisor.end_check(result),
+            Some(message) = received.recv() => supervisor.handle_server_message(message),
+            () = sleep(pause.unwrap_or_default()), if pause.is_some() => supervisor.handle(Input::Tick),
+            () = &mut description_timeout => supervisor.describe(),
+            () = supervisor.packages.advance() => supervisor.packages_changed(),
         }
     }
     tracing::info!("shutting down");
     drop(received);
-    if this.running.take().is_some() {
+    if supervisor.running.take().is_some() {
         while let Some(Event::Message(_)) = events.recv().await {}
     }
-    // The server knows these words of the stock supervisor.
-    this.set_health("", "Supervisor is shutdown".to_owned());
-    this.state.send_modify(|state| state.agent_disconnect = Some(AgentDisconnect {}));
+    // The server recognizes this exact text, which the stock supervisor sends.
+    supervisor.set_health("", "Supervisor is shutdown".to_owned());
+    supervisor.state.send_modify(|state| state.agent_disconnect = Some(AgentDisconnect {}));
     let _ = timeout(GOODBYE_TIMEOUT, link).await;
     Ok(())
 }
@@ -139,7 +141,7 @@ impl Supervisor {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let rules = Rules {
             apply_ms: ms(settings.config_apply_timeout),
-            patience_ms: ms(PATIENCE.max(settings.bootstrap_timeout).max(settings.config_apply_timeout)),
+            patience_ms: ms(HEALTH_TIMEOUT_MIN.max(settings.bootstrap_timeout).max(settings.config_apply_timeout)),
             takes_packages: settings.has(agent::ACCEPTS_PACKAGES),
         };
         let record =
@@ -252,11 +254,11 @@ impl Supervisor {
         self.tell_collector(self.server_capabilities.clone(), None);
     }
 
-    fn hear_collector(&mut self, event: Event) {
+    fn handle_collector_event(&mut self, event: Event) {
         let is_stopping = self.running.as_ref().is_some_and(|running| running.stop.is_none());
         match event {
             Event::Message(_) if is_stopping => {}
-            Event::Message(message) => self.hear_extension(*message),
+            Event::Message(message) => self.handle_extension_message(*message),
             Event::Exited(exit) => {
                 self.running = None;
                 let detail = exit.describe("the collector");
@@ -270,12 +272,13 @@ impl Supervisor {
         }
     }
 
-    fn hear_extension(&mut self, message: AgentToServer) {
+    fn handle_extension_message(&mut self, message: AgentToServer) {
         let is_described = message.agent_description.is_some() || message.available_components.is_some();
         if message.agent_description.is_some() {
             self.described.agent_description = message.agent_description;
         }
-        // The server hears of a new version and its components together, and the components follow their hash.
+        // An empty list of components is only their hash, and the full list follows. Wait for it, so that the server
+        // gets a new version and its components together.
         let awaits_components =
             message.available_components.as_ref().is_some_and(|available| available.components.is_empty());
         if is_described && !awaits_components {
@@ -297,7 +300,7 @@ impl Supervisor {
         }
     }
 
-    fn hear_server(&mut self, message: ServerToAgent) {
+    fn handle_server_message(&mut self, message: ServerToAgent) {
         let is_restart = message.command.is_some_and(|command| command.r#type == CommandType::Restart as i32);
         let mut restarts = is_restart && self.settings.has(agent::ACCEPTS_RESTART_COMMAND);
         if restarts {
@@ -335,7 +338,7 @@ impl Supervisor {
             remote_config.config.get_or_insert_default();
             self.handle(Input::Offer(remote_config));
         }
-        // After the offer, so that both cause only one restart.
+        // Restart after handling the offer, so that the two together cause only one restart.
         if restarts {
             self.handle(Input::Restart);
         }
@@ -373,13 +376,14 @@ impl Supervisor {
         self.report(agent::REPORTS_AVAILABLE_COMPONENTS, |state| &mut state.available_components, available_components);
     }
 
-    /// Reports the health of a collector that cannot speak for itself.
+    /// Reports the health on behalf of a collector that is not running, or is starting or stopping.
     fn set_health(&self, status: &str, last_error: String) {
         let health = ComponentHealth { status: status.to_owned(), last_error, ..Default::default() };
         self.report(agent::REPORTS_HEALTH, |state| &mut state.health, Some(health));
     }
 
-    /// Changes a part of the state, if there is a value and the agent has the capability to report it.
+    /// Sets a field of the state that is sent to the server, if there is a value and the agent has the capability to
+    /// report it.
     fn report<T: PartialEq>(&self, capability: u64, part: fn(&mut AgentToServer) -> &mut Option<T>, value: Option<T>) {
         if value.is_some() && self.settings.has(capability) {
             self.state.send_if_modified(|state| std::mem::replace(part(state), value) != *part(state));

@@ -36,7 +36,7 @@ pub struct Proposer {
 pub struct ServerParts {
     /// The replicated log and the state that results from it (the fleet).
     pub consensus: Consensus,
-    /// The keys that open the values of secrets.
+    /// The keys that decrypt the values of secrets.
     pub vault: Arc<Vault>,
     /// The source of boot time and wall time.
     pub clock: Arc<dyn Clock>,

@@ -12,12 +12,13 @@ use crate::effect::Comparison;
 use crate::groups::group_version;
 use crate::members::visit_members;
 
-/// The members of a group, as far as their files of a new revision equal those of a blocked one.
+/// The result of comparing, for each member of a group, the files of a new revision with the files of a blocked
+/// revision.
 #[derive(Clone, Copy, Default)]
 struct Repetition {
     /// Whether a member would be sent the same files.
     is_sent: bool,
-    /// Whether they have failed on such a member.
+    /// Whether those files have already failed on a member that would be sent them.
     has_failed: bool,
     /// Whether a member has other files.
     differs: bool,
@@ -31,7 +32,8 @@ pub(crate) async fn check(comparison: &Comparison<'_>) -> Result<(), ChangeError
         let to = started
             .filter(|rollout| !rollout.is_group_rollback && comparison.is_new_spec(rollout))
             .map(|rollout| &rollout.to);
-        // The revision before the settled one has proven itself, also on agents that had the same files of a bad one.
+        // Returning to the revision before the settled one is always allowed: it is known to work, even if some agents
+        // had the same files in a blocked revision.
         let previous = comparison.before.group(&group.name).and_then(|old| old.previous.as_ref());
         let to = to.filter(|to| previous.is_none_or(|previous| previous.id != to.id));
         let added: Vec<_> = comparison.new_temporary_parts(group).collect();
@@ -49,8 +51,8 @@ pub(crate) async fn check(comparison: &Comparison<'_>) -> Result<(), ChangeError
     Ok(())
 }
 
-/// Finds a blocked revision whose files `to` repeats for all members, or for one on which they have failed. A
-/// corrected part passes, although the members without it get the same files as before.
+/// Finds a blocked revision whose files `to` repeats for all members, or for a member on which these files have failed.
+/// A corrected part passes, although the members without it get the same files as before.
 async fn find_in_spec<'a>(
     fleet: &'a Fleet,
     group: &Group,
@@ -67,7 +69,7 @@ async fn find_in_spec<'a>(
             return;
         }
         for (blocked, found) in &mut suspects {
-            if !has_parts_of(agent, own_parts(agent, to), blocked) {
+            if !has_parts_of(agent, parts_for_agent(agent, to), blocked) {
                 found.differs = true;
             } else if !agent.stays_on(to) {
                 found.is_sent = true;
@@ -94,7 +96,7 @@ async fn find_in_temporary_parts<'a>(
     visit_members(fleet, &group.name, |agent| {
         let Some(spec) = fleet.desired(agent).version else { return };
         for new in fleet.due_parts(agent).into_iter().filter(|due| added.contains(&due.as_ref())) {
-            let parts = || own_parts(agent, &spec).chain([&new.part]);
+            let parts = || parts_for_agent(agent, &spec).chain([&new.part]);
             let is_repeated =
                 |blocked: &&BlockedRevision| has_base_of(&spec, blocked) && has_parts_of(agent, parts(), blocked);
             found = found.or_else(|| blocked_revisions.iter().find(is_repeated));
@@ -106,21 +108,22 @@ async fn find_in_temporary_parts<'a>(
 
 /// Returns `true` if a revision has the configuration of a blocked one, and its `flow` if that is to blame.
 fn has_base_of(spec: &RevisionSpecRef, blocked: &BlockedRevision) -> bool {
-    is_same(&spec.base(), &blocked.spec.base()) && (blocked.twin.is_some() || spec.flow == blocked.spec.flow)
+    is_same_source(&spec.base(), &blocked.spec.base()) && (blocked.twin.is_some() || spec.flow == blocked.spec.flow)
 }
 
 /// Returns `true` if these parts are those that a blocked revision has for the agent.
 fn has_parts_of<'a>(agent: &AgentRecord, mut parts: impl Iterator<Item = &'a Part>, blocked: &BlockedRevision) -> bool {
-    let mut blocked_parts = own_parts(agent, &blocked.spec);
-    let repeats = |a: &Part, b: &Part| is_same(&a.source, &b.source) && a.overrides == b.overrides;
+    let mut blocked_parts = parts_for_agent(agent, &blocked.spec);
+    let repeats = |a: &Part, b: &Part| is_same_source(&a.source, &b.source) && a.overrides == b.overrides;
     parts.all(|part| blocked_parts.next().is_some_and(|own| repeats(own, part))) && blocked_parts.next().is_none()
 }
 
-/// Ignores the rules, which usually make no difference. Later rules must not bring blocked files back.
-fn is_same(a: &LayerSource, b: &LayerSource) -> bool {
+/// Compares two layers, ignoring their `FileRules` (the edition of the rendering rules). Otherwise a new edition would
+/// bring blocked files back.
+fn is_same_source(a: &LayerSource, b: &LayerSource) -> bool {
     (a.template, a.hash, &a.secrets, &a.collector) == (b.template, b.hash, &b.secrets, &b.collector)
 }
 
-fn own_parts<'a>(agent: &AgentRecord, spec: &'a RevisionSpecRef) -> impl Iterator<Item = &'a Part> {
+fn parts_for_agent<'a>(agent: &AgentRecord, spec: &'a RevisionSpecRef) -> impl Iterator<Item = &'a Part> {
     spec.parts().iter().filter(|part| part.applies_to(agent))
 }

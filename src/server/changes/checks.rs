@@ -60,8 +60,10 @@ impl<'a> StageMatches<'a> {
         }
     }
 
-    /// Refuses an empty stage in a plan that the request states. Another plan is checked only if it guards a new
-    /// revision for existing members, so that a group can be set up before its agents exist.
+    /// Refuses a stage that matches no member, if the request itself states the plan.
+    ///
+    /// An inherited plan is checked only if it rolls out a new revision to existing members, so that a group can be set
+    /// up before its agents exist.
     pub(crate) fn check(&self, comparison: &Comparison<'_>) -> Result<(), ChangeError> {
         for Unmatched { rollout, stages, has_members } in self.0.values() {
             let Some(&(index, _)) = stages.first() else { continue };
@@ -103,7 +105,8 @@ pub(crate) async fn check_files(
         };
         let is_new = comparison.is_new_spec(rollout);
         let was_run = comparison.before.group(name).is_some_and(|old| old.specs().any(|spec| spec.has_inputs_of(to)));
-        // The answer lists the findings of a version that the change itself creates. Merged files have been checked.
+        // Skip a version that this change creates, because the response lists its findings, and a revision with a
+        // recipe, because `combinations` checks its merged files.
         if is_new
             && !was_run
             && to.recipe.is_none()

@@ -22,11 +22,15 @@ use crate::render::Renderer;
 /// The number of agents that a note names.
 const NAMED_MAX: usize = 3;
 
-/// The number of platforms without a file that get a note. Agents choose the names of theirs.
+/// The number of platforms without a file that get a note. A limit is needed, because agents can report any platform
+/// name.
 const PLATFORMS_MAX: usize = 8;
 
-/// The minor version from which `filelog` stores its offsets in a new form, and the first that can read that form.
-const OFFSETS_FORMS: (u64, u64) = (156, 148);
+/// The first minor version of the collector in which `filelog` stores its offsets in the new format.
+const NEW_OFFSETS_WRITTEN_FROM: u64 = 156;
+
+/// The first minor version that can read that format.
+const NEW_OFFSETS_READ_FROM: u64 = 148;
 
 /// Returns the collector that a request names.
 ///
@@ -40,7 +44,7 @@ pub fn find(fleet: &Fleet, named: &PackageVersion) -> Result<Arc<Collector>, Cha
     found.map(Arc::new).ok_or_else(unknown)
 }
 
-/// Lets an edit give its group a collector, or with `None` each host's own.
+/// Sets the collector in the edit of a group. With `None`, each agent runs the collector that is installed on its host.
 ///
 /// # Errors
 /// Fails if the group gets a collector and has no configuration.
@@ -64,20 +68,25 @@ pub(crate) fn text(collector: Option<&Arc<Collector>>) -> String {
     )
 }
 
-/// Some members, with the names of the first.
+/// A count of members, with the names of the first few.
 #[derive(Default)]
-struct Members(usize, Vec<String>);
+struct Members {
+    count: usize,
+    names: Vec<String>,
+}
 
 impl Members {
     fn add(&mut self, agent: &AgentRecord) {
-        self.0 += 1;
-        self.1.extend((self.1.len() < NAMED_MAX).then(|| ampora_redact::text(agent.description.name()).into_owned()));
+        self.count += 1;
+        if self.names.len() < NAMED_MAX {
+            self.names.push(ampora_redact::text(agent.description.name()).into_owned());
+        }
     }
 
     /// Returns the number and the names, such as `4 agents (a, b, c and 1 more)`; `None` if there is no member.
     fn text(mut self) -> Option<String> {
-        self.1.extend((self.0 > NAMED_MAX).then(|| format!("{} more", self.0 - NAMED_MAX)));
-        (self.0 > 0).then(|| format!("{} ({})", agents(self.0), enumerated(&self.1)))
+        self.names.extend((self.count > NAMED_MAX).then(|| format!("{} more", self.count - NAMED_MAX)));
+        (self.count > 0).then(|| format!("{} ({})", agents(self.count), enumerated(&self.names)))
     }
 }
 
@@ -107,7 +116,8 @@ pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'
             && stores_offsets(renderer, spec).await
         {
             let group = &rollout.group;
-            let (changed, readable) = OFFSETS_FORMS;
+            let changed = NEW_OFFSETS_WRITTEN_FROM;
+            let readable = NEW_OFFSETS_READ_FROM;
             notes.push(format!(
                 "in {group}, a collector below 0.{readable} cannot read the offsets that filelog stores from 0.{changed} on, \
                  so it may not start after the newer one has run: move to a version between them first"
@@ -117,9 +127,10 @@ pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'
     notes
 }
 
-/// Names the members that cannot be upgraded. Also returns whether any other crosses both [`OFFSETS_FORMS`].
+/// Returns notes about downloads and about the members that cannot be upgraded. Also returns whether any other member
+/// moves between versions with incompatible `filelog` offsets.
 async fn member_notes(fleet: &Fleet, rollout: &Rollout, collector: &Collector) -> (Vec<String>, bool) {
-    let mut own = Members::default();
+    let mut not_upgradable = Members::default();
     let mut without_file = BTreeMap::<Arc<str>, Members>::new();
     let mut downloads = 0;
     let mut bytes = 0;
@@ -127,7 +138,7 @@ async fn member_notes(fleet: &Fleet, rollout: &Rollout, collector: &Collector) -
     let Collector { package, .. } = collector;
     visit_members(fleet, &rollout.group, |agent| match agent.package_platform() {
         _ if agent.has_left() => {}
-        None => own.add(agent),
+        None => not_upgradable.add(agent),
         Some(platform) if agent.lacks_file_in(&rollout.to) => {
             if without_file.len() < PLATFORMS_MAX || without_file.contains_key(platform) {
                 without_file.entry(Arc::from(platform)).or_default().add(agent);
@@ -137,7 +148,7 @@ async fn member_notes(fleet: &Fleet, rollout: &Rollout, collector: &Collector) -
             let missing = agent.missing_package(&rollout.to).and_then(|file| fleet.package_file(collector, file));
             downloads += usize::from(missing.is_some());
             bytes += missing.map_or(0, |file| file.size);
-            loses_offsets |= crosses_offsets_forms(agent.description.agent_version(), &package.version().to_string());
+            loses_offsets |= offsets_incompatible(agent.description.agent_version(), &package.version().to_string());
         }
     })
     .await;
@@ -145,7 +156,7 @@ async fn member_notes(fleet: &Fleet, rollout: &Rollout, collector: &Collector) -
     let megabytes = bytes.div_ceil(1_000_000);
     let downloads = (downloads > 0)
         .then(|| format!("{} of {group} will download {package}, {megabytes} MB in total", agents(downloads)));
-    let own = own.text().map(|members| {
+    let not_upgradable = not_upgradable.text().map(|members| {
         format!(
             "{members} of {group} cannot get {package}, because only ampora-supervisor with a trusted key takes a collector; \
              the configuration reaches those whose own collector has its components"
@@ -158,14 +169,15 @@ async fn member_notes(fleet: &Fleet, rollout: &Rollout, collector: &Collector) -
             members.text()?
         ))
     });
-    (downloads.into_iter().chain(own).chain(without_file).collect(), loses_offsets)
+    (downloads.into_iter().chain(not_upgradable).chain(without_file).collect(), loses_offsets)
 }
 
 /// Returns `true` if one of two versions of the collector cannot read the offsets of the other.
-fn crosses_offsets_forms(running: &str, new: &str) -> bool {
+fn offsets_incompatible(running: &str, new: &str) -> bool {
     let minor =
         |version: &str| version.trim_start_matches('v').strip_prefix("0.")?.split('.').next()?.parse::<u64>().ok();
-    minor(running).zip(minor(new)).is_some_and(|(a, b)| a.max(b) >= OFFSETS_FORMS.0 && a.min(b) < OFFSETS_FORMS.1)
+    let minors = minor(running).zip(minor(new));
+    minors.is_some_and(|(a, b)| a.max(b) >= NEW_OFFSETS_WRITTEN_FROM && a.min(b) < NEW_OFFSETS_READ_FROM)
 }
 
 async fn stores_offsets(renderer: &mut Renderer<'_>, spec: &RevisionSpec) -> bool {

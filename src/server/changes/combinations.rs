@@ -30,13 +30,13 @@ const NOTES_MAX: usize = 5;
 /// The maximum number of warnings about the merged files of one change.
 const WARNINGS_MAX: usize = 20;
 
-/// All that decides the check of a combination: its layers, and whether wrong settings are errors.
+/// The cache key for the check of a combination: its layers, and whether wrong settings are errors.
 type CheckKey = (Vec<(ConfigHash, UsedSecrets, bool, FileRules)>, bool);
 
-/// How far a combination is judged.
+/// How thoroughly a combination is checked.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Depth {
-    /// Only the merge is judged, because other parts may be needed to complete the files.
+    /// Only the merge is checked, because other parts may be needed to complete the files.
     Merge,
     /// The merged files are checked, apart from settings and addresses, because the values of variables are hidden.
     Structure,
@@ -53,31 +53,34 @@ enum CombinationStatus {
     Incomplete,
     /// Members get it for the first time.
     New,
-    /// Members have had it, perhaps with other values of secrets. The check may have gained errors since, and must not
-    /// stand in its way.
-    Familiar,
+    /// Members have had it, perhaps with other values of secrets. Validation rules that were added since then must not
+    /// block it.
+    AlreadyRun,
 }
 
-/// The check of all groups of a change.
+/// The state that is shared while the groups of one change are checked.
 struct Check<'a, 'r> {
     renderer: &'a mut Renderer<'r>,
     refuses_errors: bool,
     /// The layers that have passed, with the labels that decide where their secrets go. Groups often share them.
     passed: BTreeMap<CheckKey, Vec<(String, Origin)>>,
-    /// The layers among them whose files have been checked too.
-    judged: BTreeSet<CheckKey>,
+    /// The combinations in `passed` whose merged files have been checked too.
+    checked: BTreeSet<CheckKey>,
     /// The warnings about merged files, each once. One more than [`WARNINGS_MAX`] at most.
     warnings: Vec<String>,
     /// The secrets of the current group.
     secrets: secrets::Values,
-    /// The warnings of values that do not fit their settings.
+    /// The warnings about values of secrets that do not have the form which their settings expect.
     misfits: BTreeSet<String>,
-    /// Whether the table of settings describes a member of the current group.
+    /// Whether a member of the current group runs the collector version against which settings are validated.
     is_described: bool,
 }
 
-/// Checks the groups in which a rollout starts, a temporary part is added or a secret gets hosts. Nothing delays a
-/// group rollback. Returns notes, and the fleet after the change with the offers that nodes will be unable to render.
+/// Checks the groups in which a rollout starts, a temporary part is added or a secret gets hosts. Group rollbacks are
+/// not checked, because nothing may delay them.
+///
+/// Returns notes, and a copy of the fleet after the change in which the offers that nodes will be unable to render are
+/// marked.
 pub(crate) async fn check(
     context: &ChangeContext<'_>,
     renderer: &mut Renderer<'_>,
@@ -91,28 +94,30 @@ pub(crate) async fn check(
         renderer,
         refuses_errors: request.refuses_errors,
         passed: BTreeMap::new(),
-        judged: BTreeSet::new(),
+        checked: BTreeSet::new(),
         warnings: Vec::new(),
         secrets: Default::default(),
         misfits: BTreeSet::new(),
         is_described: false,
     };
-    let mut restricted = BTreeSet::new();
+    let mut with_restricted_secret = BTreeSet::new();
     for edit in &request.change.edits {
         if let Edit::PutSecret(put) = edit
             && put.hosts.is_some()
         {
-            restricted
+            with_restricted_secret
                 .extend(after.groups_using(put.team.as_ref().or(after.scope()), &put.name).map(|group| &group.name));
         }
     }
-    let names: BTreeSet<_> = comparison.groups.iter().chain(restricted.iter().copied()).collect();
+    let names: BTreeSet<_> = comparison.groups.iter().chain(with_restricted_secret.iter().copied()).collect();
     for group in names.into_iter().filter_map(|name| after.group(name)) {
         let Some(spec) = after.target_spec(group).and_then(|target| stored(after, target)) else { continue };
         let starts = comparison.started.iter().any(|started| started.group == group.name && !started.is_group_rollback);
-        // A temporary part must not stand in the way of a revision. It is withdrawn if it conflicts with one.
+        // Check temporary parts only when one is added. An existing one must not block a revision: it is withdrawn if
+        // the two conflict.
         let temporary = if comparison.new_temporary_parts(group).next().is_some() { &group.temporary[..] } else { &[] };
-        if starts && spec.reference.recipe.is_some() || !temporary.is_empty() || restricted.contains(&group.name) {
+        let has_restricted_secret = with_restricted_secret.contains(&group.name);
+        if starts && spec.reference.recipe.is_some() || !temporary.is_empty() || has_restricted_secret {
             check.secrets = secrets::Values::of(context, after, &spec.reference);
             let found = check.group(comparison, &group.name, &spec, temporary).await;
             notes.extend(found.map_err(|error| error.in_group(&group.name))?.into_iter().take(NOTES_MAX));
@@ -140,9 +145,9 @@ impl Check<'_, '_> {
         temporary: &[Arc<TemporaryPart>],
     ) -> Result<Vec<String>, ChangeError> {
         let old = comparison.before.group(name).map(Arc::as_ref);
-        let proven = old.and_then(|old| old.settled.as_ref());
+        let old_settled = old.and_then(|old| old.settled.as_ref());
         let parts = spec.reference.parts();
-        let proven_parts = proven.map_or(&[][..], RevisionSpecRef::parts);
+        let settled_parts = old_settled.map_or(&[][..], RevisionSpecRef::parts);
         if let Some(part) = parts.iter().find(|part| part.configuration == spec.reference.configuration) {
             let detail = format!("{} is the configuration of {name}, so it cannot be a part", part.configuration);
             return Err(ChangeError::invalid("/parts", detail));
@@ -159,9 +164,9 @@ impl Check<'_, '_> {
         // A future member gets at least the parts without a selector. Other parts may be needed to complete them.
         let with =
             |extra| parts.iter().enumerate().map(|(at, part)| part.selector.is_none() || Some(at) == extra).collect();
-        let familiar = familiar_combinations(comparison.before, old, &spec.reference).await;
+        let already_run = previous_combinations(comparison.before, old, &spec.reference).await;
         let status = |combination| {
-            if familiar.contains(&combination) { CombinationStatus::Familiar } else { CombinationStatus::New }
+            if already_run.contains(&combination) { CombinationStatus::AlreadyRun } else { CombinationStatus::New }
         };
         if members.combinations.is_empty() {
             let common = (with(None), PartSet::default());
@@ -186,7 +191,7 @@ impl Check<'_, '_> {
                     ));
                 }
                 Err(error) => return Err(error),
-                Ok(_) if members.combinations.is_empty() || proven_parts.contains(&parts[index]) => {}
+                Ok(_) if members.combinations.is_empty() || settled_parts.contains(&parts[index]) => {}
                 Ok(_) => notes.push(format!(
                     "no member of {name} gets {} yet, so the rollout cannot try it: once the rollout has ended, \
                      agents that come to match it get it at once",
@@ -197,8 +202,11 @@ impl Check<'_, '_> {
         Ok(notes)
     }
 
-    /// Marks in `foreseen` the members that only report a label which decides where a secret goes, and returns a note
-    /// about them. Refuses an edit of the group if that leaves no member for its rollout.
+    /// Finds the members that cannot get the revision, because a label that they report themselves (not a server label)
+    /// would decide where a secret goes.
+    ///
+    /// Marks them in `foreseen`, and returns a note about them. Refuses an edit of the group if no member could get the
+    /// revision.
     async fn reported_endpoints(
         &self,
         comparison: &Comparison<'_>,
@@ -265,7 +273,7 @@ impl Check<'_, '_> {
         let key = self.key(&layers);
         let is_complete = status != CombinationStatus::Incomplete;
         let is_done =
-            if status == CombinationStatus::New { self.judged.contains(&key) } else { self.passed.contains_key(&key) };
+            if status == CombinationStatus::New { self.checked.contains(&key) } else { self.passed.contains_key(&key) };
         // A viewer's dry run lacks the variables, which may form endpoints and other settings.
         let has_values = !layers.iter().any(|layer| self.renderer.hides_values_of(layer));
         let checks_secrets = has_values && layers.iter().any(|layer| !layer.source.secrets.is_empty());
@@ -275,7 +283,7 @@ impl Check<'_, '_> {
         let names = layers.iter().map(|layer| &*layer.name).collect::<Vec<_>>().join("+");
         let refuses_errors = self.refuses_errors && layers.len() > 1;
         let depth = match status {
-            CombinationStatus::Familiar => None,
+            CombinationStatus::AlreadyRun => None,
             CombinationStatus::Incomplete => Some(Depth::Merge),
             CombinationStatus::New if !has_values => Some(Depth::Structure),
             CombinationStatus::New if self.is_described => Some(Depth::Settings),
@@ -285,7 +293,7 @@ impl Check<'_, '_> {
         let secrets = checks_secrets.then(|| self.secrets.clone());
         let examine = move || {
             let composition = Composition::new(&layers)?;
-            let judgment = depth.map(|depth| judge(&layers, &composition, depth)).unwrap_or_default();
+            let judgment = depth.map(|depth| check_merged(&layers, &composition, depth)).unwrap_or_default();
             Ok((judgment, secrets.map(|secrets| secrets.check(&composition, is_complete))))
         };
         let ((first_error, warnings), (labels, misfits)) = match heavy(examine).await.map_err(ChangeError::unchecked)? {
@@ -306,7 +314,7 @@ impl Check<'_, '_> {
                 self.warnings.push(warning);
             }
         }
-        self.judged.extend((status == CombinationStatus::New).then(|| key.clone()));
+        self.checked.extend((status == CombinationStatus::New).then(|| key.clone()));
         self.passed.extend(is_complete.then_some((key, labels)));
         match first_error {
             Some(error) if refuses_errors => {
@@ -319,8 +327,9 @@ impl Check<'_, '_> {
     }
 }
 
-/// Returns the combinations of a revision that the members of a group had before the change, if it ran these inputs.
-async fn familiar_combinations(before: &Fleet, old: Option<&Group>, spec: &RevisionSpecRef) -> BTreeSet<Combination> {
+/// Returns the combinations of `spec` that the members of a group had before the change. The result is empty unless the
+/// group has run the same files, apart from the values of secrets.
+async fn previous_combinations(before: &Fleet, old: Option<&Group>, spec: &RevisionSpecRef) -> BTreeSet<Combination> {
     let Some(old) = old.filter(|old| old.specs().any(|known| known.has_inputs_of(spec))) else {
         return BTreeSet::new();
     };
@@ -331,9 +340,11 @@ async fn familiar_combinations(before: &Fleet, old: Option<&Group>, spec: &Revis
     combinations
 }
 
-/// Checks merged files. Returns the rule and the origin of the first error, whose message could quote a variable, and
-/// the warnings that the configuration does not have without its parts.
-fn judge(layers: &[(Layer, Files)], composition: &Composition, depth: Depth) -> (Option<String>, Vec<String>) {
+/// Checks merged files. Returns the first error, and the warnings that the configuration does not have without its
+/// parts.
+///
+/// The error is given by its rule and origin, because its message could quote a variable.
+fn check_merged(layers: &[(Layer, Files)], composition: &Composition, depth: Depth) -> (Option<String>, Vec<String>) {
     let check = |files| check_files(files).report.findings;
     let findings = if depth == Depth::Merge { Vec::new() } else { check(composition.template().files()) };
     let mut found = composition.merged().locate(findings);

@@ -134,8 +134,8 @@ async fn survey(
     survey
 }
 
-/// Reads the list of some agents. If their body node lacks it, any other live node may have it from an agent of the
-/// same build.
+/// Reads the component list of some agents. If the node that stored it lacks it, any other live node may have it from
+/// an agent of the same build.
 async fn read_list(bodies: &dyn Bodies, fleet: &Fleet, agents: AgentsWithList) -> Option<(AgentsWithList, Value)> {
     let others = fleet.nodes().filter(|node| node.live && node.id != agents.body_node).map(|node| node.id);
     let nodes: Vec<_> = std::iter::once(agents.body_node).chain(others).collect();
@@ -192,17 +192,18 @@ pub(crate) async fn require(
         layers.push((layer, files));
     }
     let in_use = Members::of(fleet, &group.name, &spec.reference, &[]).await.combinations;
-    let by_users = heavy(move || requirements(&layers, in_use)).await.map_err(ChangeError::unchecked)?;
+    let by_part_sets = heavy(move || requirements(&layers, in_use)).await.map_err(ChangeError::unchecked)?;
     let name = Arc::clone(&group.name);
     let version = revision_name(fleet, &group.name, &spec.reference);
     let mut unchecked = 0;
     let mut held = Vec::new();
-    for (users, required) in by_users {
+    for (part_sets, required) in by_part_sets {
         let gets_them = |record: &AgentRecord| {
             fleet.group_of(record).is_some_and(|own| own.name == name)
-                && users.contains(&PartSet::of(spec.reference.parts(), record))
+                && part_sets.contains(&PartSet::of(spec.reference.parts(), record))
         };
-        // Only the host can check a collector that it has yet to get. A member that keeps its own is held back instead.
+        // The components of a collector that an agent has yet to install are unknown here, so its host checks them. An
+        // agent that cannot install collectors does not fail the check: the revision is withheld from it instead.
         let has_collector = spec.reference.collector().is_some();
         let is_held = |record: &AgentRecord| has_collector && record.package_platform().is_none();
         let is_checked = |record: &AgentRecord| {
@@ -240,11 +241,11 @@ pub(crate) async fn require(
     Ok((unchecked > 0).then_some(note).into_iter().chain(held).collect())
 }
 
-/// Returns the components that the merged files require, by the sets of parts with which they do. `layers` has the
-/// configuration and all its parts.
+/// Returns the components that the merged files require, grouped by the sets of parts that require them. `layers` has
+/// the configuration and all its parts.
 fn requirements(layers: &[(Layer, Files)], in_use: BTreeSet<Combination>) -> BTreeMap<Vec<PartSet>, Vec<Component>> {
     let [(base, files), all_parts @ ..] = layers else { return BTreeMap::new() };
-    let mut users: Vec<(Component, Vec<PartSet>)> = Vec::new();
+    let mut required_by: Vec<(Component, Vec<PartSet>)> = Vec::new();
     for (own, _) in in_use {
         let included = all_parts.iter().enumerate().filter(|(index, _)| own.contains(*index));
         let included: Vec<_> = included.map(|(_, (layer, files))| layer.as_part(files)).collect();
@@ -256,18 +257,18 @@ fn requirements(layers: &[(Layer, Files)], in_use: BTreeSet<Combination>) -> BTr
             .filter(|component| base.source.counts_volume && !required.contains(component));
         required.extend(counters.collect::<Vec<_>>());
         for component in required.into_iter().take(REQUIRED_TYPES_MAX) {
-            match users.iter_mut().find(|(known, _)| *known == component) {
+            match required_by.iter_mut().find(|(known, _)| *known == component) {
                 Some((_, sets)) => sets.push(own),
-                None => users.push((component, vec![own])),
+                None => required_by.push((component, vec![own])),
             }
         }
-        users.truncate(REQUIRED_TYPES_MAX);
+        required_by.truncate(REQUIRED_TYPES_MAX);
     }
-    let mut by_users = BTreeMap::<_, Vec<_>>::new();
-    for (component, sets) in users {
-        by_users.entry(sets).or_default().push(component);
+    let mut by_part_sets = BTreeMap::<_, Vec<_>>::new();
+    for (component, sets) in required_by {
+        by_part_sets.entry(sets).or_default().push(component);
     }
-    by_users
+    by_part_sets
 }
 
 /// Hides the types that are not written in the stored files. The error reaches invited clusters and the logs of CI jobs,

@@ -1,5 +1,5 @@
 //! Describes what a change does to the files of agents: their differences, the places to which they send data, and the
-//! collectors that a bridge deletes.
+//! collectors that a bridge (the OpAMP Bridge of the Kubernetes operator) deletes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +42,7 @@ const REPORTS_MAX: usize = 8;
 /// The timeout for reading one of them, which may be on another node.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The data that a change sends to addresses which its agents do not have.
+/// The addresses to which agents start sending data because of a change.
 #[derive(Debug, Default)]
 pub(crate) struct Additions {
     /// The agents that get a new address, connected or not.
@@ -58,7 +58,7 @@ pub(crate) struct Additions {
 /// The extent to which a description reveals the values of variables.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Values {
-    /// The result does not depend on them, or on a secret in the files.
+    /// The result depends neither on the values of variables, nor on a secret in the files.
     Unknown,
     /// The diffs name the variables that change, and compare the stored files.
     Named,
@@ -67,7 +67,8 @@ pub(crate) enum Values {
 }
 
 /// Fills `destinations`, `diffs` and `deleted_collectors` of `effect`, and adds a note for whatever cannot be read or
-/// exceeds a limit. `switches` has the number of agents that make each switch. Returns who sends what to a new address.
+/// exceeds a limit. `switches` has the number of agents that make each switch. Returns the new addresses, with their
+/// agents and signals.
 ///
 /// `new_files` holds the versions that are not stored yet.
 pub(crate) async fn describe(
@@ -78,7 +79,7 @@ pub(crate) async fn describe(
     values: Values,
     effect: &mut Effect,
 ) -> Additions {
-    // If a limit is reached, the switches of protected groups and of the most agents have been described.
+    // Describe the switches of protected groups first, then those with the most agents, in case a limit is reached.
     let is_protected = |name| comparison.before.group(name).is_some_and(|group| group.approval != Approval::None);
     let mut counted: Vec<_> = switches.iter().map(|(switch, agents)| (switch, *agents)).collect();
     counted.sort_by_key(|&(switch, agents)| Reverse((switch.group.as_deref().is_some_and(is_protected), agents)));
@@ -134,7 +135,7 @@ pub(crate) async fn compare_specs(
     (reader.diff(from, to).await.unwrap_or_default(), reader.notes.into_iter().collect())
 }
 
-/// The facts about one combination of a revision and its parts.
+/// The destinations and pipelines in the merged files of one combination of a revision and its parts.
 #[derive(Default)]
 struct Content {
     destinations: Destinations,
@@ -189,7 +190,7 @@ impl<'a> Reader<'a> {
 
     /// Returns the stored files of the configuration of a revision.
     async fn template(&mut self, spec: &RevisionSpec) -> Option<Files> {
-        self.files(spec.reference.template, &label(spec)).await
+        self.files(spec.reference.template, &version_name(spec)).await
     }
 
     /// Returns the stored files of the version `name`; redacted, if values are hidden.
@@ -215,7 +216,7 @@ impl<'a> Reader<'a> {
         files
     }
 
-    /// Counts files as examined. Returns `None` if the limit had been reached before.
+    /// Subtracts the size of files from the budget. Returns `None` if the budget was already used up.
     fn charge(&mut self, versions: &[&Files]) -> Option<()> {
         if self.bytes_left == 0 {
             let note = "the change is too large to list all destinations, deleted collectors and diffs";
@@ -268,7 +269,7 @@ impl<'a> Reader<'a> {
             if new.is_incomplete {
                 added.unread.extend(group.clone());
             }
-            let name = label(spec);
+            let name = version_name(spec);
             let unknown = new.unknown.difference(&old.unknown).take(NOTES_MAX);
             self.notes.extend(unknown.map(|id| format!("the destination of the exporter {id} in {name} is not known")));
             self.notes.extend(new.is_incomplete.then(|| format!("{name} may have destinations that are not listed")));
@@ -359,8 +360,9 @@ impl<'a> Reader<'a> {
         let Some(group) = switch.group.as_deref() else { return Vec::new() };
         let mut reports = BTreeMap::new();
         visit_members(after, group, |agent| {
-            let gets_it = || AgentImpact::of(before, after, agent).release().is_some_and(|spec| spec.id == switch.to);
-            if agent.rollout_history.spec == switch.from && after.session_valid(agent) && gets_it() {
+            let gets_new_revision =
+                || AgentImpact::of(before, after, agent).release().is_some_and(|spec| spec.id == switch.to);
+            if agent.rollout_history.spec == switch.from && after.session_valid(agent) && gets_new_revision() {
                 reports.insert(agent.effective, agent.body_node);
             }
         })
@@ -434,7 +436,7 @@ impl<'a> Reader<'a> {
             let name = &part.configuration;
             let position = unpaired.iter().position(|(old, _)| old.configuration == *name);
             let is_kept = |old: &Part| to.reference.parts().iter().any(|part| part.configuration == old.configuration);
-            let passes_another = unpaired.iter().take(position.unwrap_or(0)).any(|(old, _)| is_kept(old));
+            let has_moved_forward = unpaired.iter().take(position.unwrap_or(0)).any(|(old, _)| is_kept(old));
             let earlier = position.map(|position| unpaired.remove(position));
             text += &match earlier {
                 None => format!("# part {name} added{}\n", scope(part)),
@@ -442,7 +444,7 @@ impl<'a> Reader<'a> {
                     format!("# part {name} no longer overrides\n")
                 }
                 Some((old, _)) if scope(old) != scope(part) => format!("# part {name} now applies{}\n", scope(part)),
-                Some(_) if passes_another => format!("# part {name} is merged earlier\n"),
+                Some(_) if has_moved_forward => format!("# part {name} is merged earlier\n"),
                 Some(_) => String::new(),
             };
             text += &self.compare(earlier.map(|(_, old)| old), Some(layer)).await?;
@@ -502,7 +504,7 @@ pub(crate) fn scope(part: &Part) -> String {
     format!(" to {agents}{}", if part.overrides { ", with override" } else { "" })
 }
 
-fn label(spec: &RevisionSpec) -> String {
+fn version_name(spec: &RevisionSpec) -> String {
     format!("{}@{}", spec.reference.configuration, spec.reference.version)
 }
 

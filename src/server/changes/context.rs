@@ -17,7 +17,7 @@ use serde_json::Value;
 use crate::ChangeError;
 use crate::versions::staging_proposals;
 
-/// The bodies that a change needs, and that the fleet knows only by their hashes.
+/// Reads *bodies*: large contents, such as files and agents' reports, of which the fleet holds only the hashes.
 pub trait Bodies: Sync {
     /// Reads the canonical bytes of a version's files. Returns `None` if parts are missing.
     ///
@@ -43,23 +43,23 @@ pub trait Bodies: Sync {
 /// The inputs of a change, apart from the fleet and the request.
 #[derive(Clone)]
 pub struct ChangeContext<'a> {
-    /// The stored bodies.
     pub bodies: &'a dyn Bodies,
-    /// The origin of the entries that are tried.
+    /// The actor and request of the log entries that a dry run applies.
     pub origin: Origin,
     /// The fleet time of those entries.
     pub fleet_time: FleetTime,
-    /// Their wall time.
+    /// The wall time of those entries.
     pub wall_time: WallTime,
     /// Whether the caller may not know secrets. The result then depends on none, and must not be proposed.
     pub hides_secrets: bool,
-    /// Whether the caller may have written any stored version, as an invited cluster may.
+    /// Whether the caller may be the author of any stored version, as an invited cluster may be. The real hash of a
+    /// rendered version could then confirm a guessed variable.
     pub chooses_versions: bool,
     /// Whether agents need an enrollment token.
     pub agents_enroll: bool,
     /// Whether this node lacks the secrets key, and so cannot offer files that have a secret.
     pub lacks_secrets_key: bool,
-    /// The values and keys of a committed state of the fleet.
+    /// The decrypted secrets and their keys, as of a committed state of the fleet.
     pub secrets: Arc<Contents>,
     /// The present flow of data.
     pub flow: Arc<ClusterFlow>,

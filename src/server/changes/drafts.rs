@@ -1,4 +1,4 @@
-//! Judges the draft of a configuration or part by the files into which a group would merge it.
+//! Checks the draft of a configuration or part, merged with the other files of a group.
 
 use std::collections::BTreeSet;
 
@@ -19,11 +19,13 @@ use crate::{Bodies, ChangeError, hidden};
 
 /// The name by which findings refer to the draft.
 const DRAFT: &str = "this draft";
-/// The maximum number of combinations of parts in which a draft is judged. An editor asks after every pause in typing.
+/// The maximum number of combinations of parts in which a draft is checked. An editor requests a check after every
+/// pause in typing.
 pub(crate) const JUDGED_MAX: usize = 8;
 /// The size of files after which no further combination is read.
 const READ_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// The rules that concern the text of a draft. Merged or redacted files no longer show what they find.
+/// The rules whose findings are taken from the draft alone, because merging or redacting removes what these rules look
+/// for.
 const RULES_OF_THE_TEXT: [&str; 4] = ["foreign_file", "ignored_document", "invalid_reference", "plain_secret"];
 
 /// Files that may become the next version of a configuration.
@@ -118,7 +120,8 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// Gives `checked` the findings of all combinations, and the structure of the first.
+/// Replaces the findings in `checked` with those of all combinations. The rest of the report is that of the first
+/// combination.
 fn judge(checked: &mut CheckedFiles, combinations: &[Vec<(Layer, Files)>]) {
     let own = std::mem::take(&mut checked.report.findings);
     let mut findings: Vec<_> =
@@ -148,12 +151,13 @@ fn judge(checked: &mut CheckedFiles, combinations: &[Vec<(Layer, Files)>]) {
     findings.sort_by_key(|finding| (finding.severity.clone(), finding.line));
     limit_findings(&mut findings);
     checked.report.findings = findings;
-    // The draft also names the components that it removes.
+    // Keep only the components that the merged files require: the draft also names those that it removes.
     checked.required.retain(|component| required.contains(component));
 }
 
-/// Places a finding in the draft. `own` has the findings of the draft by itself, whose columns are exact. A finding in
-/// another version goes to the start of `first_file`, unless it is a warning that the draft cannot have caused.
+/// Maps a finding in the merged files to a position in the draft. `own` has the findings of the draft by itself, whose
+/// columns are exact. A finding in another version goes to the start of `first_file`, unless it is a warning that the
+/// draft cannot have caused.
 fn in_draft(Located { origin, finding, is_of_merge }: Located, own: &[Finding], first_file: &str) -> Option<Finding> {
     if *origin.source == *DRAFT {
         let is_same = |other: &&Finding| {

@@ -57,7 +57,8 @@ impl<'a> Comparison<'a> {
         !started.from.iter().chain(continued.map(|open| &open.to)).any(|known| known.id == started.to.id)
     }
 
-    /// Returns the temporary parts of a group of `after` that it did not have before, whatever their ends.
+    /// Returns the temporary parts of a group of `after` that it did not have before, ignoring changes of their end
+    /// times.
     pub(crate) fn new_temporary_parts(&self, group: &'a Group) -> impl Iterator<Item = &'a TemporaryPart> {
         let old = self.before.group(&group.name).map_or(&[][..], |old| &old.temporary);
         group.temporary.iter().map(Arc::as_ref).filter(move |new| old.iter().all(|old| old.part != new.part))
@@ -143,7 +144,8 @@ impl<'a> Comparison<'a> {
         notes
     }
 
-    /// Tells what it means for collectors and their records that samples are switched.
+    /// Returns a note about the consequences of switching samples on or off. Taps are the components that send records
+    /// to Ampora.
     fn taps_note(&self, group: &Group) -> Option<String> {
         let name = &group.name;
         let old = self.before.group(&group.name);
@@ -165,7 +167,7 @@ impl<'a> Comparison<'a> {
         Some(format!("{name} is blocked in group {}, so its agents do not get it", group.name))
     }
 
-    /// Names the secrets of which going back brings an earlier value.
+    /// Returns a note about the secrets that a group rollback returns to an earlier value.
     fn secrets_note(&self, group: &Group) -> Option<String> {
         let names =
             |fleet, group| outdated_secrets(fleet, group).map(|secret| secret.display_name()).collect::<Vec<_>>();
@@ -215,7 +217,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// Warns that agents would be stranded by a rollback.
+/// Warns about agents that have no earlier configuration to which a rollback could return them.
 fn rollback_target_note(agents: usize) -> Option<String> {
     let subject = pluralize(agents, "agent", "agents");
     let they_stay = pluralize(agents, "it stays", "they stay");
@@ -226,7 +228,8 @@ fn rollback_target_note(agents: usize) -> Option<String> {
     })
 }
 
-/// Warns that agents lose what they were given after the backup, even if the change is only a new value of a secret.
+/// Warns, after a restore, that the change replaces files which agents got after the backup was taken. Even a new value
+/// of a secret does that.
 fn backup_note(agents: usize) -> Option<String> {
     let subject = pluralize(agents, "agent", "agents");
     (agents > 0).then(|| format!("the change replaces files that the backup does not know on {agents} {subject}"))

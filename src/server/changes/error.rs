@@ -35,6 +35,7 @@ pub enum ChangeError {
     NoVersion { configuration: Arc<str>, version: u32 },
     #[error("the files of a version must not exceed {BODY_BYTES_MAX} bytes in total")]
     FilesTooLarge,
+    /// The version has no files, or a file has no content.
     #[error("{0}")]
     Empty(String),
     /// The file with this index and name has a syntax error.
@@ -43,7 +44,7 @@ pub enum ChangeError {
     /// The content of the files is not acceptable at these locations.
     #[error("{detail}")]
     Content { detail: String, errors: Vec<ProblemDetail> },
-    /// Each name comes with the place of its first use.
+    /// The files use variables that the group does not define. `names` has the place of the first use of each.
     #[error("group {group} lacks variables that {version} uses: {}", names.keys().cloned().collect::<Vec<_>>().join(", "))]
     VariablesMissing { group: Arc<str>, version: String, names: BTreeMap<String, Place> },
     /// Some members of the group have parts that give different values to one setting.
@@ -57,6 +58,7 @@ pub enum ChangeError {
          service, or allow missing components"
     )]
     ComponentsMissing { group: Arc<str>, version: String, missing: Vec<MissingComponent> },
+    /// The component lists of some connected agents could not be read.
     #[error(
         "{version} cannot be checked, because the components that {agents} connected {} of {group} reported cannot be read",
         pluralize(*agents, "agent", "agents")
@@ -67,9 +69,11 @@ pub enum ChangeError {
     /// The selector of the stage with this index matches no member.
     #[error("stage {} matches no agent of group {group}", index + 1)]
     StageEmpty { index: usize, group: Arc<str> },
-    /// The same, in a plan that the request does not state. `plan` describes that plan, and `remedy` a way out.
+    /// Like `StageEmpty`, for a plan that comes from the group or from an earlier rollout. `plan` names that plan, and
+    /// `remedy` says how to fix it.
     #[error("stage {} of {plan} matches no agent of group {group}: {remedy}", index + 1)]
     StandingStageEmpty { index: usize, group: Arc<str>, plan: String, remedy: &'static str },
+    /// Pruning would delete a configuration that a declared group uses.
     #[error("the configuration {configuration} is not listed and would be pruned")]
     PrunesAssigned { configuration: Arc<str>, group: Arc<str> },
     /// The files refer to a secret that has no value, at these locations.

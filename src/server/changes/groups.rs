@@ -110,7 +110,7 @@ pub(crate) fn normalize_addresses(addresses: Vec<Arc<str>>, pointer: &str) -> Re
     Ok(distinct.into_iter().collect())
 }
 
-/// Returns the name of the switch for flow, volume or samples in the API.
+/// Converts the setting `flow`, `volume` or `samples` to its form in the API.
 pub fn switch_name(is_on: bool) -> Switch {
     if is_on { Switch::On } else { Switch::Off }
 }

@@ -1,4 +1,5 @@
-//! Stand-ins for secrets, with which the dry run of a viewer is computed. Its answer must not confirm a guess.
+//! Replaces secrets and the values of variables with placeholders for the dry run of a viewer. The result must not let
+//! the viewer confirm a guessed value.
 
 use ampora_base::tasks::heavy;
 use ampora_fleet::records::Variables;
@@ -28,7 +29,7 @@ pub(crate) async fn files(files: Files) -> Result<Files, ChangeError> {
     collect_files(heavy(redact_all).await.map_err(ChangeError::unchecked)?)
 }
 
-/// Returns a hash for files that a viewer has made up. It differs from the hash of all real files, because a viewer
+/// Returns a hash for files that a viewer has submitted. It differs from the hash of all real files, because a viewer
 /// could otherwise compare a guess with the rendered files of a revision.
 pub(crate) fn hash(fleet: &Fleet, files: &Files) -> ConfigHash {
     fleet.meta().hash_key.config_hash(config::hash(files).map(|byte| !byte))

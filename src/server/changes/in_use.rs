@@ -22,11 +22,11 @@ pub(crate) type Combination = (PartSet, PartSet);
 /// The members of one group that can get a revision.
 #[derive(Default)]
 pub(crate) struct Members {
-    /// One more than [`COMBINATIONS_MAX`] at most.
+    /// The distinct combinations. Collecting stops at [`COMBINATIONS_MAX`] + 1, which shows that the limit is exceeded.
     pub(crate) combinations: BTreeSet<Combination>,
-    /// The number of members that lack each label.
+    /// The number of members that lack each label which the files refer to.
     pub(crate) without_label: BTreeMap<Arc<str>, usize>,
-    /// Whether the table of settings describes one of them.
+    /// Whether a connected member runs the collector version against which settings are validated.
     pub(crate) is_described: bool,
 }
 
@@ -58,7 +58,8 @@ impl Members {
     }
 }
 
-/// Returns a revision spec under the names that it has in its group. Another group may have stored the same files.
+/// Returns the spec that `reference` refers to, with the version names of `reference`. The stored spec may have other
+/// names, because groups with the same files share it.
 pub(crate) fn stored(fleet: &Fleet, reference: &RevisionSpecRef) -> Option<RevisionSpec> {
     Some(RevisionSpec { reference: reference.clone(), variables: fleet.revision_spec(reference.id)?.variables.clone() })
 }

@@ -1,8 +1,19 @@
-//! Decides what a request does to the fleet, before anything is proposed.
+//! Decides what a request does to the fleet (the cluster's replicated state), before anything is proposed.
 //!
 //! A *change* is a request that can alter what agents run, or which group they are in. This crate converts every such
 //! request to a [`RequestedChange`], and [`ChangeContext::plan`] then renders its files, tries it on a copy of the fleet,
 //! computes its effect and checks it. The crate knows nothing of HTTP and proposes nothing.
+//!
+//! Terms used throughout the crate:
+//!
+//! - A *spec* is the content of a revision, without its number. Groups can share one.
+//! - A *layer* is the configuration or one part of a revision. An agent's layers are merged into its files.
+//! - A group's *settled* revision is the last one that was fully rolled out.
+//! - A *withdrawn* revision is one that an operator has rolled back or cancelled.
+//! - A *protected* group is one whose changes can need approval.
+//! - A *switch* (`impact::Switch`) is the step of some agents from one revision to another.
+//! - A *viewer* is a caller with the read-only role. Nothing in the result of a viewer's dry run may depend on a secret
+//!   or on the value of a variable, or the viewer could use it to confirm a guess.
 //!
 //! Large public functions return a boxed future. The body of an `async fn` would be compiled again for its callers.
 

@@ -56,9 +56,9 @@ impl OverlapCounts {
 /// The numbers of members that cannot run the target version of their group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UnableCounts {
-    /// Members of another kind.
+    /// Members of another kind than the configuration is for, such as a bridge instead of a collector.
     pub wrong_kind: usize,
-    /// Members for which it cannot be rendered.
+    /// Members for which the target version cannot be rendered.
     pub unrenderable: usize,
 }
 

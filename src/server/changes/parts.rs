@@ -21,7 +21,7 @@ use crate::{ChangeError, RequestedChange};
 pub struct DeclaredParts {
     /// The parts of its revision.
     pub(crate) permanent: Vec<DeclaredPart>,
-    /// The temporary parts with their ends; `None` keeps those that the group has.
+    /// The temporary parts with their end times; `None` keeps those that the group has.
     pub(crate) temporary: Option<Vec<(DeclaredPart, WallTime)>>,
 }
 
@@ -64,7 +64,7 @@ impl DeclaredParts {
 }
 
 impl DeclaredPart {
-    /// Declares the parts that a revision has.
+    /// Converts the parts of an existing revision to the form that they have in a request.
     pub(crate) fn all_of(parts: &[Part]) -> Vec<Self> {
         let declare = |(index, part): (usize, &Part)| Self {
             index,
@@ -81,7 +81,7 @@ impl DeclaredPart {
         format!("/parts/{}", self.index)
     }
 
-    /// Returns `true` if this declares a part that a group has.
+    /// Returns `true` if this declaration resolves to the existing `part`.
     pub(crate) fn is(&self, part: &Part, fleet: &Fleet) -> bool {
         let newest = || fleet.configuration(&self.configuration).map(|stored| stored.newest);
         (&self.configuration, &self.selector, self.overrides) == (&part.configuration, &part.selector, part.overrides)
@@ -151,11 +151,11 @@ pub fn move_to_newest(
 
 /// Takes the groups of a team out of a request of [`move_to_newest`], and returns a note about that.
 ///
-/// This happens if `error` says that one of them does not fit the new version, in a way that the caller cannot waive.
-/// Nothing is taken out if no group would remain, so a version that fits nobody is still refused.
+/// This happens if `error` says that one of the team's groups does not fit the new version, in a way that the caller
+/// cannot waive. Nothing is taken out if no group would remain, so a version that fits nobody is still refused.
 pub fn skip_team(fleet: &Fleet, request: &mut RequestedChange, error: &ChangeError) -> Option<String> {
     let ChangeError::InGroup { group, error } = error else { return None };
-    let is_of_team = matches!(
+    let is_specific_to_team = matches!(
         **error,
         ChangeError::PartsConflict { .. }
             | ChangeError::VariablesMissing { .. }
@@ -164,7 +164,7 @@ pub fn skip_team(fleet: &Fleet, request: &mut RequestedChange, error: &ChangeErr
             | ChangeError::RepeatsBlockedRevision { .. }
             | ChangeError::StandingStageEmpty { .. }
     );
-    if !is_of_team {
+    if !is_specific_to_team {
         return None;
     }
     let team = fleet.group(group)?.team.as_ref()?;
@@ -177,7 +177,7 @@ pub fn skip_team(fleet: &Fleet, request: &mut RequestedChange, error: &ChangeErr
     Some(format!("the groups of team {team} are skipped, and keep their version: {error}"))
 }
 
-/// Returns `true` if the configuration `name` is all that a revision changes in the settled one.
+/// Returns `true` if the configuration `name` is the only difference between `spec` and the settled revision.
 fn differs_only_in(name: &str, spec: &RevisionSpecRef, settled: Option<&RevisionSpecRef>) -> bool {
     let rest = |spec: &RevisionSpecRef| {
         let base = (*spec.configuration != *name).then(|| spec.base().into_owned());

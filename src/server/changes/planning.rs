@@ -38,12 +38,12 @@ pub struct Planned {
     pub outcome: Changed,
     /// The affected agents.
     pub impact: Impact,
-    /// The counts of the group in `outcome`, if the change alters it. Once the change is made, its rollout keeps the node
-    /// busy, and another scan of a large group would delay the answer.
+    /// The counts of the group in `outcome`, if the change alters it. They are taken during planning, because a second
+    /// scan of a large group would be slow while the rollout keeps the node busy.
     pub counts: Option<GroupCounts>,
     /// The effect, as the API reports it.
     pub effect: Effect,
-    /// The request that the change needs; `None` if it needs no approval.
+    /// The change request to open; `None` if it needs no approval.
     pub(crate) draft: Option<Draft>,
 }
 
@@ -141,7 +141,8 @@ impl ChangeContext<'_> {
         Ok((staged, with_versions))
     }
 
-    /// Applies a change to a copy of `view`. If it moves agents between groups, their arrivals are added to it first.
+    /// Applies a change to a copy of `view`. If it moves agents between groups, edits that record these moves
+    /// (*arrivals*) are added to the change first.
     async fn try_with_arrivals(&self, view: &View, change: &mut Change) -> Result<(View, Changed), ChangeError> {
         let tried = self.try_change(view, change)?;
         let before = &view.fleet;
@@ -168,7 +169,8 @@ impl ChangeContext<'_> {
     }
 }
 
-/// Attributes a rejection that only the dry run can find to its group.
+/// Adds the name of the group to the rejections that concern one group, so that the error can point to it in the
+/// request.
 fn name_group(fleet: &Fleet, error: ChangeError) -> ChangeError {
     if let ChangeError::Rejected(Rejection::RevisionBlocked(group)) = &error {
         let group = Arc::clone(group);
@@ -182,8 +184,10 @@ fn name_group(fleet: &Fleet, error: ChangeError) -> ChangeError {
     }
 }
 
-/// Visits the agents that a change may affect, once. `after` knows the offers that cannot be rendered. Also counts
-/// the agents of `subject`, which must be one of the changed groups.
+/// Computes the impact of a change in one scan of the agents that it may affect.
+///
+/// In `after`, the offers that cannot be rendered are marked. Also counts the agents of `subject`, which must be one of
+/// the changed groups.
 pub(crate) async fn measure<'a>(
     comparison: &Comparison<'a>,
     after: &Fleet,

@@ -1,5 +1,7 @@
-//! Lists every combination of parts that an agent could have, whether a member has it now or not. Approval and policies
-//! judge all of them, because an agent can enroll or change its labels without any change of its group.
+//! Lists every combination of parts that an agent could have, whether a member has it now or not.
+//!
+//! Approval and policies check all of them, because an agent can enroll or change its labels without any change of its
+//! group.
 
 use ampora_collector::composition::Layer;
 use ampora_fleet::records::{Group, Part, RevisionSpec, TemporaryPart};
@@ -13,8 +15,10 @@ pub(crate) struct LayerChange {
     pub(crate) wanted: Vec<Layer>,
 }
 
-/// Returns the steps from an earlier form of a group with one of its revisions to a later one. Returns `None` if there
-/// are more than [`Selector::SETS_MAX`].
+/// Returns one *step* for each possible agent: its layers under the `earlier` group and revision, and under the new
+/// ones.
+///
+/// Returns `None` if there are more than [`Selector::SETS_MAX`].
 pub(crate) fn steps(
     earlier: Option<(&Group, &RevisionSpec)>,
     (group, spec): (&Group, &RevisionSpec),
@@ -23,7 +27,7 @@ pub(crate) fn steps(
     let parts =
         specs.flat_map(|spec| spec.reference.parts()).chain(group.temporary.iter().map(|temporary| &temporary.part));
     let has = |matched: &[&Selector], part: &Part| part.selector.as_ref().is_none_or(|own| matched.contains(&own));
-    // Each agent has the selectors that it matches, and the temporary parts that it has at one moment.
+    // A possible agent is a set of selectors that it matches, and a set of temporary parts that it has at one moment.
     let sets = Selector::possible_sets(parts.flat_map(|part| &part.selector))?;
     let mut agents: Vec<_> = sets.into_iter().map(|matched| (matched, Vec::<&TemporaryPart>::new())).collect();
     for part in &group.temporary {

@@ -31,12 +31,13 @@ const CHECKED_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The number of versions whose files are kept for further groups of the change.
 const READ_VERSIONS_MAX: usize = 64;
 
-/// A revision with the files that variables have changed, each with the name of its version.
+/// A rendered revision, with the files whose syntax must be checked again.
 pub(crate) struct RenderedSpec {
     pub(crate) version: RevisionSpecRef,
     /// The size of all files.
     bytes: usize,
-    /// The files have placeholders if secrets are hidden.
+    /// The files that variables have changed, each with the name of its version. They have placeholders if secrets are
+    /// hidden.
     changed: Vec<(String, Files)>,
 }
 
@@ -57,7 +58,7 @@ struct Values<'a> {
     /// The team of the group, in which references to secrets resolve.
     team: Option<&'a Arc<str>>,
     requested: &'a Variables,
-    /// The values that no viewer has chosen.
+    /// The values that the group has in the fleet. Unlike `requested`, they cannot be a viewer's guesses.
     stored: &'a Variables,
     /// The revision whose values of secrets take the place of the current ones.
     secrets_of: Option<&'a RevisionSpecRef>,
@@ -96,7 +97,7 @@ impl<'a> Renderer<'a> {
             let declared = parts.get(&put.name);
             (Arc::clone(&put.name), self.render_put(put, declared).await)
         } else if let Edit::RollBackGroup { name, to: Some(to @ Assign::Version { .. }), .. } = edit {
-            (Arc::clone(name), self.render_return(name, to).await)
+            (Arc::clone(name), self.render_rollback(name, to).await)
         } else {
             return Ok(());
         };
@@ -161,10 +162,11 @@ impl<'a> Renderer<'a> {
         Ok(new.map(|new| RenderedSpec { version: new.version.with_flow(flow), ..new }))
     }
 
-    /// Completes the target of a group rollback. A version that the group ran before returns with the values and the
-    /// parts that it had then. The group keeps its values of secrets, so that one which was rolled back does not reach
-    /// all at once.
-    async fn render_return(&mut self, name: &Arc<str>, to: &mut Assign) -> Result<Option<RenderedSpec>, ChangeError> {
+    /// Completes the target of a group rollback.
+    ///
+    /// A version that the group ran before returns with the values and the parts that it had then. The group keeps its
+    /// values of secrets, so that a value which was rolled back earlier does not reach all agents at once.
+    async fn render_rollback(&mut self, name: &Arc<str>, to: &mut Assign) -> Result<Option<RenderedSpec>, ChangeError> {
         let fleet = self.fleet;
         let group = fleet.existing_group(name)?;
         let settled = if group.next().is_some() { group.settled.as_ref() } else { None };
@@ -181,8 +183,10 @@ impl<'a> Renderer<'a> {
         self.render(to, &parts, values, &Vec::from_iter(known)).await
     }
 
-    /// Renders a version with its parts, and pins their numbers. The first `known` revision that these are the inputs
-    /// of decides the rules.
+    /// Renders a version with its parts, and pins their numbers.
+    ///
+    /// If these are the inputs of a `known` revision, the `FileRules` of the first such revision are used, so that the
+    /// result has the same identity.
     async fn render(
         &mut self,
         assign: &mut Assign,
@@ -217,7 +221,8 @@ impl<'a> Renderer<'a> {
         let found = self.fleet.find_version(configuration, *version);
         let found = found.map_err(|unknown| ChangeError::from(unknown).within("/configuration"))?;
         let mut base = self.render_version(found.clone(), values).await?;
-        // A configuration to which the rules make no difference keeps its hash, so that its agents do not restart.
+        // A configuration that renders the same under the first edition of `FileRules` keeps its hash, so that its
+        // agents do not restart.
         if base.source.is_fixed() && values.rules != FileRules::First {
             let first = self.render_version(found, Values { rules: FileRules::First, ..values }).await?;
             if first.source.hash == base.source.hash {
@@ -243,7 +248,7 @@ impl<'a> Renderer<'a> {
         Ok(Some(RenderedSpec { version, bytes, changed }))
     }
 
-    /// Renders temporary parts. One that the group has already keeps its values, so that its agents do not restart.
+    /// Renders temporary parts. A part that the group already has keeps its values, so that its agents do not restart.
     async fn render_temporary(
         &mut self,
         declared: &[(DeclaredPart, WallTime)],
@@ -363,7 +368,7 @@ impl<'a> Renderer<'a> {
         if self.context.hides_secrets { hidden::variables(values) } else { values.clone() }
     }
 
-    /// Counts bytes that are about to be parsed.
+    /// Counts bytes that are about to be parsed, and fails once the change exceeds its limit.
     fn charge(&mut self, bytes: usize) -> Result<(), ChangeError> {
         self.checked_bytes += bytes;
         if self.checked_bytes <= CHECKED_BYTES_MAX {
@@ -419,7 +424,9 @@ fn variable_error(group: &Arc<str>, version: &RevisionSpecRef, files: &Files, er
 
 /// Returns the revisions that keep their [rules](FileRules) if a group is assigned their inputs again, the most recent
 /// first. Under other rules they would have another identity, and `apply` would bring back one that was withdrawn or
-/// blocked. A new group may be one with the same selector under another name.
+/// blocked.
+///
+/// A new group is treated as a renamed one if an existing group has the same selector.
 fn known_specs<'a>(fleet: &'a Fleet, name: &str, selector: Option<&Selector>) -> Vec<&'a RevisionSpecRef> {
     let group = fleet.group(name).or_else(|| fleet.groups(None).find(|group| Some(&group.selector) == selector));
     let withdrawn = group.and_then(|group| fleet.revision_spec(group.withdrawn?)).map(|spec| &spec.reference);

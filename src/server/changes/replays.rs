@@ -19,7 +19,7 @@ use crate::in_use::stored;
 use crate::versions::{decode_files, find_configuration, find_version, read_files};
 use crate::{Bodies, ChangeError};
 
-/// The layers of a group as one of its tapped agents gets them.
+/// The layers of a group as one of the agents that supply its samples (a *tapped* agent) gets them.
 #[derive(Clone, Debug)]
 pub struct Stack {
     /// The name in a report, such as `revision 7`.
@@ -27,7 +27,7 @@ pub struct Stack {
     layers: Vec<(Layer, Files)>,
     /// The agent whose labels are filled in. It may be gone by now.
     agent: Option<Arc<AgentRecord>>,
-    /// The layer that further files get, without its name.
+    /// The template for a layer that replaces another or is added. Its name is empty.
     blank: Layer,
 }
 
@@ -105,7 +105,8 @@ impl Stack {
         })
     }
 
-    /// Returns the layers with other files at a position, or else with a further part.
+    /// Returns a copy in which `files` replace the layer at `position`, or are added as a last part if there is no such
+    /// layer.
     #[must_use]
     pub fn with(&self, name: String, files: Files, position: Option<usize>) -> Self {
         let mut changed = Self { name: name.clone(), ..self.clone() };
@@ -137,7 +138,7 @@ impl Stack {
             (ValueKind::Label, Some(agent)) => agent.label(name).flatten(),
             _ => Some(PLACEHOLDER),
         });
-        // A reference that remains gets a stand-in in the replay.
+        // If a reference cannot be filled in, the replay substitutes a value for it.
         Ok(filled.unwrap_or_else(|_| composition.template().files().clone()))
     }
 }

@@ -18,11 +18,11 @@ use crate::parts::DeclaredParts;
 /// A requested change.
 #[derive(Clone, Debug, Default)]
 pub struct RequestedChange {
-    /// The change, without renderings, arrivals and basis.
+    /// The change, without what planning adds: rendered revisions, the moves of agents between groups, and `basis`.
     pub change: Change,
     /// The files of the versions that it creates, unless they are stored already.
     pub new_files: BTreeMap<ConfigHash, Files>,
-    /// The parts of the groups that its edits put. Any other group keeps its parts.
+    /// The parts of the groups that the change creates or updates. Any other group keeps its parts.
     pub parts: BTreeMap<Arc<str>, DeclaredParts>,
     /// Whether it is refused if the check finds errors in merged files. Otherwise the effect has a note.
     pub refuses_errors: bool,
@@ -108,7 +108,8 @@ impl RequestedChange {
         Ok(self)
     }
 
-    /// Returns `true` if planning reads groups that another change could alter, so that the change needs a basis.
+    /// Returns `true` if planning reads groups that another change could alter, so that the change needs a `basis`: the
+    /// log index of the state that it was planned on.
     pub fn needs_basis(&self) -> bool {
         let is_independent = |edit: &Edit| {
             matches!(

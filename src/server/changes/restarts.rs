@@ -1,4 +1,4 @@
-//! Names the data that a change costs: by the restart itself, in stuck queues, and in new filters.
+//! Warns about the data that a change may lose: through the restart of collectors, in stuck queues, and in new filters.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,8 @@ pub(crate) fn file_notes(after: &Fleet, switch: &Switch, [old, new]: [&Topology;
     notes.iter().map(|note| ampora_redact::text(note).into_owned()).collect()
 }
 
-/// Counts the agents among `stuck` that the change restarts, by whether their rollout spares them.
+/// Returns notes about the agents that the change restarts although they have a `stuck` queue in memory. Agents whose
+/// rollout pauses before such a restart are counted separately.
 pub(crate) async fn queue_notes([before, after]: [&Fleet; 2], stuck: &BTreeSet<InstanceUid>) -> Vec<String> {
     let mut counts = [0_usize; 2];
     for agent in stuck.iter().filter_map(|uid| after.agent(*uid)) {

@@ -1,4 +1,4 @@
-//! Compares the revisions of a group, and finds the versions that have failed in some.
+//! Compares the revisions of a group, and finds the versions that have failed in any group.
 
 use std::sync::Arc;
 
@@ -20,7 +20,8 @@ pub fn compare<'a>(
     Box::pin(async move {
         let specs = (from.map(|revision| &revision.spec), &to.spec);
         let (mut text, notes) = content::compare_specs(bodies, fleet, specs, hides_values).await;
-        // The summaries name these too, and nothing here can confirm a guess.
+        // Naming the changed variables is safe: the summaries of revisions name them too, and the caller supplies no
+        // value to compare.
         if hides_values {
             for (name, value) in &to.spec.variables {
                 if from.and_then(|from| from.spec.variables.get(name)).is_some_and(|old| old != value) {
@@ -36,7 +37,7 @@ pub fn compare<'a>(
     })
 }
 
-/// Iterates over the failures of versions, or of those of one configuration, that still block them in a group.
+/// Iterates over the failures that still block a version in some group. `only` restricts them to one configuration.
 pub fn version_failures<'a>(fleet: &'a Fleet, only: Option<&'a str>) -> impl Iterator<Item = VersionFailure> + 'a {
     let of_groups = fleet
         .groups(None)
@@ -55,7 +56,8 @@ pub fn version_failures<'a>(fleet: &'a Fleet, only: Option<&'a str>) -> impl Ite
     })
 }
 
-/// Iterates over the versions that a blocked revision has brought. One that works in the group is not to blame.
+/// Iterates over the versions that may have caused a revision to be blocked. Versions that already worked in the group
+/// are left out.
 fn suspects<'a>(
     fleet: &'a Fleet,
     group: &'a Group,

@@ -1,7 +1,7 @@
 //! Decides whether findings about the settings of components are errors.
 //!
-//! The table of settings describes one release of the collector, and another release may have other settings. Such a
-//! finding is therefore a warning, unless a connected agent that would get the files reports that release.
+//! Settings are validated against a table that describes one version of the collector. Other versions may have other
+//! settings, so a finding is only a warning, unless a connected agent that would get the files runs that version.
 
 use ampora_api_types::checks::{Finding, Severity};
 use ampora_collector::check::SETTING_RULES;
@@ -12,7 +12,7 @@ use ampora_fleet::state::Fleet;
 
 use crate::scan::AgentScan;
 
-/// Turns the findings about settings into errors if the table describes a member of a group.
+/// Turns the findings about settings into errors if a member of the group runs the version that the table describes.
 pub async fn escalate_for_group(fleet: &Fleet, group: &Group, findings: &mut [Finding]) {
     let is_member = |record: &AgentRecord| fleet.group_of(record).is_some_and(|own| own.name == group.name);
     escalate(fleet, &group.selector, is_member, findings).await;
@@ -36,7 +36,7 @@ pub async fn escalate_for_selected(fleet: &Fleet, selector: &Selector, findings:
     escalate(fleet, selector, |_| true, findings).await;
 }
 
-/// Returns whether an agent is connected, and reports the release that the table describes.
+/// Returns whether an agent is connected, and runs the collector version that the table describes.
 pub(crate) fn is_described(fleet: &Fleet, record: &AgentRecord) -> bool {
     settings::describes(record.description.agent_version()) && fleet.session_valid(record)
 }
@@ -47,14 +47,15 @@ async fn escalate(
     is_included: impl Fn(&AgentRecord) -> bool,
     findings: &mut [Finding],
 ) {
-    let is_open = |finding: &Finding| finding.severity != Severity::Error && SETTING_RULES.contains(&&*finding.rule);
-    if !findings.iter().any(is_open) {
+    let can_escalate =
+        |finding: &Finding| finding.severity != Severity::Error && SETTING_RULES.contains(&&*finding.rule);
+    if !findings.iter().any(can_escalate) {
         return;
     }
     let mut scan = AgentScan::new(fleet.search(Some(selector)));
     while let Some(agents) = scan.next().await {
         if agents.into_iter().any(|record| is_described(fleet, record) && is_included(record)) {
-            for finding in findings.iter_mut().filter(|finding| is_open(finding)) {
+            for finding in findings.iter_mut().filter(|finding| can_escalate(finding)) {
                 finding.severity = Severity::Error;
             }
             findings.sort_by_key(|finding| finding.severity.clone());

@@ -16,7 +16,7 @@ use crate::effect::Comparison;
 /// The maximum number of objects that an effect names as edited by hand.
 const NOTES_MAX: usize = 5;
 
-/// The source of a request, which belongs to the team to which the fleet is narrowed.
+/// The source of a request, which belongs to the caller's team (`Fleet::scope`).
 #[derive(Clone, Debug)]
 pub struct NamedSource {
     pub name: Arc<str>,
@@ -39,25 +39,27 @@ impl NamedSource {
             .collect()
     }
 
-    /// Returns the declaration that brings the marks of some `kinds` in line with a directory. `listed` has its objects,
-    /// each with whether the same change writes it. The declaration has no claims if nothing changes.
+    /// Returns the declaration that updates which objects of these `kinds` the source owns. It has no claims if nothing
+    /// changes.
+    ///
+    /// `listed` has the objects in the source's directory, each with whether the same change writes it.
     pub fn declare(&self, fleet: &Fleet, kinds: &[ObjectKind], listed: Vec<(Object, Claim, bool)>) -> Declaration {
         let team = fleet.scope();
         let stored = fleet.source(fleet.scope(), &self.name);
         let names: BTreeSet<_> = listed.iter().map(|(object, ..)| object).collect();
-        // The mark of a pruned object goes, so that the source does not own a later one of that name.
-        let unlisted = self.objects(fleet).filter(|(object, mark)| match mark {
+        // Drop the listing of a pruned object, so that the source does not own a later object of that name.
+        let unlisted = self.objects(fleet).filter(|(object, listing)| match listing {
             Listing::Listed(_) => kinds.contains(&object.kind) && !names.contains(object),
             Listing::Unlisted => stored.is_none_or(|source| !fleet.is_owned_by(source, object)),
         });
         let mut claims: Vec<_> = unlisted.map(|(object, _)| (object.clone(), Claim::Unlisted)).collect();
         for (object, claim, is_written) in listed {
-            let is_marked =
+            let is_up_to_date =
                 match (stored.and_then(|source| source.objects.get(&object)), fleet.declared_digest(team, &object)) {
-                    (Some(Listing::Listed(marked)), Some(digest)) => *marked == digest || claim == Claim::Differs,
-                    (mark, digest) => mark.is_none() && digest.is_none(),
+                    (Some(Listing::Listed(recorded)), Some(digest)) => *recorded == digest || claim == Claim::Differs,
+                    (listing, digest) => listing.is_none() && digest.is_none(),
                 };
-            claims.extend((is_written || !is_marked).then_some((object, claim)));
+            claims.extend((is_written || !is_up_to_date).then_some((object, claim)));
         }
         Declaration { source: Arc::clone(&self.name), commit: self.commit.clone(), claims }
     }
@@ -87,7 +89,7 @@ pub fn warning(fleet: &Fleet, object: &Object) -> Option<String> {
     Some(format!("the source {} owns the {object}, so its next `apply` undoes an edit by hand", source.name))
 }
 
-/// Notes the objects of a source that a change edits by hand. Going back and pausing are no such edits.
+/// Notes the objects of a source that a change edits by hand. Rolling back and pausing do not count as edits.
 pub(crate) fn note_hand_edits(comparison: &Comparison<'_>, request: &RequestedChange, effect: &mut Effect) {
     let Comparison { before, after, change, .. } = *comparison;
     let mut edited = Vec::new();

@@ -1,4 +1,6 @@
-//! Chooses the agents that get taps.
+//! Chooses the agents that get *taps*: components added to a collector so that it sends some of its records to Ampora.
+//!
+//! A *standing* tap stays in place while its group has samples switched on. A *temporary* tap is for one signal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,7 +31,6 @@ const ABSENCE_MS: u64 = 120_000;
 
 /// The search for taps in one group.
 pub struct TapSearch<'a> {
-    /// The stored bodies.
     pub bodies: &'a dyn Bodies,
     pub fleet: &'a Fleet,
     pub group: &'a Group,
@@ -54,8 +55,8 @@ impl<'a> TapSearch<'a> {
                 && let Some(agents) = scan.next().await
             {
                 for agent in agents {
-                    let is_due = found.len() < count && is_wanted(agent.uid) && self.works(agent);
-                    if !is_due {
+                    let is_candidate = found.len() < count && is_wanted(agent.uid) && self.can_be_tapped(agent);
+                    if !is_candidate {
                         continue;
                     }
                     let Some(components) = agent.profile.components else { continue };
@@ -80,7 +81,7 @@ impl<'a> TapSearch<'a> {
         })
     }
 
-    /// Returns the standing taps that the group should have. They stay where they are for as long as they work.
+    /// Returns the standing taps that the group should have. A tap stays on its agent for as long as it works.
     pub fn standing(&'a self, now: FleetTime) -> BoxFuture<'a, GroupTaps> {
         Box::pin(async move {
             let fleet = self.fleet;
@@ -124,7 +125,7 @@ impl<'a> TapSearch<'a> {
         self.fleet.group_of(agent).is_some_and(|own| own.name == self.group.name)
     }
 
-    fn works(&self, agent: &AgentRecord) -> bool {
+    fn can_be_tapped(&self, agent: &AgentRecord) -> bool {
         let runs_collector = || {
             let spec = self.fleet.desired(agent).version;
             spec.is_some_and(|spec| spec.synopsis.kind == ConfigKind::Collector && agent.runs(&spec))
@@ -151,13 +152,14 @@ impl<'a> TapSearch<'a> {
         target.is_some_and(|(agent, spec)| agent.collector_tag(spec) != self.collector_of(agent))
     }
 
-    /// Returns the tag of the collector that the agent should run.
+    /// Returns a few bytes that identify the collector that the agent should run.
     fn collector_of(&self, agent: &AgentRecord) -> [u8; 4] {
         self.fleet.desired(agent).version.map(|spec| agent.collector_tag(&spec)).unwrap_or_default()
     }
 }
 
-/// Returns bytes that change with the proofs from which the credential of an agent's tap is made.
+/// Returns a few bytes that change whenever the credential of an agent's tap does. That credential is derived from the
+/// agent's own credential and enrollment token.
 fn credential_tag(fleet: &Fleet, uid: InstanceUid) -> [u8; 4] {
     let own: Vec<_> = fleet.credential(uid).into_iter().flat_map(|credential| credential.proofs()).collect();
     let proofs = json!([own, fleet.enrollment(uid).map(|enrollment| &enrollment.token)]);

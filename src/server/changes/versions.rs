@@ -140,7 +140,8 @@ pub fn hash_files(fleet: &Fleet, files: &Files) -> ConfigHash {
 
 /// Returns whether a version that the caller sees refers to the body with this hash, which then needs no staging.
 ///
-/// The files of another team are staged again, or the log would tell the caller that it has guessed them.
+/// Files that only another team has are staged again. Otherwise the log would show the caller that its files equal
+/// those of that team.
 pub fn is_stored(fleet: &Fleet, hash: ConfigHash) -> bool {
     let is_visible = || {
         fleet.configurations(None).flat_map(|configuration| &configuration.versions).any(|version| version.hash == hash)

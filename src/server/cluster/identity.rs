@@ -28,7 +28,6 @@ struct StoredIdentity {
 /// The persistent identity of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeIdentity {
-    /// The node ID.
     pub node: NodeId,
     /// The ID of the node's cluster, once it is known. This ID is also called the lineage.
     pub cluster: Option<u128>,
@@ -37,7 +36,6 @@ pub struct NodeIdentity {
 /// The contents of `node.json`, which is written when the node is ready and removed when it stops.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RunningNode {
-    /// The process ID.
     pub pid: u32,
     pub node_id: u64,
     /// The program's version.

@@ -40,12 +40,7 @@ pub enum JoinError {
     NoToken,
     /// The token file cannot be read.
     #[error("cannot read the join token from {path} (`cluster.join_token_file`)")]
-    File {
-        /// The file.
-        path: std::path::PathBuf,
-        /// The I/O error.
-        source: std::io::Error,
-    },
+    File { path: std::path::PathBuf, source: std::io::Error },
     /// The cluster refused the request.
     #[error("the cluster refused this node: {text}")]
     Refused {

@@ -39,11 +39,7 @@ pub enum PeeringError {
     Book(#[from] AddressBookError),
     /// The peer listener cannot be opened.
     #[error("cannot listen on {address} (`peer.listen`)")]
-    Listen {
-        address: SocketAddr,
-        /// The I/O error.
-        source: io::Error,
-    },
+    Listen { address: SocketAddr, source: io::Error },
     /// The address to advertise cannot be determined.
     #[error("`peer.listen` is {0}, which other nodes cannot connect to: set `peer.advertise`")]
     NotAdvertisable(SocketAddr),

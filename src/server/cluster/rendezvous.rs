@@ -1,4 +1,5 @@
-//! The round in which a node finds members whose addresses have changed, and learns whether it is still a member.
+//! Runs periodic rounds in which a node finds members whose addresses have changed, and learns whether it is still a
+//! member.
 //!
 //! A node without a quorum announces its own address to each member's last known address and to the addresses in
 //! `cluster.join`. Members are identified by their keys, not by addresses.
@@ -161,7 +162,8 @@ pub async fn run_rounds(
         let fleet = &view.fleet;
         // The lineage is the cluster ID. It is 0 until this node has received it.
         let cluster = Some(fleet.meta().lineage).filter(|lineage| *lineage != 0).or(identity.cluster);
-        // The old members can have a quorum after a recovery, but the survivor is then not live among them.
+        // The old members can have a quorum after a recovery, but the node on which the cluster was recovered is then
+        // not live among them.
         let should_ask = |peer| !has_quorum || fleet.node(peer).is_none_or(|peer| !peer.live);
         let asking = directory.exclusion(NodeIdentity { node, cluster }, should_ask);
         let searching = async {

@@ -1,4 +1,5 @@
-//! Brings the secrets key to the members. A node takes it from its file, or from another member if the nodes manage it.
+//! Distributes the key that encrypts secrets. A node reads it from its key file, or fetches it from another member if
+//! the cluster manages the key itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time between two attempts to get a missing key.
 const RETRY_PERIOD: Duration = Duration::from_secs(1);
 
-/// A node's part in sharing the secrets key.
+/// Fetches the secrets key for this node, and asks the other members to fetch it.
 #[derive(Clone, Debug)]
 pub struct KeySharing {
     /// The keys of this node.
@@ -69,8 +70,9 @@ impl KeySharing {
     /// Asks the other members to get a key that this node has, before the cluster switches to it.
     ///
     /// # Errors
-    /// Returns the members without the key, if one of them has answered, or if no majority of the voters has the key.
-    /// The switch would then disable a running node, or the key could be lost with a minority.
+    /// Returns the members without the key, if one of them answers that it cannot get the key, or if no majority of the
+    /// voters has it. Switching would then disable a running node, or losing a minority of the nodes could lose the
+    /// key.
     pub async fn spread(&self, id: KeyId) -> Result<(), Vec<NodeId>> {
         let call = PeerCall::AcquireKey(id);
         let others = self.others();

@@ -21,7 +21,7 @@ use crate::x509;
 /// The lifetime of a generated authority: ten years.
 const LIFETIME_MS: u64 = 3_650 * 86_400_000;
 
-/// A certificate begins this long before it is signed, because the clocks of nodes differ.
+/// A certificate is valid from this long before it is signed, because the clocks of nodes differ.
 const BACKDATE_MS: u64 = 3_600_000;
 
 /// An authority with its private key.
@@ -56,7 +56,7 @@ pub enum AuthorityError {
     /// This node cannot decrypt the key.
     #[error(transparent)]
     Sealed(#[from] MissingKey),
-    /// The library has failed.
+    /// `rcgen` failed to create a key or a certificate.
     #[error("the certificate cannot be created")]
     Library(#[from] rcgen::Error),
 }
@@ -76,7 +76,7 @@ impl Signer {
         Self::new(params.self_signed(&key)?.der().to_vec(), key)
     }
 
-    /// Takes an administrator's authority, which may be an intermediate one. Both texts are PEM.
+    /// Imports an administrator's certificate authority, which may be an intermediate one. Both texts are PEM.
     ///
     /// # Errors
     /// Fails unless a certificate that it signs at the time `now` verifies.
@@ -188,7 +188,7 @@ fn subject_of(certificate: &X509Certificate<'_>) -> Option<DistinguishedName> {
     Some(name)
 }
 
-/// Binds the encrypted key to its certificate.
+/// Returns the name under which the key is encrypted, which binds the key to its certificate.
 fn owner(certificate: &[u8]) -> String {
     format!("authority {}", x509::fingerprint(certificate))
 }

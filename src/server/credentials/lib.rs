@@ -1,5 +1,7 @@
-//! The forms of agents' credentials: secrets, certificate requests, the cluster's authority, and the names that
-//! enrollment rules accept. Time is an argument. See `docs/adr/2026-12-27-credentials.md`.
+//! Creates and checks the credentials of agents: secrets, certificate requests, the cluster's certificate authority,
+//! and the names that enrollment rules accept.
+//!
+//! The crate reads no clock: callers pass the time. See `docs/adr/2026-12-27-credentials.md`.
 
 mod authority;
 mod presented;

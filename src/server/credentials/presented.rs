@@ -21,7 +21,7 @@ pub enum CertificateRefusal {
     Expired,
     /// No trusted authority has signed it for clients, or it is not valid yet.
     Untrusted,
-    /// A part of its name does not fit into the labels of its rule.
+    /// The labels that its rule derives from its name are too long or not valid.
     Labels,
 }
 
@@ -49,8 +49,8 @@ impl From<rustls::Error> for CertificateRefusal {
 
 /// Returns the agent of a certificate chain at the time `now`. The caller must check whether that agent was revoked.
 ///
-/// The cluster's own certificates count only for a key that the agent's credential names. Other certificates get the
-/// first rule, by name, that accepts them.
+/// The cluster's own certificates are accepted only for a key that the agent's credential lists. For other
+/// certificates, the enrollment rules are tried in name order.
 ///
 /// # Errors
 /// Fails if the certificate belongs to no agent.

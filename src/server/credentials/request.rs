@@ -23,7 +23,7 @@ const SMALL_ORDER_KEYS: [&str; 7] = [
     "eeffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f",
 ];
 
-/// A request whose sender has the private key.
+/// A verified certificate request. Its signature proves that the sender has the private key.
 #[derive(Clone, Debug)]
 pub struct CertificateRequest {
     key: Vec<u8>,
@@ -96,7 +96,7 @@ impl CertificateRequest {
         self.algorithm == &PKCS_ED25519 && SMALL_ORDER_KEYS.contains(&unsigned.as_str())
     }
 
-    /// Returns the proof that a certificate for this key gives.
+    /// Returns the hash of the public key, by which the agent's credential recognizes certificates for it.
     pub fn proof(&self) -> Proof {
         key_proof(&self.subject_public_key_info())
     }

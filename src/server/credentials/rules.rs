@@ -13,7 +13,7 @@ fn split(text: &str) -> Option<(&str, &str, &str)> {
     Some((before, name, after))
 }
 
-/// Returns the names of the placeholders in a text; `None` if one is empty, or a brace belongs to none.
+/// Returns the names of the placeholders in a text; `None` if one is empty, or a brace is unmatched.
 pub fn placeholders(mut text: &str) -> Option<Vec<&str>> {
     let mut names = Vec::new();
     while let Some((before, name, after)) = split(text) {
@@ -66,8 +66,8 @@ pub(crate) fn match_name<'a>(pattern: &'a str, name: &'a str) -> Option<BTreeMap
     segments.next().is_none().then_some(parts)
 }
 
-/// Returns the verdict of a rule, with `value_of` for the placeholders in its labels; `None` if a value is missing, or
-/// the labels exceed their limits.
+/// Returns the labels that a rule grants, with their placeholders filled in by `value_of`; `None` if a value is
+/// missing, or the labels exceed their limits.
 pub fn grant<'a>(rule: &EnrollmentRule, value_of: impl Fn(&str) -> Option<&'a str>) -> Option<RuleGrant> {
     let fill = |(key, template): &(Arc<str>, Arc<str>)| {
         let mut value = String::new();

@@ -88,13 +88,13 @@ struct ExportPosition {
 }
 
 impl ExportPosition {
-    /// Has the next pass load the cursors again.
+    /// Makes the next pass load the cursors again.
     fn discard_cursors(&mut self) {
         *self = Self { fleet_lineage: self.fleet_lineage, last_dropped_seq: self.last_dropped_seq, ..Self::default() };
     }
 
-    /// Discards the cursors if Postgres has lost rows, as a standby has that took over while it lagged. A write would
-    /// notice that too, but none may come for days.
+    /// Discards the cursors if Postgres has lost rows, for example in a failover to a lagging standby. The next write
+    /// would detect that too, but it may be days away.
     async fn check_cursors(&mut self, postgres: &PostgresHandle) -> Result<(), Error> {
         self.unchecked_passes = (self.unchecked_passes + 1) % PASSES_PER_CHECK;
         if self.unchecked_passes != 0 {

@@ -15,16 +15,17 @@ use tokio_util::sync::CancellationToken;
 
 use crate::leases::LeaseGuard;
 
-/// The name of the file in the data directory that has the usual pauses of all sources.
-const FILE: &str = "flow.pauses";
+/// The file in the data directory that stores how long each source of data usually pauses. Silence is judged against
+/// that.
+const PAUSES_FILE: &str = "flow.pauses";
 
-/// The time between two looks grows with the fleet, so that they take a small and constant share of a core.
+/// The interval between evaluations grows with the fleet, so that they take a small and constant share of a core.
 const PERIOD_PER_AGENT: Duration = Duration::from_micros(50);
 const PERIOD_MIN: Duration = Duration::from_millis(500);
 const PERIOD_MAX: Duration = Duration::from_secs(20);
 
 /// The time between two saves. Pauses are remembered in steps of a quarter of an hour.
-const SAVE_MS: u64 = 300_000;
+const SAVE_INTERVAL_MS: u64 = 300_000;
 
 /// Returns the current index of all agents, unless the node is not ready or has no quorum.
 pub type IndexSource = Box<dyn Fn() -> BoxFuture<'static, Option<(Arc<AgentIndex>, StateContext)>> + Send + Sync>;
@@ -32,7 +33,7 @@ pub type IndexSource = Box<dyn Fn() -> BoxFuture<'static, Option<(Arc<AgentIndex
 /// Keeps [`Flow::alerts`] current until `stop` is cancelled.
 pub async fn watch(flow: Arc<Flow>, index: IndexSource, data_dir: PathBuf, stop: CancellationToken) {
     let node = &flow.node;
-    let path = data_dir.join(FILE);
+    let path = data_dir.join(PAUSES_FILE);
     let loading = node.tasks.spawn_blocking({
         let path = path.clone();
         move || load(&path)
@@ -52,7 +53,7 @@ pub async fn watch(flow: Arc<Flow>, index: IndexSource, data_dir: PathBuf, stop:
             *flow.alerts.write() = Arc::new(found.0);
             watches = found.1;
         }
-        if !watches.is_empty() && (current.is_none() || node.clock.boot_time() >= saved_at + SAVE_MS) {
+        if !watches.is_empty() && (current.is_none() || node.clock.boot_time() >= saved_at + SAVE_INTERVAL_MS) {
             let path = path.clone();
             let Ok(kept) = node.tasks.spawn_blocking(move || save(&path, watches)).await else { return };
             watches = kept;
@@ -86,7 +87,8 @@ fn save(path: &Path, watches: Watches) -> Watches {
 pub(crate) async fn record(lease: &LeaseGuard, flow: &Flow) {
     let node = lease.node();
     let mut recorder = Recorder::default();
-    // Alerts from before the lease may be those of a node that was cut off.
+    // Skip the alerts that were computed before this node got the lease: it may have been cut off from the cluster
+    // then.
     let mut seen = Arc::clone(&flow.alerts.read());
     loop {
         tokio::time::sleep(PERIOD_MIN / 2).await;

@@ -106,7 +106,8 @@ impl LeaseGuard {
         Ok(committed)
     }
 
-    /// Releases the lease, so that other nodes can acquire it without the lock delay. Retries until that is committed.
+    /// Releases the lease, so that other nodes can acquire it without waiting for `lock_delay`. Retries until that is
+    /// committed.
     async fn release(&self) {
         self.revoked.cancel();
         loop {

@@ -1,4 +1,5 @@
-//! Keeps the standing taps on working agents, closes and deletes samples, and notes the volume around rollouts.
+//! Keeps the standing taps (see `ampora_changes::taps`) on working agents, closes and deletes samples, and records the
+//! data volume before and after each rollout.
 //!
 //! The task runs on every node, and acts on the one that has the `rollout` task. Its steps are harmless if two nodes
 //! make them, so it needs no lease of its own.
@@ -27,17 +28,19 @@ use crate::leases;
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(20);
 
-/// The pause after a round, as a multiple of its time. A group whose members can have no tap is searched in full.
+/// The pause after a round, as a multiple of its time. A round can be slow, because it scans all members of a group if
+/// none can be tapped.
 const PAUSE_FACTOR: u32 = 50;
 
-/// The time between two looks at the volume.
+/// The time between two checks of the volume.
 const VOLUME_PERIOD_MS: u64 = 5_000;
 
 /// The time after the start of a rollout within which the nodes still have the volume from before.
-const BEFORE_MS: u64 = 120_000;
+const VOLUME_BEFORE_KEPT_MS: u64 = 120_000;
 
-/// The time after a rollout within which its bytes are still awaited. Without standing taps, they need a sample.
-const AFTER_MS: u64 = 3_600_000;
+/// The time after a rollout within which its volume can still be recorded. Without standing taps, the size in bytes is
+/// only known once a sample has been taken.
+const VOLUME_AFTER_AWAITED_MS: u64 = 3_600_000;
 
 /// The time at which this node first saw that all agents run the revision of a rollout.
 type Arrivals = BTreeMap<RolloutId, WallTime>;
@@ -74,7 +77,7 @@ pub async fn watch(flow: Arc<Flow>, bodies: impl Bodies, stop: CancellationToken
     }
 }
 
-/// With `arrivals`, the steps include those for volume.
+/// Returns the steps that are due for samples and taps. If `arrivals` is given, also returns those that record volume.
 async fn due_steps(
     flow: &Arc<Flow>,
     bodies: &dyn Bodies,
@@ -107,7 +110,8 @@ async fn due_steps(
     steps
 }
 
-/// Notes the volume before the latest rollout of a group, and then that after it, each time that another minute is known.
+/// Returns the step that records the volume of a group before its latest rollout, or after it. The figure after the
+/// rollout is refined with each further minute of data.
 async fn volume_step(
     flow: &Arc<Flow>,
     fleet: &Fleet,
@@ -120,7 +124,7 @@ async fn volume_step(
     let revision = fleet.revision_of(&group.name, rollout.to.id)?;
     let wall_time = flow.node.clock.wall_time();
     let noted = match revision.volume.filter(|noted| noted.rollout == rollout.id) {
-        None if wall_time.ms_since(rollout.started_at) < BEFORE_MS => {
+        None if wall_time.ms_since(rollout.started_at) < VOLUME_BEFORE_KEPT_MS => {
             // An earlier window would belong to an earlier revision.
             let window =
                 volume::window(fleet, group, rollout.started_at).filter(|window| window.ends_at(rollout.started_at))?;
@@ -129,11 +133,11 @@ async fn volume_step(
         }
         None => return None,
         Some(noted) => {
-            // A revision that goes to all at once has settled before the first collector restarts.
+            // An all-at-once rollout counts as settled before the first collector restarts, so check the counts too.
             let counts = rollout.progress.counts;
             let has_arrived =
                 !rollout.is_open() || counts.confirmed >= counts.agents.saturating_sub(counts.silent).max(1);
-            (has_arrived && now.ms_since(rollout.settled_at?) < AFTER_MS).then_some(())?;
+            (has_arrived && now.ms_since(rollout.settled_at?) < VOLUME_AFTER_AWAITED_MS).then_some(())?;
             let window = Window::between(*arrivals.entry(rollout.id).or_insert(wall_time), wall_time)?;
             let known = noted.after.map(quality);
             let best = (noted.before.bytes.is_some() || known.is_some_and(|quality| quality.0), window.minutes);
@@ -147,13 +151,15 @@ async fn volume_step(
     Some(SampleStep::NoteVolume(Arc::clone(&group.name), revision.number, noted))
 }
 
+/// Ranks figures: one with a size in bytes is better than one without, and then a longer window is better.
 fn quality(figure: VolumeFigure) -> (bool, u32) {
     (figure.bytes.is_some(), figure.minutes)
 }
 
 /// Returns `true` if a figure should replace an earlier one of the same revision.
 ///
-/// Further minutes that lower the records by more than a tenth show a fall of the traffic, which is no saving.
+/// If further minutes lower the records by more than a tenth, the traffic itself has fallen. That must not count as a
+/// saving of the revision.
 fn refines(new: VolumeFigure, known: VolumeFigure) -> bool {
     let adds_bytes = new.bytes.is_some() && known.bytes.is_none();
     adds_bytes || quality(new) > quality(known) && new.records >= known.records - known.records / 10

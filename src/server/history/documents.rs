@@ -1,7 +1,8 @@
-//! Turns effective configurations into redacted documents, and back.
+//! Converts effective configurations to and from *documents*: redacted JSON that is stored once, and that events refer
+//! to by its hash.
 //!
-//! A configuration that has a [base](ampora_storage::bodies::Base) gets no document of its own. Its event refers to the
-//! document of the base, and holds the redacted lines that differ from it.
+//! A configuration that has a [base](ampora_storage::bodies::Base), which is a similar configuration, gets no document
+//! of its own. Its event refers to the document of the base, and holds the redacted lines that differ from it.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,7 +85,7 @@ pub(super) struct StoredConfig {
     pub(super) json: ConfigJson,
     /// The hash of the document that the event refers to.
     pub(super) document_hash: Option<BodyHash>,
-    /// That document, unless the caller has it.
+    /// That document, or `None` if it is already stored.
     pub(super) document: Option<Document>,
 }
 
@@ -105,7 +106,7 @@ struct ParsedBase {
 #[derive(Debug)]
 struct ParsedFile {
     redacted: String,
-    /// The last text that had to be parsed. The next one is more likely to resemble it than the base.
+    /// The last text that had to be parsed. The next text is more likely to resemble this one than the base.
     template: Template,
 }
 
@@ -116,7 +117,7 @@ impl Default for Documents {
 }
 
 impl Documents {
-    /// Converts a configuration. Its document is left out if the hash of that is in `known`.
+    /// Converts a configuration. Its document is left out if the document's hash is in `known`.
     pub(super) fn store(&mut self, config: &ReportedConfig, known: &BTreeSet<BodyHash>) -> StoredConfig {
         let files = reported::files(config.body.to_bytes()).ok();
         let mut json = ConfigJson {
@@ -151,7 +152,7 @@ impl Documents {
     ) -> Option<Document> {
         let base = self.parsed_base(config).filter(|base| base.files.len() == files.len())?;
         if base.document.hash != config.hash {
-            let lines = base.files.iter_mut().zip(files).map(|(base, (_, file))| base.lines_of(&file.body));
+            let lines = base.files.iter_mut().zip(files).map(|(base, (_, file))| base.differing_lines(&file.body));
             json.lines = lines.collect::<Option<_>>()?;
             json.base = Some(base.document.hash.to_string());
             // A larger event would be shortened.
@@ -192,8 +193,8 @@ impl ParsedBase {
 }
 
 impl ParsedFile {
-    /// Redacts a file, and returns the lines in which the result differs from this one, if they are few.
-    fn lines_of(&mut self, body: &[u8]) -> Option<Lines> {
+    /// Redacts a file, and returns the lines in which the result differs from this file of the base, if they are few.
+    fn differing_lines(&mut self, body: &[u8]) -> Option<Lines> {
         let redacted = self.redact(body);
         let mut number = 1;
         let mut counted = 0;

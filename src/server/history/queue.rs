@@ -1,6 +1,7 @@
 //! The bounded queue of events between sessions and the history writer.
 //!
-//! Pushing never blocks or fails. Events that do not fit into the share of their quota key are dropped and counted.
+//! Pushing never blocks or fails. Each event is charged to a *quota key*, such as a team's token, which has a share of
+//! the queue. Events that do not fit into that share are dropped and counted.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -15,17 +16,18 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::event::AgentEvent;
 
-/// The maximum size of the queued events of a quota key that is alone. Beyond it is a reserve for others.
+/// The maximum size of the queued events of one quota key while no other uses the queue. The rest of the capacity is
+/// reserved for other keys.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// A quota key's share of the queue, and of the reservations.
 const SHARE_PERCENT: usize = 90;
 
-/// The part of the queue that a team has however many others are active.
+/// The minimum part of the queue that a team gets, however many teams are active.
 const TEAM_BYTES_MIN: usize = BYTES_MAX / 4;
 
-/// The size of the queued events from which the writer is behind. The rest of the queue is for the events of agents
-/// that the node has admitted already.
+/// The size of the queued events from which the writer counts as falling behind. The rest of the queue is for the
+/// events of agents that the node has admitted already.
 const BEHIND_BYTES: usize = BYTES_MAX / 8;
 
 /// The number of events for which an empty queue keeps its memory.
@@ -46,7 +48,6 @@ pub struct PendingEvent {
     pub agent: InstanceUid,
     /// The fence of the agent's session: a number that grows each time a node takes ownership of the agent.
     pub fence: Fence,
-    /// The event itself.
     pub event: AgentEvent,
 }
 
@@ -86,7 +87,7 @@ impl QueueState {
     }
 }
 
-/// Returns the capacity of which a quota key that is alone gets `bytes`.
+/// Returns the total capacity at which a single quota key can use `bytes`.
 fn capacity_for(bytes: usize) -> usize {
     (bytes * 100).div_ceil(SHARE_PERCENT)
 }
@@ -220,7 +221,8 @@ impl HistoryQueue {
 
     /// Returns whether the node should admit new agents more slowly, so that no event is dropped.
     ///
-    /// If events are dropped all the same, a flood or a failed disk is the cause, and new agents need not wait.
+    /// Returns `false` once events are dropped anyway: the cause is then a flood or a failed disk, and delaying new
+    /// agents would not help.
     pub fn needs_relief(&self) -> bool {
         self.0.as_ref().is_some_and(|shared| {
             let state = shared.state.lock();

@@ -61,7 +61,8 @@ const PEER_TIMEOUT_WITH_POSTGRES: Duration = Duration::from_millis(300);
 /// The timeout for Postgres.
 const POSTGRES_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// The number of an agent's newest effective configurations that are searched for one. Its record lags only seconds.
+/// The number of an agent's newest effective configurations that are searched for a hash. A few are enough, because the
+/// hash in the agent's record is at most seconds out of date.
 const RECENT_CONFIGS: u16 = 32;
 
 /// Reads history from all places that store it.
@@ -82,7 +83,7 @@ pub struct HistoryReader {
 }
 
 impl HistoryReader {
-    /// Returns the address by which [`Self::last_error`] names Postgres.
+    /// Returns the address of Postgres, in the form in which it appears in [`Self::last_error`].
     pub fn postgres_address(&self) -> Option<Arc<str>> {
         self.postgres.as_ref().map(|postgres| Arc::clone(postgres.servers.primary_address()))
     }

@@ -1,8 +1,8 @@
 //! Merges the health reports of a collector that stops and starts into one event.
 //!
-//! A report that [only says so](AgentEvent::Starting) waits. If the agent becomes healthy in time, the healthy report
-//! takes its place. If anything else happens to the agent's health or session, or if the time passes, the last waiting
-//! report is recorded, with the time of the first.
+//! A report that [only announces a stop or start](AgentEvent::Starting) is held back. If the agent becomes healthy in
+//! time, the healthy report takes its place. If anything else happens to the agent's health or session, or if the time
+//! passes, the last waiting report is recorded, with the time of the first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,8 @@ pub(super) fn is_starting(tree: &wire::ComponentHealth) -> bool {
     *tree == wire::ComponentHealth::default() || !tree.healthy && has_no_fault(tree)
 }
 
-/// The decoder limits the depth of the recursion.
+/// Returns whether each component is healthy or restarting, and has no error. The decoder limits the depth of the
+/// recursion.
 fn has_no_fault(tree: &wire::ComponentHealth) -> bool {
     (tree.healthy || is_restart_status(&tree.status))
         && tree.last_error.is_empty()

@@ -7,12 +7,12 @@ use ampora_fleet::records::{AgentRecord, CollectorFile, HostError, PackageState,
 use ampora_fleet::state::{Desired, Reason};
 use ampora_packaging::Fault;
 
-const NOT_TAKEN: &str = "only `ampora-supervisor` with a trusted key takes a collector: run \
+const CANNOT_INSTALL_REMEDY: &str = "only `ampora-supervisor` with a trusted key takes a collector: run \
     `ampora-supervisor enroll --trust FILE --install` on the host, or upgrade it by other means";
 
 /// Describes the collector of an agent.
 pub fn agent_collector(agent: &AgentRecord, desired: &Desired) -> AgentCollector {
-    // A blocked revision is no longer meant for those on which it has not failed.
+    // Show a blocked revision only for agents on which it has failed. The others are no longer meant to get it.
     let is_blocked = desired.reason == Some(Reason::RevisionBlocked) && failure(agent, desired.assigned()).is_none();
     let spec = if is_blocked { desired.version.as_ref() } else { desired.assigned() };
     let collector = spec.and_then(RevisionSpecRef::collector);
@@ -27,7 +27,7 @@ pub fn agent_collector(agent: &AgentRecord, desired: &Desired) -> AgentCollector
     };
     let Some((spec, collector)) = spec.zip(collector) else { return described };
     let Some(platform) = agent.package_platform() else {
-        return AgentCollector { remedy: NOT_TAKEN.to_owned(), ..described };
+        return AgentCollector { remedy: CANNOT_INSTALL_REMEDY.to_owned(), ..described };
     };
     let no_file = || (Fault::NoFile, format!("{} has no file for {platform}", collector.package));
     match agent.package_in(spec).ok_or_else(no_file).and_then(|file| progress(agent, desired, spec, file)) {
@@ -51,15 +51,16 @@ fn progress(
     spec: &RevisionSpecRef,
     file: &CollectorFile,
 ) -> Result<(CollectorState, Option<u8>), (Fault, String)> {
-    let read = |message: &str, other| {
-        let HostError { fault, detail } = HostError::of(message).unwrap_or(HostError { fault: other, detail: message });
+    let parse_error = |message: &str, default_fault| {
+        let HostError { fault, detail } =
+            HostError::of(message).unwrap_or(HostError { fault: default_fault, detail: message });
         (fault, detail.to_owned())
     };
     let offered = desired.version.as_ref().filter(|spec| agent.package_in(spec) == Some(file));
     match (agent.package_state(file), failure(agent, Some(spec))) {
-        (Some(PackageState::Failed(error)), _) => Err(read(error, Fault::Download)),
+        (Some(PackageState::Failed(error)), _) => Err(parse_error(error, Fault::Download)),
         _ if offered.is_some_and(|spec| agent.runs(spec)) => Ok((CollectorState::Running, None)),
-        (_, Some(message)) => Err(read(message, Fault::Exited)),
+        (_, Some(message)) => Err(parse_error(message, Fault::Exited)),
         (Some(PackageState::Stored), _) if offered.is_some() => Ok((CollectorState::Starting, None)),
         (Some(PackageState::Stored), _) => Ok((CollectorState::Stored, None)),
         (Some(PackageState::Downloading(percent)), _) if agent.session.is_some() => {

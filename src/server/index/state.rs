@@ -46,7 +46,7 @@ impl StateContext {
         }
     }
 
-    /// Returns the time since an agent that is not connected was last heard, unless it has said goodbye or was revoked.
+    /// Returns how long a missing agent has not been heard from; `None` if it said goodbye or was revoked.
     pub(crate) fn ms_missing(self, fleet: &Fleet, record: &AgentRecord) -> Option<u64> {
         if let Some(released) = record.released() {
             let is_missed = !matches!(released.reason, ReleaseReason::Goodbye | ReleaseReason::Revoked);
@@ -99,7 +99,7 @@ pub fn config_condition(record: &AgentRecord, desired: &Desired, state: AgentSta
         _ if !record.accepts_config() => ConfigCondition::RemoteConfigUnsupported,
         _ if desired.has_failed() => ConfigCondition::Failed,
         Some(version) if record.runs(version) => {
-            let condition = evidence(record, version);
+            let condition = condition_from_reports(record, version);
             if condition == ConfigCondition::Diverged { condition } else { withheld.unwrap_or(condition) }
         }
         Some(version) if record.has_refused(version) || record.download_error(version).is_some() => {
@@ -116,9 +116,9 @@ pub fn config_condition(record: &AgentRecord, desired: &Desired, state: AgentSta
     }
 }
 
-/// Returns how far the reports of an agent show that it runs `version`, which it has confirmed or was sent.
-fn evidence(record: &AgentRecord, version: &RevisionSpecRef) -> ConfigCondition {
-    // The synopsis describes the configuration without its parts.
+/// Returns the condition of an agent that has confirmed or was sent `version`, by checking its reports against it.
+fn condition_from_reports(record: &AgentRecord, version: &RevisionSpecRef) -> ConfigCondition {
+    // The expected pipelines are those of the configuration alone, and a part may remove some of them.
     if record.config.pipelines.is_some_and(|reported| !reported.covers(version.synopsis.pipelines))
         && !record.parts_of(version).any(|part| part.may_remove())
     {
@@ -130,15 +130,15 @@ fn evidence(record: &AgentRecord, version: &RevisionSpecRef) -> ConfigCondition 
     }
 }
 
-/// Returns the revision that is assigned to the agent's group, if the agent neither is offered it nor is stranded on
-/// it.
+/// Returns the revision that is assigned to the agent's group but withheld from the agent. Returns `None` if the agent
+/// is offered that revision, or keeps running it for lack of anything else to offer.
 pub fn withheld<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a RevisionSpecRef> {
-    let has_it = |spec: &RevisionSpecRef| record.rollout_history.spec == Some(spec.id) && !record.runs_other_than(spec);
-    not_offered(record, desired).filter(|assigned| desired.version.is_some() || !has_it(assigned))
+    let runs = |spec: &RevisionSpecRef| record.rollout_history.spec == Some(spec.id) && !record.runs_other_than(spec);
+    not_offered(record, desired).filter(|assigned| desired.version.is_some() || !runs(assigned))
 }
 
-/// Returns the revision that is assigned to the agent's group, unless the agent is offered those files. After a
-/// restore, nothing is withheld until the agent has said what it runs.
+/// Returns the revision that is assigned to the agent's group, unless the agent is offered the same files. After a
+/// backup is restored, nothing counts as withheld until the agent has reported what it runs.
 fn not_offered<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a RevisionSpecRef> {
     let assigned = desired.assigned()?;
     if desired.reason.is_none_or(|reason| reason == Reason::Unverified) {
@@ -149,7 +149,7 @@ fn not_offered<'a>(record: &AgentRecord, desired: &'a Desired) -> Option<&'a Rev
     (!is_offered).then_some(assigned)
 }
 
-/// Returns the name under which a reason is shown; `None` if the reason withholds no revision.
+/// Returns the condition that is shown for a reason; `None` if the reason withholds no revision.
 fn condition_for(reason: Reason) -> Option<ConfigCondition> {
     match reason {
         Reason::Unverified | Reason::Unassigned => None,
@@ -168,8 +168,8 @@ fn condition_for(reason: Reason) -> Option<ConfigCondition> {
 /// [`Desired::has_failed`]; the agent may then have reported success with its rollback target since.
 pub fn config_error<'a>(record: &'a AgentRecord, version: Option<&RevisionSpecRef>, has_failed: bool) -> &'a Arc<str> {
     let failure = if has_failed { record.attempt().and_then(|attempt| attempt.failure.as_ref()) } else { None };
-    let of_download = || record.download_error(version?);
-    failure.map(|failure| &failure.message).or_else(of_download).unwrap_or(&record.config.error)
+    let download_error = || record.download_error(version?);
+    failure.map(|failure| &failure.message).or_else(download_error).unwrap_or(&record.config.error)
 }
 
 /// Returns `true` if the agent keeps the revision of a withdrawn rollout, because there is nothing else to offer it and

@@ -18,7 +18,7 @@ pub struct HealthSample {
     pub healthy: usize,
     /// Connected agents that report bad health.
     pub unhealthy: usize,
-    /// Agents that have left, or have been stale for too long.
+    /// Agents that are disconnected and have not left on purpose.
     pub disconnected: usize,
 }
 

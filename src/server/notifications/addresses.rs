@@ -1,6 +1,6 @@
-//! Keeps messages away from the node's own host and from the metadata services of clouds.
+//! Keeps notifications from being sent to the node's own host or to cloud metadata services (SSRF).
 //!
-//! Such services often trust whoever can reach them, and the role `admin` grants no access to the host. Private
+//! Such services often trust whoever can reach them, and the role `admin` must not grant access to the host. Private
 //! networks are allowed, because many receivers are there.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -28,7 +28,7 @@ pub(crate) struct InternalAddress;
 pub(crate) struct AddressRules(pub(crate) Arc<[IpNet]>);
 
 impl AddressRules {
-    /// Checks a URL whose host is an address. A name is checked whenever it is resolved.
+    /// Checks a URL whose host is an IP address. A host name is instead checked each time it is resolved.
     pub(crate) fn check(&self, url: &Url) -> Result<(), InternalAddress> {
         match url.host() {
             Some(Host::Ipv4(address)) if !self.allows(address.into()) => Err(InternalAddress),
@@ -48,7 +48,7 @@ impl AddressRules {
     }
 }
 
-/// The client connects to the very addresses that were checked, so a name cannot change its address in between.
+/// The client connects to exactly the addresses that were checked, which prevents DNS rebinding.
 impl Resolve for AddressRules {
     fn resolve(&self, name: Name) -> Resolving {
         let rules = self.clone();

@@ -1,5 +1,5 @@
-//! Puts notices into words, signs them, and posts them to the receivers of notifications. See
-//! `docs/adr/2026-12-27-notifications.md`.
+//! Turns notices (the events that notifications subscribe to) into messages, signs them, and posts them to webhooks.
+//! See `docs/adr/2026-12-27-notifications.md`.
 
 mod addresses;
 mod message;

@@ -9,10 +9,10 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
-/// A notice in words, or the message of a test.
+/// The text and data that are sent for a notice, or for a test of a notification.
 #[derive(Clone, Debug)]
 pub struct Message {
-    /// The same in every attempt, so that a receiver can recognize a repetition.
+    /// The same in every attempt, so that a receiver can detect duplicates.
     pub(crate) id: String,
     kind: &'static str,
     at: WallTime,
@@ -22,7 +22,7 @@ pub struct Message {
     reason: String,
     /// The path of a page of the dashboard.
     page: String,
-    /// The facts, for programs.
+    /// The machine-readable details.
     data: Value,
 }
 
@@ -40,7 +40,7 @@ impl Message {
         }
     }
 
-    /// Returns the body. `dashboard` is a URL without a trailing slash, and `cluster` the name among regions.
+    /// Returns the request body. `dashboard` is a URL without a trailing slash, and `cluster` is this cluster's name.
     pub(crate) fn body(&self, format: MessageFormat, dashboard: &str, cluster: Option<&str>) -> Value {
         let Self { id, kind, at, text, reason, page, data } = self;
         let link = format!("{dashboard}{page}");
@@ -96,7 +96,7 @@ impl From<&Notice> for Message {
                 let id = request.as_ref().map(|(id, _)| id);
                 let subject =
                     id.map_or(format!("A change of {groups}"), |id| format!("Change request {id} for {groups}"));
-                // The team of an excerpt cannot open the request.
+                // A team that is told only its own share of a wider change may not view the request.
                 let page = match id {
                     Some(id) if !is_excerpt => format!("/rollouts/requests/{id}"),
                     Some(_) | None => "/timeline".to_owned(),
@@ -113,7 +113,7 @@ impl From<&Notice> for Message {
     }
 }
 
-/// Returns the sentence, the reason, the page and the facts of an incident.
+/// Returns the values of `text`, `reason`, `page` and `data` for an incident.
 fn about_incident(Incident { id, alert, until, .. }: &Incident) -> (String, String, String, Value) {
     let Alert { code, title, groups, agents, signals, destination, since, .. } = alert;
     let group = alert.only_group().map(|group| format!("group={group}&")).unwrap_or_default();
@@ -161,15 +161,15 @@ fn predicate(kind: NoticeKind) -> &'static str {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "the rollout itself has the reason for the other kinds")]
-fn rollout_reason(kind: NoticeKind, actor: &str, stored: &str, confirmed: u32, stranded: u32) -> String {
+fn rollout_reason(kind: NoticeKind, actor: &str, stored_reason: &str, confirmed: u32, stranded: u32) -> String {
     match kind {
         NoticeKind::RolloutStarted => format!("started by {actor}"),
         NoticeKind::RolloutWaiting => "a manual stage has passed".to_owned(),
         NoticeKind::RolloutResumed => format!("resumed by {actor}"),
         NoticeKind::RolloutReplaced => format!("{actor} started another rollout"),
         NoticeKind::RolloutSucceeded => format!("up to date on {}", agents(confirmed)),
-        NoticeKind::RolloutFailed => format!("{stored}; {} could not go back", agents(stranded)),
-        _ => stored.to_owned(),
+        NoticeKind::RolloutFailed => format!("{stored_reason}; {} could not go back", agents(stranded)),
+        _ => stored_reason.to_owned(),
     }
 }
 

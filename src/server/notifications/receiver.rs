@@ -22,7 +22,7 @@ pub struct Credential {
     bytes: Vec<u8>,
 }
 
-/// The rule that a credential breaks. The text never repeats the credential.
+/// The reason why a credential is invalid. The text never contains the credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidCredential(pub(crate) &'static str);
@@ -34,6 +34,7 @@ enum Field {
 }
 
 impl Field {
+    /// Returns the name to which the ciphertext is bound, so that it cannot be moved to another field or notification.
     fn owner(self, notification: &str) -> String {
         match self {
             Self::Url => format!("notification/{notification}/url"),
@@ -88,7 +89,7 @@ pub(crate) fn parse_url(text: &str) -> Result<Url, InvalidCredential> {
     url.ok_or(InvalidCredential("the URL must start with https:// or http://, and have at most 2048 bytes"))
 }
 
-/// The credentials of a notification in clear.
+/// The decrypted credentials of a notification.
 pub(crate) struct Receiver {
     pub(crate) url: Url,
     pub(crate) signing_key: Vec<u8>,

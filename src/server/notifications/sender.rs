@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct Sender {
     addresses: AddressRules,
-    /// The start of every link.
+    /// The base URL of the links in messages.
     dashboard: Arc<str>,
     /// `cluster.name`.
     cluster_name: Option<Arc<str>>,

@@ -22,19 +22,19 @@ pub struct Claims {
 }
 
 impl Claims {
-    /// Takes the claims. An email address that the issuer has not verified is set aside: anybody could have entered it.
+    /// Wraps the claims. An email address that the issuer has not verified is set aside: anybody could have entered it.
     pub(crate) fn new(mut trusted: Map<String, Value>) -> Self {
         let is_verified = trusted.get("email_verified").is_some_and(|flag| contains(flag, "true", str::eq));
         let unverified_email = if is_verified { None } else { trusted.remove("email") };
         Self { trusted, unverified_email }
     }
 
-    /// Returns the email address that does not count, unless there is one that does.
+    /// Returns the email address that the issuer has not verified, unless the claims also have a verified one.
     pub fn unverified_email(&self) -> Option<&str> {
         if self.trusted.contains_key("email") { None } else { self.unverified_email.as_ref()?.as_str() }
     }
 
-    /// Iterates over all names of a person in the claims, verified or not. They may deny something, but grant nothing.
+    /// Iterates over all names of a person in the claims, verified or not. Use them to deny access, never to grant it.
     pub fn alleged_names(&self) -> impl Iterator<Item = &str> {
         NAME_CLAIMS.into_iter().filter_map(|name| self.text(name)).chain(self.unverified_email())
     }
@@ -56,7 +56,7 @@ impl Claims {
 
     /// Returns whether a claim equals `value`, or is a list that contains it. Numbers and flags are compared as text.
     ///
-    /// An email address matches in any case of its ASCII letters. Others could pass for those of another address.
+    /// Email addresses are compared ignoring ASCII case only: Unicode case folding would let a different address match.
     ///
     /// Dots in `name` lead to nested claims. A claim whose own name contains dots is found too.
     pub fn has(&self, name: &str, value: &str) -> bool {
@@ -76,12 +76,12 @@ impl Claims {
     /// Fails if they have expired, never expire, or are not valid yet.
     pub fn check_time(&self, now: WallTime) -> Result<(), Refusal> {
         let now = now.as_ms() / 1_000;
-        let age = now.saturating_sub(self.seconds("exp")?.ok_or(Refusal::Claim("exp"))?);
-        let wait = self.seconds("nbf")?.max(self.seconds("iat")?).unwrap_or_default().saturating_sub(now);
-        if age >= SKEW_SECONDS {
-            return Err(Refusal::Expired(age));
+        let expired_seconds = now.saturating_sub(self.seconds("exp")?.ok_or(Refusal::Claim("exp"))?);
+        let early_seconds = self.seconds("nbf")?.max(self.seconds("iat")?).unwrap_or_default().saturating_sub(now);
+        if expired_seconds >= SKEW_SECONDS {
+            return Err(Refusal::Expired(expired_seconds));
         }
-        if wait > SKEW_SECONDS { Err(Refusal::Early(wait)) } else { Ok(()) }
+        if early_seconds > SKEW_SECONDS { Err(Refusal::Early(early_seconds)) } else { Ok(()) }
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&Value> {

@@ -39,7 +39,7 @@ impl Attempt<'_> {
     /// # Errors
     /// Fails if they belong to another attempt, or if the provider has not signed the person in.
     pub fn code<'a>(self, state: &str, code: Option<&'a str>, error: Option<&str>) -> Result<&'a str, Refusal> {
-        // Anybody could prepare an answer for a browser that has no attempt, and therefore sends no secret.
+        // A browser that has begun no sign-in sends no secret. Anybody could compute the state for an empty secret.
         if self.secret.len() < SECRET_BYTES_MIN || state != self.derive("state") {
             return Err(Refusal::State);
         }
@@ -91,7 +91,7 @@ impl RelyingParty {
         })
     }
 
-    /// Returns the provider's page for an attempt.
+    /// Returns the authorization URL to which the browser is sent for an attempt.
     ///
     /// # Errors
     /// Fails if the provider's documents are needed and cannot be fetched.
@@ -124,7 +124,7 @@ impl RelyingParty {
     ) -> Result<Claims, OidcError> {
         let published = issuers.published(&self.issuer, now.boot_time).await?;
         let tokens = self.redeem(issuers, &published.metadata, attempt, code).await?;
-        // The token comes from the provider itself, so a new key is fetched at once.
+        // The token comes from the provider itself, so an unknown key may cause a fetch without the usual pause.
         let jwt = Jwt::parse(&tokens.id_token)?;
         let mut claims = issuers.verify_with_pause(&jwt, &self.issuer, &[&self.client_id], now, 0).await?;
         if let Some(party) = claims.text("azp").filter(|party| *party != self.client_id) {
@@ -167,7 +167,7 @@ impl RelyingParty {
         }
     }
 
-    /// Adds the form and the client's credentials. They go into the header, unless the provider does not offer that.
+    /// Adds the form and the client's credentials. These use HTTP Basic if the provider supports it, or else the form.
     fn token_request(
         &self,
         request: RequestBuilder,

@@ -1,10 +1,10 @@
 //! The reasons why a JWT or a sign-in is not accepted.
 //!
-//! The messages are for the log. They quote what strangers have sent, so a response must not contain them.
+//! The messages are for the log. They quote untrusted input, so a response must not contain them.
 
 use ampora_text::truncate_chars;
 
-/// The maximum number of characters of a foreign text in a message.
+/// The maximum number of characters of untrusted text in a message.
 const QUOTED_CHARS_MAX: usize = 200;
 
 /// The failure of a verification or of a sign-in.
@@ -13,12 +13,12 @@ pub enum OidcError {
     /// The issuer does not answer as it should, so nothing is known about the caller. A retry may help.
     #[error("{0}")]
     Unavailable(String),
-    /// The caller's proof is not valid.
+    /// The caller's JWT or sign-in is not valid.
     #[error(transparent)]
     Refused(#[from] Refusal),
 }
 
-/// The fault in a caller's proof.
+/// The reason why a JWT or a sign-in is not valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The text is too long, is not a JWT, or names an algorithm that does not exist.
@@ -62,7 +62,7 @@ pub enum Refusal {
     Code(String),
 }
 
-/// Shortens a foreign text, and puts it in quotes with its control characters escaped.
+/// Shortens untrusted text, and puts it in quotes with its control characters escaped.
 pub(crate) fn quoted(text: &str) -> String {
     format!("{:?}", truncate_chars(text, QUOTED_CHARS_MAX))
 }

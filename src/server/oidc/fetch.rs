@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 /// The maximum size of an answer.
 const BODY_BYTES_MAX: usize = 512 * 1024;
 
-/// The types of answers. Kubernetes refuses a request for its keys without the second.
+/// The value of the `Accept` header. Kubernetes refuses a request for its keys without the second type.
 const ACCEPTED: &str = "application/json, application/jwk-set+json";
 
 /// An HTTP client that trusts the system's certificate authorities and follows no redirect. It is built on first use,
@@ -78,7 +78,7 @@ pub(crate) fn client_builder() -> ClientBuilder {
         .user_agent(concat!("ampora/", env!("CARGO_PKG_VERSION")))
         .redirect(redirect::Policy::none())
         .timeout(TIMEOUT)
-        // Calls are rare, and a code cannot be sent again if an idle connection turns out to be closed.
+        // Calls are rare, and an authorization code cannot be sent again if an idle connection turns out to be closed.
         .pool_max_idle_per_host(0)
 }
 
@@ -92,7 +92,7 @@ impl Answer {
     }
 }
 
-/// Parses a URL that an issuer has published, and checks that nobody can listen in.
+/// Parses a URL that an issuer has published, and checks that it uses HTTPS or a loopback host.
 pub(crate) fn protected_url(text: &str) -> Result<Url, OidcError> {
     let url = Url::parse(text).ok().filter(is_protected);
     url.ok_or_else(|| OidcError::Unavailable(format!("the issuer names {}, which is not an https URL", quoted(text))))

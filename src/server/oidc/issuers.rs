@@ -20,7 +20,7 @@ pub(crate) const FRESH_MS: u64 = 5 * 60_000;
 /// The age up to which keys are used while their issuer does not answer.
 pub(crate) const USABLE_MS: u64 = 60 * 60_000;
 
-/// The minimum time between two fetches that strangers can cause at one issuer.
+/// The minimum time between two fetches from one issuer that unauthenticated callers can cause.
 pub(crate) const PAUSE_MS: u64 = 5_000;
 
 /// The maximum number of keys of one issuer. A JWT that names no key is tried with each.
@@ -112,7 +112,7 @@ pub struct Issuers {
 }
 
 impl Issuers {
-    /// Returns issuers among which that of `cluster` is asked for its keys through the cluster's API.
+    /// Creates the cache for a node in Kubernetes. The keys of `cluster`'s own issuer are fetched from its API server.
     pub fn within(cluster: OwnCluster) -> Self {
         Self { own_cluster: Some(cluster), ..Self::default() }
     }
@@ -133,7 +133,7 @@ impl Issuers {
         self.verify_with_pause(jwt, issuer, audiences, now, PAUSE_MS).await
     }
 
-    /// Like [`Self::verify`]. A new key causes a fetch unless the last one began within `pause_ms`.
+    /// Like [`Self::verify`]. An unknown key causes a fetch, unless the last fetch began within `pause_ms`.
     pub(crate) async fn verify_with_pause(
         &self,
         jwt: &Jwt<'_>,
@@ -161,7 +161,7 @@ impl Issuers {
         let Some(usable) = cached.usable(now) else {
             return self.refresh(issuer, now, PAUSE_MS).await;
         };
-        // Only one caller waits for an issuer that hangs.
+        // If a fetch is already running, use the cached keys, so that only one caller waits for an issuer that hangs.
         if now.ms_since(usable.fetched_at) < FRESH_MS || cached.last_fetch.try_lock().is_err() {
             return Ok(usable);
         }

@@ -65,17 +65,17 @@ impl<'a> Jwt<'a> {
         self.claims.issuer()
     }
 
-    /// Returns `true` if the JWT states a claim. It serves only to tell whom a refusal concerns.
+    /// Returns `true` if the unverified JWT has a claim with this value. Use it only to tell whom a refusal concerns.
     pub fn alleges(&self, name: &str, value: &str) -> bool {
         self.claims.has(name, value)
     }
 
-    /// Returns the claims if one of the issuer's keys has signed them. It does not check them.
+    /// Returns the claims if one of the issuer's keys has signed them. Audience and times are not checked.
     pub(crate) fn signed_claims(&self, keys: &[Key]) -> Result<Claims, Refusal> {
         let id = self.header.kid.as_deref();
-        let mut named = keys.iter().filter(|key| id.is_none() || key.id.as_deref() == id).peekable();
-        named.peek().ok_or_else(|| Refusal::UnknownKey(quoted(id.unwrap_or_default())))?;
-        let mut verdicts = named.filter_map(|key| key.has_signed(self)).peekable();
+        let mut candidates = keys.iter().filter(|key| id.is_none() || key.id.as_deref() == id).peekable();
+        candidates.peek().ok_or_else(|| Refusal::UnknownKey(quoted(id.unwrap_or_default())))?;
+        let mut verdicts = candidates.filter_map(|key| key.has_signed(self)).peekable();
         verdicts.peek().ok_or_else(|| self.wrong_algorithm())?;
         verdicts.any(|has_signed| has_signed).then(|| self.claims.clone()).ok_or(Refusal::Signature)
     }
@@ -120,7 +120,7 @@ impl Key {
         Some(Self { id, algorithm, public })
     }
 
-    /// Returns whether the key has signed a JWT; `None` if it does not serve the JWT's algorithm.
+    /// Returns whether the key has signed a JWT; `None` if the key cannot be used with the JWT's algorithm.
     fn has_signed(&self, jwt: &Jwt<'_>) -> Option<bool> {
         let name = Some(&jwt.header.alg).filter(|name| self.algorithm.as_ref().is_none_or(|own| own == *name))?;
         let signed = jwt.signed.as_bytes();

@@ -1,7 +1,8 @@
 //! Reads the signing keys of the Kubernetes cluster in which this node runs.
 //!
-//! Such a cluster usually has a private issuer, whose keys only its API server tells, and only to its own accounts. The
-//! pod's token and the cluster's CA serve for that one address, and never for one that a rule, a JWT or an answer names.
+//! Such a cluster usually has a private issuer, whose keys only the API server serves, and only to its own service
+//! accounts. The pod's token and the cluster's CA are used only for the API server's fixed URL, never for a URL from a
+//! rule, a JWT or a response.
 
 use std::path::PathBuf;
 
@@ -12,7 +13,7 @@ use crate::fetch::{Fetcher, client_builder};
 use crate::issuers::KeySet;
 use crate::jwt::Jwt;
 
-/// The Kubernetes cluster around this node, if there is one.
+/// The Kubernetes cluster in which this node may be running.
 #[derive(Clone, Debug)]
 pub struct OwnCluster {
     /// The directory with the files `token` and `ca.crt` of the pod's service account.

@@ -1,7 +1,7 @@
 //! OpenID Connect: verifies the JWTs of trusted issuers, and signs people in by the authorization code flow.
 //!
 //! The crate knows nothing of roles, sessions or agents. A caller decides which issuers it trusts, gets the verified
-//! [`Claims`] of a JWT from [`Issuers::verify`], and applies its own rules to them. Time is an argument.
+//! [`Claims`] of a JWT from [`Issuers::verify`], and applies its own rules to them. It also passes in the current time.
 
 mod claims;
 mod code_flow;

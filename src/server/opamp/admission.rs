@@ -3,8 +3,8 @@
 //! Refused clients get a retry delay that spreads their reconnects over time. The caller passes in the current time and
 //! random numbers, so the logic is deterministic.
 //!
-//! The accept rate applies twice: to TLS handshakes, which are charged to the client's network because its token is
-//! not known yet, and to connections, which are charged to the quota key of their first request.
+//! The accept rate applies twice: to TLS handshakes, which are charged to the client's network because its token is not
+//! known yet, and to connections, which are charged to the *quota key* (the account and team) of their first request.
 
 use std::net::IpAddr;
 

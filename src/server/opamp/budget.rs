@@ -1,8 +1,8 @@
 //! A node-wide memory budget for large incoming messages.
 //!
 //! A message above [`LARGE_BYTES`] holds a reservation until it is answered. The reservation grows as the message
-//! arrives, and comes from a *pool* of which no quota key gets more than its share. A message that does not fit waits,
-//! and may time out.
+//! arrives, and comes from a *pool* of which no quota key (the account that is charged) gets more than its share. A
+//! message that does not fit waits, and may time out.
 //!
 //! Partial messages could fill a share and all wait for more. To prevent this deadlock, some memory is set aside
 //! as *lanes*, each of which fits a message of the maximum size. A team, or a quota key without one, gets one lane at a
@@ -25,14 +25,14 @@ const BUDGET_BYTES_MIN: usize = 256 * 1024 * 1024;
 /// A quota key's share of the pool.
 const POOL_PERCENT: usize = 90;
 
-/// The part of the pool that a team has however many others are active.
+/// The part of the pool that each team may use, no matter how many other teams are active.
 const TEAM_BYTES_MIN: usize = 24 * 1024 * 1024;
 
 /// The number of lanes, and thus of teams that would have to stall together to stop all large messages.
 const LANES: usize = 4;
 
-/// The number of refusals after which a release stops looking for a message that fits. It exceeds [`LANES`], so a free
-/// lane is always handed on.
+/// The number of consecutive waiting messages that do not fit after which `serve_waiting` gives up. It exceeds
+/// [`LANES`], so a free lane is always assigned.
 const REFUSALS_MAX: usize = 64;
 
 /// The memory budget shared by all large messages.
@@ -187,7 +187,7 @@ impl Reservation {
         std::future::poll_fn(|cx| self.poll_reserve(bytes, cx)).await;
     }
 
-    /// Returns the part of the pool that a complete message of `bytes` does not need.
+    /// Gives back the part of the reservation that a complete message of `bytes` does not need.
     pub(super) fn shrink_to(&mut self, bytes: usize) {
         let ticket = match self.ticket {
             Some(ticket) if bytes > LARGE_BYTES => ticket,

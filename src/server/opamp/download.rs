@@ -22,16 +22,16 @@ use crate::{AgentHandler, reply};
 /// The beginning of the path of every download.
 pub const PACKAGES_PATH: &str = "/v1/packages/";
 
-/// The fewest downloads that a node accepts at once. Those of other nodes' agents may come here too.
+/// The lowest limit on concurrent downloads. Agents that are connected to other nodes may download here too.
 const DOWNLOADS_MIN: usize = 256;
 
-/// The wait that a host is asked for after a 503.
+/// The value of `Retry-After` in a 503.
 const RETRY_AFTER_SECONDS: u64 = 5;
 
 /// The body of any response of the listener.
 pub(super) type Body = Either<Full<Bytes>, StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>>>;
 
-/// Returns the limit of the downloads in progress. It only stops hosts that do not wait for their turn.
+/// Returns the limit on concurrent downloads. It only stops hosts that ignore the pacing of `concurrent_downloads`.
 pub(super) fn limit(concurrent_downloads: u32) -> ExportLimit {
     ExportLimit::of_connections(DOWNLOADS_MIN.max(4 * concurrent_downloads as usize))
 }
@@ -80,7 +80,7 @@ async fn serve<A: AgentHandler>(
         refused.1.headers_mut().extend(header(format!("bytes */{size}")).map(|value| (CONTENT_RANGE, value)));
         return Err(refused);
     }
-    let place = shared
+    let permit = shared
         .downloads
         .take(&sender, 1)
         .ok_or_else(|| refusal("overload", StatusCode::SERVICE_UNAVAILABLE, "too many downloads"))?;
@@ -91,7 +91,7 @@ async fn serve<A: AgentHandler>(
         .ok_or_else(|| refusal("unavailable", StatusCode::GONE, "no node has this file: upload the package again"))?;
     // A node that stops does not wait for downloads. Their hosts resume them elsewhere.
     let frames = chunks.take_until(shared.tasks.stopping().cancelled_owned()).map_ok(move |chunk| {
-        let _held = &place;
+        let _held = &permit;
         Frame::data(chunk)
     });
     let frames = if request.method == Method::HEAD { stream::empty().boxed() } else { frames.boxed() };
@@ -113,7 +113,8 @@ fn header(text: String) -> Option<HeaderValue> {
     text.try_into().ok()
 }
 
-/// Returns the one range of a header, which is empty if the file has none of it. Any other header is ignored.
+/// Parses a `Range` header with a single range. The result is empty if the range lies outside the file, and `None` for
+/// any other header, which is then ignored.
 fn parse_range(text: &str, size: u64) -> Option<Range<u64>> {
     match text.strip_prefix("bytes=")?.trim().split_once('-')? {
         ("", suffix) => Some(size.saturating_sub(suffix.parse().ok()?)..size),

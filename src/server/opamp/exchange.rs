@@ -29,7 +29,7 @@ pub struct ClientInfo {
     pub connection: u64,
     /// The result of [`AgentHandler::authenticate`]; `None` if tokens are not required.
     pub principal: Option<Principal>,
-    /// Whether a client certificate of the cluster's authority would reach this node on the client's way.
+    /// Whether a client certificate from the cluster's CA would reach this node, with no proxy ending the TLS.
     pub can_use_certificate: bool,
     /// The URL by which the client reaches the listener, without a path: `opamp.public_url`, or else the one that its
     /// request names.
@@ -46,7 +46,7 @@ pub struct CredentialRequest<'a> {
     pub client: IpAddr,
     /// The headers, which may authenticate the host.
     pub headers: &'a HeaderMap,
-    /// The result for the client certificate, if there is one.
+    /// The result of checking the client certificate, if there is one.
     pub certified: Option<&'a Certified>,
     /// See [`ClientInfo::can_use_certificate`].
     pub can_use_certificate: bool,
@@ -170,7 +170,7 @@ pub enum ExportKind {
     Metrics,
     /// Its own log.
     Logs,
-    /// A batch of its records, from a tap.
+    /// A batch of its records from a *tap*: an exporter that Ampora adds to take a sample.
     Tap,
     /// The counts of its records.
     Volume,
@@ -183,23 +183,23 @@ impl ExportKind {
     }
 }
 
-/// The party that sends an export.
+/// The authenticated sender of an *export*: an OTLP request in which a collector sends telemetry about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exporter {
     /// The agents for which the credential of the export may send.
     pub origin: ExportOrigin,
     /// The party that is charged for the export.
     pub quota_key: QuotaKey,
-    /// The value of [`ampora_flow::POINTS_HEADER`].
+    /// The value of [`ampora_flow::POINTS_HEADER`], which names the places in the pipelines that the data comes from.
     pub points: Option<http::HeaderValue>,
 }
 
 /// The agents that an export may come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExportOrigin {
-    /// The agent to which the credential was offered.
+    /// The agent that Ampora asked for its telemetry, and to which it offered the export's credential.
     Asked(InstanceUid),
-    /// An agent that sends its metrics unasked, with the credential by which it connects. The export has to name it.
+    /// An agent that sends its metrics unasked, with its OpAMP credential. The body of the export must name the agent.
     Unasked {
         /// The holder of that credential; `None` if agents need none.
         principal: Option<Principal>,
@@ -213,9 +213,9 @@ pub enum ExportOrigin {
 pub enum BadExport {
     /// The body is not a request of OTLP.
     Malformed,
-    /// The export names no agent for which its credential may send it.
+    /// The export names no agent for which its credential is valid.
     OtherAgent,
-    /// The sender's team is beyond its share of the processors.
+    /// The sender's team has used up its share of CPU time.
     Overload,
 }
 
@@ -224,7 +224,7 @@ pub trait AgentHandler: Send + Sync + 'static {
     /// The state of one WebSocket.
     type Connection: AgentConnection;
 
-    /// Judges the certificate chain of a new connection, whose key the client has.
+    /// Identifies the agent by the certificate chain of a new connection. TLS has proven that the client has the key.
     ///
     /// # Errors
     /// Fails if the certificate belongs to no agent. A token may still authenticate the connection's requests.
@@ -246,7 +246,7 @@ pub trait AgentHandler: Send + Sync + 'static {
     /// Returns the party that is charged for a client's use of shared limits.
     fn quota_key(&self, client: &ClientInfo) -> QuotaKey;
 
-    /// Returns the number of active teams, which the listener sets to that of the teams with a connection.
+    /// Returns the shared count of active teams. The listener sets it to the number of teams with a connection.
     fn active_teams(&self) -> ActiveTeams;
 
     /// Answers a request for a credential, and returns the body of the response.
@@ -281,20 +281,20 @@ pub trait AgentHandler: Send + Sync + 'static {
     /// Returns the sender of an export, or `None` if the request has no valid credential.
     fn exporter(&self, client: IpAddr, headers: &HeaderMap) -> Option<Exporter>;
 
-    /// Returns the files of packages, which the sender of an export may download.
+    /// Returns the store of package files. Any client that `exporter` accepts may download them.
     fn packages(&self) -> Option<&Arc<PackageStore>> {
         None
     }
 
-    /// Returns `false`, and counts the export, if its body need not be read.
+    /// Returns `false` if the export is not needed, so that its body is not read. The handler then counts it.
     fn wants(&self, _sender: &Exporter, _kind: ExportKind) -> bool {
         true
     }
 
-    /// Takes an uncompressed export of an agent's own telemetry, without waiting for anything.
+    /// Handles an uncompressed export of an agent's own telemetry, without blocking.
     ///
     /// # Errors
-    /// Fails if the body cannot be decoded, is not the sender's to send, or is dropped.
+    /// Fails if the body cannot be decoded, belongs to another agent, or is dropped under overload.
     fn export(&self, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), BadExport>;
 }
 

@@ -43,7 +43,7 @@ pub(super) async fn respond<A: AgentHandler>(
     if request.method() != Method::POST {
         return reply::text_and_close(StatusCode::METHOD_NOT_ALLOWED, "use POST");
     }
-    let Some(_place) = shared.credential_requests.take(QuotaKey::of(None, Some(client))) else {
+    let Some(_permit) = shared.credential_requests.take(QuotaKey::of(None, Some(client))) else {
         count_rejected(RejectReason::Overload);
         return reply::overloaded(1);
     };

@@ -1,7 +1,8 @@
 //! The OpAMP listener with its WebSocket and plain HTTP transports. It also receives collectors' own telemetry, and
 //! serves the files of packages.
 //!
-//! This module only transports messages. An implementation of [`AgentHandler`] interprets them.
+//! This crate only transports messages. An implementation of [`AgentHandler`] interprets them. Numbers such as C-037
+//! refer to the rules in `docs/internals/conformance.md`.
 
 mod admission;
 mod budget;

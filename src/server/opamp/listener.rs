@@ -146,7 +146,7 @@ impl<A: AgentHandler> OpampListener<A> {
 #[derive(Debug)]
 pub(super) struct AdmissionPermit<A: AgentHandler> {
     shared: Arc<OpampListener<A>>,
-    /// The place in the share of the quota key that sent the connection's first request.
+    /// The connection's unit in the share of the quota key that sent its first request.
     place: OnceLock<SharePermit>,
 }
 
@@ -170,7 +170,7 @@ impl<A: AgentHandler> AdmissionPermit<A> {
 
 impl<A: AgentHandler> Drop for AdmissionPermit<A> {
     fn drop(&mut self) {
-        // Free the place first, so that a newly admitted connection finds it.
+        // Release the quota key's unit first, so that a newly admitted connection can take it.
         self.place.take();
         self.shared.count_teams();
         self.shared.admission.lock().release();
@@ -185,7 +185,7 @@ pub(super) struct HttpConnection<A: AgentHandler> {
     source_address: IpAddr,
     /// The connection number, unique within the process.
     pub(super) number: u64,
-    /// The result for the client certificate, if there is one.
+    /// The result of checking the client certificate, if there is one.
     pub(super) certified: Option<Certified>,
     state: Mutex<HttpState<A>>,
 }
@@ -195,7 +195,7 @@ struct HttpState<A: AgentHandler> {
     /// The slot among the pending connections, held until the first request.
     slot: Option<ConnectionSlot>,
     admission: AdmissionState<A>,
-    /// The place among the connections for telemetry.
+    /// The permit that counts this connection against `opamp.max_telemetry_connections`.
     export_place: Option<ExportPermit>,
     limiter: MalformedLimiter,
 }

@@ -1,4 +1,5 @@
-//! Receives the own metrics and logs of collectors, their counts and the batches of their taps, by OTLP/HTTP.
+//! Receives *exports* by OTLP/HTTP: the own metrics and logs of collectors, the counts of their records, and sampled
+//! records from *taps* (exporters that Ampora adds to a pipeline).
 //!
 //! A collector sends a last export while it shuts down, after it has closed its receivers. It repeats the export after
 //! 429 or 503 and waits for a slow answer, until its supervisor declares the next configuration failed. This module
@@ -28,7 +29,7 @@ use super::{reply, route};
 /// The maximum size of an export, before and after decompression. Own metrics take less than 20 kB.
 const EXPORT_BYTES_MAX: usize = 1024 * 1024;
 
-/// The maximum size of a tap's batch, and of an export of counts, each of which has a copy of its resource.
+/// The maximum size of a tap's batch, and of an export of counts, in which each count repeats its resource.
 const TAP_BYTES_MAX: usize = 12 * 1024 * 1024;
 
 /// Exports up to this size are decoded on the thread that has read them.
@@ -37,7 +38,7 @@ const INLINE_BYTES_MAX: usize = 64 * 1024;
 /// The memory for all exports in progress.
 const BUDGET_BYTES: usize = 64 * 1024 * 1024;
 
-/// The part of [`BUDGET_BYTES`] that a team has however many others are active.
+/// The part of [`BUDGET_BYTES`] that each team may use, no matter how many other teams are active.
 const TEAM_BYTES_MIN: usize = 8 * 1024 * 1024;
 
 /// A quota key's share of [`BUDGET_BYTES`], and of `opamp.max_telemetry_connections`.
@@ -46,7 +47,7 @@ const SHARE_PERCENT: usize = 90;
 /// One agent's share of [`BUDGET_BYTES`].
 const AGENT_BUDGET_PERCENT: usize = 5;
 
-/// One agent's share of the memory for taps and counts, which is as large again. The largest batch must fit twice.
+/// One agent's share of the separate, equally large budget for taps and counts. The largest batch must fit twice.
 const AGENT_TAPS_PERCENT: usize = 40;
 
 /// One agent's share of `opamp.max_telemetry_connections`.
@@ -58,8 +59,8 @@ const REQUEST_BYTES: usize = 8 * 1024;
 /// The time within which the body has to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The shortest pause before a dropped export is answered; the longest is twice that. A collector does not notice it, but
-/// senders that send again at once no longer keep a processor busy, and do not return together.
+/// The shortest pause before a dropped export is answered; the longest is twice that. The pause is too short to affect
+/// a collector, but it throttles senders that retry at once, and spreads their retries.
 const DROP_PAUSE: Duration = Duration::from_millis(400);
 
 /// A limit of exports, which is divided between quota keys, and also between agents.
@@ -77,7 +78,7 @@ impl ExportLimit {
         limit
     }
 
-    /// Creates the limit of the memory for taps and counts, so that they cannot crowd out the evidence of gates.
+    /// Creates the limit of the memory for taps and counts, so that they cannot crowd out the metrics that gates need.
     pub(super) fn of_taps() -> Self {
         Self::new(BUDGET_BYTES, AGENT_TAPS_PERCENT)
     }
@@ -94,12 +95,12 @@ impl ExportLimit {
         }
     }
 
-    /// Takes `units`, if they fit into both shares of the sender.
+    /// Takes `units`, if they fit into both the share of the sender's quota key and that of its agent.
     pub(super) fn take(&self, sender: &Exporter, units: usize) -> Option<ExportPermit> {
         let of_quota_key = self.by_quota_key.take_many(sender.quota_key.clone(), units)?;
         let agent = match &sender.origin {
             ExportOrigin::Asked(uid) => uid.to_string(),
-            // Only the body will name the agent. Teams may share an address.
+            // The agent is not known until the body is decoded. Add the account, because teams may share an address.
             ExportOrigin::Unasked { principal, client } => {
                 format!("{client} {}", principal.as_ref().map(Principal::account).unwrap_or_default())
             }
@@ -130,7 +131,7 @@ enum Refusal {
     Malformed,
     /// The body does not fit into the memory, and may not have been read.
     Overloaded,
-    /// The body was read, but its team has no processor time left.
+    /// The body was read, but the sender's team has no CPU time left.
     Dropped,
 }
 
@@ -201,7 +202,7 @@ pub(super) async fn respond<A: AgentHandler>(
     let may_stay_open = connection.admit_exports(&sender);
     let budget = if kind.is_about_records() { &connection.shared.tap_budget } else { &connection.shared.export_budget };
     let received = match budget.take(&sender, REQUEST_BYTES) {
-        Some(charge) => receive(&connection.shared, sender, kind, charge, request).await,
+        Some(permit) => receive(&connection.shared, sender, kind, permit, request).await,
         None => Err(Refusal::Overloaded),
     };
     let Err(refusal) = received else { return success(may_stay_open) };
@@ -212,7 +213,7 @@ pub(super) async fn respond<A: AgentHandler>(
     response
 }
 
-/// Builds the answer of OTLP to an export that was taken in full, which is an empty message.
+/// Builds OTLP's response for an export that was fully accepted, which is an empty message.
 fn success(may_stay_open: bool) -> Response<Full<Bytes>> {
     let mut response = reply::protobuf(Bytes::new(), false);
     if !may_stay_open {
@@ -225,7 +226,7 @@ async fn receive<A: AgentHandler>(
     shared: &Arc<OpampListener<A>>,
     sender: Exporter,
     kind: ExportKind,
-    mut charge: ExportPermit,
+    mut permit: ExportPermit,
     request: Request<Incoming>,
 ) -> Result<(), Refusal> {
     if request.method() != Method::POST {
@@ -237,7 +238,7 @@ async fn receive<A: AgentHandler>(
     }
     let coding = coding::of_request(headers).ok_or(Refusal::WrongType)?;
     let bytes_max = if kind.is_about_records() { TAP_BYTES_MAX } else { EXPORT_BYTES_MAX };
-    let reading = tokio::time::timeout(BODY_TIMEOUT, read_body(request.into_body(), bytes_max, &mut charge));
+    let reading = tokio::time::timeout(BODY_TIMEOUT, read_body(request.into_body(), bytes_max, &mut permit));
     let body = reading.await.map_err(|_| Refusal::TooSlow)??;
     let listener = Arc::clone(shared);
     let decode = move |limit: usize| {
@@ -256,20 +257,20 @@ async fn receive<A: AgentHandler>(
         })
     };
     match decode(INLINE_BYTES_MAX) {
-        Err(Refusal::TooLarge) => charge.add(EXPORT_BYTES_MAX)?,
+        Err(Refusal::TooLarge) => permit.add(EXPORT_BYTES_MAX)?,
         small => return small,
     }
-    // The job owns the charge, because it runs to its end even if the client disconnects.
+    // The job owns the permit, because it runs to its end even if the client disconnects.
     let decoding = shared.tasks.spawn_blocking(move || match decode(EXPORT_BYTES_MAX) {
         Err(Refusal::TooLarge) if bytes_max > EXPORT_BYTES_MAX => {
-            charge.add(bytes_max).and_then(|()| decode(bytes_max))
+            permit.add(bytes_max).and_then(|()| decode(bytes_max))
         }
         decoded => decoded,
     });
     decoding.await.unwrap_or(Err(Refusal::Overloaded))
 }
 
-async fn read_body(mut body: Incoming, bytes_max: usize, charge: &mut ExportPermit) -> Result<Bytes, Refusal> {
+async fn read_body(mut body: Incoming, bytes_max: usize, permit: &mut ExportPermit) -> Result<Bytes, Refusal> {
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(Refusal::TooLarge);
     }
@@ -279,7 +280,7 @@ async fn read_body(mut body: Incoming, bytes_max: usize, charge: &mut ExportPerm
         if joined.len() + data.len() > bytes_max {
             return Err(Refusal::TooLarge);
         }
-        charge.add(data.len())?;
+        permit.add(data.len())?;
         joined.extend_from_slice(&data);
     }
     Ok(joined.freeze())

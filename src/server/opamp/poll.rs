@@ -27,7 +27,7 @@ pub(super) async fn respond<A: AgentHandler>(
     request: Request<Incoming>,
 ) -> (Response<Full<Bytes>>, bool) {
     let accepts_gzip = coding::accepts_gzip(request.headers());
-    // The quota key takes a lookup, which a heartbeat does not need.
+    // Finding the quota key takes a lookup. A small message, such as a heartbeat, uses no budget and needs no key.
     let is_small = request.body().size_hint().upper().is_some_and(|bytes| bytes <= LARGE_BYTES as u64)
         && coding::of_request(request.headers()) == Some(Coding::Identity);
     let quota_key = if is_small { QuotaKey::default() } else { shared.handler.quota_key(&client) };

@@ -147,10 +147,10 @@ async fn handle_poll<A: AgentHandler>(
 ) -> Response<Full<Bytes>> {
     let client = info.client;
     // An HTTP/1.1 connection carries one poll at a time, so the limit on connections covers it.
-    let mut place = None;
+    let mut permit = None;
     if request.version() == Version::HTTP_2 {
-        place = connection.shared.multiplexed_polls.take(connection.shared.handler.quota_key(&info));
-        if place.is_none() {
+        permit = connection.shared.multiplexed_polls.take(connection.shared.handler.quota_key(&info));
+        if permit.is_none() {
             count_rejected(RejectReason::Overload);
             let refusal = connection.shared.refuse();
             report_deferred_poll(connection, request.headers(), refusal);
@@ -166,7 +166,7 @@ async fn handle_poll<A: AgentHandler>(
         );
         tokio::time::sleep(connection.record_malformed(client)).await;
     }
-    drop(place);
+    drop(permit);
     response
 }
 

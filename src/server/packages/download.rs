@@ -1,4 +1,4 @@
-//! Reads a file for a host, from this node's disk or else from another node, at a limited rate.
+//! Streams a package file to a host at a limited rate, from this node's disk or else from another node.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use crate::{Chunks, PackageStore, folder};
 /// The size of the parts that are sent. Each download holds about one of them in memory.
 const CHUNK_BYTES: u32 = 64 * 1024;
 
-/// The time that downloads may be ahead of their rate. Timers are no finer.
+/// How far downloads may run ahead of their rate. Timers have no finer resolution.
 const AHEAD_MICROS: u64 = 1_000;
 
-/// Lets the downloads of a node take turns within one rate.
+/// A rate limiter that all downloads of a node share.
 #[derive(Debug)]
 pub(crate) struct Pacer {
     bytes_per_second: u64,
-    /// The time at which the bytes so far are paid for. The lock is fair, so it is also the queue.
+    /// The time by which the rate allows all bytes sent so far. The lock is fair, so it also queues the downloads.
     paid_at_micros: Mutex<u64>,
 }
 
@@ -53,6 +53,7 @@ pub(crate) fn parts(range: Range<u64>, length: u32) -> impl Stream<Item = (u64, 
 impl PackageStore {
     /// Returns a range of a file; `None` if no node that answers has the file.
     pub async fn read(self: &Arc<Self>, sha256: Digest, range: Range<u64>) -> Option<Chunks<'static>> {
+        // `Ok` is the local file, and `Err` another node that has it.
         let source = match self.folder.file(sha256).await {
             Ok(file) => Ok(file),
             Err(_) => Err(*self.holders().await.get(&sha256)?.first()?),

@@ -19,7 +19,7 @@ use tokio::io::AsyncWriteExt;
 use crate::{Chunks, UploadError};
 
 /// The time within which the next bytes of a file must arrive.
-const STALL: Duration = Duration::from_secs(60);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The free space that a file must leave, as a multiple of the watermark below which the log refuses writes.
 const WATERMARK_FACTOR: u64 = 2;
@@ -88,13 +88,13 @@ impl Folder {
         let mut file = tokio::fs::File::from_std(replacement.file().try_clone()?);
         let mut size = 0;
         let mut digest = Sha256::new();
-        let cut = |size, why: &dyn std::fmt::Display| {
+        let ended_early = |size, why: &dyn std::fmt::Display| {
             UploadError::Invalid(format!("the file ended after {size} of {} bytes: {why}", wanted.size))
         };
         while let Some(chunk) =
-            tokio::time::timeout(STALL, chunks.next()).await.map_err(|timeout| cut(size, &timeout))?
+            tokio::time::timeout(CHUNK_TIMEOUT, chunks.next()).await.map_err(|timeout| ended_early(size, &timeout))?
         {
-            let chunk = chunk.map_err(|error| cut(size, &error))?;
+            let chunk = chunk.map_err(|error| ended_early(size, &error))?;
             size += chunk.len() as u64;
             if size > wanted.size {
                 return Err(UploadError::Invalid(format!(
@@ -108,7 +108,7 @@ impl Folder {
         file.flush().await?;
         let sha256 = Digest(digest.finalize().into());
         if size < wanted.size {
-            Err(cut(size, &"it is shorter than the one that was signed"))
+            Err(ended_early(size, &"it is shorter than the one that was signed"))
         } else if sha256 != wanted.sha256 {
             Err(UploadError::Invalid(format!("the file has the SHA-256 {sha256}, but {} was signed", wanted.sha256)))
         } else {

@@ -1,8 +1,8 @@
-//! Keeps the files of packages on the nodes, and reads them for hosts.
+//! Stores the files of packages on the nodes, and serves them to hosts.
 //!
-//! The fleet says which files exist. An upload brings a file to a majority of the voters before the fleet learns of it.
-//! Every node then fetches the files that it lacks from any other, and deletes those that the fleet does not name. No
-//! node runs a package. See `docs/adr/2026-12-30-upgrades.md`.
+//! The fleet (the replicated state) lists the files that should exist. An upload copies a file to a majority of the
+//! Raft voters before the file is added to that list. Every node then fetches the listed files that it lacks from any
+//! other node, and deletes the unlisted ones. No node runs a package. See `docs/adr/2026-12-30-upgrades.md`.
 
 mod download;
 mod folder;
@@ -32,7 +32,7 @@ pub use self::upload::UploadError;
 /// The bytes of a file, in order.
 pub type Chunks<'a> = BoxStream<'a, io::Result<Bytes>>;
 
-/// The time for which a node keeps a file that the fleet does not name, because its upload may yet succeed.
+/// How long a node keeps a file that the fleet does not list, because its upload may yet succeed.
 const GRACE_MS: u64 = 600_000;
 
 /// The number of uploads that a node receives at the same time.
@@ -44,7 +44,7 @@ pub struct PackageStore {
     folder: Folder,
     consensus: Consensus,
     peers: Peers,
-    /// The files of recent uploads, and those that were found at the start, until the fleet names them.
+    /// The files of recent uploads, and those found at startup. They are kept for a while even if the fleet omits them.
     announced: Mutex<BTreeMap<Digest, Announced>>,
     /// Wakes the task that fetches files.
     wakeup: Notify,
@@ -52,7 +52,7 @@ pub struct PackageStore {
     pacer: Pacer,
 }
 
-/// A file that the fleet may be about to name.
+/// A file that may be about to be added to the fleet.
 #[derive(Debug)]
 struct Announced {
     size: u64,
@@ -80,19 +80,19 @@ impl PackageStore {
         Ok(Arc::new(store))
     }
 
-    /// Returns the size of a file that the fleet names.
+    /// Returns the size of a file; `None` unless it belongs to a package in the fleet.
     pub fn size_of(&self, sha256: Digest) -> Option<u64> {
         self.named_files().get(&sha256).copied()
     }
 
-    /// Returns the files that the fleet names, with their sizes.
+    /// Returns the files of all packages in the fleet, with their sizes.
     fn named_files(&self) -> BTreeMap<Digest, u64> {
         let view = self.consensus.view();
         let files = view.fleet.packages(None).flat_map(|package| &package.files);
         files.map(|file| (Digest(file.sha256), file.size)).collect()
     }
 
-    /// Keeps a file for a while, or fetches it.
+    /// Protects a file from deletion for `GRACE_MS`. If this node lacks the file, the next sync fetches it.
     fn announce(&self, Content { size, sha256 }: Content) {
         let until = SystemClock.boot_time() + GRACE_MS;
         self.announced.lock().entry(sha256).or_insert(Announced { size, until, progress: Ok(0) }).until = until;

@@ -17,7 +17,7 @@ use crate::{PackageStore, folder};
 /// The size of the parts in which nodes copy a file. They share a connection with snapshots and history.
 pub(crate) const CHUNK_BYTES: u32 = 256 * 1024;
 
-/// The time that a node has to list its files, so that one which is down delays little.
+/// The timeout for listing a node's files. It is short, so that a node that is down causes little delay.
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time that a node has for any other answer.
@@ -67,7 +67,7 @@ impl PackageStore {
                     return Some(Answer::Stored);
                 }
                 self.wakeup.notify_one();
-                // A failure is told once, so that another upload tries again.
+                // Report a failure only once and then forget it, so that the next upload tries again.
                 let mut announced = self.announced.lock();
                 let progress = announced.get(&sha256)?.progress.clone();
                 announced.retain(|digest, _| *digest != sha256 || progress.is_ok());

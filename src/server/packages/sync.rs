@@ -24,7 +24,7 @@ const PERIOD: Duration = Duration::from_secs(2);
 /// The time after which a file that could not be fetched is tried again, unless it is being uploaded.
 const RETRY_MS: u64 = 30_000;
 
-/// The number of parts that are on their way at the same time, so that a long distance costs little.
+/// The number of chunks that are requested concurrently, to hide the network's latency.
 const PARTS_IN_FLIGHT: usize = 4;
 
 impl PackageStore {
@@ -52,9 +52,9 @@ impl PackageStore {
         }
     }
 
-    /// Deletes all files that are not needed, and fetches one that is missing, that of an upload first.
+    /// Deletes all files that are not needed, and fetches one missing file. Files that are being uploaded come first.
     async fn sync(&self, retry_at: &mut BTreeMap<Digest, ampora_time::BootTime>) -> io::Result<()> {
-        // The list comes first: a file is announced before it gets its name.
+        // List the folder first. A file is announced before it appears there, so a new upload is never deleted below.
         let present: BTreeSet<_> = self.folder.files().await?.into_iter().map(|file| file.sha256).collect();
         let named = self.named_files();
         let now = SystemClock.boot_time();

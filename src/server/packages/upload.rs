@@ -51,36 +51,36 @@ impl PackageStore {
     /// Stores the file that a signature describes on a majority of the voters. The caller then adds it to the fleet.
     ///
     /// # Errors
-    /// If the file and the signature do not match, or too few nodes can store it. This node then keeps nothing of a file
-    /// that the fleet does not name.
+    /// Fails if the file and the signature do not match, or too few nodes can store the file. This node then deletes
+    /// it, unless the fleet already lists it.
     pub async fn upload(&self, signature: &Signature, chunks: Chunks<'_>) -> Result<(), UploadError> {
         if !signature.is_genuine() {
             return Err(UploadError::Invalid("the signature was not made by the key that it names".to_owned()));
         }
-        let _place = self.uploads.try_acquire().map_err(|_| UploadError::Busy)?;
+        let _permit = self.uploads.try_acquire().map_err(|_| UploadError::Busy)?;
         let manifest = &signature.manifest;
         let received = self.folder.receive(manifest.file, chunks).await?;
         let path = received.path().to_owned();
         let unpacked = blocking(move || Ok(archive::unpack(File::open(path)?, io::sink()))).await?;
         unpacked
             .map_err(|error| error.to_string())
-            .and_then(|unpacked| compare(manifest, &unpacked))
+            .and_then(|unpacked| check_against_manifest(manifest, &unpacked))
             .map_err(UploadError::Invalid)?;
         self.announce(manifest.file);
         blocking(move || received.commit()).await?;
-        let spread = self.spread(manifest.file).await;
-        if spread.is_err() {
+        let replicated = self.replicate(manifest.file).await;
+        if replicated.is_err() {
             self.announced.lock().remove(&manifest.file.sha256);
             self.wakeup.notify_one();
         }
-        spread
+        replicated
     }
 
     /// Waits until a majority of the voters has a file that this node has.
-    async fn spread(&self, file: Content) -> Result<(), UploadError> {
+    async fn replicate(&self, file: Content) -> Result<(), UploadError> {
         let status = self.consensus.status();
         let others = status.voters.iter().filter(|node| **node != status.node);
-        let mut fetches: FuturesUnordered<_> = others.map(|node| self.have_fetched(*node, file)).collect();
+        let mut fetches: FuturesUnordered<_> = others.map(|node| self.replicate_to(*node, file)).collect();
         let mut holders = usize::from(status.voters.contains(&status.node));
         let mut reasons = Vec::new();
         while 2 * holders <= status.voters.len() {
@@ -93,7 +93,7 @@ impl PackageStore {
         Ok(())
     }
 
-    async fn have_fetched(&self, node: NodeId, file: Content) -> Result<(), String> {
+    async fn replicate_to(&self, node: NodeId, file: Content) -> Result<(), String> {
         let mut idle_polls = 0;
         let mut fetched = 0;
         while idle_polls < IDLE_POLLS_MAX {
@@ -116,7 +116,7 @@ impl PackageStore {
     }
 }
 
-fn compare(manifest: &Manifest, found: &Unpacked) -> Result<(), String> {
+fn check_against_manifest(manifest: &Manifest, found: &Unpacked) -> Result<(), String> {
     match &found.platform {
         Some(platform) if *platform != manifest.platform => {
             Err(format!("the program in the file is for {platform}, not for {}", manifest.platform))

@@ -8,7 +8,8 @@ use ampora_api_types::flow::{FleetFlow, FlowPoint, Rates, SignalRates};
 
 /// Adds up flows. Groups, destinations and edges stay apart, each with the name of its region.
 ///
-/// The series has only the periods that every region with a series has, because a part of the sum would look like a loss.
+/// The series keeps only the times at which every region with a series has a point, because a partial sum would look
+/// like a loss.
 pub fn sum(parts: Vec<(Arc<str>, FleetFlow)>) -> FleetFlow {
     let mut sum = FleetFlow::default();
     sum.series.step_seconds = parts.iter().map(|(_, part)| part.series.step_seconds).max().unwrap_or(0);

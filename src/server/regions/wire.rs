@@ -11,7 +11,7 @@ use super::CallError;
 /// The maximum size of a message that accepts an invitation or carries a roster.
 pub const MESSAGE_BYTES_MAX: usize = 32 * 1024;
 
-/// Converts a roster for a message.
+/// Converts a roster (the keys and addresses of a cluster's nodes) to its wire form.
 pub fn describe_roster(roster: Roster) -> WireRoster {
     WireRoster {
         cluster_id: format!("{:032x}", roster.lineage),
@@ -45,7 +45,7 @@ pub fn named_grant(name: &GrantName) -> Option<Grant> {
 /// Returns the grant and the roster in a region's answer.
 ///
 /// # Errors
-/// Fails if the grant is unknown, or if the roster is malformed, has no addresses or has another lineage.
+/// Fails if the grant is unknown, or if the roster is malformed, has no addresses or has another lineage (cluster ID).
 pub fn parse_contact(contact: &Contact, lineage: u128) -> Result<(Grant, Roster), CallError> {
     let grant = named_grant(&contact.grant).ok_or_else(|| CallError::invalid("it names an unknown grant"))?;
     let roster =

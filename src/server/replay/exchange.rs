@@ -1,6 +1,7 @@
-//! One run of a collector: sends it the batches, and gathers what it sends to the sink.
+//! One run of a collector: sends it the batches, and gathers its output in the *sink*, a local HTTP server.
 //!
-//! No exporter has a queue, so the answer to a batch ends its replay. Only processors with state send more, when they stop.
+//! A *lane* is a pipeline of the replayed configuration, and a *step* is one of its processors. No exporter has a
+//! queue, so a batch is fully processed once it is answered. Only stateful processors send more, when they stop.
 
 use std::convert::Infallible;
 use std::io;
@@ -34,7 +35,7 @@ const SINK_CONNECTIONS_MAX: usize = 512;
 
 const PROTOBUF: &str = "application/x-protobuf";
 
-/// The bodies that the sink has got, each with its lane and the number of steps that it has passed.
+/// The bodies that the sink has received, each with its lane and the number of steps that its records have passed.
 pub(crate) type Requests = Vec<((usize, usize), Bytes)>;
 
 pub(crate) async fn run(
@@ -44,20 +45,21 @@ pub(crate) async fn run(
     input: &Input,
 ) -> Result<(Requests, Vec<Failure>), ReplayError> {
     let sink = Sink::bind().await?;
-    let free =
+    let free_listeners =
         plan.lanes.iter().map(|_| StdListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<io::Result<Vec<_>>>()?;
-    let ports = free.into_iter().map(|listener| Ok(listener.local_addr()?.port())).collect::<io::Result<Vec<_>>>()?;
+    let ports =
+        free_listeners.into_iter().map(|listener| Ok(listener.local_addr()?.port())).collect::<io::Result<Vec<_>>>()?;
     let address = sink.listener.local_addr()?;
     let document = plan.document(&ports, &format!("http://{address}{}", sink.path));
-    let allowed = [&ports[..], &[address.port()]].concat();
+    let allowed_ports = [&ports[..], &[address.port()]].concat();
     let argument = "--config=file:/dev/stdin";
-    let mut process =
-        Process::start(&collector.launcher, &collector.program, &allowed, argument).map_err(ReplayError::Failed)?;
+    let mut process = Process::start(&collector.launcher, &collector.program, &allowed_ports, argument)
+        .map_err(ReplayError::Failed)?;
     let stop = process.stopper();
     let mut log = Log::default();
     let pipes = process.child.stdin.take().zip(process.child.stderr.take());
     let (mut stdin, stderr) = pipes.ok_or_else(|| io::Error::other("the collector has no pipes"))?;
-    let talk = async {
+    let session = async {
         // A collector that ends without reading explains that in its log.
         let write = async move { drop(stdin.write_all(document.as_bytes()).await) };
         let mut stderr = BufReader::new(stderr);
@@ -72,19 +74,20 @@ pub(crate) async fn run(
         (sent, process.child.wait().await)
     };
     let (sent, status) = tokio::select! {
-        ended = talk => ended,
+        ended = session => ended,
         error = sink.serve() => return Err(error),
     };
-    // A collector says that it is ready just before it handles signals. Only a step with state needs that, to flush.
+    // A collector logs that it is ready just before it installs its signal handlers, so SIGTERM may kill it outright.
+    // That matters only for a stateful step, which then has not flushed.
     let status = status?;
-    let is_cut_off = status.signal() == Some(Signal::TERM.as_raw());
+    let was_killed = status.signal() == Some(Signal::TERM.as_raw());
     match sent {
         _ if log.is_out_of_memory || sink.room().is_none() => Err(ReplayError::TooLarge),
         _ if !log.is_ready => Err(ReplayError::Refused(name.to_owned(), log.refusal)),
-        _ if is_cut_off && plan.has_approximate_step() => Err(ReplayError::NotFlushed),
-        _ if !status.success() && !is_cut_off => Err(ReplayError::Failed(format!("the collector ended with {status}"))),
+        _ if was_killed && plan.has_approximate_step() => Err(ReplayError::NotFlushed),
+        _ if !status.success() && !was_killed => Err(ReplayError::Failed(format!("the collector ended with {status}"))),
         Err(error) => Err(ReplayError::Failed(error.to_string())),
-        Ok(()) => Ok((sink.taken.into_inner().0, log.failures)),
+        Ok(()) => Ok((sink.received.into_inner().requests, log.failures)),
     }
 }
 
@@ -106,20 +109,26 @@ async fn send_all(plan: &Plan, input: &Input, ports: &[u16]) -> Result<(), Box<d
 
 struct Sink {
     listener: TcpListener,
-    /// The start of the path of its requests. Other users of the host cannot guess it.
+    /// A random prefix of the request paths, which other users of the host cannot guess.
     path: String,
-    /// The requests, and the number of bytes that it may still take; `None` once that is exceeded.
-    taken: Mutex<(Requests, Option<usize>)>,
+    received: Mutex<Received>,
+}
+
+struct Received {
+    requests: Requests,
+    /// The number of bytes that the sink may still accept; `None` once the limit is exceeded.
+    room: Option<usize>,
 }
 
 impl Sink {
     async fn bind() -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let path = hex::encode(entropy::bytes::<16>());
-        Ok(Self { listener, path: format!("/{path}"), taken: Mutex::new((Vec::new(), Some(SINK_BYTES_MAX))) })
+        let received = Received { requests: Vec::new(), room: Some(SINK_BYTES_MAX) };
+        Ok(Self { listener, path: format!("/{path}"), received: Mutex::new(received) })
     }
 
-    /// Takes requests until there are too many.
+    /// Serves requests until their total size exceeds the limit, or accepting a connection fails.
     async fn serve(&self) -> ReplayError {
         let mut connections = FuturesUnordered::new();
         while self.room().is_some() {
@@ -139,7 +148,7 @@ impl Sink {
     }
 
     fn room(&self) -> Option<usize> {
-        self.taken.lock().1
+        self.received.lock().room
     }
 
     async fn take(&self, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
@@ -149,7 +158,7 @@ impl Sink {
         if let Some(point) = numbers.and_then(|(lane, passed)| Some((lane.parse().ok()?, passed.parse().ok()?))) {
             let body = Limited::new(request.into_body(), self.room().unwrap_or(0)).collect().await;
             let body = body.ok().map(|body| body.to_bytes());
-            let (requests, room) = &mut *self.taken.lock();
+            let Received { requests, room } = &mut *self.received.lock();
             *room = room.zip(body.as_ref()).and_then(|(room, body)| room.checked_sub(body.len()));
             requests.extend(body.map(|body| (point, body)));
         }

@@ -35,7 +35,7 @@ pub enum ReplayError {
     /// There is no collector that can replay, or no sandbox.
     #[error("{0}")]
     Unavailable(String),
-    /// The files with this name cannot be rewired.
+    /// The named files cannot be rewritten into a configuration for the replay.
     #[error("{0} cannot be replayed: {1}")]
     Plan(String, PlanError),
     /// The collector does not start with the files that have this name.
@@ -61,7 +61,7 @@ impl From<std::io::Error> for ReplayError {
     }
 }
 
-/// Merged files with the name by which a report refers to them.
+/// The merged files of a configuration to replay, with the name by which a report refers to them.
 #[derive(Clone, Debug)]
 pub struct Subject {
     /// The name, such as `edge@8`.
@@ -69,7 +69,7 @@ pub struct Subject {
     pub files: Files,
 }
 
-/// The program of a collector that can replay.
+/// A collector binary that has the components needed for replays.
 #[derive(Clone, Debug)]
 pub struct Collector {
     launcher: Launcher,
@@ -78,7 +78,7 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// Asks a program for its components.
+    /// Runs the binary to list its components.
     ///
     /// # Errors
     /// Fails if it is no collector, lacks a component that replays need, or cannot be confined.
@@ -90,7 +90,7 @@ impl Collector {
         Ok(Self { launcher, program, build })
     }
 
-    /// Returns its version.
+    /// Returns the version that the binary reports.
     pub fn version(&self) -> &str {
         &self.build.version
     }
@@ -145,12 +145,12 @@ impl Collector {
         new.1.earlier_receivers = old.1.lanes.iter().flat_map(|lane| lane.receivers.clone()).collect();
         let (new_run, old_run) = join(self.run_plan(input, new.clone()), self.run_plan(input, old.clone())).await;
         let comparison = self.comparison(new_run?, Some(Arc::new(old_run?)));
-        let (is_due, mut comparison) = heavy(move || (comparison.has_changed_records(), comparison)).await?;
-        if !is_due {
+        let (has_changes, mut comparison) = heavy(move || (comparison.has_changed_records(), comparison)).await?;
+        if !has_changes {
             return Ok(comparison);
         }
         let Some(first) = comparison.old.clone() else { return Ok(comparison) };
-        // Only a field that varies on both sides says nothing.
+        // Run each side again to find fields that vary between runs. Only those that vary on both sides are ignored.
         let again = self.run_plan(input, old).await?;
         let varying = heavy(move || first.varying_fields(&again)).await?;
         if !varying.is_empty() {
@@ -162,11 +162,11 @@ impl Collector {
         Ok(comparison)
     }
 
-    /// Proposes savings for the files `running`, and replays each with the files that `with_part` returns for its name
-    /// and its part.
+    /// Proposes savings for the files `running`, and replays each proposal. `with_part` receives a proposal's name and
+    /// its part, and returns the files with that part added.
     ///
     /// # Errors
-    /// Fails if `running` cannot be replayed. A proposal that cannot is left out.
+    /// Fails if `running` cannot be replayed. A proposal that cannot be replayed is left out.
     pub async fn try_savings<F: Future<Output = Option<Subject>>>(
         &self,
         input: &Arc<Input>,
@@ -209,7 +209,7 @@ impl Default for Collectors {
 }
 
 impl Collectors {
-    /// Remembers the programs. None runs until it is needed.
+    /// Creates the set. No binary is run until it is needed.
     pub fn new(programs: Vec<PathBuf>) -> Self {
         Self { programs, opened: OnceCell::new(), turns: Semaphore::new(CONCURRENT_REPLAYS) }
     }

@@ -8,10 +8,10 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 /// The longest line. The rest of a longer one is read as further lines.
 const LINE_BYTES_MAX: u64 = 256 * 1024;
 
-/// The most different failures that are kept.
+/// The maximum number of distinct failures that are kept.
 const FAILURES_MAX: usize = 32;
 
-/// The most characters of a statement, of an error, and of the reason for an end.
+/// The maximum number of characters of a statement, of an error, and of the reason why the collector did not start.
 const TEXT_CHARS_MAX: usize = 1000;
 
 /// The words with which Go reports that it has no more memory.
@@ -43,7 +43,7 @@ impl Log {
             self.is_out_of_memory |=
                 line.starts_with("fatal error") && MEMORY_ERRORS.iter().any(|message| line.contains(message));
             if !self.is_ready {
-                self.refusal = short(format!("{} {}", self.refusal, line.trim_start_matches("Error: ")).trim());
+                self.refusal = truncated(format!("{} {}", self.refusal, line.trim_start_matches("Error: ")).trim());
             }
             return;
         };
@@ -54,7 +54,7 @@ impl Log {
         if !self.is_ready {
             self.is_ready = message.starts_with("Everything is ready");
         } else if is_failure && ["processor", "connector"].contains(&text(&["otelcol.component.kind", "kind"])) {
-            let statement = short(text(&["statement", "condition"]));
+            let statement = truncated(text(&["statement", "condition"]));
             match self
                 .failures
                 .iter()
@@ -63,7 +63,7 @@ impl Log {
                 Some(index) => self.failures[index].count += 1,
                 None if self.failures.len() < FAILURES_MAX => {
                     let component = component.to_owned();
-                    let error = short(&without_go_types(text(&["error"])));
+                    let error = truncated(&without_go_types(text(&["error"])));
                     self.failures.push(Failure { component, statement, error, count: 1 });
                 }
                 None => {}
@@ -84,6 +84,6 @@ fn without_go_types(error: &str) -> String {
     .replace(", : ", ": ")
 }
 
-fn short(text: &str) -> String {
+fn truncated(text: &str) -> String {
     truncate_chars(text, TEXT_CHARS_MAX).to_owned()
 }

@@ -1,4 +1,4 @@
-//! Confines a collector. Ampora starts a copy of itself, which limits its own process and then becomes the collector.
+//! Confines a collector. Ampora starts a copy of itself, which restricts its own process and then execs the collector.
 //!
 //! With Landlock, the collector can read only its program and the system's programs and libraries, and can write nothing.
 //! From Linux 6.7 on, it can also use no TCP port but those of the replay. It ends when Ampora does.
@@ -27,7 +27,7 @@ pub struct Launcher {
 }
 
 impl Launcher {
-    /// Returns the running program, which must call [`launch_if_asked`].
+    /// Returns a launcher that uses the running program, which must call [`launch_if_asked`] at startup.
     ///
     /// # Errors
     /// Fails if its path is not known.
@@ -47,16 +47,17 @@ impl Launcher {
     }
 }
 
-/// Becomes a collector if the arguments of the process ask for that, and then returns only an error.
+/// If the process was started as a launcher, confines it and execs the collector, and so returns only on an error.
+/// Otherwise returns `None`.
 pub fn launch_if_asked(arguments: &[OsString]) -> Option<io::Error> {
-    let [_, flag, need, ports, collector, argument] = arguments else { return None };
+    let [_, flag, landlock_mode, ports, collector, argument] = arguments else { return None };
     let ports: Vec<u16> = ports.to_str()?.split(',').filter_map(|port| port.parse().ok()).collect();
     let launch = || {
         let collector = Path::new(collector).canonicalize()?;
         for (resource, limit) in [(Resource::Data, MEMORY_BYTES), (Resource::Core, 0), (Resource::Fsize, 0)] {
             setrlimit(resource, Rlimit { current: Some(limit), maximum: Some(limit) })?;
         }
-        if !confine(&collector, &ports).map_err(io::Error::other)? && need == "required" {
+        if !confine(&collector, &ports).map_err(io::Error::other)? && landlock_mode == "required" {
             return Err(io::Error::other("this system has no Landlock, so the collector would have no sandbox"));
         }
         Ok(Command::new(collector).arg(argument).current_dir("/").exec())

@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
-/// A secrets key or a data key. `Debug` shows only its id.
+/// A *data key*, which encrypts values, or the *secrets key*, which encrypts the data keys. `Debug` shows only its id.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Key([u8; 32]);
 
@@ -36,7 +36,7 @@ impl Key {
         KeyId(self.derive(b"id").first_chunk().copied().unwrap_or_default())
     }
 
-    /// Returns a digest of `message` against which nobody without the key can test a guess.
+    /// Returns a keyed digest (HMAC) of `message`. Without the key, nobody can use it to test a guess of the message.
     pub(crate) fn digest(&self, message: &[u8]) -> [u8; 32] {
         Self(self.derive(b"digest")).derive(message)
     }

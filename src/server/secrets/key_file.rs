@@ -16,7 +16,7 @@ const BYTES_MAX: u64 = 64 * 1024;
 /// The number of keys that a node keeps in its data directory. The earlier ones open earlier backups.
 const KEYS_KEPT: usize = 16;
 
-/// The place of a node's secrets keys.
+/// The location of a node's secrets keys.
 #[derive(Clone, Debug)]
 pub struct KeyFile {
     pub path: PathBuf,
@@ -60,7 +60,7 @@ impl KeyFile {
         lines.map(Key::from_text).collect::<Option<_>>().ok_or_else(|| KeyFileError::Malformed(self.path.clone()))
     }
 
-    /// Adds a key durably. The oldest keys make room, but never the one that is `in_use`.
+    /// Adds a key durably. The oldest keys beyond `KEYS_KEPT` are dropped, but never the one that is `in_use`.
     pub(crate) fn add(&self, key: &Key, in_use: Option<KeyId>) -> Result<(), KeyFileError> {
         let stored = self.read()?;
         let keys = std::iter::once(key).chain(stored.iter().filter(|other| other.id() != key.id())).enumerate();

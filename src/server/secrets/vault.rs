@@ -1,4 +1,4 @@
-//! A node's keys, and the values that they open.
+//! A node's secrets keys, and the values that it has decrypted with them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,7 +26,7 @@ pub struct Vault {
     contents: Mutex<Option<Arc<Contents>>>,
 }
 
-/// The values that a node can read in one state of the fleet.
+/// The decrypted values of secrets that a node can read in one state of the fleet.
 pub struct Contents {
     resource_version: u64,
     data_keys: BTreeMap<KeyId, Key>,
@@ -256,12 +256,14 @@ fn open(key: &Key, stored: &SecretValue) -> Option<Arc<str>> {
     String::from_utf8(key.open(&purpose(&stored.secret, stored.id), &stored.sealed)?).ok().map(Arc::from)
 }
 
-/// Binds a ciphertext to its secret, so that nobody can move it to a secret with other hosts in a backup.
+/// Returns the associated data that binds a ciphertext to its secret, so that nobody can edit a backup to move the
+/// value to a secret that may be sent to other hosts.
 fn purpose(name: &str, id: ValueId) -> Vec<u8> {
     [&id.0, name.as_bytes()].concat()
 }
 
-/// Binds a ciphertext to its owner. No name of a secret ends with a colon, so it cannot become a value for agents.
+/// Returns the associated data that binds a credential to its owner. No name of a secret ends with a colon, so the
+/// credential cannot be passed off as a secret's value and sent to agents.
 fn credential_purpose(owner: &str) -> Vec<u8> {
     [owner.as_bytes(), b":"].concat()
 }

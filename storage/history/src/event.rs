@@ -83,7 +83,6 @@ pub struct Event {
     ///
     /// The fence grows whenever the agent gets a new owner, so it orders events across nodes without wall clocks.
     pub fence: Fence,
-    /// The kind of the event.
     pub kind: EventKind,
     /// A JSON object of at most [`EVENT_BYTES_MAX`] bytes.
     pub body: Arc<str>,
@@ -94,7 +93,6 @@ pub struct Event {
 /// A redacted body that any number of events may refer to. Its hash is computed before redaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Document {
-    /// The hash that names the document.
     pub hash: BodyHash,
     /// JSON of at most [`DOCUMENT_BYTES_MAX`] bytes.
     pub body: Arc<str>,

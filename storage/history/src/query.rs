@@ -17,9 +17,7 @@ pub const PAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The position of an item in a history. Items are sorted by time, newest first, then by stream and number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
-    /// The time of the event.
     pub at: WallTime,
-    /// The stream of the event.
     pub stream: StreamId,
     /// The number of the event in its stream.
     pub seq: u64,
@@ -55,14 +53,12 @@ impl Query {
 /// An event as a result of a query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item {
-    /// The position of the event.
     pub position: Position,
     /// The node that recorded the event.
     pub node: NodeId,
     /// The fence of the session in which the event happened. Of two events of one agent, the one with the larger fence
     /// is newer.
     pub fence: Fence,
-    /// The kind of the event.
     pub kind: EventKind,
     /// The content of the event, as a JSON object.
     pub body: String,

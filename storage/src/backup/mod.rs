@@ -187,7 +187,6 @@ pub enum BackupError {
     Read {
         /// The position of the failure.
         offset: u64,
-        /// The cause.
         source: io::Error,
     },
 }
@@ -198,7 +197,7 @@ struct RowCounts(BTreeMap<u8, (&'static str, u64)>);
 
 impl RowCounts {
     fn add(&mut self, key: &RowKey) {
-        // A summary calls the row with the fleet's identity its head.
+        // In a summary, the row with the fleet's identity is listed as "head".
         let name = if *key == RowKey::Meta { "head" } else { key.kind().name };
         self.0.entry(key.kind().number).or_insert((name, 0)).1 += 1;
     }

@@ -126,7 +126,8 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    /// Adds to a row what an older format did not store in it. `fleet` holds the other rows of the same backup.
+    /// Fills in the fields of a row that an older format did not store. `fleet` holds the other rows of the same
+    /// backup.
     pub(crate) fn complete(&self, row: &mut Row, fleet: &Fleet) {
         if self.converter.is_some() {
             version_0_4::complete(row, fleet);

@@ -26,12 +26,11 @@ const LIVE_BYTES_MAX: usize = 2 * CACHED_BYTES_MAX;
 /// therefore replaced soon, and replacing a good one costs little.
 const PATCHES_PER_BASE: usize = 4;
 
-/// A body that others are expressed against.
+/// A whole body against which similar bodies are stored as patches.
 #[derive(Debug)]
 pub struct Base {
     /// The hash of `bytes`.
     pub hash: BodyHash,
-    /// The body.
     pub bytes: Bytes,
     live_bytes: Arc<AtomicUsize>,
 }
@@ -105,7 +104,7 @@ impl<K: Hash + Eq> Default for Bases<K> {
 }
 
 impl<K: Hash + Eq> Bases<K> {
-    /// Expresses a body against the base of `key`, or makes it that base. `hash` must be the hash of the body.
+    /// Stores a body as a patch against the base of `key`, or makes it that base. `hash` must be the hash of the body.
     pub fn compact(&mut self, key: K, hash: BodyHash, body: &Bytes) -> CompactBody {
         if !(BASE_BYTES_MIN..=BASE_BYTES_MAX).contains(&body.len()) {
             return body.clone().into();
@@ -137,7 +136,7 @@ impl<K: Hash + Eq> Bases<K> {
         CompactBody { base: Some(base), own: Bytes::new(), whole_bytes: body.len() }
     }
 
-    /// Forgets all bases, so that later bodies do not keep old lines alive.
+    /// Forgets all bases, so that later bodies do not keep the content of old ones in memory.
     pub fn clear(&mut self) {
         self.cached.clear();
         self.cached_bytes = 0;

@@ -1,7 +1,8 @@
 //! Stores the large reports of agents, called *bodies*, under their hash.
 //!
-//! Small bodies share *packs*, and so do bodies that differ from each other in a few lines. Any other body is a file of
-//! its own. Writes are not flushed and a damaged body is treated as missing, because the agent can report it again.
+//! Small bodies share append-only files called *packs*. So do bodies that differ in a few lines: the first is stored
+//! whole, as a *base*, and the others as *patches* against it. Any other body is a file of its own. Writes are not
+//! flushed and a damaged body is treated as missing, because the agent can report it again.
 
 mod bases;
 mod files;
@@ -28,7 +29,8 @@ use crate::disk::{create_private_dir, remove_file};
 /// than writing this many bytes.
 const PACKED_BYTES_MAX: usize = 16 * 1024;
 
-/// The size from which bodies are appended to a pack without waiting for more. It bounds the time under the lock.
+/// The total size at which pending bodies are appended to a pack without waiting for more. It bounds the time under the
+/// lock.
 const WRITE_BYTES: usize = 256 * 1024;
 
 /// The bodies of one node. Clones share them.
@@ -41,7 +43,7 @@ pub struct Bodies {
 
 /// The beginning of a body's hash, by which a node finds the body. A read checks the whole hash.
 ///
-/// Nobody can construct a body with the key of a given one, and a million whole hashes would take 40 MB more.
+/// 96 bits resist second preimages, and save 40 MB per million bodies compared with whole hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BodyKey([u8; 12]);
 
@@ -88,8 +90,8 @@ impl Bodies {
     /// Returns for each body whether it is new, or why it cannot be written.
     pub fn put_all(&self, bodies: &[(BodyHash, CompactBody)]) -> Vec<Result<bool, Arc<io::Error>>> {
         let mut results = Vec::new();
-        let mut unpacked = Vec::new();
-        let mut unpacked_bytes = 0;
+        let mut pending = Vec::new();
+        let mut pending_bytes = 0;
         for (at, (hash, body)) in bodies.iter().enumerate() {
             let family = body.base().map(|base| base.hash).filter(|base| base != hash).map(Family::Base);
             results.push(if self.packs.lock().mark_recent(*hash) {
@@ -97,15 +99,15 @@ impl Bodies {
             } else if family.is_none() && body.whole_bytes() > PACKED_BYTES_MAX {
                 self.files.put(*hash, &body.to_bytes()).map_err(Arc::new)
             } else {
-                unpacked.push((at, (*hash, body.to_bytes(), family)));
-                unpacked_bytes += body.whole_bytes();
+                pending.push((at, (*hash, body.to_bytes(), family)));
+                pending_bytes += body.whole_bytes();
                 Ok(true)
             });
-            if unpacked_bytes >= WRITE_BYTES || at + 1 == bodies.len() && !unpacked.is_empty() {
-                let (positions, packed): (Vec<_>, Vec<_>) = unpacked.drain(..).unzip();
-                unpacked_bytes = 0;
-                if let Err(error) = self.packs.lock().put(packed.into_iter()).map_err(Arc::new) {
-                    positions.into_iter().for_each(|at| results[at] = Err(Arc::clone(&error)));
+            if pending_bytes >= WRITE_BYTES || at + 1 == bodies.len() && !pending.is_empty() {
+                let (result_indexes, batch): (Vec<_>, Vec<_>) = pending.drain(..).unzip();
+                pending_bytes = 0;
+                if let Err(error) = self.packs.lock().put(batch.into_iter()).map_err(Arc::new) {
+                    result_indexes.into_iter().for_each(|at| results[at] = Err(Arc::clone(&error)));
                 }
             }
         }

@@ -98,7 +98,7 @@ impl Location {
     }
 }
 
-/// Names bodies that probably differ from each other in only a few lines.
+/// Identifies a group of bodies that probably differ in only a few lines, and so can be patches against one base.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Family {
     /// The bodies that have this base in memory.
@@ -115,8 +115,10 @@ pub(super) struct PackWriter {
     index: File,
     bodies_bytes: u32,
     index_bytes: u64,
-    /// The records and the index entries that follow those sizes, and wait for [`Self::write`].
-    unwritten: (Vec<u8>, Vec<u8>),
+    /// The records that were appended since the last [`Self::write`].
+    unwritten_records: Vec<u8>,
+    /// The index entries of those records.
+    unwritten_entries: Vec<u8>,
     /// The last whole body of each family. They take no more memory than the pack takes on disk.
     bases: HashMap<Family, (Location, Bytes)>,
 }
@@ -132,7 +134,8 @@ impl PackWriter {
             index: options.open(index_path(dir, number))?,
             bodies_bytes: 0,
             index_bytes: 0,
-            unwritten: Default::default(),
+            unwritten_records: Vec::new(),
+            unwritten_entries: Vec::new(),
             bases: HashMap::new(),
         })
     }
@@ -143,7 +146,7 @@ impl PackWriter {
     }
 
     /// Appends a body, as a patch if the pack has a similar body of its family. A body without a family, such as a
-    /// tree of health, is compressed. The body can be read after the next [`Self::write`].
+    /// component health report, is compressed. The body can be read after the next [`Self::write`].
     pub(super) fn append(&mut self, hash: BodyHash, body: Bytes, family: Option<Family>) -> io::Result<Location> {
         if let Some((base, bytes)) = family.and_then(|family| self.bases.get(&family))
             && let Some(patch) = patch::between(bytes, &body)
@@ -163,7 +166,8 @@ impl PackWriter {
     }
 
     fn append_record(&mut self, hash: BodyHash, record: &[u8], kind_bit: u32) -> io::Result<Location> {
-        let (records, entries) = &mut self.unwritten;
+        let records = &mut self.unwritten_records;
+        let entries = &mut self.unwritten_entries;
         let offset = u32::try_from(self.bodies_bytes as usize + records.len()).map_err(io::Error::other)?;
         let length = u32::try_from(record.len()).map_err(io::Error::other)? | kind_bit;
         records.extend_from_slice(record);
@@ -173,7 +177,8 @@ impl PackWriter {
 
     /// Writes the appended bodies. After an error, they are lost, and the next ones overwrite whatever was written.
     pub(super) fn write(&mut self) -> io::Result<()> {
-        let (records, entries) = std::mem::take(&mut self.unwritten);
+        let records = std::mem::take(&mut self.unwritten_records);
+        let entries = std::mem::take(&mut self.unwritten_entries);
         let written = self.bodies.write_all_at(&records, self.bodies_bytes.into());
         written
             .and_then(|()| self.index.write_all_at(&entries, self.index_bytes))

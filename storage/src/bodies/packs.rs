@@ -131,8 +131,8 @@ impl Packs {
     /// The caller frees their space by rewriting the packs that [`Self::due_for_rewrite`] returns.
     pub(super) fn sweep(&mut self, bytes_max: u64, keep: impl Fn(BodyKey) -> bool) -> BodySweep {
         let count_before = self.bodies.len();
-        self.retain(|hash, body| {
-            body.unreferenced_sweeps = if keep(hash) { 0 } else { body.unreferenced_sweeps + 1 };
+        self.retain(|key, body| {
+            body.unreferenced_sweeps = if keep(key) { 0 } else { body.unreferenced_sweeps + 1 };
             body.unreferenced_sweeps <= GRACE_SWEEPS
         });
         let mut kept_bytes = 0;
@@ -252,8 +252,8 @@ impl Packs {
 
     /// Removes the bodies for which `keep` returns false from memory.
     fn retain(&mut self, mut keep: impl FnMut(BodyKey, &mut PackedBody) -> bool) {
-        self.bodies.retain(|hash, body| {
-            let is_kept = keep(*hash, body);
+        self.bodies.retain(|key, body| {
+            let is_kept = keep(*key, body);
             if !is_kept {
                 count_removed(&mut self.usage, body.location);
             }

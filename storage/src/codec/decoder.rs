@@ -1,4 +1,4 @@
-//! Reads what the encoder has written. No length is trusted further than the input reaches.
+//! Reads what the encoder has written. A length that exceeds the remaining input is rejected before any allocation.
 
 use std::marker::PhantomData;
 

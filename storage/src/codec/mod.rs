@@ -45,7 +45,7 @@ const COMPRESSED_BYTES_MIN: usize = 384;
 /// The maximum number of fields of a struct: the bits of the mask that says which are present.
 const FIELDS_MAX: usize = u64::BITS as usize;
 
-/// Stands in place of the number of a struct's fields if one is omitted before another. A bit mask then follows.
+/// Replaces a struct's field count if an omitted field precedes a present one. A bit mask of present fields follows.
 const HAS_GAPS: u8 = u8::MAX;
 
 /// The reason why a value cannot be encoded or decoded.
@@ -94,7 +94,7 @@ pub enum EnvelopeKind {
     BackupEnd = 8,
     /// The export cursors and the hidden events of a history spool.
     SpoolMarks = 9,
-    /// A page of the series of the data flow.
+    /// A page of the time series of the data flow.
     FlowSeries = 10,
     /// A request to another node. Never stored.
     PeerCall = 32,

@@ -14,9 +14,9 @@ pub const VALUE_BYTES_MAX: usize = 4096;
 
 /// The number of changes at which writers end a batch, because sled holds a process-wide lock while it applies one.
 ///
-/// The rows of one log entry must be written together, so their batch may be larger.
-/// [`ampora_fleet::state::limits::ROWS_MAX`] limits it. The store accepts it, because a refusal would stop every node
-/// at the same entry.
+/// The rows of one log entry must be written together, so their batch may be larger. Such a batch is limited by
+/// [`ampora_fleet::state::limits::ROWS_MAX`] instead. The store never rejects a batch for its length, because every
+/// node would then fail at the same entry.
 pub const BATCH_OPS: usize = 2560;
 
 /// One change in a batch.

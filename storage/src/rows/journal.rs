@@ -1,9 +1,10 @@
 //! The *journal*, in which the rows of the fleet are stored. Rows that are only on disk have keys of their own instead.
 //!
 //! The changed rows of each segment are appended as *pages* under the next *position*, so the store is only written at
-//! its end. The row at the highest position counts. Once the journal has doubled, a *checkpoint* adds all rows to the
-//! newest position, which makes the earlier positions obsolete. It only repeats what the journal says at that position,
-//! so it can be written in steps while later segments arrive, and a crash can interrupt it anywhere.
+//! its end. For each key, the row at the highest position is the valid one. Once the journal has doubled, a
+//! *checkpoint* adds all rows to the newest position, which makes the earlier positions obsolete. A checkpoint only
+//! repeats the state as of that position, so it can be written in steps while later segments arrive, and a crash can
+//! interrupt it anywhere.
 //!
 //! ```text
 //! key of a page   [generation prefix][0xFF][position u64][number u32]
@@ -116,7 +117,7 @@ pub(super) struct JournalSize {
     pub(super) live: usize,
 }
 
-/// The writer's knowledge of the journal.
+/// The writer's in-memory state of the journal.
 #[derive(Debug)]
 pub(super) struct Journal {
     pub(super) header: RowsHeader,

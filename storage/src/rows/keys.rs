@@ -18,7 +18,7 @@ pub(super) fn row_key(generation: u32, key: &RowKey) -> Vec<u8> {
     out
 }
 
-/// Returns the key prefix of the pages at a position of the journal. No table has the number that follows the generation.
+/// Returns the key prefix of the pages at a position of the journal. No row key starts with 0xFF, so none collides.
 pub(super) fn position_key(generation: u32, position: u64) -> Vec<u8> {
     [&generation_key(generation)[..], &[u8::MAX], &position.to_be_bytes()].concat()
 }

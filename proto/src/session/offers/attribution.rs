@@ -11,8 +11,9 @@ use crate::wire;
 impl OfferState {
     /// Fills in the hash of a FAILED status that has none, unless the failed configuration is unknown.
     ///
-    /// The failure belongs to the offer that awaits its result. If the message `may_repeat` an earlier status, this
-    /// holds only if no earlier offer can have caused the failure. A repeated failure keeps the hash that it was given.
+    /// The failure belongs to the offer that awaits its result. If `may_repeat` is set, the status may be an old one
+    /// that is sent again, so this holds only if no earlier offer can have caused the failure. A repeated failure keeps
+    /// the hash that it was given.
     pub(in crate::session) fn attribute_failure(&self, status: &mut wire::RemoteConfigStatus, may_repeat: bool) {
         if status.status() != wire::RemoteConfigStatuses::Failed || !status.last_remote_config_hash.is_empty() {
             return;

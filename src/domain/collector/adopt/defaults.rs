@@ -100,7 +100,8 @@ fn restore_omitted(settings: &mut SettingValue, zeros: &SettingValue) {
     }
 }
 
-/// Removes a secret that the component does not use. A collector reports these as hidden even if they are not set.
+/// Removes a secret that the component does not use. A collector reports such a secret as redacted even if they are not
+/// set.
 fn remove_unused_secret(type_name: &str, settings: &mut SettingValue) {
     let text = |path| settings.get(path).and_then(SettingValue::text).unwrap_or_default();
     let (parents, key): (&[&str], _) = match type_name {

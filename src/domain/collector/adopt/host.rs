@@ -24,10 +24,10 @@ const IDENTIFYING_LABELS: [&str; 8] = [
 const ADDRESS_KEY_ENDINGS: [&str; 8] =
     ["address", "brokers", "endpoint", "endpoints", "host", "hosts", "targets", "url"];
 
-/// Returns a warning for each setting with such a value. A warning does not quote the value.
+/// Returns a warning for each setting with a host-specific value. A warning does not quote the value.
 pub(super) fn warnings(root: &mut SettingValue, form: ReportForm, labels: &RedactedLabels) -> Vec<String> {
     let identity = IDENTIFYING_LABELS.iter().filter_map(|name| labels.get(*name)).map(|value| &**value);
-    let identity: Vec<_> = identity.filter(|value| !is_on_every_host(value)).collect();
+    let identity: Vec<_> = identity.filter(|value| !is_host_independent(value)).collect();
     let is_label = |text: &str| !matches!(text, "" | REPLACEMENT) && labels.values().any(|label| **label == *text);
     let mut warnings = Vec::new();
     root.visit_texts(&[], &mut |path, text| {
@@ -57,7 +57,7 @@ pub(super) fn warnings(root: &mut SettingValue, form: ReportForm, labels: &Redac
 }
 
 /// Returns whether a host name or an address means the same everywhere.
-fn is_on_every_host(host: &str) -> bool {
+fn is_host_independent(host: &str) -> bool {
     matches!(host, "" | "localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback() || ip.is_unspecified())
 }
 
@@ -69,13 +69,13 @@ fn contains_word(text: &str, word: &str) -> bool {
 }
 
 fn is_specific_ip(text: &str) -> bool {
-    [text, host(text)].iter().any(|host| host.parse::<IpAddr>().is_ok() && !is_on_every_host(host))
+    [text, host(text)].iter().any(|host| host.parse::<IpAddr>().is_ok() && !is_host_independent(host))
 }
 
 fn is_address(path: &[&str], text: &str) -> bool {
     let has_address_key = path.last().is_some_and(|key| ADDRESS_KEY_ENDINGS.iter().any(|end| key.ends_with(end)));
     let is_url = text.contains("://") && !text.contains(' ');
-    (has_address_key || is_url) && !is_on_every_host(host(text)) || is_specific_ip(text)
+    (has_address_key || is_url) && !is_host_independent(host(text)) || is_specific_ip(text)
 }
 
 fn is_absolute_path(path: &[&str], text: &str) -> bool {

@@ -1,7 +1,8 @@
 //! Adoption: turns an agent's effective configuration into one that can be assigned to other agents.
 //!
-//! The secrets of the input are replaced first, so no later step can reveal one. A draft either has the meaning of the
-//! original, or has a warning or a gap that says where it may differ.
+//! The secrets of the input are replaced first, so no later step can reveal one. The result either has the meaning of
+//! the original, or says where it may differ: in a warning, or in a *gap*, which names a setting that is known to be
+//! lost.
 
 mod defaults;
 mod generated;
@@ -100,7 +101,8 @@ pub fn adopt(
                 adoption.replace_marks(&text, &[&format!("file {}", index + 1)])
             }
         };
-        // Marks remain in keys, and beyond the limit of the list of secrets.
+        // Marks (the temporary stand-ins for secrets) remain in keys, and wherever the list of secrets was already
+        // full.
         let unmarked = secrets::unmark(&text);
         if unmarked != text || ampora_redact::placeholder_line(&unmarked).is_some() {
             adoption.gaps.push(format!("the file {name:?} has secrets that no variable replaces"));

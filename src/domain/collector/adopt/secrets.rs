@@ -1,4 +1,4 @@
-//! Replaces the secrets of a report with environment variables.
+//! Replaces the secrets in an agent's effective configuration with environment variables.
 //!
 //! Secrets are first replaced by *marks*, which no other text contains. The placeholder `[REDACTED]` would not do,
 //! because processors use it to mask data.
@@ -8,8 +8,8 @@ use ampora_redact::{Certainty, REPLACEMENT};
 use super::setting::SettingValue;
 use super::{Adoption, LIST_LEN_MAX};
 
-/// The marks of likely and of possible secrets. Unicode reserves these characters for use inside a program, and
-/// `yaml::translate` uses others of their range.
+/// The marks of likely and of possible secrets. They are Unicode noncharacters. `yaml::translate` uses different ones,
+/// so the two cannot collide.
 const LIKELY_MARK: &str = "\u{fdee}";
 const POSSIBLE_MARK: &str = "\u{fdef}";
 
@@ -34,7 +34,8 @@ fn is_mark(letter: char) -> bool {
 }
 
 impl Adoption {
-    /// Replaces the marks in a collector's configuration, and the secrets that the collector has left out of it.
+    /// Replaces two things in a collector's configuration with environment variables: the marks, and the placeholders
+    /// that the collector itself reports in place of secrets.
     pub(super) fn replace_nested_secrets(&mut self, root: &mut SettingValue) {
         root.visit_texts(&[], &mut |path, text| {
             if COLLECTOR_PLACEHOLDERS.contains(&text.as_str()) && !is_written_to_telemetry(path) {

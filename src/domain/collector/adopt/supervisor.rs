@@ -59,12 +59,12 @@ pub(super) fn remove_telemetry(root: &mut SettingValue, extension: &SettingValue
     }
 }
 
-/// The lists below `service::telemetry` to which a supervisor adds an offered destination: the signal, the list, and the
-/// kind of its item.
+/// The lists below `service::telemetry` to which a supervisor adds an offered destination: the signal, the list, and
+/// the kind of its item.
 const OFFERED_LISTS: [(&str, &str, &str); 3] =
     [("logs", "processors", "batch"), ("metrics", "readers", "periodic"), ("traces", "processors", "batch")];
 
-/// Removes the destinations that Ampora has offered below `url`.
+/// Removes the destinations for own telemetry that Ampora has offered. `url` is their base URL.
 pub(super) fn remove_offered_telemetry(root: &mut SettingValue, url: &str) {
     for (signal, list, kind) in OFFERED_LISTS {
         let Some(settings) = root.map_mut(&["service", "telemetry", signal]) else { continue };
@@ -79,8 +79,8 @@ pub(super) fn remove_offered_telemetry(root: &mut SettingValue, url: &str) {
     }
 }
 
-/// Returns a warning for each destination of the collector's own telemetry that has the form in which a supervisor adds
-/// one at the request of another server. A user's destination can look the same, so it is not removed.
+/// Returns a warning for each destination of the collector's own telemetry that looks as if a supervisor added it for
+/// another OpAMP server. A user's destination can look the same, so it is not removed.
 pub(super) fn own_telemetry_warnings(root: &SettingValue) -> impl Iterator<Item = String> {
     OFFERED_LISTS.into_iter().filter_map(|(signal, list, kind)| {
         let Some(SettingValue::List(items)) = root.get(&["service", "telemetry", signal, list]) else {

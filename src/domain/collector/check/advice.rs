@@ -1,4 +1,4 @@
-//! Suggests a known word in the place of an unknown one.
+//! Writes the "did you mean" hint for a misspelled name.
 
 /// The least similarity, from 0 to 1, at which a known word is suggested.
 const SIMILARITY_MIN: f64 = 0.6;

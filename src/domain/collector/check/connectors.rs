@@ -41,7 +41,8 @@ pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings) {
         if outline.has_complete_pipelines {
             check_sides(id, &sides, findings);
         }
-        // If one side has a single signal, a collector accepts the connector only if it joins all pairs.
+        // If one side has a single signal, a collector accepts the connector only if it supports every pair of an input
+        // and an output signal. A connector that is not in our table is then assumed to do so.
         let joins_all = outline.has_complete_pipelines && (sides.inputs.len() == 1 || sides.outputs.len() == 1);
         for (from, inputs) in &sides.inputs {
             for (_, outputs) in sides.outputs.iter().filter(|(to, _)| connects(id, from, to).unwrap_or(joins_all)) {
@@ -54,7 +55,7 @@ pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings) {
     let cycle: Vec<_> = find_cycle(&successors).into_iter().filter_map(|node| outline.pipelines.get(node)).collect();
     if let Some(first) = cycle.first() {
         let names: Vec<_> =
-            cycle.iter().chain([first]).take(CYCLE_NAMES_MAX).map(|connector| connector.id.shown()).collect();
+            cycle.iter().chain([first]).take(CYCLE_NAMES_MAX).map(|pipeline| pipeline.id.shown()).collect();
         let message = format!("connectors lead data in a cycle: {}", names.join(" -> "));
         findings.error("connector_cycle", first.id.location, &first.path(Exporter), message);
     }

@@ -5,7 +5,7 @@ use super::outline::Outline;
 use crate::components::ComponentKind;
 use crate::topology::table;
 
-/// Checks the components that are started.
+/// Checks the components that a collector starts, which are those in a pipeline.
 pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings) {
     for kind in [ComponentKind::Receiver, ComponentKind::Processor, ComponentKind::Exporter] {
         for (id, settings) in outline.started(kind) {

@@ -10,7 +10,8 @@ use crate::tree::SourceRange;
 /// Maximum length of a name in a finding. Many findings can repeat a name.
 const NAME_CHARS_MAX: usize = 128;
 
-/// Up to [`FINDINGS_MAX`] findings of each severity, and beyond these the first of each rule. See [`limit_by`].
+/// Holds up to [`FINDINGS_MAX`] findings of each severity. Past that limit, only the first finding of each rule is
+/// added. See [`limit_by`].
 #[derive(Default)]
 pub(super) struct Findings(BTreeMap<Severity, Vec<Finding>>);
 
@@ -25,7 +26,7 @@ impl Findings {
         self.add(Severity::Warning, rule, at, path, message.into());
     }
 
-    /// Adds a fact that is often intended.
+    /// Adds a note on something that is often intended.
     pub(super) fn info(&mut self, rule: &'static str, at: SourceRange, path: &[&str], message: impl Into<String>) {
         self.add(Severity::Info, rule, at, path, message.into());
     }
@@ -50,8 +51,8 @@ pub(crate) fn limit(findings: &mut Vec<Finding>) {
 
 /// Keeps the first finding of each kind, and as many of the following ones as fit.
 ///
-/// The kind is the severity and the rule. Callers excuse some rules and escalate others before they decide whether to
-/// refuse files, so the findings of one rule must never hide those of another.
+/// The kind is the severity and the rule. Callers ignore some rules and raise the severity of others before they decide
+/// whether to refuse files, so the findings of one rule must never hide those of another.
 pub(crate) fn limit_by<T, K: Ord>(findings: &mut Vec<T>, kind_of: impl Fn(&T) -> K) {
     let mut unseen: BTreeSet<K> = findings.iter().map(&kind_of).collect();
     let mut repeats_left = FINDINGS_MAX.saturating_sub(unseen.len());
@@ -66,7 +67,7 @@ pub(crate) fn limit_by<T, K: Ord>(findings: &mut Vec<T>, kind_of: impl Fn(&T) ->
     findings.truncate(FINDINGS_MAX);
 }
 
-/// Returns as much of a name as a finding may repeat.
+/// Truncates a name for use in a finding.
 pub(super) fn shorten(name: &str) -> &str {
     truncate_chars(name, NAME_CHARS_MAX)
 }

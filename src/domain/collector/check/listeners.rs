@@ -1,5 +1,5 @@
-//! Finds addresses on which nothing can listen, and two listeners on one address. The collector then exits at its
-//! start, and `otelcol validate` does not notice.
+//! Finds addresses on which nothing can listen, and two listeners on one address. The collector then exits at startup,
+//! and `otelcol validate` does not notice.
 
 use std::collections::BTreeMap;
 
@@ -16,27 +16,49 @@ pub const INVALID_ADDRESS: &str = "invalid_address";
 const TCP: &str = "tcp";
 const UDP: &str = "udp";
 
-/// The listeners of components: the kind, the type without underscores, the path of the address, the transport, and the
-/// port on `localhost` that is the default, or 0. A listener in a map of its own exists only if that map is written.
-const LISTENERS: [(ComponentKind, &str, &[&str], &str, u16); 18] = [
-    (Receiver, "collectd", &["endpoint"], TCP, 8081),
-    (Receiver, "fluentforward", &["endpoint"], TCP, 0),
-    (Receiver, "jaeger", &["protocols", "grpc", "endpoint"], TCP, 14250),
-    (Receiver, "jaeger", &["protocols", "thrift_binary", "endpoint"], UDP, 6832),
-    (Receiver, "jaeger", &["protocols", "thrift_compact", "endpoint"], UDP, 6831),
-    (Receiver, "jaeger", &["protocols", "thrift_http", "endpoint"], TCP, 14268),
-    (Receiver, "otlp", &["protocols", "grpc", "endpoint"], TCP, 4317),
-    (Receiver, "otlp", &["protocols", "http", "endpoint"], TCP, 4318),
-    (Receiver, "statsd", &["endpoint"], UDP, 8125),
-    (Receiver, "syslog", &["tcp", "listen_address"], TCP, 0),
-    (Receiver, "syslog", &["udp", "listen_address"], UDP, 0),
-    (Receiver, "tcplog", &["listen_address"], TCP, 0),
-    (Receiver, "udplog", &["listen_address"], UDP, 0),
-    (Receiver, "zipkin", &["endpoint"], TCP, 9411),
-    (Exporter, "prometheus", &["endpoint"], TCP, 0),
-    (Extension, "healthcheck", &["endpoint"], TCP, 13133),
-    (Extension, "pprof", &["endpoint"], TCP, 1777),
-    (Extension, "zpages", &["endpoint"], TCP, 55679),
+/// A setting with which a type of component listens on the network.
+struct Listener {
+    kind: ComponentKind,
+    /// The type of the component, without underscores.
+    type_name: &'static str,
+    /// The keys of the address. A nested listener, such as `protocols::grpc`, is active only if its key is present.
+    address_path: &'static [&'static str],
+    transport: &'static str,
+    /// The port on `localhost` that is used if no address is set.
+    default_port: Option<u16>,
+}
+
+impl Listener {
+    const fn new(
+        kind: ComponentKind,
+        type_name: &'static str,
+        address_path: &'static [&'static str],
+        transport: &'static str,
+        default_port: Option<u16>,
+    ) -> Self {
+        Self { kind, type_name, address_path, transport, default_port }
+    }
+}
+
+static LISTENERS: [Listener; 18] = [
+    Listener::new(Receiver, "collectd", &["endpoint"], TCP, Some(8081)),
+    Listener::new(Receiver, "fluentforward", &["endpoint"], TCP, None),
+    Listener::new(Receiver, "jaeger", &["protocols", "grpc", "endpoint"], TCP, Some(14250)),
+    Listener::new(Receiver, "jaeger", &["protocols", "thrift_binary", "endpoint"], UDP, Some(6832)),
+    Listener::new(Receiver, "jaeger", &["protocols", "thrift_compact", "endpoint"], UDP, Some(6831)),
+    Listener::new(Receiver, "jaeger", &["protocols", "thrift_http", "endpoint"], TCP, Some(14268)),
+    Listener::new(Receiver, "otlp", &["protocols", "grpc", "endpoint"], TCP, Some(4317)),
+    Listener::new(Receiver, "otlp", &["protocols", "http", "endpoint"], TCP, Some(4318)),
+    Listener::new(Receiver, "statsd", &["endpoint"], UDP, Some(8125)),
+    Listener::new(Receiver, "syslog", &["tcp", "listen_address"], TCP, None),
+    Listener::new(Receiver, "syslog", &["udp", "listen_address"], UDP, None),
+    Listener::new(Receiver, "tcplog", &["listen_address"], TCP, None),
+    Listener::new(Receiver, "udplog", &["listen_address"], UDP, None),
+    Listener::new(Receiver, "zipkin", &["endpoint"], TCP, Some(9411)),
+    Listener::new(Exporter, "prometheus", &["endpoint"], TCP, None),
+    Listener::new(Extension, "healthcheck", &["endpoint"], TCP, Some(13133)),
+    Listener::new(Extension, "pprof", &["endpoint"], TCP, Some(1777)),
+    Listener::new(Extension, "zpages", &["endpoint"], TCP, Some(55679)),
 ];
 
 const OWN_METRICS: [&str; 3] = ["service", "telemetry", "metrics"];
@@ -47,8 +69,9 @@ const OWN_METRICS_PORT: u16 = 8888;
 /// The host that stands for all addresses.
 const ANY_HOST: &str = "";
 
-/// The names of the listeners that were seen, by transport and port, and then by host.
+/// Detects two listeners on one address.
 struct Ports<'a> {
+    /// The names of the listeners seen so far, by transport and port, and then by host.
     taken: BTreeMap<(&'a str, u16), BTreeMap<&'a str, String>>,
     findings: &'a mut Findings,
 }
@@ -64,18 +87,19 @@ pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findi
                 continue;
             }
             let type_name = id.type_name().replace('_', "");
-            let listeners = LISTENERS.iter().filter(|row| (row.0, row.1) == (kind, &*type_name));
-            for (_, _, path, transport, default) in listeners {
-                let Some((address_key, parents)) = path.split_last() else { continue };
-                let Some(map) = settings.at(parents).filter(|map| is_listener(map)) else { continue };
-                let transport = map.get("transport").and_then(YamlNode::text).unwrap_or(transport);
+            let listeners =
+                LISTENERS.iter().filter(|listener| listener.kind == kind && listener.type_name == type_name);
+            for listener in listeners {
+                let Some((address_key, parents)) = listener.address_path.split_last() else { continue };
+                let Some(map) = settings.at(parents).filter(|map| is_literal_and_enabled(map)) else { continue };
+                let transport = map.get("transport").and_then(YamlNode::text).unwrap_or(listener.transport);
                 let (address, at) = match map.get(address_key).filter(|address| !address.is_null()) {
-                    Some(address) => (address.text().and_then(split), address.location),
-                    None => (Some(("localhost", *default)), key.location),
+                    Some(address) => (address.text().and_then(split_host_port), address.location),
+                    None => (listener.default_port.map(|port| ("localhost", port)), key.location),
                 };
                 let path = [&[kind.section(), id.shown()], parents].concat();
                 if let Some(written) = map.get(address_key).filter(|address| !address.is_null()) {
-                    check_form(written, transport, &[&path[..], &[address_key]].concat(), ports.findings);
+                    check_address_syntax(written, transport, &[&path[..], &[address_key]].concat(), ports.findings);
                 }
                 address.into_iter().for_each(|address| ports.add(transport, address, at, &path));
             }
@@ -83,10 +107,11 @@ pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findi
     }
 }
 
-/// Checks that an address is `HOST:PORT`, as far as references allow. The message never repeats the address.
-fn check_form(address: &YamlNode, transport: &str, path: &[&str], findings: &mut Findings) {
+/// Checks that an address is `HOST:PORT`, ignoring the parts that `${…}` references hide. The message never repeats the
+/// address.
+fn check_address_syntax(address: &YamlNode, transport: &str, path: &[&str], findings: &mut Findings) {
     let text = address.text().unwrap_or_default();
-    // The receiver `fluent_forward` takes the path of a socket in this form.
+    // The receiver `fluent_forward` accepts the path of a Unix socket as `unix://PATH`.
     let is_socket = text.starts_with("unix://") && path.get(1).is_some_and(|id| id.starts_with("fluent"));
     if text.is_empty() || is_socket || text.contains(REPLACEMENT) || !matches!(transport.get(..3), Some(TCP | UDP)) {
         return;
@@ -96,31 +121,32 @@ fn check_form(address: &YamlNode, transport: &str, path: &[&str], findings: &mut
     let end = text.rsplit('}').next().unwrap_or(text);
     let is_literal = !text.contains('$');
     let is_name = |port: &str| port.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
-    let (is_certain, requirement) = match end.rsplit_once(':').filter(|(_, port)| !port.contains(['$', ']'])) {
+    let (is_error, requirement) = match end.rsplit_once(':').filter(|(_, port)| !port.contains(['$', ']'])) {
         _ if start.contains("://") => (true, "be HOST:PORT, without a scheme"),
-        // Another part may make this the path of a socket.
+        // A path is only a warning, because a merged configuration may set `transport: unix`.
         None if is_literal => (!text.starts_with(['/', '.', '@']), "end with a port, such as :4317"),
         Some((host, _)) if is_literal && host.contains(':') && !host.starts_with('[') => {
             (true, "have an IPv6 address in brackets, such as [::1]:4317")
         }
-        // A host may know the name of a service, and chooses a port if there is none.
+        // A named or empty port is only a warning: the OS may resolve a name such as `http`, and picks a port if it is
+        // empty.
         Some((_, port)) if port.parse::<u16>().is_err() => {
             (!is_name(port) || port.parse::<i128>().is_ok(), "end with a port from 0 to 65535")
         }
         Some(_) | None => return,
     };
-    let report = if is_certain { Findings::error } else { Findings::warning };
+    let report = if is_error { Findings::error } else { Findings::warning };
     report(findings, INVALID_ADDRESS, address.location, path, format!("{} must {requirement}", path.join("::")));
 }
 
-/// Returns whether settings are known, and not switched off.
-fn is_listener(map: &YamlNode) -> bool {
+/// Returns whether settings are null, or are written out (not a `${…}` reference) and not disabled with `enabled`.
+fn is_literal_and_enabled(map: &YamlNode) -> bool {
     let is_on = map.get("enabled").is_none_or(|enabled| enabled.text() == Some("true"));
     map.is_null() || map.text().is_none() && is_on
 }
 
-/// Splits an address into its host and port. The same reference stands for the same host.
-fn split(address: &str) -> Option<(&str, u16)> {
+/// Splits an address into its host and port. A host such as `${env:IP}` is kept as text, so equal references clash.
+fn split_host_port(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     Some((host, port.parse().ok()?))
 }
@@ -131,7 +157,7 @@ impl<'a> Ports<'a> {
         let setting = |name| root.at(&OWN_METRICS).and_then(|metrics| metrics.get(name));
         let mut maps = (1..=OWN_METRICS.len()).filter_map(|length| root.at(&OWN_METRICS[..length]));
         let level = setting("level").and_then(YamlNode::text).unwrap_or_default();
-        if level.eq_ignore_ascii_case("none") || level.contains("${") || !maps.all(is_listener) {
+        if level.eq_ignore_ascii_case("none") || level.contains("${") || !maps.all(is_literal_and_enabled) {
             return;
         }
         let Some(readers) = setting("readers") else {
@@ -177,20 +203,20 @@ mod tests {
              service::pipelines::logs: {{receivers: [otlp, otlp/b, statsd], exporters: [prometheus]}}"
         );
         let findings = check(&[SourceFile { name: "", body: text.as_bytes() }]).findings.into_iter();
-        findings.filter(|it| it.rule == "address_in_use").map(|it| it.message).collect()
+        findings.filter(|finding| finding.rule == "address_in_use").map(|finding| finding.message).collect()
     }
 
-    fn on(addresses: [&str; 2]) -> usize {
+    fn clash_count(addresses: [&str; 2]) -> usize {
         let [first, second] = addresses.map(|address| format!("grpc: {{endpoint: '{address}'}}"));
         clashes([&first, &second], "").len()
     }
 
     /// Returns the severity of the finding about an address of the receiver with this ID. `@` stands for the address.
-    fn fault(id: &str, settings: &str, address: &str) -> Option<Severity> {
+    fn address_severity(id: &str, settings: &str, address: &str) -> Option<Severity> {
         let settings = settings.replace('@', &format!("endpoint: '{address}'"));
         let text = format!("receivers::{id}: {settings}\nservice::pipelines::logs::receivers: [otlp, fluent_forward]");
         let findings = check(&[SourceFile { name: "", body: text.as_bytes() }]).findings;
-        findings.into_iter().find(|it| it.rule == "invalid_address").map(|it| it.severity)
+        findings.into_iter().find(|finding| finding.rule == "invalid_address").map(|finding| finding.severity)
     }
 
     #[test]
@@ -201,7 +227,7 @@ mod tests {
             [(refused, Some(Severity::Error)), ("a:http a: /run/a", Some(Severity::Warning)), (accepted, None)]
         {
             for address in addresses.split(' ') {
-                assert_eq!(fault("otlp", "{protocols: {grpc: {@}}}", address), expected, "{address}");
+                assert_eq!(address_severity("otlp", "{protocols: {grpc: {@}}}", address), expected, "{address}");
             }
         }
     }
@@ -209,20 +235,21 @@ mod tests {
     #[test]
     fn the_address_of_a_socket_or_of_an_idle_listener_has_any_form() {
         for more in ["transport: unix", "transport: '${env:A}'", "enabled: false"] {
-            assert_eq!(fault("otlp", &format!("{{protocols: {{grpc: {{@, {more}}}}}}}"), "a"), None, "{more}");
+            let settings = format!("{{protocols: {{grpc: {{@, {more}}}}}}}");
+            assert_eq!(address_severity("otlp", &settings, "a"), None, "{more}");
         }
-        assert_eq!(fault("otlp/unused", "{protocols: {grpc: {@}}}", "a"), None);
-        assert_eq!(fault("fluent_forward", "{@}", "unix:///a"), None);
-        assert_eq!(fault("fluent_forward", "{@}", "tcp://a:1"), Some(Severity::Error));
+        assert_eq!(address_severity("otlp/unused", "{protocols: {grpc: {@}}}", "a"), None);
+        assert_eq!(address_severity("fluent_forward", "{@}", "unix:///a"), None);
+        assert_eq!(address_severity("fluent_forward", "{@}", "tcp://a:1"), Some(Severity::Error));
     }
 
     #[test]
     fn addresses_clash_if_they_overlap() {
         for pair in [["localhost:1", "127.0.0.1:1"], ["a:1", ":1"], ["[::]:1", "a:1"], ["${env:IP}:1", "${env:IP}:1"]] {
-            assert_eq!(on(pair), 1, "{pair:?}");
+            assert_eq!(clash_count(pair), 1, "{pair:?}");
         }
         for pair in [["a:1", "a:2"], ["a:1", "b:1"], ["a:0", "a:0"], ["${env:A}:1", "${env:B}:1"], ["${A}", ":4317"]] {
-            assert_eq!(on(pair), 0, "{pair:?}");
+            assert_eq!(clash_count(pair), 0, "{pair:?}");
         }
     }
 

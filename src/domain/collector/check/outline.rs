@@ -32,7 +32,7 @@ impl Id {
         self.text.split_once('/').map_or(&self.text, |(type_name, _)| type_name)
     }
 
-    /// Returns the text for a finding.
+    /// Returns the ID, truncated for use in a finding.
     pub(crate) fn shown(&self) -> &str {
         shorten(&self.text)
     }
@@ -112,20 +112,20 @@ impl PipelineIds {
         ]
     }
 
-    /// Returns the path of one of the lists.
+    /// Returns the path of the list for a role, such as `service::pipelines::logs::exporters`.
     pub(crate) fn path(&self, role: ComponentKind) -> [&str; 4] {
         ["service", "pipelines", self.id.shown(), role.section()]
     }
 }
 
-/// The IDs of a configuration.
+/// The IDs of the components and pipelines that a configuration defines and uses, without their settings.
 pub(crate) struct Outline<'a> {
     root: &'a YamlNode,
     /// The IDs of each section, in the order of [`ComponentKind::ALL`].
     defined: [Ids; 5],
     /// The IDs that pipelines or `service::extensions` name, in the same order.
     used: [BTreeSet<String>; 5],
-    /// The ID of each exporter with the signal of each pipeline that has it.
+    /// Pairs of an exporter's ID and the signal of a pipeline that uses the exporter.
     exported: BTreeSet<(String, String)>,
     pub(crate) pipelines: Vec<PipelineIds>,
     /// Whether there is certainly no pipeline.
@@ -180,12 +180,13 @@ impl<'a> Outline<'a> {
         self.used[kind as usize].contains(id) || (kind == ComponentKind::Extension && id == SUPERVISOR_EXTENSION)
     }
 
-    /// Returns whether a pipeline of this signal has an exporter.
+    /// Returns whether some pipeline of this signal has the exporter `id`.
     pub(crate) fn exports(&self, id: &str, signal: &str) -> bool {
         self.exported.contains(&(id.to_owned(), signal.to_owned()))
     }
 
-    /// Returns the ID and the settings of each component of a kind that is known to be started.
+    /// Returns the ID and the settings of each component of a kind that a collector certainly starts, because the
+    /// component is in use.
     pub(crate) fn started(&self, kind: ComponentKind) -> impl Iterator<Item = (&'a str, &'a YamlNode)> {
         let entries = self.root.get(kind.section()).map(YamlNode::entries).unwrap_or_default().iter();
         let started = entries.filter(move |(key, _)| self.is_used(kind, &Id::of(key).text));

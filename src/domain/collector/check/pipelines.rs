@@ -31,7 +31,8 @@ pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findi
     check_unused(outline, findings);
 }
 
-/// Reports each of the `ids` that no component in that `role` has. `referrer` and `path` name their list.
+/// Reports each of the `ids` that is not defined as a component for `role`. `referrer` and `path` identify the list in
+/// the finding.
 fn check_defined(
     outline: &Outline<'_>,
     referrer: &str,

@@ -15,9 +15,10 @@ pub(super) fn check(text: &str, root: &YamlNode, findings: &mut Findings) {
         let count_before = |position| secrets.partition_point(|(at, _)| (at.line, at.column) < position);
         let inside = count_before((line, column))..count_before((end_line, end_column));
         if node.text().is_some() {
-            // With aliases, a value has several paths.
-            let unplaced = secrets.get_mut(inside).into_iter().flatten().filter(|(_, known)| known.is_empty());
-            unplaced.for_each(|(_, known)| *known = path.to_vec());
+            // With aliases, a value has several paths. Keep the first one.
+            let unplaced =
+                secrets.get_mut(inside).into_iter().flatten().filter(|(_, secret_path)| secret_path.is_empty());
+            unplaced.for_each(|(_, secret_path)| *secret_path = path.to_vec());
         }
     });
     for (at, path) in secrets {
@@ -67,7 +68,8 @@ service:
 ";
         let findings = check(&[SourceFile { name: "", body: text.as_bytes() }]).findings;
         let secrets = findings.iter().filter(|finding| finding.rule == "plain_secret");
-        let places: Vec<_> = secrets.map(|it| (&*it.path, it.location.line, it.location.column)).collect();
+        let places: Vec<_> =
+            secrets.map(|finding| (&*finding.path, finding.location.line, finding.location.column)).collect();
         let expected = [
             ("exporters::otlp::headers::api-key", 5, 79),
             ("exporters::otlp::endpoint", 6, 27),

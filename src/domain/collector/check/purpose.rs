@@ -30,8 +30,8 @@ pub(super) fn check(root: &YamlNode, findings: &mut Findings) -> bool {
         return true;
     }
     let start = SourceRange::point(root.location.file, 1, 1);
-    match wrapper(root) {
-        Some((wrapper, part)) => {
+    match find_wrapper(root) {
+        Some(Wrapper { description: wrapper, config_key: part }) => {
             let message = format!("this is {wrapper}, which collectors refuse: use only the part under {part}");
             findings.error("wrapped_configuration", start, &[], message);
         }
@@ -53,20 +53,31 @@ pub(crate) fn is_for_collector(root: &YamlNode) -> bool {
     root.at(&["service", "pipelines"]).is_some() || (sections > 0 && 2 * sections >= root.entries().len())
 }
 
-/// Recognizes a file that deploys a collector. Returns its description, and the place of the configuration in it.
-fn wrapper(root: &YamlNode) -> Option<(&'static str, &'static str)> {
+/// A file that deploys a collector, and has the collector's configuration inside it.
+struct Wrapper {
+    description: &'static str,
+    /// The top-level key under which the configuration is.
+    config_key: &'static str,
+}
+
+/// Recognizes a `ConfigMap` or the values file of a Helm chart that contains a collector's configuration.
+fn find_wrapper(root: &YamlNode) -> Option<Wrapper> {
     let has_pipelines = |(_, text): &(YamlNode, YamlNode)| {
         text.text().is_some_and(|text| ["receivers:", "exporters:", "pipelines:"].iter().all(|key| text.contains(key)))
     };
     match root.get("kind").and_then(YamlNode::text) {
-        Some("ConfigMap") => root.get("data")?.entries().iter().any(has_pipelines).then_some(("a ConfigMap", "data")),
+        Some("ConfigMap") => {
+            let has_config = root.get("data")?.entries().iter().any(has_pipelines);
+            has_config.then_some(Wrapper { description: "a ConfigMap", config_key: "data" })
+        }
         Some(_) => None,
         None => {
             let mode = root.get("mode").and_then(YamlNode::text);
             let has_chart_mode = matches!(mode, Some("daemonset" | "deployment" | "statefulset"));
             let part =
                 ["alternateConfig", "config"].into_iter().find(|key| root.get(key).is_some_and(is_for_collector));
-            part.or(has_chart_mode.then_some("config")).map(|part| ("the values file of a Helm chart", part))
+            let config_key = part.or(has_chart_mode.then_some("config"))?;
+            Some(Wrapper { description: "the values file of a Helm chart", config_key })
         }
     }
 }

@@ -8,7 +8,7 @@ use super::structure::CONFIG_SOURCES;
 use super::walk::walk;
 use crate::tree::YamlNode;
 
-/// Returns whether a value contains a reference. Neither its text nor its type is known then.
+/// Returns whether a value contains a `${…}` reference. If so, neither its final text nor its type is known.
 pub(super) fn has_reference(node: &YamlNode) -> bool {
     node.text().is_some_and(|text| references(text).next().is_some())
 }

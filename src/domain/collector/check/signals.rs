@@ -1,7 +1,7 @@
 //! Knows the signals that common components support, and reports a component in a pipeline of another signal.
 //!
 //! The tables describe the upstream distributions. A later version can add a signal to a component, so a finding that
-//! rests on them is a warning. Their names have the form of [`normalize_type`].
+//! rests on them is a warning. The component types in the tables are spelled as by [`normalize_type`].
 
 use std::collections::BTreeSet;
 

@@ -89,8 +89,8 @@ fn check_keys(map: &YamlNode, path: &[&str], known: &[&str], findings: &mut Find
     }
 }
 
-/// Checks that the node at `path` is a map whose keys are distinct IDs, and returns its entries. `type_problem` judges
-/// the part of an ID before the slash.
+/// Checks that the node at `path` is a map whose keys are distinct IDs, and returns its entries. `type_problem`
+/// validates the part of an ID before the slash.
 fn entries_by_id<'a>(
     root: &'a YamlNode,
     path: &[&str],

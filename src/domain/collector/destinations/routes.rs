@@ -1,8 +1,9 @@
 //! Finds the facts that decide where a collector sends data or secrets, so that two revisions can be compared.
 //!
-//! A component counts as a whole, once by itself and once with each signal that it handles. Only the components in
-//! [`LOCAL`] and the settings in [`HARMLESS`] are exempt, and a reference counts even there. Files that these rules do
-//! not understand count as a whole.
+//! A *fact* is a digest of something that could redirect data: a setting, a component with all its settings, or such a
+//! component together with a signal that it handles. The components in [`LOCAL`] and the settings in [`HARMLESS`] yield
+//! no facts, except for values with references. Files that these rules do not understand yield a single fact: the
+//! digest of their whole content.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ use crate::inventory::is_read_alike;
 use crate::tree::{YamlNode, YamlValue};
 use crate::{bridge, synopsis};
 
-/// The components that open no connection to a place of the author's choice, by section. Types have no underscores.
+/// The components that cannot be configured to connect to an arbitrary address, by section. Types have no underscores.
 const LOCAL: [(&str, &str); 6] = [
     (
         "receivers",
@@ -52,10 +53,12 @@ const HARMLESS: [(&str, &str); 3] = [
 /// The fields of a bridge's resource that cannot redirect its collector.
 const HARMLESS_FIELDS: [&str; 3] = ["autoscaler", "replicas", "resources"];
 
-/// The maximum number of facts. Files with more count as a whole.
+/// The maximum number of facts. Files with more are treated as a single fact.
 const ROUTES_MAX: usize = 65_536;
 
-/// The facts about some files, by their digests. Files that have no fact beyond those of others send nothing to a new place.
+/// The facts about some files, by their digests.
+///
+/// If all facts of new files are among those of the old files, the new files send nothing to a new place.
 pub type Routes = BTreeMap<[u8; 32], Route>;
 
 /// The part of a fact that may be shown. It contains no credential.
@@ -78,11 +81,12 @@ impl Route {
 #[must_use]
 pub fn routes(files: &Files) -> Routes {
     let files_digest = || digest(files.iter().flat_map(|file| [file.name.as_bytes(), &file.body]));
-    understand(files).unwrap_or_else(|| [(files_digest(), Route::default())].into())
+    analyze(files).unwrap_or_else(|| [(files_digest(), Route::default())].into())
 }
 
-/// Returns `None` unless each file is for a collector or a bridge, and a collector reads it as Ampora does.
-fn understand(files: &Files) -> Option<Routes> {
+/// Returns the facts about the files, or `None` unless each file is for a collector or a bridge, and a collector
+/// certainly parses it as Ampora does.
+fn analyze(files: &Files) -> Option<Routes> {
     let roots: Vec<_> = files.iter().map(|file| synopsis::parse(&file.body)).collect::<Option<_>>()?;
     let mut routes = Routes::new();
     let mut sources = Vec::new();
@@ -123,7 +127,7 @@ fn add_collector(root: &YamlNode, routes: &mut Routes) -> Option<()> {
         let signal = name.text()?.split('/').next()?.trim();
         for (section, list) in pipeline.entries() {
             let section = section.text()?;
-            // A collector also takes a text with commas for a list.
+            // A collector also accepts a comma-separated string in place of a list.
             let items =
                 if list.text().is_some() && !list.is_null() { std::slice::from_ref(list) } else { list.items() };
             for id in items.iter().filter_map(YamlNode::text).flat_map(|text| text.split(',')) {
@@ -132,7 +136,8 @@ fn add_collector(root: &YamlNode, routes: &mut Routes) -> Option<()> {
                 let mut definitions: Vec<_> =
                     sections().filter_map(|section| section.get(&id)).flatten().cloned().collect();
                 if definitions.is_empty() {
-                    // The host may define the component, and a reference can stand for any of them.
+                    // A local file on the host may define the component. An ID with a reference can stand for any
+                    // defined component.
                     if id.contains('$') {
                         definitions.extend(sections().flat_map(BTreeMap::values).flatten().cloned());
                     }
@@ -161,18 +166,19 @@ struct Component<'a> {
 }
 
 impl Component<'_> {
-    /// Adds the component and each of its settings that counts. Returns the digest and the first address of a component
-    /// that counts as a whole.
+    /// Adds the facts about the component and its settings. Returns the component's digest and its first address, or
+    /// `None` if the component itself is not a fact.
     fn add_to(&self, routes: &mut Routes) -> Option<([u8; 32], Option<String>)> {
         let (kind, name) = self.id.split_once('/').unwrap_or((self.id, ""));
         let kind = normalize_type(kind.trim());
-        let is_local = words(&LOCAL, self.section).any(|local| local == kind);
-        // Only pipelines refer to an exporter, and they are compared by its settings.
+        let is_local = words_for_section(&LOCAL, self.section).any(|local| local == kind);
+        // Renaming an exporter changes nothing: only pipelines refer to it, and their facts use the digest of its
+        // settings.
         let identity = digest([self.section, &kind, if self.section == "exporters" { "" } else { name.trim() }]);
         let mut counted = Vec::new();
         let mut first_address = None;
         visit_values(self.settings, &mut Vec::new(), &[0; 32], &mut |path, position, value| {
-            let is_exempt = is_local || words(&HARMLESS, self.section).any(|pattern| covers(pattern, path));
+            let is_exempt = is_local || words_for_section(&HARMLESS, self.section).any(|pattern| covers(pattern, path));
             let is_remote_storage = path.last() == Some(&"storage") && !value.starts_with("file_storage");
             if !is_exempt || is_remote_storage || path.iter().chain([&value]).any(|text| has_reference(text)) {
                 let address = path.last().filter(|key| is_address_setting(key)).and_then(|_| address_in(value));
@@ -194,8 +200,8 @@ impl Component<'_> {
     }
 }
 
-/// Calls `visit` for each value without content, with its keys and the digest of its position, which includes the indices
-/// in lists. The recursion is bounded, because `yaml::read` has checked the depth.
+/// Calls `visit` for each scalar or empty collection, with its keys and the digest of its position, which includes the
+/// indices in lists. The recursion is bounded, because `yaml::read` has checked the depth.
 fn visit_values<'a>(
     node: &'a YamlNode,
     path: &mut Vec<&'a str>,
@@ -220,7 +226,8 @@ fn visit_values<'a>(
     }
 }
 
-/// Returns `true` if a text takes in a secret, or something from the collector's host. Labels are protected on their own.
+/// Returns `true` if a text refers to a secret, or to a value from the collector's host. References to labels are
+/// checked separately.
 fn has_reference(text: &str) -> bool {
     text.replace("$$", "").replace("${ampora:label.", "").contains("${")
 }
@@ -231,7 +238,7 @@ fn address_in(value: &str) -> Option<String> {
     Some(resolver(value).map_or_else(|| address.clone(), |server| format!("{address}, as {server} resolves it")))
 }
 
-fn words(table: &'static [(&str, &str)], section: &str) -> impl Iterator<Item = &'static str> {
+fn words_for_section(table: &'static [(&str, &str)], section: &str) -> impl Iterator<Item = &'static str> {
     table.iter().filter(move |(name, _)| *name == section).flat_map(|(_, words)| words.split_whitespace())
 }
 

@@ -1,5 +1,6 @@
-//! Reads from a component's settings where it connects or listens, and whether it uses and verifies TLS. Flow, approval,
-//! the hosts of secrets, the check and policies all rely on this module.
+//! Reads from a component's settings where it connects or listens, and whether it uses and verifies TLS.
+//!
+//! Flow, approval, policies, the configuration check and the allowed hosts of secrets all rely on this module.
 
 pub(crate) mod settings;
 #[cfg(test)]
@@ -13,10 +14,11 @@ use crate::check::walk;
 use crate::components::ComponentKind;
 use crate::tree::{SourceRange, YamlNode};
 
-/// The endings of the maps whose entries describe data. A key such as `host` names no endpoint there.
+/// The suffixes of the keys of maps whose entries describe data. A key such as `host` names no endpoint there.
 const DATA_MAPS: [&str; 6] = ["attributes", "attrs", "labels", "metadata", "tags", "_mapping"];
 
-/// The maps that can hold an address or the settings of TLS, so that a reference in their place hides those.
+/// The keys of maps that can hold an address or TLS settings. If a reference replaces such a map, the endpoint is
+/// unknown.
 const CONNECTION_MAPS: &str = "api auth client connection dns grpc http k8s logs metrics otlp profiles protocol \
     resolver static tls traces";
 
@@ -25,7 +27,7 @@ const CONNECTION_MAPS: &str = "api auth client connection dns grpc http k8s logs
 pub enum Security {
     /// The connection has no TLS.
     Clear,
-    /// The settings do not tell, or a reference decides.
+    /// The settings do not say whether TLS is used, or that depends on a reference.
     Unknown,
     /// The connection has TLS, but accepts any certificate.
     Unverified,
@@ -33,7 +35,7 @@ pub enum Security {
     Verified,
 }
 
-/// An address at which a component connects or listens. A proxy and a chosen DNS server count too.
+/// An address at which a component connects or listens. Proxies and explicitly named DNS servers are endpoints too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     /// The host, which may have references. It is empty if the address is not known.
@@ -42,7 +44,6 @@ pub struct Endpoint {
     pub port: Option<u16>,
     /// Whether the address is certainly on the collector's own host.
     pub is_loopback: bool,
-    /// The protection.
     pub security: Security,
     /// The position of the address.
     pub(crate) location: SourceRange,
@@ -62,8 +63,8 @@ struct Reader<'a> {
     switches: Vec<Setting<'a>>,
 }
 
-/// Returns the endpoints of a component. An exporter that sends one of its `signals` to an address which its settings do
-/// not state has an endpoint with an empty host.
+/// Returns the endpoints of a component. An exporter that sends one of its `signals` to an address which its settings
+/// do not state has an endpoint with an empty host.
 pub(crate) fn of(kind: ComponentKind, type_name: &str, settings: &YamlNode, signals: &[&str]) -> Vec<Endpoint> {
     let is_exporter = kind == ComponentKind::Exporter;
     if is_exporter && LOCAL_EXPORTERS.contains(&type_name) {
@@ -72,7 +73,7 @@ pub(crate) fn of(kind: ComponentKind, type_name: &str, settings: &YamlNode, sign
     let mut reader = Reader { kind, type_name, settings, switches: Vec::new() };
     let mut addresses = Vec::new();
     let mut proxies = Vec::new();
-    let mut hiding = None;
+    let mut unknown_address_at = None;
     walk(settings, &mut Vec::new(), &mut |path, node| {
         if node.is_null() {
             return;
@@ -85,7 +86,7 @@ pub(crate) fn of(kind: ComponentKind, type_name: &str, settings: &YamlNode, sign
         let is_hidden_map = node.text().is_some_and(|text| text.contains("${"))
             && CONNECTION_MAPS.split_whitespace().any(|map_key| map_key == key);
         let is_discovery = is_exporter && key != "k8s" && settings::is_discovery(key);
-        hiding = hiding.or((is_hidden_map || is_discovery).then_some(node));
+        unknown_address_at = unknown_address_at.or((is_hidden_map || is_discovery).then_some(node));
         match Role::of(&lower) {
             _ if node.text().is_none_or(str::is_empty) => {}
             _ if settings::weakens_tls(key) && !settings::is_false(node) => reader.switches.push((path.to_vec(), node)),
@@ -101,30 +102,30 @@ pub(crate) fn of(kind: ComponentKind, type_name: &str, settings: &YamlNode, sign
     if is_exporter {
         let stated = signals.iter().map(|signal| settings::addresses(type_name, settings, signal));
         match stated.min_by_key(Vec::len).as_deref() {
-            Some([]) => hiding = hiding.or(Some(settings)),
+            Some([]) => unknown_address_at = unknown_address_at.or(Some(settings)),
             Some([Some(default)]) if found.is_empty() => found.push(reader.endpoint(&(Vec::new(), settings), default)),
             Some(_) | None => {}
         }
     }
-    // A proxy passes TLS through, so it sees no more than the weakest connection shows.
+    // A proxy passes TLS through, so it gets the security of the component's weakest connection.
     let security = found.iter().map(|endpoint| endpoint.security).min().unwrap_or(Security::Unknown);
     let resolvers = addresses.iter().filter_map(|setting| Some((setting, resolver(setting.1.text()?)?)));
     let proxies = proxies.iter().filter_map(|setting| Some((setting, setting.1.text()?.to_owned())));
     found.extend(
         proxies.chain(resolvers).map(|(setting, address)| Endpoint { security, ..reader.endpoint(setting, &address) }),
     );
-    found.extend(hiding.map(|node| Endpoint::unknown(&(Vec::new(), node))));
+    found.extend(unknown_address_at.map(|node| Endpoint::unknown(&(Vec::new(), node))));
     found
 }
 
 /// Returns the endpoints to which the settings of `service::telemetry` push a collector's own logs, metrics and traces.
 pub(crate) fn of_own_telemetry(settings: &YamlNode) -> Vec<Endpoint> {
-    const WAY: [&str; 9] =
+    const KEYS_ABOVE_EXPORTER: [&str; 9] =
         ["logs", "metrics", "traces", "processors", "readers", "batch", "simple", "periodic", "exporter"];
     let mut found = Vec::new();
     walk(settings, &mut Vec::new(), &mut |path, node| {
-        let hides_exporter =
-            node.text().is_some_and(|text| text.contains("${")) && path.iter().all(|key| WAY.contains(key));
+        let hides_exporter = node.text().is_some_and(|text| text.contains("${"))
+            && path.iter().all(|key| KEYS_ABOVE_EXPORTER.contains(key));
         if hides_exporter || matches!(path, [.., "exporter", key] if !["console", "prometheus"].contains(key)) {
             found.extend(of(ComponentKind::Exporter, "otlphttp", node, &["logs"]));
         }
@@ -152,8 +153,8 @@ impl Reader<'_> {
             return Endpoint { host: "localhost".to_owned(), is_loopback: true, security: Security::Clear, ..unknown };
         }
         let port = if is_exporter { settings::default_port(self.type_name, self.settings, &setting.0) } else { None };
-        let everywhere = text.starts_with(':').then(|| format!("0.0.0.0{text}"));
-        let Some(address) = Address::parse(everywhere.as_deref().unwrap_or(text), port) else { return unknown };
+        let wildcard_address = text.starts_with(':').then(|| format!("0.0.0.0{text}"));
+        let Some(address) = Address::parse(wildcard_address.as_deref().unwrap_or(text), port) else { return unknown };
         let (security, switch) = self.security(&setting.0, &address);
         let host = if address.may_name_other_host { "${…}" } else { address.host.trim_matches(['[', ']']) };
         // A client that dials the unspecified address reaches its own host.
@@ -168,14 +169,14 @@ impl Reader<'_> {
         }
     }
 
-    /// Returns the protection of the address at `path`, and the switch that limits it.
+    /// Returns the security of the address at `path`, and the setting that weakens it, such as `tls::insecure`.
     fn security(&self, path: &[&str], address: &Address) -> (Security, Option<&Setting<'_>>) {
         let scheme = address.scheme.as_deref();
         let is_tls_scheme = scheme.is_some_and(|scheme| TLS_SCHEMES.contains(&scheme));
         let enclosing = (0..path.len()).filter_map(|length| self.settings.at(&path[..length]));
-        let mut blocks = enclosing.flat_map(|map| [map.get("tls"), map.at(&["auth", "tls"])]).flatten();
+        let mut tls_blocks = enclosing.flat_map(|map| [map.get("tls"), map.at(&["auth", "tls"])]).flatten();
         let is_grpc = settings::has_tls_by_default(self.kind.section(), self.type_name);
-        let unswitched = match scheme {
+        let default_security = match scheme {
             _ if self.settings.get("network").is_some_and(|network| network.text() != Some("tcp")) => Security::Clear,
             _ if is_tls_scheme => Security::Verified,
             Some("http" | "ws") => Security::Clear,
@@ -183,11 +184,11 @@ impl Reader<'_> {
             Some(_) => Security::Unknown,
             // The value of the reference may begin with `http://`.
             None if address.host.starts_with('$') && self.type_name != "kafka" => Security::Unknown,
-            None if blocks.any(|tls| !tls.entries().is_empty()) => Security::Verified,
+            None if tls_blocks.any(|tls| !tls.entries().is_empty()) => Security::Verified,
             None if self.type_name == "kafka" => Security::Clear,
             None => Security::Unknown,
         };
-        let effect = |(path, node): &Setting<'_>| {
+        let security_with_switch = |(path, node): &Setting<'_>| {
             let siblings = path.split_last().and_then(|(_, parents)| self.settings.at(parents));
             // The value of a reference may be empty.
             let mut authorities = ["ca_file", "ca_pem"]
@@ -202,8 +203,8 @@ impl Reader<'_> {
                 Some(_) | None => Security::Unverified,
             }
         };
-        let weakest =
-            self.switches.iter().map(|switch| (effect(switch), Some(switch))).min_by_key(|(security, _)| *security);
-        weakest.filter(|(security, _)| *security <= unswitched).unwrap_or((unswitched, None))
+        let by_switch = self.switches.iter().map(|switch| (security_with_switch(switch), Some(switch)));
+        let weakest = by_switch.min_by_key(|(security, _)| *security);
+        weakest.filter(|(security, _)| *security <= default_security).unwrap_or((default_security, None))
     }
 }

@@ -1,4 +1,4 @@
-//! Knows by their names the settings that decide where a component connects, and whether it uses TLS.
+//! Recognizes, by their names, the settings that decide where a component connects, and whether it uses TLS.
 
 use crate::address::host_and_port;
 use crate::references;
@@ -6,7 +6,7 @@ use crate::tree::{YamlNode, YamlValue};
 
 /// The exporters that send nothing over the network. `prometheus` listens at its endpoint.
 pub(crate) const LOCAL_EXPORTERS: [&str; 5] = ["debug", "file", "logging", "nop", "prometheus"];
-/// The settings that hold the destinations of an exporter, each with the port of an address that implies none.
+/// The settings that hold the destinations of an exporter, each with its default port.
 const ADDRESS_SETTINGS: [(&[&str], Option<&str>); 10] = [
     (&["endpoint"], None),
     (&["http", "endpoint"], None),
@@ -30,7 +30,7 @@ const ADDRESS_PART_WORDS: [&str; 4] = ["cloudid", "realm", "region", "subdomain"
 const NAME_KEYS: [&str; 3] = ["authority", "server_name", "server_name_override"];
 /// The settings that hold the address of a proxy.
 const PROXY_KEYS: [&str; 2] = ["proxy", "proxy_url"];
-/// The endings of the settings with which a component finds addresses while it runs.
+/// The suffixes of the keys that configure service discovery, with which a component finds addresses while it runs.
 const DISCOVERY_ENDINGS: [&str; 6] =
     ["_sd_configs", "aws_cloud_map", "k8s", "relabel_configs", "scrape_config_files", "watch_observers"];
 /// The exporters that use TLS for an address without a scheme, unless that is switched off.
@@ -45,7 +45,7 @@ pub(crate) enum Role {
     Endpoint,
     /// It holds the address of a proxy.
     Proxy,
-    /// It holds the name that a server is asked for.
+    /// It holds a server name for TLS or for the `Host` header, not an address to connect to.
     Name,
     /// The component builds an address from it.
     AddressPart,
@@ -94,12 +94,12 @@ pub(crate) fn has_tls_by_default(section: &str, kind: &str) -> bool {
     section == "exporters" && GRPC_EXPORTERS.contains(&kind)
 }
 
-/// Returns the port that an exporter of the type `kind` uses if its address at `path` implies none.
+/// Returns the port that an exporter of the type `kind` uses if its address at `path` has no port.
 pub(super) fn default_port<'a>(kind: &str, settings: &'a YamlNode, path: &[&str]) -> Option<&'a str> {
-    let own = [&["port"][..], &["resolver", "dns", "port"]].into_iter().find(|path| settings.has(path));
+    let port_path = [&["port"][..], &["resolver", "dns", "port"]].into_iter().find(|path| settings.has(path));
     let of_setting = ADDRESS_SETTINGS.iter().find(|(known, _)| *known == path).and_then(|(_, port)| *port);
     let of_grpc = matches!(kind, "otlp" | "otlp_grpc" | "otelarrow").then_some("443");
-    own.and_then(|path| settings.at(path)?.text()).or(of_setting).or(of_grpc)
+    port_path.and_then(|path| settings.at(path)?.text()).or(of_setting).or(of_grpc)
 }
 
 /// Returns the addresses to which an exporter of the type `kind` sends a signal; `None` for each that is unreadable.
@@ -119,7 +119,8 @@ pub(crate) fn addresses(kind: &str, settings: &YamlNode, signal: &str) -> Vec<Op
     found
 }
 
-/// Returns whether a text can begin with a reference of the collector. The labels and secrets before it may be empty.
+/// Returns whether a text can begin with a reference of the collector. References to labels and secrets before it are
+/// skipped, because their values may be empty.
 pub(crate) fn may_start_with_reference(text: &str) -> bool {
     let mut end = 0;
     for value in references::scan(text) {

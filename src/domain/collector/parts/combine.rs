@@ -12,6 +12,7 @@ type Entries = Vec<(YamlNode, YamlNode)>;
 /// Two different values, or orders, for the setting at `path`.
 pub(super) struct Conflict {
     pub(super) path: String,
+    /// The word `value` or `order`.
     pub(super) aspect: &'static str,
     pub(super) earlier: SourceRange,
     pub(super) later: SourceRange,
@@ -24,7 +25,7 @@ pub(super) struct Combiner {
     /// Whether the part has changed the tree so far.
     pub(super) has_effect: bool,
     /// Whether the part wins every conflict.
-    wins: bool,
+    wins_conflicts: bool,
     remarks: Vec<(RemarkKind, SourceRange)>,
     path: Vec<String>,
 }
@@ -36,13 +37,13 @@ pub(super) fn combine(
     &Part { overrides, .. }: &Part<'_>,
     is_lenient: bool,
 ) -> Result<Vec<(RemarkKind, SourceRange)>, Conflict> {
-    let wins = overrides || is_lenient;
-    let mut combiner = Combiner { overrides, has_effect: false, wins, remarks: Vec::new(), path: Vec::new() };
+    let wins_conflicts = overrides || is_lenient;
+    let mut combiner = Combiner { overrides, has_effect: false, wins_conflicts, remarks: Vec::new(), path: Vec::new() };
     let start = later.entries().first().map(|(key, _)| key.location);
     ids::adopt_spellings(earlier, &mut later);
     remove::remove(&mut combiner, earlier, &mut later);
     if let (YamlValue::Map(entries), YamlValue::Map(added)) = (&mut earlier.value, later.value) {
-        combiner.maps(entries, added)?;
+        combiner.merge_maps(entries, added)?;
     }
     if !combiner.has_effect
         && combiner.remarks.is_empty()
@@ -60,8 +61,8 @@ impl Combiner {
         }
     }
 
-    /// The recursion is bounded, because `yaml::read` has checked the depth.
-    fn maps(&mut self, entries: &mut Entries, added: Entries) -> Result<(), Conflict> {
+    /// Merges the `added` entries into a map. The recursion is bounded, because `yaml::read` has checked the depth.
+    fn merge_maps(&mut self, entries: &mut Entries, added: Entries) -> Result<(), Conflict> {
         let indices: BTreeMap<_, _> = entries.iter().map(|(key, _)| name(key, &self.path)).zip(0..).collect();
         for (key, value) in added {
             let name = name(&key, &self.path);
@@ -71,13 +72,13 @@ impl Combiner {
                 continue;
             };
             self.path.push(name);
-            self.entries(entry, (key, value))?;
+            self.merge_entry(entry, (key, value))?;
             self.path.pop();
         }
         Ok(())
     }
 
-    fn entries(
+    fn merge_entry(
         &mut self,
         earlier: &mut (YamlNode, YamlNode),
         (key, later): (YamlNode, YamlNode),
@@ -86,17 +87,18 @@ impl Combiner {
         let list = if replaces { None } else { joined_list(&self.path) };
         let was_null = earlier.1.is_null();
         let is_null = later.is_null();
-        let places = [position(&earlier.0, &earlier.1), position(&key, &later)];
+        let earlier_at = position(&earlier.0, &earlier.1);
+        let later_at = position(&key, &later);
         let conflict =
-            |path: &[String], aspect| Conflict { path: path.join("::"), aspect, earlier: places[0], later: places[1] };
+            |path: &[String], aspect| Conflict { path: path.join("::"), aspect, earlier: earlier_at, later: later_at };
         match (&mut earlier.1.value, later) {
             _ if is_null => {}
             (YamlValue::Map(entries), YamlNode { value: YamlValue::Map(added), .. }) if !replaces => {
-                self.maps(entries, added)?;
+                self.merge_maps(entries, added)?;
             }
             (YamlValue::List(items), YamlNode { value: YamlValue::List(added), .. }) if list.is_some() => {
                 let are_processors = list == Some("processors");
-                if !self.join_in_order(items, added, are_processors, places[1]) {
+                if !self.join_in_order(items, added, are_processors, later_at) {
                     return Err(conflict(&self.path, "order"));
                 }
             }
@@ -107,7 +109,7 @@ impl Combiner {
             (_, later) => {
                 if is_same(&earlier.1, &later) {
                     return Ok(());
-                } else if !was_null && !self.wins {
+                } else if !was_null && !self.wins_conflicts {
                     return Err(conflict(&self.path, "value"));
                 }
                 *earlier = (key, later);
@@ -117,8 +119,9 @@ impl Combiner {
         Ok(())
     }
 
-    /// Joins two lists of IDs. A new ID goes directly before the next one of `stated` that `items` has, or else
-    /// after the last such one. Returns `false` if the lists order processors differently, and the part does not win.
+    /// Joins two lists of IDs. `stated` is the part's list. Each new ID goes directly before the next ID of `stated`
+    /// that both lists have, or else after the last ID that both have. Returns `false` if the lists order processors
+    /// differently, and the part does not win.
     fn join_in_order(
         &mut self,
         items: &mut Vec<YamlNode>,
@@ -131,7 +134,7 @@ impl Combiner {
         let indices: BTreeMap<_, usize> = items.iter().map(id).zip(0..).collect();
         let mut shared: Vec<_> = stated.iter().filter_map(|item| indices.get(&id(item)).copied()).collect();
         let reorders = are_processors && !shared.is_sorted();
-        if reorders && !self.wins {
+        if reorders && !self.wins_conflicts {
             return false;
         } else if reorders {
             shared.sort_unstable();
@@ -145,7 +148,7 @@ impl Combiner {
         }
         let end = items.len() - usize::from(are_processors && items.last().is_some_and(is_batch));
         let end = shared.last().map_or(end, |last| last + 1);
-        let mut before = vec![Vec::new(); items.len() + 1];
+        let mut insert_before = vec![Vec::new(); items.len() + 1];
         let mut waiting = Vec::new();
         let mut shared = shared.into_iter();
         for item in stated {
@@ -153,14 +156,14 @@ impl Combiner {
                 waiting.push(item);
                 continue;
             };
-            before[index].append(&mut waiting);
+            insert_before[index].append(&mut waiting);
             if reorders {
                 items[index] = item;
             }
         }
-        before[end].append(&mut waiting);
+        insert_before[end].append(&mut waiting);
         let mut kept = std::mem::take(items).into_iter();
-        items.extend(before.into_iter().flat_map(|added| added.into_iter().chain(kept.next())));
+        items.extend(insert_before.into_iter().flat_map(|added| added.into_iter().chain(kept.next())));
         true
     }
 }

@@ -1,4 +1,5 @@
-//! The IDs of components in the trees that are merged, and the two spellings that many types have.
+//! The IDs of components in the trees that are merged, and the two spellings of renamed types, such as `filelog` and
+//! `file_log`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +32,7 @@ fn child<'a>(node: &'a mut YamlNode, name: &str) -> Option<&'a mut YamlNode> {
     entries_mut(node).iter_mut().find(|(key, _)| key.text() == Some(name)).map(|(_, value)| value)
 }
 
-/// Returns the lists of the service in which a component of this kind can stand.
+/// Returns the lists of the service in which a component of this kind may appear.
 pub(super) fn lists_for(kind: ComponentKind, root: &mut YamlNode) -> Vec<&mut Vec<YamlNode>> {
     let mut owners = Vec::from_iter(child(root, "service"));
     if kind != ComponentKind::Extension {
@@ -48,7 +49,7 @@ pub(super) fn lists_for(kind: ComponentKind, root: &mut YamlNode) -> Vec<&mut Ve
     lists.collect()
 }
 
-/// Returns the IDs in those lists.
+/// Returns the IDs in the lists that `lists_for` finds.
 pub(super) fn listed(kind: ComponentKind, root: &mut YamlNode) -> BTreeSet<String> {
     lists_for(kind, root).iter().flat_map(|items| items.iter().map(id)).collect()
 }
@@ -58,25 +59,26 @@ fn defined(role: ComponentKind, root: &YamlNode) -> BTreeSet<String> {
     kinds.filter_map(|kind| root.get(kind.section())).flat_map(YamlNode::entries).map(|(key, _)| id(key)).collect()
 }
 
-/// The IDs that earlier files have for one role, by the text that all their spellings share.
+/// The IDs that the earlier files have for one role, indexed by their normalized spelling.
 struct Spellings {
     role: ComponentKind,
     known: BTreeSet<String>,
-    by_shared_text: BTreeMap<String, String>,
+    by_normalized_id: BTreeMap<String, String>,
 }
 
 impl Spellings {
-    /// A part that itself defines an earlier spelling means another component by the other one.
+    /// Skips the IDs that the part itself defines in the earlier spelling. In such a part, the other spelling names a
+    /// different component.
     fn new(role: ComponentKind, earlier: &mut YamlNode, part: &YamlNode) -> Self {
         let known = &defined(role, earlier) | &listed(role, earlier);
         let own = defined(role, part);
-        let by_shared_text = known.difference(&own).map(|id| (shared_text(role, id), id.clone())).collect();
-        Self { role, known, by_shared_text }
+        let by_normalized_id = known.difference(&own).map(|id| (normalized_id(role, id), id.clone())).collect();
+        Self { role, known, by_normalized_id }
     }
 
     fn respell(&self, node: &mut YamlNode) {
         let written = id(node);
-        if let Some(earlier) = self.by_shared_text.get(&shared_text(self.role, &written))
+        if let Some(earlier) = self.by_normalized_id.get(&normalized_id(self.role, &written))
             && node.text().is_some()
             && !self.known.contains(&written)
         {
@@ -97,8 +99,9 @@ impl Spellings {
     }
 }
 
-/// Collectors have added underscores to the names of types, and have renamed the exporter `otlp`.
-fn shared_text(role: ComponentKind, id: &str) -> String {
+/// Returns the spelling that an ID shares with its variants. Collectors have added underscores to the names of types,
+/// and have renamed the exporter `otlp` to `otlp_grpc`.
+fn normalized_id(role: ComponentKind, id: &str) -> String {
     let (type_name, name) = id.split_at(id.find('/').unwrap_or(id.len()));
     let is_otlp = role == ComponentKind::Exporter && type_name == "otlp_grpc";
     (if is_otlp { "otlp".to_owned() } else { type_name.replace('_', "") }) + name

@@ -1,4 +1,4 @@
-//! Turns what a merge and the check of its result have found into findings at the lines that people wrote.
+//! Reports the remarks of a merge, and the findings about the merged file, at the lines of the original files.
 
 use ampora_api_types::checks::{Finding, Severity};
 
@@ -8,7 +8,7 @@ use crate::template::Place;
 /// The reason why a line of a part may not do what its author means. Its text quotes nothing from the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 pub(super) enum RemarkKind {
-    /// A key without a value meets an earlier one.
+    /// A key has no value, and the earlier files already have that key.
     #[strum(to_string = "this line has no effect: only `null` or `~` in a part with override removes something")]
     NoValue,
     /// A part removes what is not there.
@@ -22,7 +22,7 @@ pub(super) enum RemarkKind {
         to_string = "this list keeps the earlier items that it leaves out: write `!override` before it to drop them"
     )]
     JoinedList,
-    /// A list of processors shares none with the earlier list.
+    /// A list of processors has no processor in common with the earlier list, so their order is not stated.
     #[strum(to_string = "these processors go last, or before a final batch: name an earlier one to choose their place")]
     UnstatedOrder,
 }
@@ -30,7 +30,7 @@ pub(super) enum RemarkKind {
 /// A finding about merged files, and the place where its line was written.
 #[derive(Clone, Debug)]
 pub struct Located {
-    /// The place.
+    /// The configuration or part, and the line in it.
     pub origin: Origin,
     /// The finding. It marks the whole line of `origin`.
     pub finding: Finding,
@@ -50,8 +50,8 @@ impl Located {
 }
 
 impl Merged {
-    /// Follows the findings of the check of [`Self::files`] to their origins, and adds the remarks of the merge. Errors
-    /// come first.
+    /// Moves the findings about [`Self::files`] to the lines where their settings were written, and adds the remarks of
+    /// the merge. Errors come first.
     #[must_use]
     pub fn locate(&self, findings: Vec<Finding>) -> Vec<Located> {
         let remarks = self.remarks.iter().map(|(kind, origin)| {
@@ -73,7 +73,8 @@ impl Merged {
 }
 
 impl MergeError {
-    /// Describes the error as a finding at a line of `source`, if it concerns one, and otherwise at its first line.
+    /// Describes the error as a finding in the configuration or part `source`: at the line that the error concerns, or
+    /// else at line 1.
     #[must_use]
     pub fn to_finding(&self, source: &str) -> Located {
         let (rule, origins) = match self {

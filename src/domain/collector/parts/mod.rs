@@ -88,7 +88,7 @@ pub enum MergeError {
 /// The result of [`merge`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Merged {
-    /// One YAML file, named like the configuration's last; or the configuration's own files if there are no parts.
+    /// One YAML file, named like the configuration's last file; or the configuration's own files if there are no parts.
     pub files: Files,
     configuration: Arc<str>,
     /// The origin of each line of the merged file. It is empty if there are no parts.
@@ -117,8 +117,8 @@ pub fn merge(name: &str, files: &Files, parts: &[Part<'_>]) -> Result<Merged, Me
 
 /// Like [`merge`], but the later part wins every conflict.
 ///
-/// This is for describing files whose values are masked, or whose parts are meant for different agents. It differs from
-/// `override`, which also removes.
+/// This is for describing files whose values are masked, or whose parts are meant for different agents. Unlike
+/// `override`, it removes no settings.
 ///
 /// # Errors
 /// Returns the first unreadable file, or the limit that is exceeded.
@@ -192,7 +192,8 @@ impl Tree {
     }
 }
 
-/// The source and the name of each file that has been read, by the index that positions hold.
+/// The names of the configuration or part, and of the file, for each file that has been read. `SourceRange::file` is an
+/// index into this list.
 #[derive(Default)]
 struct FileNames(Vec<(Arc<str>, Arc<str>)>);
 

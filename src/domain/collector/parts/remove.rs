@@ -19,7 +19,7 @@ struct Remover<'a> {
     path: Vec<String>,
 }
 
-/// Makes the removals of the root map `part` in `earlier`, and takes them out of `part`.
+/// Removes from `earlier` the settings that the root map `part` sets to `null`, and removes those keys from `part` too.
 pub(super) fn remove(combiner: &mut Combiner, earlier: &mut YamlNode, part: &mut YamlNode) {
     let listed = ComponentKind::ALL.map(|kind| listed(kind, part));
     let mut remover = Remover { combiner, listed, removed: Ids::default(), path: Vec::new() };
@@ -38,13 +38,13 @@ impl Remover<'_> {
         let YamlValue::Map(entries) = &mut part.value else { return };
         let known = earlier.as_deref_mut().map(entries_mut).unwrap_or_default();
         let mut known: BTreeMap<_, _> = known.iter_mut().map(|(key, value)| (name(key, &self.path), value)).collect();
-        let mut gone = BTreeSet::new();
+        let mut removed_keys = BTreeSet::new();
         entries.retain_mut(|(key, value)| {
             let name = name(key, &self.path);
             let old = known.remove(&name);
             if value.is_null() {
                 let removes = self.removes(&name, key, value, old.as_deref());
-                gone.extend(removes.then_some(name));
+                removed_keys.extend(removes.then_some(name));
                 return !removes;
             }
             self.path.push(name);
@@ -57,7 +57,7 @@ impl Remover<'_> {
             true
         });
         if let Some(YamlNode { value: YamlValue::Map(entries), .. }) = earlier {
-            entries.retain(|(key, _)| !gone.contains(&name(key, &self.path)));
+            entries.retain(|(key, _)| !removed_keys.contains(&name(key, &self.path)));
         }
     }
 

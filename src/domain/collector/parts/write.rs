@@ -20,7 +20,8 @@ struct Writer {
 }
 
 impl Writer {
-    /// Writes the entries or items of a node at the column `indentation`. `lead` fills that column on the first line.
+    /// Writes the entries or items of a node at the column `indentation`. On the first line, `lead` is written in place
+    /// of the indentation.
     fn children(&mut self, node: &YamlNode, lead: &str, indentation: usize) -> Option<()> {
         let spaces = " ".repeat(indentation);
         let leads = || [lead].into_iter().chain(std::iter::repeat(&*spaces));
@@ -71,7 +72,8 @@ fn has_children(node: &YamlNode) -> bool {
     !node.entries().is_empty() || !node.items().is_empty()
 }
 
-/// Returns whether a text has several lines, and a literal block needs no indicator of indentation or of kept lines.
+/// Returns whether a text has several lines, and can be written as a literal block without an indentation indicator or
+/// `|+`.
 fn fits_literal(text: &str) -> bool {
     text.contains('\n')
         && !text.starts_with([' ', '\n'])

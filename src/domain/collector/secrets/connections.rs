@@ -1,4 +1,5 @@
-//! Decides whether a component may hold a secret that has `hosts`. The rules refuse whatever they cannot confirm.
+//! Decides whether a component may hold a secret that is restricted to certain `hosts`. The rules refuse whatever they
+//! cannot confirm.
 
 use std::sync::LazyLock;
 
@@ -31,7 +32,7 @@ pub enum HostProblem {
     /// An endpoint or proxy has this host, which is not allowed.
     #[error("{0} is not one of the secret's hosts")]
     OtherHost(String),
-    /// A reference or a discovery may decide where the component connects.
+    /// A reference or service discovery may decide where the component connects.
     #[error("this setting may decide where it connects, and is not written out")]
     NotWrittenOut,
     /// A connection has no TLS, or does not verify the server.
@@ -45,9 +46,9 @@ pub enum HostProblem {
 /// The connections of one component.
 #[derive(Debug, Default)]
 pub(super) struct Connections {
-    /// The host of each endpoint and proxy, the same with its port if it has one, and the line.
+    /// For each endpoint and proxy: its host, its host with the port if it has one, and its line.
     hosts: Vec<(String, String, Place)>,
-    /// The first problem that no list of hosts solves.
+    /// The first problem that applies whichever hosts are allowed.
     flaw: Option<(Place, HostProblem)>,
     /// The labels in endpoints and proxies.
     pub(super) labels: Vec<(String, Place)>,
@@ -99,7 +100,8 @@ impl Connections {
         (!is_verified).then_some(HostProblem::Unverified)
     }
 
-    /// Records a setting from which an address is built, and returns its flaw. A plain word cannot leave its domain.
+    /// Records a setting from which an address is built, and returns its flaw. A plain word is safe, because it cannot
+    /// change the domain of the address.
     fn add_part(&mut self, node: &YamlNode, place: &Place) -> Option<HostProblem> {
         let text = node.text().unwrap_or_default();
         self.add_labels(text, place);
@@ -120,7 +122,7 @@ impl Connections {
     }
 }
 
-/// Judges a setting that is not an address.
+/// Returns the problem with a setting that is not an address, if there is one.
 fn flaw_of_setting(key: &str, node: &YamlNode) -> Option<HostProblem> {
     let may_be_map = node.text().is_some_and(may_start_with_reference);
     if node.is_null() {
@@ -129,8 +131,8 @@ fn flaw_of_setting(key: &str, node: &YamlNode) -> Option<HostProblem> {
         (!is_false(node)).then_some(HostProblem::Unverified)
     } else {
         let discovers = is_discovery(key);
-        let is_open_choice = key == "authenticator" && node.text().is_some_and(|text| text.contains("${"));
-        let is_unknown = discovers || is_open_choice || (may_be_map && !ends_with_word(key, &SCALAR_WORDS));
+        let is_unknown_authenticator = key == "authenticator" && node.text().is_some_and(|text| text.contains("${"));
+        let is_unknown = discovers || is_unknown_authenticator || (may_be_map && !ends_with_word(key, &SCALAR_WORDS));
         is_unknown.then_some(HostProblem::NotWrittenOut)
     }
 }

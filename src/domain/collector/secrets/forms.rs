@@ -1,5 +1,7 @@
-//! Knows the form that a setting demands of a secret's value. A collector starts with most wrong values, and then sends
-//! nothing, while nobody can read the value to see why.
+//! Checks that a secret's value has the form that its setting requires.
+//!
+//! A collector starts with most malformed values and then sends nothing. Nobody can read the secret back to find out
+//! why.
 
 use crate::endpoints::settings::is_address_setting;
 
@@ -43,7 +45,7 @@ impl Form {
         }
     }
 
-    /// Says what keeps a value from having this form, as the end of a sentence. It reveals nothing else of the value.
+    /// Describes why a value does not have this form, as the end of a sentence. It reveals nothing else of the value.
     #[must_use]
     pub fn flaw(self, value: &str) -> Option<&'static str> {
         let is_pem = || value.lines().any(|line| line.starts_with("-----BEGIN ") && !line.contains("-----END "));

@@ -25,7 +25,8 @@ pub struct SecretUse {
     pub place: Place,
     /// The path of the component, such as `exporters::otlp/vendor` or `service::telemetry`.
     pub component: String,
-    /// The line on which the secret becomes a label of the agent. Labels must stay as agents report them, so no secret may.
+    /// The line on which the secret becomes a label of the agent. That is never allowed, because labels are stored as
+    /// agents report them.
     pub as_label: Option<Place>,
     /// The forms that the settings with the reference demand, each with its first line.
     pub forms: BTreeMap<Form, Place>,
@@ -42,11 +43,10 @@ pub struct HostError {
     pub component: String,
     /// The line of the setting at fault, or of the component if it lacks one.
     pub place: Place,
-    /// The cause.
     pub problem: HostProblem,
 }
 
-/// Files in which the secrets cannot be followed, so that no rule about them can be confirmed.
+/// The components that hold secrets cannot be determined, so the restrictions of the secrets cannot be verified.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{cause}")]
 pub struct Untraceable {
@@ -55,7 +55,7 @@ pub struct Untraceable {
     cause: UntraceableReason,
 }
 
-/// The reason why secrets cannot be followed.
+/// The reason why secrets cannot be traced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum UntraceableReason {
     #[error("the file cannot be read as YAML")]
@@ -93,14 +93,15 @@ impl SecretUse {
 /// with. The files are those of a template whose variables have been filled in.
 ///
 /// # Errors
-/// Fails if the files use secrets but a file cannot be read as YAML, if a setting is written in two ways, or if there are too many uses.
+/// Fails if the files use secrets but a file cannot be read as YAML, if a setting is written in two ways, or if there
+/// are too many uses.
 pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
     if !crate::template::references(files).iter().any(|reference| reference.kind == ValueKind::Secret) {
         return Ok(Vec::new());
     }
     let names: Vec<_> = files.iter().map(|file| &file.name).collect();
     let place = |at: SourceRange| Place { file: names[at.file].clone(), line: at.line };
-    // A supervisor takes what it can read of every file, whatever the content type.
+    // A supervisor tries to read every file as YAML, whatever the content type.
     let read = |(index, file)| files::written_tree(file, index).map_err(|line| SourceRange::point(index, line, 1));
     let roots: Result<Vec<_>, _> = files.iter().enumerate().map(read).collect();
     let untraceable = |at, cause| Untraceable { place: place(at), cause };
@@ -124,7 +125,7 @@ pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
             components.iter_mut().for_each(|component| component.section = "resource");
             components.extend(root.at(&["spec", "config"]).into_iter().flat_map(self::components));
         }
-        follow(&components, &place, &mut uses).map_err(|at| untraceable(at, UntraceableReason::TooManyUses))?;
+        add_uses(&components, &place, &mut uses).map_err(|at| untraceable(at, UntraceableReason::TooManyUses))?;
     }
     Ok(uses)
 }
@@ -173,15 +174,15 @@ fn id(node: &YamlNode) -> String {
 }
 
 /// Adds the uses of secrets in one collector. Returns the position at which there are too many.
-fn follow(
+fn add_uses(
     components: &[Component<'_>],
     place: &impl Fn(SourceRange) -> Place,
     uses: &mut Vec<SecretUse>,
 ) -> Result<(), SourceRange> {
-    // The components that authenticate with each extension. Those under `None` may do so with any.
-    let mut users = BTreeMap::<Option<String>, Vec<usize>>::new();
+    // The components that authenticate with each extension. Those under `None` may use any extension.
+    let mut extension_users = BTreeMap::<Option<String>, Vec<usize>>::new();
     for (index, component) in components.iter().enumerate() {
-        authenticators(component).into_iter().for_each(|id| users.entry(id).or_default().push(index));
+        authenticators(component).into_iter().for_each(|id| extension_users.entry(id).or_default().push(index));
     }
     let mut connections = BTreeMap::new();
     for (index, component) in components.iter().enumerate() {
@@ -198,7 +199,8 @@ fn follow(
             }
             let holder = &components[index];
             if holder.section == "extensions" {
-                pending.extend([Some(holder.id.clone()), None].iter().filter_map(|id| users.get(id)).flatten());
+                let ids = [Some(holder.id.clone()), None];
+                pending.extend(ids.iter().filter_map(|id| extension_users.get(id)).flatten());
             }
             let connections = connections.entry(index).or_insert_with(|| Arc::new(Connections::of(holder, place)));
             uses.extend(secrets.iter().map(|(secret, at)| SecretUse {
@@ -259,8 +261,8 @@ fn authenticators(component: &Component<'_>) -> BTreeSet<Option<String>> {
     walk(component.settings, &mut Vec::new(), &mut |path, node| {
         let key = path.last().and_then(|key| key.rsplit("::").next());
         let text = node.text().unwrap_or_default();
-        let can_name_one = key.is_none_or(|key| KEYS.contains(&key) || PARENTS.contains(&key));
-        let is_hidden = text.contains("${") && (can_name_one || text.contains("authenticator"));
+        let may_name_authenticator = key.is_none_or(|key| KEYS.contains(&key) || PARENTS.contains(&key));
+        let is_hidden = text.contains("${") && (may_name_authenticator || text.contains("authenticator"));
         if is_hidden || is_encoded(node) {
             found.insert(None);
         } else if key.is_some_and(|key| KEYS.contains(&key)) {

@@ -1,7 +1,7 @@
 //! Writes a first configuration from the sources and destinations in `library.yaml`.
 //!
-//! They are [merged](crate::parts) like any other parts. The result is an ordinary file that does not depend on the
-//! library, so the library may change with every version.
+//! These *starter parts* are [merged](crate::parts) like any other parts. The result is an ordinary file that does not
+//! depend on the library, so the library may change with every version.
 
 #[cfg(test)]
 mod tests;
@@ -34,7 +34,8 @@ struct Library {
 struct Entry {
     #[serde(flatten)]
     starter: Starter,
-    /// The ID of the receiver or exporter. A source without signals has a processor, which every pipeline gets.
+    /// The ID of the receiver or exporter. For a source without signals, it is the ID of a processor that every
+    /// pipeline gets.
     component: String,
     /// The processors that only the pipelines of this source get.
     #[serde(default)]
@@ -170,7 +171,7 @@ fn find(role: &'static str, entries: &'static [Entry], names: &[String]) -> Resu
     }
 }
 
-/// Returns the name and a signal of the first entry that has signals, and shares none with the others.
+/// Returns the name and a signal of the first entry that has signals, but none in common with any of `others`.
 fn unconnected(entries: &[&Entry], others: &[&Entry]) -> Option<(String, Signal)> {
     let is_shared = |signal| others.iter().any(|other| other.starter.signals.contains(signal));
     let mut starters =
@@ -184,7 +185,7 @@ fn merge_with_comments(texts: &[String]) -> Result<String, parts::MergeError> {
         let file = File { name: String::new(), content_type: "text/yaml".to_owned(), body: text.clone().into() };
         Files::new(vec![file]).map_err(|_| parts::MergeError::TooLarge)
     };
-    // Each text is its own name, so that an origin leads back to it.
+    // Each text is also used as the name of its part, so that `Origin::source` contains the text with its comments.
     let all = texts.iter().map(|text| Ok((&**text, files(text)?))).collect::<Result<Vec<_>, parts::MergeError>>()?;
     let Some(((base, base_files), rest)) = all.split_first() else { return Ok(String::new()) };
     let part = |(name, files)| Part { name, files, overrides: false };

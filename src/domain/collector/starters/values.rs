@@ -61,33 +61,33 @@ impl Values {
         let Some(endpoint) = texts.get("endpoint") else { return Ok(Self { yaml, secret: None }) };
         let is_insecure = endpoint.starts_with("http://");
         let host = host(endpoint);
-        let lacks = |field: &str, what: &str| {
+        let field_needs = |field: &str, what: &str| {
             Err(StarterError::InvalidValue(format!("{}.{field}", entry.starter.name), what.to_owned()))
         };
         let has_signal = |signal: &Signal| endpoint.trim_end_matches('/').ends_with(&format!("/v1/{signal}"));
         if entry.component == "otlp_http" && entry.starter.signals.iter().any(has_signal) {
-            return lacks("endpoint", "a URL without /v1/logs and the like, which the collector adds");
+            return field_needs("endpoint", "a URL without /v1/logs and the like, which the collector adds");
         } else if is_insecure && texts.contains_key("ca_file") {
-            return lacks("ca_file", "an endpoint with TLS");
+            return field_needs("ca_file", "an endpoint with TLS");
         }
         let port = endpoint.rsplit(':').next().unwrap_or_default();
         yaml.extend([("insecure", is_insecure.to_string()), ("host", quoted(host)), ("port", quoted(port))]);
         let Some(&secret) = texts.get("key") else {
             return if texts.contains_key("header") {
-                lacks("header", "a key")
+                field_needs("header", "a key")
             } else {
                 Ok(Self { yaml, secret: None })
             };
         };
         let header = quoted(texts.get("header").unwrap_or(&"Authorization"));
         yaml.insert("headers", format!("{{{header}: \"${{ampora:secret.{secret}}}\"}}"));
-        // A secret with hosts needs TLS. Its hosts have an IPv6 address in brackets.
+        // A secret can be restricted to hosts only with TLS. In that list, an IPv6 address needs brackets.
         let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
         let hosts = if is_insecure { Vec::new() } else { vec![host.into()] };
         Ok(Self { yaml, secret: Some((secret.to_owned(), hosts)) })
     }
 
-    /// Replaces the placeholders of a text, and leaves out each line with one that has no value.
+    /// Replaces the placeholders of a text, and omits each line in which a placeholder has no value.
     pub(super) fn fill(&self, text: &str) -> String {
         let value = |found: &Captures<'_>| self.yaml.get(&found[1]).cloned();
         let lines = text.split_inclusive('\n');

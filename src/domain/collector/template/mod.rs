@@ -1,8 +1,8 @@
 //! Fills the references in a configuration's files: first the variables of a group, then the labels of an agent and the
 //! secrets. `docs/guides/configurations.md` has the rules.
 //!
-//! Each value arrives as given, inside one YAML scalar, and every line keeps its number. Nodes fill the files themselves,
-//! so the result for given inputs and [rules](FileRules) must never change.
+//! Each value arrives as given, inside one YAML scalar, and every line keeps its number. Nodes fill the files
+//! themselves, so the result for given inputs and [rules](FileRules) must never change.
 
 mod needs;
 mod pieces;
@@ -50,7 +50,7 @@ pub struct Reference {
     pub kind: ValueKind,
     /// The name or key, without `label.` or `secret.`.
     pub name: String,
-    /// Whether `:-` gives a value for the case that there is none.
+    /// Whether the reference has a default after `:-`.
     pub has_default: bool,
     /// The line on which the reference stands.
     pub place: Place,
@@ -64,7 +64,6 @@ pub struct Reference {
 pub struct ValueError {
     /// The line of the reference.
     pub place: Place,
-    /// The cause.
     pub problem: Problem,
 }
 
@@ -77,7 +76,7 @@ pub enum Problem {
     /// A reference has no name or no closing brace, or the default of a label or secret holds a reference.
     #[error("write ${{ampora:NAME}} or ${{ampora:NAME:-default}}; only a variable's default can hold a reference")]
     Malformed,
-    /// A label or secret stands in the described place, where its value could be more than a value.
+    /// A label or secret is used in the described place, where its value could inject structure or another reference.
     #[error("a {0} cannot stand {1}")]
     Misplaced(ValueKind, &'static str),
     /// The value of a variable would split a key into several.
@@ -96,7 +95,7 @@ pub enum Problem {
     /// The value of a label or secret could become part of a reference of the collector.
     #[error("the {0} {1} contains a brace, so it cannot share a value with a reference such as ${{env:NAME}}")]
     Brace(ValueKind, String),
-    /// The value of a label or secret would not survive a supervisor, which writes the file again.
+    /// The value of a label or secret would be altered when a supervisor parses the file and writes it again.
     #[error("the {0} {1} starts with a tab or a line break")]
     LeadingWhitespace(ValueKind, String),
     /// The filled files are too large.
@@ -188,7 +187,7 @@ impl Template {
                 .transpose()
         })?;
         let filled = Self { variables: resolver.into_used(), ..Self::new(&files, self.rules)? };
-        // Values that stand side by side can spell a new reference.
+        // Adjacent values can together form a new reference.
         filled.refuse_variables(|_| true)?;
         Ok(filled)
     }
@@ -242,18 +241,21 @@ impl Template {
 
 /// Returns whether a value is a boolean, or a number that loses no digit when it is read as one.
 fn is_number_or_boolean(value: &str) -> bool {
-    /// The number of digits that a 64-bit integer, and a floating-point number, always keeps.
-    const DIGITS_MAX: (usize, usize) = (18, 15);
+    /// The number of digits that a 64-bit integer always keeps.
+    const INTEGER_DIGITS_MAX: usize = 18;
+    /// The number of digits that a 64-bit floating-point number always keeps.
+    const FLOAT_DIGITS_MAX: usize = 15;
     let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let is_whole = |text: &str| is_digits(text) && (text == "0" || !text.starts_with('0'));
     let digits = value.strip_prefix('-').unwrap_or(value);
     match digits.split_once('.') {
         None => {
-            matches!(value, "true" | "false") || (is_whole(digits) && digits.len() <= DIGITS_MAX.0 && value != "-0")
+            matches!(value, "true" | "false")
+                || (is_whole(digits) && digits.len() <= INTEGER_DIGITS_MAX && value != "-0")
         }
         Some((whole, fraction)) => {
             let is_shortest = fraction == "0" || !fraction.ends_with('0');
-            is_whole(whole) && is_digits(fraction) && is_shortest && whole.len() + fraction.len() <= DIGITS_MAX.1
+            is_whole(whole) && is_digits(fraction) && is_shortest && whole.len() + fraction.len() <= FLOAT_DIGITS_MAX
         }
     }
 }

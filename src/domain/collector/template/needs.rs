@@ -1,7 +1,7 @@
-//! Finds the type that the setting of a reference needs.
+//! Finds the type (text, or number or boolean) that is required by the setting in which a reference is used.
 //!
-//! The table of settings follows the collector's releases, and the files of a revision must not. `needs.txt` is
-//! therefore a fixed extract of it.
+//! The table of settings changes with the collector's releases, but the rendered files of a revision must never change.
+//! `needs.txt` is therefore a frozen extract of that table.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -31,7 +31,7 @@ pub(super) enum Need {
 }
 
 impl Need {
-    /// Returns whether a value must stand without quotes in such a setting.
+    /// Returns whether a value must be written without quotes in a setting of this type.
     pub(super) fn unquotes(self, value: &str) -> bool {
         let is_decimal = |(whole, fraction): (&str, &str)| {
             is_number_or_boolean(&format!("{whole}.0")) && fraction.bytes().all(|byte| byte.is_ascii_digit())
@@ -40,8 +40,8 @@ impl Need {
     }
 }
 
-/// Returns the needs of the scalars with references, by line and column. Aliases can give one scalar contrary needs,
-/// and it then has `None`.
+/// Returns the needs of the scalars with references, by line and column. If aliases give one scalar conflicting needs,
+/// its entry is `None`.
 pub(super) fn of_file(file: &File) -> BTreeMap<(usize, usize), Option<Need>> {
     let mut needs = BTreeMap::new();
     let Ok(root) = files::tree(file, 0) else { return needs };

@@ -28,8 +28,8 @@ struct Slot {
     default: Option<String>,
     line: usize,
     position: Position,
-    /// Whether the scalar also holds a reference of the collector. Collectors expand a scalar repeatedly, and escapes are
-    /// only dependable if there is nothing to expand.
+    /// Whether the scalar also holds a reference that the collector expands, such as `${env:NAME}`. Collectors expand a
+    /// scalar repeatedly, and escapes are only dependable if there is nothing to expand.
     is_expanded: bool,
 }
 
@@ -50,10 +50,11 @@ impl Pieces {
         let mut pieces = Self::default();
         let is_yaml = source.scalars.is_some() && !embeds_yaml(source);
         for (written, offset) in source.all() {
-            let is_late = written.kind != ValueKind::Variable;
-            if !written.is_valid() || (is_late && written.default.is_some_and(|default| default.contains("${"))) {
+            let is_label_or_secret = written.kind != ValueKind::Variable;
+            let has_nested_reference = written.default.is_some_and(|default| default.contains("${"));
+            if !written.is_valid() || (is_label_or_secret && has_nested_reference) {
                 return Err(Problem::Malformed.at(source.place(offset)));
-            } else if is_late && !is_yaml {
+            } else if is_label_or_secret && !is_yaml {
                 return Err(Problem::Misplaced(written.kind, "in text that is not YAML").at(source.place(offset)));
             } else if source.scalars.is_none() {
                 pieces.push_slot(&written, source.place(offset).line, Position::Quoted, false);
@@ -71,8 +72,11 @@ impl Pieces {
 
     fn push_scalar(&mut self, source: &TemplateFile<'_>, scalar: &Scalar) -> Result<(), ValueError> {
         let (references, rest) = references::split(&scalar.value);
-        let is_expanded =
-            references.iter().map(|(before, _)| *before).chain([rest]).any(|literal| nesting(literal, 0).1);
+        let is_expanded = references
+            .iter()
+            .map(|(before, _)| *before)
+            .chain([rest])
+            .any(|literal| nesting(literal, 0).opens_reference);
         let is_bare = scalar.is_bare_reference();
         let mut requoted = (!is_bare).then(|| scalar.requote(&source.text, &mut self.text));
         if self.text.len().saturating_add(requoted.as_ref().map_or(0, |requoted| requoted.padding()))
@@ -82,7 +86,7 @@ impl Pieces {
         }
         let mut depth = 0;
         for ((before, written), (_, offset)) in references.iter().zip(source.located(scalar)) {
-            depth = nesting(before, depth).0;
+            depth = nesting(before, depth).depth;
             let obstacles = [
                 (scalar.is_key, "in a key"),
                 (scalar.is_converted, "in a value with a tag"),
@@ -165,7 +169,8 @@ impl Slot {
         }
         let is_label = self.kind == ValueKind::Label;
         let is_typed = |need: Option<Need>| match need {
-            // An agent could report a fraction in another notation, in which the search for secrets would miss it.
+            // A secret with a decimal point keeps its quotes. As a number, an agent could report it in another
+            // notation, which redaction would miss.
             Some(need) => need.unquotes(value) && (is_label || !value.contains('.')),
             None => is_label && is_number_or_boolean(value),
         };
@@ -183,23 +188,28 @@ impl Slot {
     }
 }
 
-/// Returns how many references of the collector are open after a text if `depth` were before it, and whether the text
-/// opens any.
-fn nesting(text: &str, mut depth: usize) -> (usize, bool) {
+struct Nesting {
+    /// The number of references that are open at the end of the text.
+    depth: usize,
+    opens_reference: bool,
+}
+
+/// Scans a text for the collector's references. `depth` is the number of references that are open at its start.
+fn nesting(text: &str, mut depth: usize) -> Nesting {
     let mut follows_dollar = false;
-    let mut opens = false;
+    let mut opens_reference = false;
     for character in text.chars() {
         match character {
             '{' if follows_dollar || depth > 0 => {
                 depth += 1;
-                opens = true;
+                opens_reference = true;
             }
             '}' => depth = depth.saturating_sub(1),
             _ => {}
         }
         follows_dollar = character == '$' && !follows_dollar;
     }
-    (depth, opens)
+    Nesting { depth, opens_reference }
 }
 
 /// Returns whether a file is a resource that holds a collector's configuration as text, which is parsed a second time.

@@ -26,7 +26,7 @@ pub(super) struct Scalar {
     pub(super) is_converted: bool,
     /// The line and the column of its start.
     pub(super) start: (usize, usize),
-    /// The type that its setting needs, if the rules consider that.
+    /// The type that its setting needs, if known. It is always `None` under `FileRules::First`.
     pub(super) need: Option<Need>,
     /// The number of spaces before a further line of the scalar.
     indentation: usize,
@@ -44,7 +44,7 @@ struct Collection {
 /// # Errors
 /// Returns the line of a syntax error.
 pub(super) fn find(text: &str) -> Result<Vec<Scalar>, usize> {
-    // The translation keeps the number of characters, but not that of bytes.
+    // `yaml::translate` keeps the number of characters, but not that of bytes.
     let offsets: Vec<_> = text.char_indices().map(|(offset, _)| offset).collect();
     let offset = |index: usize| offsets.get(index).copied().unwrap_or(text.len());
     let translated = yaml::translate(text);
@@ -97,8 +97,8 @@ pub(super) fn find(text: &str) -> Result<Vec<Scalar>, usize> {
     Ok(found)
 }
 
-/// Returns the bytes of a scalar, given the span that the parser reports. That of a block lacks the header, which is the
-/// last one after `previous_end`, and includes the whitespace up to the next token.
+/// Returns the byte range of a scalar, given the span that the parser reports. For a block scalar, that span lacks the
+/// header (the last `|` or `>` after `previous_end`), and includes the whitespace up to the next token.
 fn extent(text: &str, previous_end: usize, span: Range<usize>, style: ScalarStyle) -> Option<Range<usize>> {
     if !is_block(style) {
         return Some(span);
@@ -119,8 +119,8 @@ fn is_block(style: ScalarStyle) -> bool {
 }
 
 impl Scalar {
-    /// Returns the references as they stand in the file, with their ranges in it. Escapes and folded lines can make them
-    /// differ from those in the value.
+    /// Returns the references as they stand in the file, with their ranges in it. Escapes and folded lines can make
+    /// them differ from those in the value.
     pub(super) fn written<'a>(&self, text: &'a str) -> impl Iterator<Item = Written<'a>> + use<'a> {
         let start = self.content_start;
         let written = references::scan(&text[start..self.range.end]);
@@ -142,7 +142,7 @@ impl Scalar {
             && references::scan(&self.value).next().is_some_and(|reference| reference.range.len() == self.value.len())
     }
 
-    /// Starts to write this scalar of the file `text` again in double quotes.
+    /// Starts to rewrite this scalar of the file `text` in double quotes.
     pub(super) fn requote(&self, text: &str, out: &mut String) -> Requoted {
         let breaks_left = text[self.range.clone()].matches('\n').count();
         let mut requoted = Requoted { breaks_left, indentation: self.indentation.max(1), is_at_line_start: false };

@@ -1,4 +1,4 @@
-//! Reads a file that holds references, and tells their positions.
+//! Reads a file that holds references, and locates them.
 
 use std::borrow::Cow;
 

@@ -80,10 +80,11 @@ fn splice(text: &str, values: &[Option<String>]) -> String {
     pieces.chain([rest]).collect()
 }
 
-/// Returns whether a scalar has the text `value` if `values` are written into the file without any escape.
+/// Returns whether the scalar can keep its YAML style: writing `values` into the file without escapes makes it parse as
+/// `value`.
 fn keeps_style(text: &str, scalar: &Scalar, values: &[Option<String>], value: &str) -> bool {
     let in_value = references::scan(&scalar.value).map(|reference| &scalar.value[reference.range]);
-    let lacks = |special: &[char]| {
+    let values_lack = |special: &[char]| {
         let is_ordinary = |character| is_printable(character) && !special.contains(&character);
         values
             .iter()
@@ -93,9 +94,9 @@ fn keeps_style(text: &str, scalar: &Scalar, values: &[Option<String>], value: &s
     scalar.written(text).map(|reference| &text[reference.range]).eq(in_value)
         && match scalar.style {
             ScalarStyle::Plain if scalar.is_bare_reference() && is_number_or_boolean(value) => scalar.need.is_none(),
-            ScalarStyle::Plain => lacks(&[]) && fits_plain(value, scalar.is_in_flow) && !is_typed(value),
-            ScalarStyle::SingleQuoted => lacks(&['\'']),
-            ScalarStyle::DoubleQuoted => lacks(&['"', '\\']),
-            ScalarStyle::Literal | ScalarStyle::Folded => lacks(&[]),
+            ScalarStyle::Plain => values_lack(&[]) && fits_plain(value, scalar.is_in_flow) && !is_typed(value),
+            ScalarStyle::SingleQuoted => values_lack(&['\'']),
+            ScalarStyle::DoubleQuoted => values_lack(&['"', '\\']),
+            ScalarStyle::Literal | ScalarStyle::Folded => values_lack(&[]),
         }
 }

@@ -14,7 +14,7 @@ use crate::check::outline::{Id, Outline, PipelineIds};
 use crate::components::ComponentKind;
 use crate::tree::{YamlNode, YamlValue};
 
-/// The number of `forward` connectors in a row through which copies are followed.
+/// The maximum number of chained `forward` connectors that are followed when the copies of an item are counted.
 const FORWARDS_MAX: u32 = 2;
 
 /// The start of a reference to a secret.
@@ -23,7 +23,7 @@ const SECRET_PREFIX: &str = "ampora:secret.";
 /// The pipelines of one collector. The default stands for files that cannot be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
-    /// The meaning of its counters.
+    /// The facts that are needed to interpret the collector's counters.
     pub wiring: Arc<Wiring>,
     /// The receivers of each signal; `None` if a reference may hide some.
     receivers: PerSignal<Option<BTreeMap<Arc<str>, Fingerprint>>>,
@@ -38,7 +38,8 @@ pub struct Topology {
     pub stores_offsets: bool,
 }
 
-/// The settings of a component and of the extensions that they name, without comments and the order of keys.
+/// A digest of the settings of a component and of the extensions that they name. It ignores comments and the order of
+/// keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Fingerprint {
     digest: [u8; 32],
@@ -87,9 +88,11 @@ impl Topology {
             pipelines.truncate(MAX_COMPONENTS);
             let is_used = |id: &str| pipelines.iter().any(|pipeline| pipeline.receivers.contains(id));
             let used: BTreeMap<_, _> = receivers.clone().into_iter().filter(|(id, _)| is_used(id)).collect();
-            let mut known = BTreeMap::new();
+            let mut cache = BTreeMap::new();
             let copies = &mut wiring.copies[signal];
-            copies.extend(used.keys().map(|id| (Arc::clone(id), paths(&pipelines, id, FORWARDS_MAX, &mut known) - 1)));
+            copies.extend(
+                used.keys().map(|id| (Arc::clone(id), count_paths(&pipelines, id, FORWARDS_MAX, &mut cache) - 1)),
+            );
             copies.retain(|_, copies| *copies > 0);
             wiring.unknown[signal] = unknown_components(&outline, &pipelines);
             let is_complete = outline.has_complete_pipelines && outline.defined(ComponentKind::Receiver).is_complete;
@@ -101,7 +104,7 @@ impl Topology {
         Self { wiring: Arc::new(wiring), ..topology }
     }
 
-    /// Adds the step from these files to `new` to `difference`. `secrets` are those that get another value.
+    /// Adds the changes between these files and `new` to `difference`. `secrets` names the secrets whose values change.
     pub fn add_difference(&self, new: &Self, secrets: &BTreeSet<&Arc<str>>, difference: &mut Difference) {
         difference.old.merge(&self.wiring);
         difference.new.merge(&new.wiring);
@@ -121,7 +124,7 @@ impl Topology {
         self.memory_queues.contains_key(exporter)
     }
 
-    /// Returns `true` if the step to `new` alters an exporter with a queue in memory, or anything that it uses.
+    /// Returns `true` if the change to `new` alters an exporter with a queue in memory, or anything that it uses.
     #[must_use]
     pub fn alters_exporter(&self, new: &Self, secrets: &BTreeSet<&Arc<str>>, exporter: &str) -> bool {
         self.memory_queues.get(exporter).is_some_and(|old| old.differs(new.memory_queues.get(exporter), secrets))
@@ -136,7 +139,9 @@ impl Topology {
     }
 
     /// Returns the filters and samplers that `new` adds to the pipelines of a signal which these files already have.
-    /// Filters that come with further copies of the items divide them, and are left out.
+    ///
+    /// If `new` also makes more copies of the items, filters are omitted, because they then split the data instead of
+    /// reducing it.
     pub fn added_reducers<'a>(&'a self, new: &'a Self, signal: Signal) -> impl Iterator<Item = &'a Arc<str>> {
         let both = self.reducers[signal].as_ref().zip(new.reducers[signal].as_ref());
         let [before, after] =
@@ -146,27 +151,28 @@ impl Topology {
     }
 }
 
-/// Returns the number of ways, at least 1, by which an item of a receiver reaches the end of a pipeline.
+/// Returns the number of paths, at least 1, by which an item of a receiver reaches the end of a pipeline.
 ///
-/// A filter before a `forward` drops all later copies at once, so its pipeline counts as one way.
-fn paths<'a>(
+/// A filter before a `forward` drops all later copies at once, so its pipeline counts as one path.
+fn count_paths<'a>(
     pipelines: &[&'a PipelineIds],
     from: &'a str,
     depth: u32,
-    known: &mut BTreeMap<(&'a str, u32), u32>,
+    cache: &mut BTreeMap<(&'a str, u32), u32>,
 ) -> u32 {
-    if let Some(ways) = known.get(&(from, depth)) {
-        return *ways;
+    if let Some(path_count) = cache.get(&(from, depth)) {
+        return *path_count;
     }
-    let mut ways = 0_u32;
+    let mut path_count = 0_u32;
     for pipeline in pipelines.iter().filter(|pipeline| pipeline.receivers.contains(from)) {
-        let is_open = depth > 0 && !pipeline.processors.ids.iter().any(|id| table::is_reducer(&id.text));
+        let follows_forwards = depth > 0 && !pipeline.processors.ids.iter().any(|id| table::is_reducer(&id.text));
         let exporters = pipeline.exporters.ids.iter().take(MAX_COMPONENTS);
-        let (forwards, ends): (Vec<&Id>, Vec<_>) = exporters.partition(|id| is_open && id.type_name() == "forward");
-        let further = forwards.iter().map(|id| paths(pipelines, &id.text, depth - 1, known));
-        ways = further.fold(ways.saturating_add((!ends.is_empty()).into()), u32::saturating_add);
+        let (forwards, ends): (Vec<&Id>, Vec<_>) =
+            exporters.partition(|id| follows_forwards && id.type_name() == "forward");
+        let further = forwards.iter().map(|id| count_paths(pipelines, &id.text, depth - 1, cache));
+        path_count = further.fold(path_count.saturating_add((!ends.is_empty()).into()), u32::saturating_add);
     }
-    *known.entry((from, depth)).or_insert(ways.max(1))
+    *cache.entry((from, depth)).or_insert(path_count.max(1))
 }
 
 fn unknown_components(outline: &Outline<'_>, pipelines: &[&PipelineIds]) -> BTreeSet<(Kind, Arc<str>)> {

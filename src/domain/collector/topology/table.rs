@@ -1,4 +1,4 @@
-//! The one table of what the counters of each component mean, and of what its restart costs.
+//! What the counters of each component mean, and which data a restart of the component loses or repeats.
 //!
 //! `docs/reference/counters.md` has the same facts, with the versions of the collectors on which they were seen. Types
 //! are compared without their underscores, because newer collectors have added some.
@@ -9,7 +9,8 @@ use crate::tree::YamlNode;
 /// The processors whose purpose is to drop items.
 const REDUCERS: [&str; 3] = ["filter", "probabilisticsampler", "tailsampling"];
 
-/// The other components that are known to have no counters. Items that vanish in them are lost.
+/// The components, apart from `REDUCERS`, that are known to have no counters. Items that disappear in them count as
+/// lost.
 const UNCOUNTED: [(ComponentKind, &str); 7] = [
     (ComponentKind::Processor, "batch"),
     (ComponentKind::Processor, "groupbytrace"),
@@ -20,7 +21,7 @@ const UNCOUNTED: [(ComponentKind, &str); 7] = [
     (ComponentKind::Connector, "spanmetrics"),
 ];
 
-/// The common components that count every item, so that they lack counters only until they get one.
+/// The common components that count every item, so their counters are missing only until their first item arrives.
 const COUNTED: [&str; 16] = [
     "attributes",
     "debug",

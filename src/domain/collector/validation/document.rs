@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::tree::{YamlNode, YamlValue};
 
-/// A reference to the value 1, which passes as a number, a port, a host and a text.
+/// A reference to the value 1, which is valid as a number, a port, a host and a text.
 const STAND_IN: &str = "${env:AMPORA_STAND_IN:-1}";
 
 /// Writes a node as YAML. `environment` has the names of the given environment variables.

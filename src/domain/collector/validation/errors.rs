@@ -139,7 +139,7 @@ impl Located<'_> {
             .map(|found| found.1)
     }
 
-    /// Like [`Self::child`], at the least depth below this place.
+    /// Like [`Self::child`], but searches all descendants, breadth first.
     fn nearest(&self, name: &str) -> Option<Self> {
         let mut queue = VecDeque::from([self.clone()]);
         while let Some(place) = queue.pop_front() {
@@ -151,7 +151,7 @@ impl Located<'_> {
         None
     }
 
-    /// Follows a path such as `a::b` or `a.b[0]` as far as it exists. Returns `None` if its first key does not.
+    /// Follows a path such as `a::b` or `a.b[0]` as far as it exists. Returns `None` if its first key does not exist.
     fn follow(&self, path: &str) -> Option<Self> {
         const SEPARATORS: [char; 4] = ['.', ':', '[', ']'];
         let matching = self.children().filter_map(|(key, child)| {

@@ -30,7 +30,7 @@ const SUPERVISOR_FILE: &str = "\
 extensions: {opamp: {server: {ws: {endpoint: 'ws://127.0.0.1:4320/v1/opamp'}}}}
 service: {extensions: [opamp]}
 ";
-/// The messages of the operating system for a file that only the host of an agent has, or lets a collector read.
+/// The messages of the operating system for a file that may exist, or be readable, only on the agent's host.
 const FILE_ERRORS: [&str; 2] = ["no such file or directory", "permission denied"];
 
 /// The validation of one configuration with one collector.
@@ -52,7 +52,7 @@ pub struct Outcome {
     /// An error for each refused setting, and a warning for each problem that the agent's host may resolve. The
     /// path is empty if the line is not known.
     pub findings: Vec<Finding>,
-    /// Whether the collector was given stand-ins for references.
+    /// Whether some references were replaced by a dummy value, because their real values are not known here.
     pub has_stand_ins: bool,
 }
 
@@ -122,7 +122,7 @@ impl<'a> Validation<'a> {
         self.outcome
     }
 
-    /// Returns whether the collector may only be missing a setting or a component that the validation has removed.
+    /// Returns whether an error may merely result from the earlier removal of a setting or a component.
     fn follows_from_removal(&self, ValidationError { place, .. }: &ValidationError<'_>) -> bool {
         let names_component = |removed: &[String]| matches!(removed, [_, id] if place.node.text() == Some(id));
         self.removed.iter().any(|removed| removed.starts_with(&place.path) || names_component(removed))

@@ -18,7 +18,7 @@ pub(crate) fn is_typed(text: &str) -> bool {
     TYPED.is_match(text)
 }
 
-/// Returns whether a character stands for itself in a file. The others need an escape within double quotes.
+/// Returns whether a character can be written literally. The others need an escape within double quotes.
 pub(crate) fn is_printable(character: char) -> bool {
     !character.is_control()
         && !matches!(
@@ -27,7 +27,8 @@ pub(crate) fn is_printable(character: char) -> bool {
         )
 }
 
-/// Returns whether a text is one whole scalar without quotes. `is_in_flow` is set within brackets.
+/// Returns whether a text can be written without quotes and still be parsed as one scalar. `is_in_flow` is set within
+/// brackets.
 pub(crate) fn fits_plain(text: &str, is_in_flow: bool) -> bool {
     let start = text.strip_prefix('-').unwrap_or(text);
     start.starts_with(|first| !" -?:,[]{}#&*!|>'\"%@`".contains(first))

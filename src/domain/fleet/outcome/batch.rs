@@ -9,7 +9,7 @@ use crate::records::SessionRecord;
 /// The result of one operation in a node's batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OpOutcome {
-    /// A claim was granted.
+    /// The node's claim to own the agent's session was granted.
     Granted {
         /// The new fence.
         fence: Fence,

@@ -40,7 +40,7 @@ pub enum RegionRejection {
     /// The calling cluster does not control the rollout.
     #[error("rollout {0} was not started by the calling cluster, or a local operator has stopped it")]
     ForeignRollout(RolloutId),
-    /// The calling cluster wants to cut a stage of the local standing plan short, or to overrule one of its gates.
+    /// The calling cluster tried to skip a stage or a gate of the local group's own plan.
     #[error("rollout {0} follows its group's plan, so only a local operator can skip a stage or a gate")]
     StandingStage(RolloutId),
 }

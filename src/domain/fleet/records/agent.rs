@@ -15,11 +15,11 @@ use super::{
 
 /// The replicated record of one agent.
 ///
-/// Every node keeps all records in memory. The parts that many agents have in common are therefore behind an `Arc`, which
-/// the [`Interner`](crate::state::Interner) shares between them, and the fields that most agents lack are boxed.
+/// Every node keeps all records in memory. The parts that many agents have in common are therefore behind an `Arc`,
+/// which the [`Interner`](crate::state::Interner) shares between them, and the fields that most agents lack are boxed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentRecord {
-    /// The agent's uid.
+    /// The agent's instance UID in OpAMP.
     pub uid: InstanceUid,
     /// The agent's description; empty until it sends one.
     pub description: Arc<Description>,
@@ -36,7 +36,8 @@ pub struct AgentRecord {
     pub rollout_history: Arc<RolloutHistory>,
     /// The hash of the reported effective configuration.
     pub effective: Option<BodyHash>,
-    /// The last node that stored all bodies of the agent. After a move, the owner has the bodies that are newer.
+    /// The last node that stored all *bodies* of the agent: the large parts of its reports, which are not replicated.
+    /// After the agent has moved, its new owner has the newer bodies.
     pub body_node: NodeId,
     /// The current session; `None` if no node owns the agent.
     pub session: Option<SessionRecord>,
@@ -97,12 +98,13 @@ impl AgentRecord {
         self.released.as_deref().copied()
     }
 
-    /// Returns `true` if the agent's last session ended with its goodbye.
+    /// Returns `true` if the agent's last session ended with a disconnect message.
     pub fn has_left(&self) -> bool {
         self.released().is_some_and(|released| released.reason == ReleaseReason::Goodbye)
     }
 
-    /// Returns the health to show. An agent that has left has none, because its last report only says that it stops.
+    /// Returns the health to show. An agent that has disconnected cleanly has none, because its last report only says
+    /// that it is stopping.
     pub fn shown_health(&self) -> Option<&Health> {
         if self.has_left() { None } else { self.health.as_ref() }
     }
@@ -147,7 +149,7 @@ impl AgentRecord {
         self.reports_own_metrics() && self.rollout_history.telemetry.is_some()
     }
 
-    /// Returns what a revision offers this agent. The agent cannot tell two revisions apart whose offers are equal.
+    /// Returns what a revision offers this agent. Two revisions with equal offers look the same to the agent.
     pub fn offer_of(&self, spec: &RevisionSpecRef) -> Offer {
         Offer { hash: self.hash_of(spec), telemetry: spec.flow && self.reports_own_metrics() }
     }
@@ -184,7 +186,7 @@ impl AgentRecord {
         self.config.sent_hash.is_none_or(|sent| Some(sent) == self.running_hash()) && self.runs(spec)
     }
 
-    /// Returns `true` if the agent's files of a revision are the last ones that have failed on it.
+    /// Returns `true` if the last configuration that failed on the agent is its rendering of this revision.
     pub fn has_refused(&self, spec: &RevisionSpecRef) -> bool {
         self.config.failed_hash.is_some_and(|failed| failed == self.hash_of(spec))
     }
@@ -228,7 +230,7 @@ pub enum ConfigStatus {
     Failed,
 }
 
-/// The part of a revision that reaches one agent.
+/// The content of a revision as one agent receives it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offer {
     /// The hash of the files.
@@ -253,10 +255,10 @@ pub struct ConfigState {
     pub sent_hash: Option<ConfigHash>,
     /// The pipelines of the effective configuration; `None` if they are unknown or were reported before that offer.
     pub pipelines: Option<PipelineSet>,
-    /// Whether `failed_hash` counts as failed only because the agent was unhealthy when it retracted an earlier failure
-    /// of it. Its collector may still be starting.
+    /// Whether the agent has withdrawn its report that `failed_hash` failed, but was still unhealthy then, so that the
+    /// hash still counts as failed. Its collector may still be starting.
     pub is_failure_retracted: bool,
-    /// What `error` says.
+    /// The known facts that `error` states, for the gates.
     pub error_class: ErrorClass,
 }
 
@@ -282,7 +284,7 @@ pub struct ConfigReport {
     pub status: ConfigStatus,
     /// The error text, at most 512 bytes.
     pub error: Arc<str>,
-    /// What `error` says.
+    /// The known facts that `error` states, for the gates.
     pub error_class: ErrorClass,
 }
 
@@ -328,7 +330,7 @@ pub enum ReleaseReason {
     Drained,
     /// The owner stopped without releasing the session.
     OwnerDied,
-    /// The token or credential of the agent's connection had ended.
+    /// The token or credential of the agent's connection was no longer valid.
     Revoked,
 }
 
@@ -352,7 +354,7 @@ pub struct AgentUpdate {
     pub description: Option<Arc<Description>>,
     /// New capability bits, never 0.
     pub capabilities: Option<u64>,
-    /// A new health summary. `apply` keeps the old `since` if `healthy` did not change.
+    /// A new health summary. `Fleet::apply` keeps the old `since` if `healthy` did not change.
     pub health: Option<Health>,
     /// A new remote configuration status.
     pub config: Option<ConfigReport>,

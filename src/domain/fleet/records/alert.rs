@@ -1,4 +1,4 @@
-//! Alerts: what is wrong at one moment. One that lasts opens an [incident](super::Incident).
+//! Alerts: problems at one moment. An alert that persists opens an [incident](super::Incident).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub struct Alert {
     pub causes: Vec<Cause>,
     /// All affected groups, sorted.
     pub groups: Vec<Arc<str>>,
-    /// One sentence without a final stop. It contains nothing that an agent wrote.
+    /// One sentence without a final period. It contains nothing that an agent wrote.
     pub title: Arc<str>,
     /// Further sentences, which may quote agents.
     pub detail: Arc<str>,
@@ -41,7 +41,7 @@ pub struct Alert {
     pub rollout: Option<RolloutId>,
     /// The signals that are lost or silent.
     pub signals: BTreeSet<Signal>,
-    /// The destination on the way to which they are lost.
+    /// The destination that the lost data was meant for.
     pub destination: Option<Arc<str>>,
     /// Wall time of the start.
     pub since: WallTime,
@@ -118,7 +118,7 @@ pub enum AlertCode {
     DataLoss,
     /// A steady signal or receiver has stopped, or a group has no agent left.
     Silence,
-    /// Agents have vanished without a goodbye.
+    /// Agents have disconnected without a disconnect message.
     AgentsLost,
     /// Connected agents no longer send heartbeats.
     AgentsStale,
@@ -161,7 +161,7 @@ impl AlertCode {
     }
 }
 
-/// A class of [`AlertCode`]s.
+/// The coarser class under which [`AlertCode`]s are published; see `AlertCode::kind`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AlertKind {
     NoQuorum,
@@ -169,11 +169,14 @@ pub enum AlertKind {
     MonitoringGap,
     AgentsRefused,
     Drift,
+    /// A gate has paused a rollout, or has blocked its revision for a group or for some teams.
     RolloutStopped,
     DataLoss,
     Silence,
     AgentsLost,
+    /// Agents are unhealthy, have failed to apply their configuration, or run something other than they should.
     AgentsFailing,
+    /// Agents cannot be given their configuration.
     AgentsBlocked,
 }
 
@@ -205,11 +208,11 @@ pub enum Cause {
     Refusal(Arc<str>),
     /// Objects differ from the source of this name.
     Drift(Arc<str>),
-    /// A group has got a revision.
+    /// A group was given a revision.
     RevisionSpec {
         /// The name of the group.
         group: Arc<str>,
-        /// The revision that it has got.
+        /// The id of the revision's content.
         spec: RevisionSpecId,
     },
     /// Data is lost on the way to this destination.
@@ -218,7 +221,7 @@ pub enum Cause {
     LossWithin(Option<Arc<str>>),
     /// Agents have vanished from this group, or agents without one.
     AgentsLost(Option<Arc<str>>),
-    /// Some source of this group is silent.
+    /// Some `WatchedSource` of this group is silent.
     Silence(Arc<str>),
     /// One source of a group is silent.
     SilentSource {
@@ -227,7 +230,7 @@ pub enum Cause {
         /// The source that is silent.
         source: WatchedSource,
     },
-    /// Agents have the same trouble.
+    /// Agents have the same problem.
     Agents {
         /// The rule that applies to them.
         code: AlertCode,

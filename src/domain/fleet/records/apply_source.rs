@@ -1,4 +1,4 @@
-//! Sources: the directories that `apply` keeps the fleet in line with, and the objects that each owns. See
+//! Sources: the directories with which `ampora apply` synchronizes the fleet, and the objects that each owns. See
 //! `docs/adr/2026-12-25-applying-a-directory.md`.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-/// A source.
+/// A directory that was applied, and the objects that it owns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApplySource {
     /// The name, which is unique within the team.
@@ -23,7 +23,8 @@ pub struct ApplySource {
     pub applied_by: Arc<str>,
     /// The objects that it owns.
     pub objects: BTreeMap<Object, Listing>,
-    /// The team of each of these that has one. The source does not own a later object of that name in another team.
+    /// The team of each owned object that has a team. The source does not own a later object of that name in another
+    /// team.
     pub teams: BTreeMap<Object, Arc<str>>,
 }
 

@@ -39,7 +39,7 @@ pub struct AuditRecord {
     pub from: Arc<str>,
     /// The id of the request.
     pub request_id: Arc<str>,
-    /// The name of an [`AuditAction`](super::AuditAction), or of an action that only another version knows.
+    /// The name of an [`AuditAction`](super::AuditAction), or of an action that only another Ampora version knows.
     pub action: Arc<str>,
     /// The object that was changed.
     pub target: Arc<str>,
@@ -51,14 +51,14 @@ pub struct AuditRecord {
     pub previous: [u8; 32],
     /// The [`AuditRecord::digest`] of all fields above.
     pub hash: [u8; 32],
-    /// The team whose members may read the record. It is no part of the chain, and is not exported.
+    /// The team whose members may read the record. It is not hashed, and is not exported.
     pub team: Option<Arc<str>>,
-    /// What the record is about. Like `team`, it is no part of the chain.
+    /// What the record is about. Like `team`, it is not hashed.
     pub subject: AuditSubject,
 }
 
-/// The objects that an audit record concerns, as they were when it was written. Readers use these facts, and never take
-/// `target` apart.
+/// The objects that an audit record concerns, as they were when it was written. Readers use these fields, and never
+/// parse `target`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditSubject {
     /// The groups. A change of more groups than fit into one `target` is written as several records.
@@ -77,10 +77,10 @@ pub struct AuditSubject {
     pub version: Option<(Arc<str>, u32)>,
     /// The operator's comment on the change that the record belongs to.
     pub comment: Option<AuditComment>,
-    /// The present name of the action, if an earlier version has recorded it under another one.
+    /// The present name of the action, if an earlier Ampora version has recorded it under another one.
     pub renamed_action: Option<Arc<str>>,
-    /// The fields of `before` and `after` that an earlier version has recorded under other names: each recorded name
-    /// with the present one.
+    /// The fields of `before` and `after` that an earlier Ampora version has recorded under other names, as pairs of
+    /// the recorded and the present name.
     pub renamed_fields: Vec<(Arc<str>, Arc<str>)>,
 }
 
@@ -96,7 +96,8 @@ impl AuditSubject {
 pub struct AuditComment {
     /// The redacted text.
     pub text: Arc<str>,
-    /// Whether the record's team may read it. A comment on a change of several owners may describe the others.
+    /// Whether the record's team may read it. A comment on a change that affects several teams may describe the other
+    /// teams.
     pub is_for_team: bool,
 }
 
@@ -104,7 +105,8 @@ impl AuditRecord {
     /// The maximum size of a stored record. The limit keeps each record a small value in the store.
     pub const BYTES_MAX: usize = 6 * 1024;
 
-    /// Returns the name that this version has for the action. The field `action` is hashed, so it keeps an old name.
+    /// Returns the name that this Ampora version has for the action. The field `action` is hashed, so it keeps an old
+    /// name.
     pub fn current_action(&self) -> &Arc<str> {
         self.subject.renamed_action.as_ref().unwrap_or(&self.action)
     }

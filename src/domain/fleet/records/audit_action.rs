@@ -14,7 +14,7 @@ macro_rules! actions {
         }
 
         impl AuditAction {
-            /// Returns the action with this name, or `None` if only another version knows it.
+            /// Returns the action with this name, or `None` if only another Ampora version knows it.
             pub fn named(name: &str) -> Option<Self> {
                 match name {
                     $($change_name => Some(Self::$change),)+
@@ -36,7 +36,8 @@ macro_rules! actions {
                 matches!(self, $(Self::$event)|+)
             }
 
-            /// Returns the sentence, which is never stored. Unless the action is an event, the actor precedes it.
+            /// Returns the sentence that describes the action to people. It is never stored. Unless the action is an
+            /// event, the actor precedes it.
             ///
             /// It may have one placeholder: `{target}`, or `{name}` for the field `name` of the object.
             pub fn sentence(self) -> &'static str {

@@ -18,7 +18,7 @@ pub struct Authority {
     pub is_imported: bool,
     /// Wall time of the creation or import, for display.
     pub created_at: WallTime,
-    /// The end of the certificate.
+    /// When the certificate expires.
     pub expires_at: WallTime,
     /// No certificate that this authority has signed lasts beyond this time.
     pub needed_until: WallTime,

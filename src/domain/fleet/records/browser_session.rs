@@ -32,7 +32,8 @@ pub struct LoginLink {
     /// The time at which the session started by this link ends. It is fixed in advance, so that a user cannot extend a
     /// session by creating a link.
     pub session_expires_at: DeadlineTime,
-    /// The hash of the session that created the link, which ends with it; `None` if the token itself was used.
+    /// The hash of the session that created the link; `None` if the token itself was used. The link ends with that
+    /// session.
     pub parent: Option<[u8; 32]>,
 }
 

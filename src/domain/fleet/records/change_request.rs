@@ -16,9 +16,9 @@ pub enum Approval {
     /// No change.
     #[default]
     None,
-    /// Those that could take its agents' data or secrets to a new place.
+    /// Changes that could take its agents' data or secrets to a new place.
     Destinations,
-    /// All but pausing and going back.
+    /// All changes except pausing a rollout and rolling back.
     Always,
 }
 
@@ -36,11 +36,11 @@ pub struct ApprovalReason {
 pub enum ApprovalCause {
     /// The group is deleted, or demands less approval afterwards.
     Weakening,
-    /// Agents enter or leave the group, or future agents could be kept from it.
+    /// Agents enter or leave the group, or future agents could be kept out of it.
     Members,
     /// New labels alter the files of a member.
     Labels,
-    /// The group gets a secret, or a value of one, that it does not have. Or one of its values may go to further hosts.
+    /// The group gets a new secret or a new value of a secret, or one of its secrets is allowed to go to more hosts.
     Secret,
     /// The group gets files that may send data to a new place.
     Destination,
@@ -59,7 +59,6 @@ pub struct ChangeRequest {
     pub id: ChangeRequestId,
     /// The team that sees and decides the request: that of the requester, or the one that owns all that it changes.
     pub team: Option<Arc<str>>,
-    /// The author.
     pub requester: Requester,
     /// The change as the requester saw it.
     pub summary: ChangeSummary,
@@ -69,7 +68,8 @@ pub struct ChangeRequest {
     pub other_teams: GroupsByTeam,
     /// Whether only an administrator may make the change, and so approve it.
     pub needs_admin: bool,
-    /// The change, without a basis and with all its edits. It is dropped with the decision, because it may hold secrets.
+    /// The change, with all its edits and without `Change::basis`. It is dropped once the request is decided, because
+    /// it may hold secrets.
     pub change: Option<Change>,
     /// The state from which the change was planned.
     pub preconditions: Preconditions,
@@ -89,11 +89,12 @@ pub struct Requester {
     pub team: Option<Arc<str>>,
     /// The person who made the request, or who is known to be behind the program that did. That person cannot approve.
     pub person: Option<PersonName>,
-    /// The id of the actor's token, or of whatever takes its place.
+    /// The id of the actor's token, or the equivalent id of an actor that has no token.
     pub token: Arc<str>,
 }
 
-/// The proposer's summary of a change. `apply` cannot read files, so it only stores this.
+/// The proposer's summary of a change. `Fleet::apply` cannot read files to compute it, so it stores the summary as
+/// given.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeSummary {
     /// The [fingerprint](Change::fingerprint) of the change.
@@ -122,15 +123,14 @@ pub struct Preconditions {
     pub alters_membership: bool,
     /// The digest of all these objects.
     pub digest: [u8; 32],
-    /// The old and new forms of the memberships that the change alters. It depends only on the groups that overlap these,
-    /// or on all groups if the list is empty because it would be too long.
+    /// The memberships that the change alters, before and after. The change depends only on the groups that overlap
+    /// them. If the list would be too long, it is empty, and the change depends on all groups.
     pub memberships: Vec<Membership>,
 }
 
 /// The end of a change request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestDecision {
-    /// The result.
     pub ending: Ending,
     /// The actor that decided; `None` if the request became outdated or expired.
     pub by: Option<Arc<str>>,

@@ -1,7 +1,7 @@
-//! Recognizes the wording of the supervisors, the collector and the operator's bridge.
+//! Classifies the status and error texts that supervisors, collectors and the Kubernetes operator's bridge report.
 //!
-//! The node that receives a report classifies its texts, and the class is replicated with them. Gates read only the class,
-//! so a new wording needs no feature level.
+//! The node that receives a report classifies its texts, and the class is replicated with them. Gates read only the
+//! class, so recognizing a new text does not require a higher feature level.
 
 use ampora_packaging::Fault;
 use ampora_text::CUT;
@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 /// The statuses of a collector that starts or stops. A supervisor reports none before its collector runs.
 const TRANSIENT_STATUSES: [&str; 4] = ["", "StatusStarting", "StatusStopping", "StatusStopped"];
 
-/// The statuses through which the components of a collector pass on their way down and up.
+/// The statuses through which the components of a collector pass during a restart.
 const RESTART_STATUSES: [&str; 4] = ["StatusStopping", "StatusStopped", "StatusNone", "StatusStarting"];
 
 /// The statuses of a running collector and its components.
 const LASTING_STATUSES: [&str; 4] = ["StatusOK", "StatusRecoverableError", "StatusPermanentError", "StatusFatalError"];
 
-/// The error with which a supervisor says goodbye.
+/// The error that a supervisor reports when it shuts down.
 pub const SHUTDOWN_ERROR: &str = "Supervisor is shutdown";
 
 /// Part of a supervisor's error when its collector has exited.
@@ -31,7 +31,7 @@ const PHRASES: [(&str, ErrorFact); 5] = [
     (CUT, ErrorFact::Shortened),
 ];
 
-/// Something that an agent's error says. The numbers are stored, as positions of bits.
+/// Something that an agent's error says. The discriminants are stored as bit positions, and must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorFact {
     /// The collector has exited.
@@ -130,8 +130,8 @@ pub fn is_error_status(status: &str) -> bool {
 
 /// Returns `true` if a line of an error reports the collector's exit.
 ///
-/// This decides which line a rollout quotes as its reason. That happens in `apply`, so a change here, unlike a new entry in
-/// [`PHRASES`], needs a feature level.
+/// This decides which line a rollout quotes as its reason. That happens in `Fleet::apply`, so a change here, unlike a
+/// new entry in [`PHRASES`], needs a feature level.
 pub(super) fn reports_exit(line: &str) -> bool {
     line.contains(EXITED_PHRASE)
 }

@@ -22,7 +22,7 @@ pub struct Configuration {
 }
 
 impl Configuration {
-    /// Returns `true` if an invited cluster has sent all versions.
+    /// Returns `true` if the other cluster with this name has created the configuration and all its versions.
     pub fn is_imported_from(&self, cluster: &str) -> bool {
         let author_suffix = format!("@{cluster}");
         self.name.strip_prefix(cluster).is_some_and(|rest| rest.starts_with('.'))

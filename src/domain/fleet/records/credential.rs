@@ -1,5 +1,5 @@
-//! Credentials that belong to one agent, and the parties as which connections authenticate.
-//! See `docs/guides/identity.md`.
+//! Credentials that belong to one agent, and the principals as which connections authenticate. See
+//! `docs/guides/identity.md`.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ pub enum Proof {
     Key([u8; 32]),
     /// A certificate of another authority, which an enrollment rule accepts.
     ForeignCertificate,
-    /// None, because the agent had neither a credential nor a token when it was revoked. No connection presents this.
+    /// There is no proof, because the agent had neither a credential nor a token when it was revoked. No connection
+    /// presents this.
     Absent,
 }
 
@@ -48,11 +49,12 @@ impl CredentialSource {
     }
 }
 
-/// The credential of one agent. While it exists, nothing else opens the uid. It outlives the agent's record.
+/// The credential of one agent. While it exists, no other credential or token can use the uid. It outlives the agent's
+/// record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credential {
     pub agent: InstanceUid,
-    /// The origin.
+    /// The token or rule that granted the credential.
     pub source: CredentialSource,
     /// The server labels from the source, sorted by key.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
@@ -64,7 +66,7 @@ pub struct Credential {
     pub previous: Option<Box<Proof>>,
     /// Wall time since which the newest proof is valid, for display.
     pub issued_at: WallTime,
-    /// The end of the newest certificate that the cluster has issued for the proof.
+    /// The expiry of the newest certificate that the cluster has issued for the proof.
     pub expires_at: Option<WallTime>,
     /// Wall time of the revocation. A revoked credential keeps every connection from using the uid.
     pub revoked_at: Option<WallTime>,
@@ -139,7 +141,8 @@ impl Principal {
         }
     }
 
-    /// Returns the id of the token or the name of the rule. All their agents share one part of each limit of a node.
+    /// Returns the id of the token or the name of the rule. All agents with the same account share one quota in each
+    /// limit of a node.
     pub fn account(&self) -> Option<&Arc<str>> {
         match self {
             Self::Token(id) => Some(id),

@@ -19,7 +19,8 @@ pub struct DataCheck {
     pub at: WallTime,
     /// Fleet time of the evidence.
     pub at_fleet: FleetTime,
-    /// Set while the verdict is a doubt: the fleet time from which the gate measures its patience.
+    /// Set while the verdict is inconclusive: the fleet time from which the gate counts how long it has waited for a
+    /// clear one.
     pub doubted_since: Option<FleetTime>,
 }
 

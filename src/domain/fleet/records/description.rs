@@ -15,10 +15,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// The reported description, as selectors match it and the API shows it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Description {
-    /// The type, the version, and the key of each label, as [`Texts`]. The flag of the type is `truncated`, and that of a
-    /// key is `scalar`.
+    /// The type, the version, and the key of each label, as [`Texts`]. The flag that is stored with the type is
+    /// `truncated`, and the flag of each key is `scalar`.
     pub(crate) shape: Arc<str>,
-    /// The name, and the value of each label, as [`Texts`]. A flagged value is left out, because it is the name.
+    /// The name, and the value of each label, as [`Texts`]. A value that equals the name is stored as an empty text
+    /// with its flag set.
     values: Box<str>,
 }
 
@@ -73,7 +74,7 @@ pub struct Label<'a> {
 }
 
 impl Label<'_> {
-    /// Returns `true` if the value was cut.
+    /// Returns `true` if the value was *cut*: dropped because the agent's record would have been too large.
     ///
     /// A cut label is non-scalar and empty. Other non-scalar values are JSON, which is never empty.
     pub fn is_cut(&self) -> bool {
@@ -131,7 +132,8 @@ impl Description {
 
     /// Returns the label with this key.
     pub fn label(&self, key: &str) -> Option<Label<'_>> {
-        // Many keys are missing in most agents. The shared shape tells that without a read of the agent's own memory.
+        // Many keys are missing in most agents. Searching the shared shape first avoids reading the agent's own string
+        // of values.
         self.labels().nth(Texts(&self.shape).skip(2).position(|(own, _)| own == key)?)
     }
 
@@ -223,7 +225,8 @@ const DIGIT_BITS: usize = 6;
 /// The bit of a character that says that the header continues.
 const MORE: u8 = 1 << DIGIT_BITS;
 
-/// A series of texts with a flag each. A text follows its header, the number `2 * length + flag`, lowest digit first.
+/// A series of texts with a flag each. Each text follows a header: the number `2 * length + flag` as a varint of ASCII
+/// characters, lowest digit first.
 #[derive(Clone)]
 struct Texts<'a>(&'a str);
 

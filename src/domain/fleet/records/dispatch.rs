@@ -66,7 +66,7 @@ pub enum Target {
     Agent(InstanceUid),
     /// All agents that match when the expansion reaches them. The expansion proceeds in uid order.
     Selector(Selector),
-    /// Agents whose deliveries are held until they are released.
+    /// Agents whose deliveries are held back, and then released together or in batches.
     Bulk(Box<Bulk>),
 }
 

@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{CredentialSource, value_in};
 
-/// The key of the server label with the seconds after which a disconnected agent is forgotten. As a label, the setting of
-/// a token or rule reaches its agents, and stays with those that outlive it.
+/// The key of the server label with the seconds after which a disconnected agent is forgotten.
+///
+/// It is a label so that agents inherit it from their token or rule, and keep it after that is deleted.
 pub const FORGET_AFTER_LABEL: &str = "ampora.forget_after_seconds";
 
 /// The values of [`FORGET_AFTER_LABEL`]. Within the first minute, incidents still count a disconnected agent.
@@ -32,9 +33,9 @@ pub struct EnrollmentToken {
     pub hash: [u8; 32],
     /// How many agents can enroll; `None` for any number.
     pub uses: Option<u32>,
-    /// Whether the token can only be exchanged for credentials, and opens no connection itself.
+    /// Whether the token can only be exchanged for credentials, and cannot be used to connect.
     pub exchange_only: bool,
-    /// The number of uses that agents with a credential of their own have taken.
+    /// How many uses were spent by exchanging the token for an agent's own credential.
     pub exchanges: u32,
     /// Deadline time after which no new agents can enroll; `None` for never.
     pub expires_at: Option<DeadlineTime>,
@@ -44,7 +45,7 @@ pub struct EnrollmentToken {
     pub labels: Vec<(Arc<str>, Arc<str>)>,
     /// Wall time of the creation, for display.
     pub created_at: WallTime,
-    /// The actor that created the token; set by `apply`.
+    /// The actor that created the token; set by `Fleet::apply`.
     pub created_by: Arc<str>,
 }
 

@@ -15,9 +15,9 @@ pub struct EnrollmentRule {
     pub attestation: Attestation,
     /// The server labels of the agents, sorted by key. In a value, `{NAME}` stands for a claim or a part of a name.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
-    /// The index of the log entry that created the rule; set by `apply`.
+    /// The index of the log entry that created the rule; set by `Fleet::apply`.
     pub created: u64,
-    /// The index of the log entry that changed it last; set by `apply`.
+    /// The index of the log entry that changed it last; set by `Fleet::apply`.
     pub resource_version: u64,
 }
 
@@ -39,7 +39,7 @@ pub enum Attestation {
         audience: Arc<str>,
         /// The claims that the JWT must have, sorted by name.
         claims: Vec<(Arc<str>, Arc<str>)>,
-        /// The claim whose every value is one agent.
+        /// The claim that identifies an agent. Each distinct value is one agent.
         identity: Arc<str>,
         /// The issuer's public keys as a JWK set; `None` if the nodes fetch them from the issuer.
         keys: Option<Arc<str>>,

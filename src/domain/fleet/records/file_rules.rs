@@ -10,8 +10,10 @@ use super::{LayerSource, RevisionSpecRef};
 /// An edition of the rules for rendering files. Its number goes into the hashes of offers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum FileRules {
-    /// A filled-in value takes its type from its spelling. A configuration to which that makes no difference has these
-    /// rules, so that it is offered under the hash of its files. Parts never have them.
+    /// A filled-in value takes its type from its text, so `5` is a number.
+    ///
+    /// A configuration that renders the same under all rules keeps these rules, so that it is offered under the hash of
+    /// its files. Parts never use them.
     #[default]
     First = 1,
     /// A filled-in value takes the type of its setting.
@@ -19,10 +21,10 @@ pub enum FileRules {
 }
 
 impl FileRules {
-    /// The newest rules that this version knows.
+    /// The newest rules that this Ampora version knows.
     pub const LATEST: Self = Self::Second;
 
-    /// Returns the rules with this number, if this version knows them.
+    /// Returns the rules with this number, if this Ampora version knows them.
     pub fn numbered(number: u8) -> Option<Self> {
         [Self::First, Self::Second].into_iter().find(|rules| *rules as u8 == number)
     }

@@ -6,9 +6,9 @@ use ampora_ids::InstanceUid;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-/// The labels and the protection of a forgotten agent.
+/// The labels of an agent whose record was removed, and whether changes to the agent needed approval.
 ///
-/// Only an agent that had labels from a person, or was protected by approval, leaves this behind. The row has no meaning
+/// Only an agent that had labels from a person, or was protected by approval, gets such a row. The row has no meaning
 /// while the uid has a record with a description.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForgottenAgent {
@@ -28,7 +28,7 @@ pub struct ForgottenAgent {
 }
 
 impl ForgottenAgent {
-    /// Iterates over the labels that people had given the agent.
+    /// Iterates over the labels that operators had set, as opposed to those from the agent's token or credential.
     pub fn labels_of_people(&self) -> impl Iterator<Item = &(Arc<str>, Arc<str>)> {
         self.labels.iter().filter(|label| !self.granted.contains(label))
     }

@@ -25,13 +25,13 @@ pub struct Group {
     pub selector: Selector,
     /// The priority; higher values take precedence. The default is 0.
     pub priority: i32,
-    /// The plan of a group without `plan`.
+    /// The rollout plan to use if `plan` is `None`.
     pub pace: Pace,
-    /// The standing plan, which has no start time.
+    /// The *standing plan*: the default for all rollouts of the group. It has no start time.
     pub plan: Option<Arc<StagedPlan>>,
     /// The changes that need a second person.
     pub approval: Approval,
-    /// The values for later revisions.
+    /// The values of variables for future revisions.
     pub variables: Variables,
     /// Whether the assigned revision, and later ones, ask agents for their own metrics.
     pub flow: bool,
@@ -42,7 +42,8 @@ pub struct Group {
     pub assigned: Option<RevisionSpecRef>,
     /// The parts that have an end time. The other parts belong to the assigned revision.
     pub temporary: Vec<Arc<TemporaryPart>>,
-    /// The revision for members that no rollout has reached; `None` until a revision has settled.
+    /// The revision for members that no rollout has reached; `None` until a revision has *settled*, which means that it
+    /// was fully rolled out.
     pub settled: Option<RevisionSpecRef>,
     /// The revision that was settled before. A group rollback returns to it, and clears it.
     pub previous: Option<RevisionSpecRef>,
@@ -62,11 +63,12 @@ pub struct Group {
     pub changed_at: WallTime,
     /// The actor that made the change.
     pub changed_by: Arc<str>,
-    /// The time for which a steady source may stop, unless it is the default; see [`Self::silence_seconds`].
+    /// The group's own limit for silence, or `None` for the default; see [`Self::silence_seconds`].
     pub own_silence_seconds: Option<u32>,
     /// Whether the assigned revision, and later ones, count records by service. It needs `flow`.
     pub volume: bool,
-    /// Whether some members get taps. It belongs to no revision, so that going back cannot switch it on.
+    /// Whether some members get taps, the components that send samples. This is not part of a revision, so that a
+    /// rollback cannot switch it on.
     pub samples: bool,
 }
 
@@ -74,7 +76,7 @@ impl Group {
     /// The `silence_seconds` of a new group.
     pub const SILENCE_SECONDS: u32 = 300;
 
-    /// The time for which a steady source may stop before an incident opens; 0 for never.
+    /// How long a normally active signal or receiver may be silent before an incident opens; 0 for never.
     pub fn silence_seconds(&self) -> u32 {
         self.own_silence_seconds.unwrap_or(Self::SILENCE_SECONDS)
     }
@@ -85,16 +87,18 @@ impl Group {
     }
 }
 
-/// Says which members of a group get its settled revision without a rollout. The others keep what they run. Every
-/// revision that settles admits all members again.
+/// Which members of a group get its settled revision without a rollout. The others keep what they run. Every revision
+/// that settles admits all members again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Admission {
     /// All members.
     #[default]
     All,
-    /// Only those that entered by themselves, because an edit of groups has moved others in.
+    /// Only members that entered the group by themselves. This applies after an edit of groups has moved other agents
+    /// in.
     Natives,
-    /// Like `Natives`, after a restore. An agent that runs a configuration which the backup does not know is no native.
+    /// Like `Natives`, after a restore. An agent is also excluded if it runs a configuration that the backup does not
+    /// know.
     Restored,
 }
 

@@ -26,8 +26,8 @@ impl HashKey {
 
     /// Returns the code that authenticates an agent's own telemetry while it is enrolled with the token `enrollment`.
     ///
-    /// An agent can have the keyed hash of any text shown as that of its effective configuration, so the code has a key
-    /// of its own.
+    /// The code uses a derived key. An agent could otherwise forge it: it can report any text as its effective
+    /// configuration, and the keyed hash of that text is then shown.
     pub fn telemetry_code(&self, agent: InstanceUid, enrollment: &str) -> [u8; 32] {
         let key = Self(Sha256::new().chain_update(self.0).chain_update("telemetry").finalize().into());
         key.keyed(Sha256::new().chain_update(agent.as_bytes()).chain_update(enrollment).finalize().into())
@@ -39,12 +39,12 @@ impl HashKey {
         let parts = [&*rule.name, rule.team().map_or("", |team| team), name];
         let digest = parts.iter().fold(Sha256::new(), |digest, part| digest.chain_update(Sha256::digest(part)));
         let bytes = key.keyed(digest.finalize().into()).first_chunk().copied().unwrap_or_default();
-        // Some clients accept only version 7.
-        let marked = uuid::Builder::from_bytes(bytes).with_variant(uuid::Variant::RFC4122);
-        marked.with_version(uuid::Version::SortRand).into_uuid()
+        // Some clients accept only UUIDs of version 7.
+        let builder = uuid::Builder::from_bytes(bytes).with_variant(uuid::Variant::RFC4122);
+        builder.with_version(uuid::Version::SortRand).into_uuid()
     }
 
-    /// Returns the key for the hashes of offers that depend on labels. No hash that is shown is made with it alone.
+    /// Returns the key for the hashes of offers that depend on labels. No hash that is shown depends on this key alone.
     #[must_use]
     pub fn for_offers(&self) -> Self {
         Self(Sha256::new().chain_update(self.0).chain_update("offers").finalize().into())

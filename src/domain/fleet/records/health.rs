@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 use super::{ErrorClass, HealthClass};
 
-/// A summary of a health report. The complete tree is stored as a body.
+/// A summary of a health report. The complete tree is not replicated; `body` has its hash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {
     /// Whether the agent is healthy. A bridge is healthy if all pods of its collectors are ready.
@@ -24,7 +24,7 @@ pub struct Health {
     pub body: Option<BodyHash>,
     /// The components that report an error.
     pub components: ErrorFingerprint,
-    /// What `status` and `last_error` say. [`Health::new`] derives it.
+    /// The classification of `status` and `last_error`. [`Health::new`] derives it.
     pub class: HealthClass,
 }
 
@@ -86,7 +86,7 @@ impl Health {
 
 /// A set of failing components, or one kind of error, as a Bloom filter that fits into an agent's record.
 ///
-/// About one different error in a thousand is taken for the same. Sets are stored, so the bits must never change.
+/// About one pair of different errors in a thousand collides. Fingerprints are stored, so the bits must never change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ErrorFingerprint(u32);
 
@@ -94,15 +94,15 @@ impl ErrorFingerprint {
     /// The bit that all sets of components have.
     const OF_COMPONENTS: u32 = 1 << 31;
 
-    /// Returns the set with another component, such as `exporter:kafka`. Only its type counts, because a change may
+    /// Returns the set with one more component, such as `exporter:kafka`. Only its type counts, because a change may
     /// rename it.
     #[must_use]
     pub fn with_component(self, name: &str) -> Self {
-        Self(self.0 | Self::OF_COMPONENTS | bits(name.split('/').take(1)))
+        Self(self.0 | Self::OF_COMPONENTS | bloom_bits(name.split('/').take(1)))
     }
 
     fn of_text(text: &str) -> Self {
-        Self(bits(normalized_words(text)))
+        Self(bloom_bits(normalized_words(text)))
     }
 
     /// Returns `true` if the agent has named the failing components.
@@ -116,7 +116,7 @@ impl ErrorFingerprint {
     }
 }
 
-fn bits<'a>(words: impl IntoIterator<Item = &'a str>) -> u32 {
+fn bloom_bits<'a>(words: impl IntoIterator<Item = &'a str>) -> u32 {
     let hash = words.into_iter().fold(Sha256::new(), |hash, word| hash.chain_update(word).chain_update([0]));
     hash.finalize().iter().take(3).fold(0, |bits, byte| bits | 1 << (byte % 31))
 }

@@ -1,7 +1,7 @@
-//! Incidents: the causes that have needed a person, each with its start and its end.
+//! Incidents: the problems that have needed a person, each with its start and its end.
 //!
-//! Every node finds the [alerts](Alert) by itself. The fleet records only which of them have lasted, so that all nodes give
-//! an incident the same identity and it is announced once. See `docs/adr/2026-12-29-incidents.md`.
+//! Every node finds the [alerts](Alert) by itself. The fleet records only which of them have lasted, so that all nodes
+//! give an incident the same identity and it is announced once. See `docs/adr/2026-12-29-incidents.md`.
 
 use std::sync::Arc;
 
@@ -16,8 +16,8 @@ use crate::state::limits::NOTICE_GROUPS_MAX;
 pub struct Incident {
     /// The id, which is higher than that of every earlier incident.
     pub id: u64,
-    /// The alert when it was last recorded, with the start of the first, and with all groups that have been affected
-    /// since the incident last opened.
+    /// The latest recorded alert. Its `since` is that of the first alert, and its `groups` are all that have been
+    /// affected since the incident last opened.
     pub alert: Alert,
     /// Wall time of the end; `None` while it is open.
     pub until: Option<WallTime>,
@@ -25,7 +25,8 @@ pub struct Incident {
     pub changed_at: FleetTime,
     /// How often its cause has returned soon after the end. At most [`crate::state::limits::RELAPSES_MAX`].
     pub relapses: u32,
-    /// The code of the alert with which it last opened. Whoever was told of the start is told of the end in the same way.
+    /// The code of the alert with which it last opened. The end is announced with the kinds of notices that match this
+    /// code.
     pub opened_as: AlertCode,
     /// The groups that were affected before a relapse, sorted. Their timelines keep the incident.
     pub earlier_groups: Vec<Arc<str>>,
@@ -36,7 +37,6 @@ pub struct Incident {
 /// The opening or the closing of an incident.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IncidentEvent {
-    /// Which of the two it is.
     pub transition: Transition,
     /// Wall time at which the cause began or ended.
     pub at: WallTime,
@@ -96,16 +96,17 @@ impl Incident {
         at
     }
 
-    /// Returns `true` if agents lose data. They go on doing so while a gate keeps the rollout that caused it paused.
+    /// Returns `true` if agents lose data. That includes a rollout that a gate has paused because of loss, since its
+    /// agents keep the revision.
     pub(crate) fn is_loss(&self) -> bool {
         self.opened_as == AlertCode::DataLoss
             || self.opened_as == AlertCode::RolloutPaused && !self.alert.signals.is_empty()
     }
 
-    /// Returns the kinds of the other notices that tell of the same start or end, the most specific first.
+    /// Returns the kinds of the other notices that announce the same start or end, the most specific first.
     #[expect(clippy::wildcard_enum_match_arm, reason = "nothing else has a notice of its own")]
     pub(super) fn equivalent_notices(&self) -> impl Iterator<Item = NoticeKind> + use<> {
-        let own = match self.opened_as {
+        let specific = match self.opened_as {
             // The notice of a rollout reaches only its own group.
             _ if self.alert.groups.len() > 1 => None,
             AlertCode::NodeDown => Some((NoticeKind::NodeDown, NoticeKind::NodeUp)),
@@ -115,6 +116,6 @@ impl Incident {
         };
         let loss = self.is_loss().then_some((NoticeKind::DataLoss, NoticeKind::DataLossEnded));
         let is_open = self.until.is_none();
-        own.into_iter().chain(loss).map(move |(start, end)| if is_open { start } else { end })
+        specific.into_iter().chain(loss).map(move |(start, end)| if is_open { start } else { end })
     }
 }

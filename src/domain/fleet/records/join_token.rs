@@ -20,8 +20,8 @@ pub struct JoinToken {
     pub expires_at: DeadlineTime,
     /// Wall time of the creation, for display.
     pub created_at: WallTime,
-    /// The actor that created the token; set by `apply`.
+    /// The actor that created the token; set by `Fleet::apply`.
     pub created_by: Arc<str>,
-    /// The keys and ids of the nodes that joined with the token; set by `apply`.
+    /// The keys and ids of the nodes that joined with the token; set by `Fleet::apply`.
     pub redeemed: Vec<([u8; 32], NodeId)>,
 }

@@ -27,7 +27,7 @@ pub enum ConfigKind {
     Collector,
     /// Every file is a collector resource of the Kubernetes operator, and is named `namespace/name`.
     Bridge,
-    /// There is such a resource, but it has another name or stands beside other files.
+    /// A file is a collector resource, but it is not named `namespace/name`, or other files are not resources.
     Unusable,
 }
 
@@ -64,7 +64,7 @@ impl Description {
     pub fn kind(&self) -> AgentKind {
         let value = |key: &str| self.label(key).filter(|label| !label.is_cut()).map(|label| label.value);
         let is_bridge = match value(BRIDGE_MODE_KEY) {
-            // In this mode, the bridge stands for one collector, takes its ordinary files, and deletes nothing.
+            // In this mode, the bridge represents one collector, accepts ordinary collector files, and deletes nothing.
             Some(mode) => mode != "standalone",
             None => self.agent_type() == BRIDGE_TYPE,
         };

@@ -1,4 +1,5 @@
-//! Notices: the events that wait in the fleet until every notification that wants them has delivered them.
+//! Notices: events that stay in the replicated state until they have been delivered to every *notification* (a
+//! configured webhook) that subscribes to them.
 //!
 //! A notice holds facts. The crate `notifications` puts them into words, so a new wording changes no stored byte.
 
@@ -11,12 +12,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{Incident, PolicyMode, RevisionName};
 
-/// An event that some notification wanted when it happened.
+/// An event to which at least one notification subscribed when it happened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notice {
     /// The position among all notices, from 1.
     pub seq: u64,
-    /// The lineage of the cluster at the time. With `seq`, it identifies the notice across clusters and restores.
+    /// The lineage of the cluster (the random id of its log) at the time. With `seq`, it identifies the notice across
+    /// clusters and restores.
     pub lineage: u128,
     /// Wall time of the event, for display.
     pub at: WallTime,
@@ -29,19 +31,21 @@ pub struct Notice {
     pub group: Option<Arc<str>>,
     /// The facts.
     pub subject: Subject,
-    /// If set, only the notifications that are limited to one of these groups get the notice. An incident has spread to
-    /// the groups, and all other notifications have been told of it before.
+    /// If set, only the notifications that are limited to one of these groups get the notice. This is used when an
+    /// incident spreads to these groups, because all other notifications already know of it.
     pub only_for_groups: Option<Vec<Arc<str>>>,
 }
 
 impl Notice {
-    /// Returns `true` if the notifications of this team, or those without one, may get the notice.
+    /// Returns `true` if a notification of this team may get the notice. `None` stands for a notification without a
+    /// team.
     pub(super) fn is_for(&self, team: Option<&Arc<str>>) -> bool {
         self.team.as_ref() == team
             || team.is_none() && !matches!(self.subject, Subject::Approval { is_excerpt: true, .. })
     }
 
-    /// Returns `true` if a notification that is limited to this group, or with `None` to no group, may get the notice.
+    /// Returns `true` if a notification that is limited to this group may get the notice. `None` stands for a
+    /// notification without such a limit.
     pub(super) fn concerns(&self, group: Option<&Arc<str>>) -> bool {
         let Some(group) = group else { return self.only_for_groups.is_none() };
         if let Some(groups) = &self.only_for_groups {
@@ -52,7 +56,7 @@ impl Notice {
             || matches!(&self.subject, Subject::Incident(incident) if incident.alert.affects(group))
     }
 
-    /// Iterates over the kinds of the notices that tell of the same start or end, and take precedence over this one.
+    /// Iterates over the kinds of the notices that announce the same start or end, and take precedence over this one.
     pub(super) fn superseding_kinds(&self) -> impl Iterator<Item = NoticeKind> {
         let incident = if let Subject::Incident(incident) = &self.subject { Some(incident) } else { None };
         let kinds = incident.into_iter().flat_map(|incident| incident.equivalent_notices());
@@ -110,7 +114,7 @@ kinds! {
     DataLossEnded = "data_loss.ended",
     /// A node was declared dead.
     NodeDown = "node.down",
-    /// Such a node has returned.
+    /// A node that was declared dead has returned.
     NodeUp = "node.up",
     /// A change waits for approval.
     RequestOpened = "change_request.opened",
@@ -160,7 +164,7 @@ pub enum Subject {
         actor: Arc<str>,
         /// See [`Rollout::reason`](super::Rollout::reason). It may quote an agent.
         reason: Arc<str>,
-        /// The number of agents that ran the revision at the last census.
+        /// The number of agents that ran the revision when they were last counted.
         confirmed: u32,
         /// The number of agents that keep the revision after a rollback.
         stranded: u32,
@@ -204,6 +208,6 @@ pub enum Subject {
 pub struct Outbox {
     /// The position of the latest notice; 0 before the first.
     pub last: u64,
-    /// The number of messages that each notification has given up. Notifications without any are omitted.
+    /// The number of messages that were dropped undelivered, by notification. Notifications without any are omitted.
     pub dropped: BTreeMap<Arc<str>, u64>,
 }

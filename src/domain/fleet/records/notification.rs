@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Notice, NoticeKind, Sealed};
 
-/// A receiver of messages, and how far it has got.
+/// A webhook that receives notices, and the progress of their delivery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notification {
     /// The name, which matches `[a-z0-9][a-z0-9._-]{0,62}`.
@@ -20,7 +20,7 @@ pub struct Notification {
     pub changed_at: WallTime,
     /// The actor that made that change.
     pub changed_by: Arc<str>,
-    /// The position up to which it waits for no notice.
+    /// No notice up to this `Notice::seq` remains to be delivered.
     pub cursor: u64,
     /// Wall time of the last delivery, for display.
     pub delivered_at: Option<WallTime>,

@@ -1,4 +1,5 @@
-//! Packages: the collectors that hosts can be given, the one that a revision names, and what a host has stored.
+//! Packages: collector binaries that Ampora distributes. Covers the uploaded packages, the package that a revision
+//! names, and the download state on each host.
 //!
 //! The files themselves never enter the log. See `docs/adr/2026-12-30-upgrades.md`.
 
@@ -30,11 +31,12 @@ pub struct PackageFile {
     pub sha256: [u8; 32],
     /// The size in bytes.
     pub size: u64,
-    /// One [`Signature`](ampora_packaging::Signature) for each key, the oldest first. At most [`Package::SIGNATURES_MAX`].
+    /// One [`Signature`](ampora_packaging::Signature) for each key, the oldest first. At most
+    /// [`Package::SIGNATURES_MAX`].
     pub signatures: Vec<Arc<str>>,
     /// Wall time of the first upload.
     pub added_at: WallTime,
-    /// The actor that made it.
+    /// The actor that made the first upload.
     pub added_by: Arc<str>,
 }
 
@@ -53,8 +55,8 @@ impl Package {
     }
 }
 
-/// The collector of a revision: a package with the files that it had when the revision was made. A later file reaches
-/// no host without a rollout.
+/// The collector of a revision: a package with the files that it had when the revision was made. A file that is
+/// uploaded later reaches hosts only through a new rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Collector {
@@ -144,12 +146,14 @@ impl RevisionSpecRef {
         self.recipe.as_ref()?.base.collector.as_ref()
     }
 
-    /// Returns `true` if this revision may fail as another one has. Files that a group was running are not to blame for
-    /// the failure of a new collector.
+    /// Returns `true` if this revision may fail for the same reason as `failed`, because it has the same files.
+    ///
+    /// If `failed` had the files of the `running` revision and changed only the collector, the collector is to blame.
+    /// This revision must then have that collector too.
     pub fn may_fail_like(&self, failed: &Self, running: Option<&Self>) -> bool {
-        let was_collector =
+        let is_collector_to_blame =
             running.is_some_and(|spec| spec.has_files_of(failed) && spec.collector() != failed.collector());
-        self.has_files_of(failed) && (!was_collector || self.collector() == failed.collector())
+        self.has_files_of(failed) && (!is_collector_to_blame || self.collector() == failed.collector())
     }
 
     /// Returns the revision that has the same files, with this collector. `key` is that of the cluster.
@@ -172,32 +176,35 @@ impl Rollout {
 }
 
 impl AgentRecord {
-    /// Returns the agent's platform if it takes collectors from Ampora. Other agents would install packages in ways that
-    /// cannot be taken back. Labels that operators set have no influence on this.
+    /// Returns the agent's platform if it takes collectors from Ampora. Other agents would install packages in ways
+    /// that cannot be rolled back. Labels that operators set have no influence on this.
     pub fn package_platform(&self) -> Option<&str> {
         // The bit is OpAMP's capability `AcceptsPackages`.
         let label = (self.capabilities & 0x8 != 0).then(|| self.description.label(PLATFORM_ATTRIBUTE))??;
         label.scalar.then_some(label.value)
     }
 
-    /// Returns the file with which the agent runs a revision; `None` if it runs its own collector, or there is none.
+    /// Returns the collector binary with which the agent runs a revision; `None` if it runs its own collector, or if
+    /// the package has no file for its platform.
     pub fn package_in<'a>(&self, spec: &'a RevisionSpecRef) -> Option<&'a CollectorFile> {
         let collector = spec.collector()?;
         let platform = self.package_platform()?;
         collector.files.iter().find(|file| *file.platform == *platform)
     }
 
-    /// Returns the file that the agent's offer of a revision gets in addition.
+    /// Returns the content of the extra file in the agent's offer, which tells its supervisor which package to run.
     pub fn choice_in(&self, spec: &RevisionSpecRef) -> Option<Choice> {
         Some(Choice { file: self.package_in(spec)?.sha256, package: spec.collector()?.package.clone() })
     }
 
-    /// Returns a few bytes that tell the agent's collectors apart. Those of its own are zeros.
+    /// Returns a short hash of the collector binary with which the agent runs a revision; zeros if it runs its own
+    /// collector.
     pub fn collector_tag(&self, spec: &RevisionSpecRef) -> [u8; 4] {
         self.package_in(spec).and_then(|file| file.hash.0.first_chunk().copied()).unwrap_or_default()
     }
 
-    /// Returns `true` if the agent should get the collector of a revision, but that has no file for its platform.
+    /// Returns `true` if the agent should get the collector of a revision, but the package has no file for the agent's
+    /// platform.
     pub fn lacks_file_in(&self, spec: &RevisionSpecRef) -> bool {
         spec.collector().is_some() && self.package_platform().is_some() && self.package_in(spec).is_none()
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Group;
 
-/// A policy.
+/// A condition in CEL that changes of groups are checked against.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
     pub name: Arc<str>,

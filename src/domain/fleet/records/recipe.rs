@@ -1,7 +1,7 @@
 //! Recipes: how the files of a revision are made for one agent, from a configuration, parts and the agent's labels.
 //!
-//! The hash of an offer is a hash of these inputs, not of the result. Every node can therefore tell what an agent should
-//! run without reading a file. See `docs/adr/2026-12-27-hashes-of-inputs.md`.
+//! The hash of an offer is a hash of these inputs, not of the result. Every node can therefore tell what an agent
+//! should run without reading a file. See `docs/adr/2026-12-27-hashes-of-inputs.md`.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::selector::Selector;
 /// The inputs of a revision whose files differ between agents, or are merged from parts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recipe {
-    /// Keeps the hash of an offer from confirming the guess of a label.
+    /// Keys the hash of an offer, so that nobody can use that hash to test guesses of a label's value.
     pub key: HashKey,
     /// The files of the group's configuration.
     pub base: LayerSource,
@@ -75,14 +75,14 @@ pub struct TemporaryPart {
     pub until: WallTime,
 }
 
-/// The temporary parts and the tap that one agent has been given. They are merged into whichever revision the agent
-/// runs.
+/// The temporary parts and the tap (the components that send samples) that one agent has been given. They are merged
+/// into whichever revision the agent runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overlay {
     /// See [`Recipe::key`].
     pub key: HashKey,
-    /// The parts, at most [`crate::state::limits::OVERLAY_PARTS_MAX`]. The list is empty from the end of the last one
-    /// until the agent has confirmed files without it.
+    /// The parts, at most [`crate::state::limits::OVERLAY_PARTS_MAX`]. After the last part has ended, the overlay stays
+    /// with an empty list until the agent has confirmed files without that part.
     pub parts: Vec<Arc<TemporaryPart>>,
     /// The error with which the agent has failed while it had the parts. They no longer apply to it.
     pub failure: Option<Arc<str>>,
@@ -91,7 +91,7 @@ pub struct Overlay {
     pub was_failing: bool,
     /// The [hashes](LayerSource::hash) of the temporary parts in the files that the agent was sent last.
     pub sent: Vec<ConfigHash>,
-    /// The tap. It comes, goes and takes the blame like a part, but only the offer shows it.
+    /// The tap. It is added, removed and blamed for failures like a part, but appears only in the offer.
     pub tap: Option<Tap>,
 }
 
@@ -102,7 +102,6 @@ pub struct Unrenderable {
     pub hash: ConfigHash,
     /// The reason, which contains no value. At most [`crate::state::limits::TEXT_BYTES_MAX`] bytes.
     pub reason: Arc<str>,
-    /// The kind of that reason.
     pub cause: UnrenderableCause,
 }
 
@@ -116,19 +115,19 @@ pub enum UnrenderableCause {
 }
 
 impl LayerSource {
-    /// Describes files that need no further value.
+    /// Describes files that refer to no label and no secret.
     pub fn fixed(template: ConfigHash, hash: ConfigHash) -> Self {
         let labels = Vec::new();
         let secrets = UsedSecrets::new();
         Self { template, hash, labels, secrets, rules: FileRules::First, counts_volume: false, collector: None }
     }
 
-    /// Returns `true` if the files need no further value.
+    /// Returns `true` if the files refer to no label and no secret, so that they are the same for all agents.
     pub fn is_fixed(&self) -> bool {
         self.labels.is_empty() && self.secrets.is_empty()
     }
 
-    /// Adds all that decides the files, apart from the agent, to a hash.
+    /// Adds every input of the files that does not depend on the agent to a hash.
     fn add_to(&self, digest: &mut Sha256) {
         digest.update(self.hash.0);
         for value in self.secrets.values() {
@@ -207,7 +206,8 @@ impl AgentRecord {
         self.rollout_history.overlay.as_ref().filter(|overlay| overlay.failure.is_none())?.tap
     }
 
-    /// Like [`Self::tap`], for the files of a revision. A tap is not known to be harmless in another collector.
+    /// Like [`Self::tap`], for the files of a revision. Returns `None` if the revision has another collector than the
+    /// one for which the tap was chosen, because the tap might break it.
     pub fn tap_in(&self, spec: &RevisionSpecRef) -> Option<Tap> {
         self.tap().filter(|tap| tap.collector == self.collector_tag(spec))
     }
@@ -218,7 +218,8 @@ impl AgentRecord {
     }
 
     /// Returns the hash under which the agent is offered a revision. It changes only with the agent's own inputs: the
-    /// configuration, its collector, the parts that apply to it, and the values of the labels and secrets that these use.
+    /// configuration, its collector, the parts that apply to it, and the values of the labels and secrets that these
+    /// use.
     #[inline]
     pub fn hash_of(&self, spec: &RevisionSpecRef) -> ConfigHash {
         if spec.recipe.is_none() && self.rollout_history.overlay.is_none() {
@@ -227,12 +228,12 @@ impl AgentRecord {
         self.digest(spec, true)
     }
 
-    /// Like [`Self::hash_of`], without the values of labels. Agents that have the same one share their merged files.
+    /// Like [`Self::hash_of`], without the values of labels. Agents for which it is equal share their merged files.
     pub fn combination_of(&self, spec: &RevisionSpecRef) -> ConfigHash {
         self.digest(spec, false)
     }
 
-    fn digest(&self, spec: &RevisionSpecRef, has_values: bool) -> ConfigHash {
+    fn digest(&self, spec: &RevisionSpecRef, includes_labels: bool) -> ConfigHash {
         let own_key = || self.rollout_history.overlay.as_ref().map(|overlay| overlay.key);
         let Some(key) = spec.recipe.as_ref().map(|recipe| recipe.key).or_else(own_key) else {
             return spec.hash;
@@ -244,13 +245,13 @@ impl AgentRecord {
         if base.is_fixed() && parts.peek().is_none() && !base.counts_volume && tap.is_none() && package.is_none() {
             return base.hash;
         }
-        let has_secrets = has_values && self.secrets_of(spec).next().is_some();
+        let has_secrets = includes_labels && self.secrets_of(spec).next().is_some();
         let mut digest = Sha256::new().chain_update(key.0).chain_update("offer");
         for (source, overrides) in [(&*base, false)].into_iter().chain(parts.map(|part| (&part.source, part.overrides)))
         {
             source.add_to(&mut digest);
             digest.update([u8::from(overrides)]);
-            if !has_values {
+            if !includes_labels {
                 continue;
             }
             for label in &source.labels {
@@ -293,7 +294,7 @@ impl AgentRecord {
         self.profile.server_labels.iter().any(|(name, _)| **name == *key)
     }
 
-    /// Returns `true` if the agent has this label by its own word alone.
+    /// Returns `true` if the agent reports this label, and no server label overrides it.
     pub fn only_reports(&self, key: &str) -> bool {
         self.label(key).flatten().is_some() && !self.has_server_label(key)
     }
@@ -308,7 +309,9 @@ impl AgentRecord {
         self.lacks_for(&recipe.base).or_else(|| recipe.parts.iter().find_map(of_part))
     }
 
-    /// Returns the key of a label that these files need. A default does not stand in for a label that may have been cut.
+    /// Returns the key of a label that these files need and the agent lacks.
+    ///
+    /// A default does not apply if the label may have been dropped from a truncated description.
     pub fn lacks_for<'a>(&self, source: &'a LayerSource) -> Option<&'a Arc<str>> {
         let is_missing =
             |used: &&LabelUse| self.label(&used.key).is_none_or(|value| value.is_none() && !used.has_default);
@@ -329,7 +332,8 @@ impl AgentRecord {
     }
 }
 
-/// Adds a text or its absence to a hash, so that no two series of texts give the same bytes. UTF-8 has neither marker.
+/// Adds a text or its absence to a hash, so that no two series of texts give the same bytes. Neither terminator byte
+/// can occur in UTF-8.
 fn add_text(digest: &mut Sha256, text: Option<&str>) {
     digest.update(text.unwrap_or_default());
     digest.update([if text.is_some() { 0xff } else { 0xfe }]);

@@ -28,7 +28,7 @@ impl Regions {
 /// The keys and addresses of the nodes of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {
-    /// The lineage of the cluster.
+    /// The random id of the cluster's log. A restore assigns a new one.
     pub lineage: u128,
     /// The index of that cluster's log at which the roster was read.
     pub index: u64,
@@ -99,7 +99,6 @@ pub struct Invitation {
     pub hash: [u8; 32],
     /// The deadline time until which the token can be accepted.
     pub expires_at: DeadlineTime,
-    /// The permission.
     pub grant: Grant,
     /// The text of a selector that every agent of a rollout must match.
     pub selector: Option<Arc<str>>,

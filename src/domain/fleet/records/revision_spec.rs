@@ -23,11 +23,13 @@ const QUOTED_BYTES_MAX: usize = 160;
 /// Values by name.
 pub type Variables = BTreeMap<Arc<str>, Arc<str>>;
 
-/// A version with its parts and the values of their variables, and with or without flow. Any node can render the
-/// files from it; they are not stored. Groups can share a spec, and each numbers it as a revision of its own.
+/// Everything that a group runs: a version, its parts, the values of their variables, and whether flow is on.
+///
+/// The rendered files are not stored, because any node can render them from the spec. Several groups can share a spec;
+/// each gives it a revision number of its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevisionSpec {
-    /// The identity, with the name under which the spec was last assigned.
+    /// The spec's id, with the configuration name under which the spec was last assigned.
     pub reference: RevisionSpecRef,
     /// The variables that the version and its parts use.
     pub variables: Variables,
@@ -36,7 +38,7 @@ pub struct RevisionSpec {
 /// Names a revision spec, and holds the facts about it that decisions need. It contains no value of a secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevisionSpecRef {
-    /// The identity. Versions with equal files have the same one, whatever their names and numbers.
+    /// Versions with equal files lead to the same id, whatever their names and numbers.
     pub id: RevisionSpecId,
     /// The team of the groups that have the spec. It is part of the identity, so teams share no spec.
     pub team: Option<Arc<str>>,
@@ -45,14 +47,14 @@ pub struct RevisionSpecRef {
     pub version: u32,
     /// The hash of the stored files.
     pub template: ConfigHash,
-    /// The hash of the files with their variables replaced, or else of the recipe. An agent is offered the revision
-    /// under [`AgentRecord::hash_of`].
+    /// The hash of the files with their variables replaced, or the hash of `recipe` if there is one. The hash in the
+    /// offer to an agent is [`AgentRecord::hash_of`].
     pub hash: ConfigHash,
     /// Whether agents are asked for their own metrics.
     pub flow: bool,
-    /// The synopsis of the version.
+    /// The kind of agent for which the version is written, and its pipelines.
     pub synopsis: Synopsis,
-    /// The parts, labels, secrets, later rules and the collector; `None` if the spec has none of them.
+    /// The further inputs of rendering, such as parts, labels, secrets and the collector; `None` if there are none.
     pub recipe: Option<Arc<Recipe>>,
 }
 
@@ -62,15 +64,15 @@ impl Hash for RevisionSpecRef {
     }
 }
 
-/// Returns the identity of the spec without a team whose stored files `template` are rendered to the files `hash`.
-/// Both hashes are keyed, so the identity does not allow guessing a value.
+/// Returns the id of a spec that has no team, given the hashes of its stored (`template`) and rendered (`hash`) files.
+/// Both hashes are keyed, so the id cannot be used to guess the value of a variable.
 pub fn revision_spec_id(template: ConfigHash, hash: ConfigHash, flow: bool) -> RevisionSpecId {
     let digest = Sha256::new().chain_update(template.0).chain_update(hash.0).chain_update([u8::from(flow)]).finalize();
     RevisionSpecId(digest.first_chunk().copied().unwrap_or_default())
 }
 
 impl RevisionSpecRef {
-    /// Returns the spec of the same version that has these files and parts. `key` is that of the cluster.
+    /// Returns the spec of the same version that has these files and parts. `key` is the cluster's hash key.
     #[must_use]
     pub fn made_of(mut self, base: LayerSource, parts: Vec<Part>, key: HashKey) -> Self {
         if !parts.is_empty() && self.synopsis.kind == ConfigKind::Other {
@@ -82,7 +84,7 @@ impl RevisionSpecRef {
             let recipe = Recipe { key: key.for_offers(), base, parts };
             (recipe.hash(), Some(Arc::new(recipe)))
         };
-        Self { hash, recipe, ..self }.identified()
+        Self { hash, recipe, ..self }.with_computed_id()
     }
 
     /// Returns the files of the configuration.
@@ -96,7 +98,8 @@ impl RevisionSpecRef {
         self.recipe.as_ref().map_or(&[], |recipe| &recipe.parts)
     }
 
-    /// Returns the name, the number and the hash of the stored files of each version: the configuration, then the parts.
+    /// Returns the name, the number and the hash of the stored files of each version: the configuration, then the
+    /// parts.
     pub fn versions(&self) -> impl Iterator<Item = (&Arc<str>, u32, ConfigHash)> {
         let parts = self.parts().iter().map(|part| (&part.configuration, part.version, part.source.template));
         [(&self.configuration, self.version, self.template)].into_iter().chain(parts)
@@ -115,7 +118,7 @@ impl RevisionSpecRef {
     /// Returns the spec that has the same files, with or without flow.
     #[must_use]
     pub fn with_flow(self, flow: bool) -> Self {
-        Self { flow, ..self }.identified()
+        Self { flow, ..self }.with_computed_id()
     }
 
     /// Returns `true` if the agents of the revision count their records by service.
@@ -123,7 +126,7 @@ impl RevisionSpecRef {
         self.recipe.as_ref().is_some_and(|recipe| recipe.base.counts_volume)
     }
 
-    /// Returns the spec that has the same files, with or without counting. `key` is that of the cluster.
+    /// Returns the same spec with the counting of volume switched on or off. `key` is the cluster's hash key.
     #[must_use]
     pub fn with_volume(self, counts_volume: bool, key: HashKey) -> Self {
         if self.counts_volume() == counts_volume {
@@ -137,10 +140,10 @@ impl RevisionSpecRef {
     /// Returns the spec that has the same files, for the groups of a team.
     #[must_use]
     pub fn in_team(self, team: Option<Arc<str>>) -> Self {
-        Self { team, ..self }.identified()
+        Self { team, ..self }.with_computed_id()
     }
 
-    fn identified(self) -> Self {
+    fn with_computed_id(self) -> Self {
         Self { id: self.id_with(self.flow), ..self }
     }
 
@@ -157,7 +160,7 @@ impl RevisionSpecRef {
         self.team.is_none() || self.team.as_ref() == agent.team()
     }
 
-    /// Returns the spec that differs from this one only in whether flow is on.
+    /// Returns the id of the spec that differs from this one only in whether flow is on.
     pub fn twin(&self) -> RevisionSpecId {
         self.id_with(!self.flow)
     }
@@ -198,7 +201,7 @@ impl BlockedRevision {
             Gate::Unhealthy => "became unhealthy for too long or too often",
             Gate::Disconnected | Gate::Data => return self.message.to_string(),
         };
-        format!("{agents} {problem}: {}", gist(&self.message))
+        format!("{agents} {problem}: {}", summarize_error(&self.message))
     }
 
     /// Returns `true` if [`Self::reason`] quotes only a part of the message.
@@ -209,8 +212,8 @@ impl BlockedRevision {
 }
 
 /// Reduces an error to one line. A supervisor appends its collector's log to the report of a crash. The last line of
-/// that log is the cause, unless it is an ordinary record, as after `kill -9`.
-fn gist(error: &str) -> String {
+/// that log is the cause, unless it is an ordinary log line (one that ends with JSON fields), as after `kill -9`.
+fn summarize_error(error: &str) -> String {
     let error = error.trim();
     let crash = error.split_once('\n').filter(|(first, _)| reports_exit(first));
     let cause = crash.map(|(first, log)| log.lines().next_back().filter(|last| !last.ends_with('}')).unwrap_or(first));

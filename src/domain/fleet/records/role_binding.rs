@@ -1,4 +1,4 @@
-//! Role bindings: the rules that give a role to people and programs for whom an issuer vouches.
+//! Role bindings: the rules that give a role to people and programs that an OIDC issuer has authenticated.
 
 use std::sync::Arc;
 

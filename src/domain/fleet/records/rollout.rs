@@ -1,6 +1,8 @@
 //! Rollouts: each record holds the whole state of one change of what a group runs.
 //!
 //! Records are kept when their agents and groups are removed.
+//!
+//! The terms *settled*, *census*, *sign*, *control* and *placement* are defined in `docs/internals/vocabulary.md`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,19 +15,19 @@ use super::{
     Admission, Attempt, DataCheck, ExpectedDrop, Gate, GateAction, Gates, PerGate, RevisionSpecRef, Stage, StagedPlan,
 };
 
-/// A rollout.
+/// One group's move to a revision: its plan, its state and its progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
     /// The id, which is higher than that of every earlier rollout.
     pub id: RolloutId,
-    /// The first of an unbroken series of rollouts of this revision that replaced each other. Agents that one of them
-    /// has reached keep the revision.
+    /// The first rollout in a chain of rollouts of this revision, each of which replaced the one before; `id` if this
+    /// rollout continues none. Agents that any rollout of the chain has reached keep the revision.
     pub continues: RolloutId,
-    /// In the first rollout of such a series: the latest one.
+    /// The latest rollout of that chain. It is set only in the chain's first rollout.
     pub continued_by: Option<RolloutId>,
     /// The group; it may have been deleted.
     pub group: Arc<str>,
-    /// The settled revision of the group at the start.
+    /// The group's settled (fully rolled out) revision at the start.
     pub from: Option<RevisionSpecRef>,
     /// The new revision. It equals `from` if the rollout is only for agents that an edit moved into the group.
     pub to: RevisionSpecRef,
@@ -37,7 +39,7 @@ pub struct Rollout {
     pub expected_drop: ExpectedDrop,
     /// Whether an operator started it by rolling its group back to an earlier revision.
     pub is_group_rollback: bool,
-    /// The group's admission at the start, which a rollback restores.
+    /// Which members got the settled revision without a rollout when this rollout started. A rollback restores it.
     pub admission: Admission,
     /// The revisions to which its agents would return, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`].
     pub rollback_targets: Vec<RevisionSpecId>,
@@ -58,11 +60,13 @@ pub struct Rollout {
     pub changed_at_fleet: FleetTime,
     /// The log index of the last change other than of `progress`, `failures_seen` and `rollback_targets`.
     pub resource_version: u64,
-    /// The number of failures that agents have had. A step forward must have been planned with all of them in view.
+    /// The number of agent failures so far. A step that advances the rollout is ignored if the planner saw another
+    /// number.
     pub failures_seen: u32,
     /// Fleet time of the start or of the last resume. The gates ignore earlier failures.
     pub counted_since: FleetTime,
-    /// While it is set and the rollout runs, agents with a stuck queue are restarted.
+    /// The data loss that is accepted. While this is set and the rollout runs, agents get the revision even if the
+    /// restart discards a stuck exporter queue.
     pub accepted_loss: Option<AcceptedLoss>,
     /// Fleet time at which offers last began or continued. Agents have the confirmation timeout to answer.
     pub offering_since: FleetTime,
@@ -71,13 +75,14 @@ pub struct Rollout {
     pub held_until: Option<WallTime>,
     /// The opened stages. The last one is the current stage. Slow start merges its closed batches into the first.
     pub stages: Vec<OpenedStage>,
-    /// The index of the current stage, counting merged ones too; -1 before the first. An operator names it in `advance`.
+    /// The index of the current stage, counting merged ones too; -1 before the first. An operator names it in
+    /// `advance`.
     pub current_stage: i8,
     /// Fleet time at which the revision became the group's settled one. A rollback clears it.
     pub settled_at: Option<FleetTime>,
-    /// The latest census.
+    /// The latest count of the rollout's agents by state.
     pub progress: Progress,
-    /// The span that proposed it, if the request was traced. The spans of its offers are children of that span.
+    /// The span of the request that started the rollout, if it was traced. The spans of offers are its children.
     pub trace: Option<TraceContext>,
     /// The teams that do not get `to`, or an earlier revision that the group still has. The group's latest rollout
     /// decides, even after its end. At most [`crate::state::limits::STOPPED_TEAMS_MAX`] for each of three revisions.
@@ -99,21 +104,23 @@ pub enum PauseCause {
     StuckQueues,
 }
 
-/// A team to which the offers of a revision have ended, in a group of several teams.
+/// A team whose agents are no longer offered a revision, in a group with agents of several teams.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoppedTeam {
     /// The team; `None` for the agents without a team.
     pub team: Option<Arc<str>>,
     pub spec: RevisionSpecId,
-    /// The gate; `None` if the team has only held the others back.
+    /// The gate that stopped the team; `None` if the team was stopped only because it held up the other teams.
     pub gate: Option<Gate>,
-    /// The sign in words, at most [`crate::state::limits::STOP_REASON_BYTES_MAX`] bytes. Empty for an earlier revision.
+    /// The evidence against the revision as text, at most [`crate::state::limits::STOP_REASON_BYTES_MAX`] bytes. Empty
+    /// if `spec` is not the rollout's new revision.
     pub reason: Arc<str>,
-    /// Whether its agents return to their rollback targets. Otherwise those that have the revision keep it.
+    /// Whether the team's agents are rolled back. Otherwise the agents that already have the revision keep it.
     pub is_returned: bool,
-    /// Fleet time of the census that stopped it.
+    /// Fleet time at which the planner decided to stop the team.
     pub at: FleetTime,
-    /// The last revision that the team has got, and that its new members get. The fleet fills it in.
+    /// The revision that the team runs instead, which its new members get too. It is set when the stop is applied, not
+    /// by the planner.
     pub kept: Option<RevisionSpecId>,
 }
 
@@ -129,9 +136,9 @@ impl StoppedTeam {
 /// The loss of data with which a rollout may continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AcceptedLoss {
-    /// Only that of the stuck queues which restarts discard.
+    /// Only the loss of the stuck exporter queues that restarts discard.
     StuckQueues,
-    /// Also the one that the data gate has found. The gate then ignores the agents of earlier offers.
+    /// Also the loss that the data gate has found. The gate then ignores agents that got their offer before `at`.
     FoundByGate {
         /// Fleet time at which an operator resumed the rollout.
         at: FleetTime,
@@ -144,7 +151,7 @@ impl Rollout {
         self.stopped_teams.iter().filter(|stop| stop.spec == self.to.id)
     }
 
-    /// Returns the record that keeps a revision from a team, if there is one.
+    /// Returns the record that withholds a revision from a team, if there is one.
     pub fn stop_of(&self, team: Option<&Arc<str>>, spec: RevisionSpecId) -> Option<&StoppedTeam> {
         self.stopped_teams.iter().find(|stop| stop.spec == spec && stop.team.as_ref() == team)
     }
@@ -232,8 +239,8 @@ impl Rollout {
         self.stages.last().is_none_or(|stage| matches!(stage.state, StageState::Closed { .. }))
     }
 
-    /// Returns `true` if the attempt counts as an offer of this rollout. An agent that failed in an earlier rollout of
-    /// the series is tried again.
+    /// Returns `true` if the attempt counts as an offer of this rollout. That includes offers of the rollouts that this
+    /// one continues, unless they failed: those agents are tried again.
     pub fn has_made(&self, attempt: &Attempt) -> bool {
         attempt.rollout.is_some_and(|id| {
             let is_inherited = (self.continues..self.id).contains(&id) && attempt.failure.is_none();
@@ -257,7 +264,7 @@ pub enum RolloutPlan {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenedStage {
     pub state: StageState,
-    /// A stage without a selector covers the agents whose placement is below this value.
+    /// A stage without a selector covers the agents whose placement (a hash of agent and revision) is below this value.
     pub threshold: u64,
     /// Further agents that it covers, sorted. At most [`crate::state::limits::STAGE_NAMED_MAX`].
     pub named: Vec<InstanceUid>,
@@ -310,7 +317,8 @@ pub enum RolloutState {
     Failed,
 }
 
-/// The result of a census of a rollout's agents. It is stored so that all nodes show the same numbers.
+/// The planner's count of a rollout's agents by state (the *census*). It is stored so that all nodes show the same
+/// numbers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     /// All agents.
@@ -330,7 +338,6 @@ pub struct Progress {
 /// The progress of one stage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StageProgress {
-    /// Its agents.
     pub counts: RolloutCounts,
     /// The number of agents that count toward each gate, in this stage and the earlier ones.
     pub counted: PerGate,
@@ -362,12 +369,12 @@ impl RolloutCounts {
     }
 }
 
-/// The evidence that a rollout lacks. New variants must be added at the end.
+/// The reason why a rollout cannot continue by itself. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Obstacle {
     /// No agent of the stage is connected.
     NoAgent,
-    /// No agent of the stage works.
+    /// No agent of the stage has confirmed the revision and is healthy.
     NoWorkingAgent,
     /// The working agents do not outnumber those that failed, are unhealthy, stale or lost.
     Outnumbered,
@@ -383,24 +390,26 @@ pub enum Obstacle {
     CannotRender,
     /// Agents of the new revision are unhealthy in a way that may be an outage.
     Outage,
-    /// Agents of the new revision leave more often than the control, and that may be chance.
+    /// Agents on the new revision disconnect more often than those on the previous one, but that may be chance.
     Departures,
     /// The collectors of a bridge are being updated.
     Updating,
-    /// The members end before they confirm any revision, so stages pass by time. A rollout that succeeds keeps this.
+    /// The agents are too short-lived to confirm any revision, so stages pass by time alone. This obstacle stays set
+    /// after the rollout has succeeded.
     NoConfirmation,
     /// Agents are downloading the collector.
     Downloading,
-    /// The agents that are next, or more than a tenth of those that take the collector, have failed to store it.
+    /// The agents that are next, or more than a tenth of all agents that need the new collector, have failed to store
+    /// it.
     DownloadFailed,
-    /// Only agents that keep their own collector speak for a revision with a new one.
+    /// The revision has a new collector, but no working agent runs that collector yet.
     CollectorUntried,
 }
 
 /// An error message of failed agents. Messages that differ only in details are counted together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutFailure {
-    /// The message of the first agent; empty for the messages that have no item of their own.
+    /// The message of the first agent; empty in the last item, which counts all messages beyond the limit.
     pub message: Arc<str>,
     /// The number of agents with this message.
     pub agents: u32,
@@ -419,7 +428,8 @@ pub struct RolloutRules {
 }
 
 impl RolloutRules {
-    /// How long the pods of a bridge must be ready before it works. A bridge reports them every 30 s.
+    /// How long the pods of an operator bridge must be ready before the bridge counts as working. A bridge reports its
+    /// pods every 30 s.
     pub fn ready_ms(self) -> u64 {
         self.confirm_timeout_ms.min(40_000)
     }

@@ -11,7 +11,8 @@ use super::{ErrorClass, ErrorFingerprint, Gate, Overlay, TelemetryOffer, Unrende
 /// What the fleet has given an agent. It belongs to the agent, and so stays true when the agent changes groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutHistory {
-    /// The group that last gave the agent a revision, or that the agent has entered by itself since.
+    /// The group that last gave the agent a revision, or the group that the agent has since entered by a change of its
+    /// own labels.
     pub group: Option<Arc<str>>,
     /// Whether the agent entered `group` by itself, as a new agent or because its own labels changed, and has yet to be
     /// given a revision there.
@@ -20,7 +21,7 @@ pub struct RolloutHistory {
     pub is_unverified: bool,
     /// Whether the agent may still have files that it got after the backup, with secrets that the fleet does not know.
     pub has_unknown_files: bool,
-    /// Whether the agent may still have files that it got before it changed its team, with the secrets of others.
+    /// Whether the agent may still have files from before it changed its team, which can hold another team's secrets.
     pub has_foreign_files: bool,
     /// The revision that the agent was given last; `None` if it runs none, or an unknown one.
     pub spec: Option<RevisionSpecId>,
@@ -28,20 +29,22 @@ pub struct RolloutHistory {
     pub attempt: Option<Attempt>,
     /// The last offer of own telemetry that was sent to the agent, unless it has been withdrawn.
     pub telemetry: Option<Arc<TelemetryOffer>>,
-    /// The temporary parts that the agent has, or is being rid of.
+    /// The temporary parts and the tap that the agent has. It stays, empty, until the agent has confirmed their
+    /// removal.
     pub overlay: Option<Arc<Overlay>>,
     /// The latest offers that could not be rendered, at most [`crate::state::limits::UNRENDERABLE_MAX`].
     pub unrenderable: Box<[Unrenderable]>,
     /// Wall time at which the agent got or lost a team. Its team does not see the history before that.
     pub team_since: WallTime,
-    /// The fleet times of the latest departures from which the agent has returned, newest first. At most
+    /// The fleet times at which the agent last disconnected and later came back, newest first. At most
     /// [`crate::state::limits::DEPARTURES_MAX`].
     pub departures: Box<[FleetTime]>,
-    /// Whether the agent has changed its description, or was forgotten, in a group that demands approval. Its present
-    /// description may then come from a stand-in, so its labels stay protected whatever it reports.
+    /// Whether the agent has changed its description, or was forgotten, while in a group that demands approval. Its
+    /// present description may then come from an impostor that uses its uid, so changes to its server labels need
+    /// approval whatever it reports.
     pub was_protected: bool,
-    /// Whether it has then described itself into another group. The revisions of that group may have gone to a
-    /// stand-in.
+    /// Whether such a change of the description has moved the agent into another group. The revisions of that group may
+    /// have gone to an impostor.
     pub has_strayed: bool,
 }
 
@@ -81,17 +84,19 @@ pub struct BadHealth {
     pub precedes_offer: bool,
     /// Whether the agent has been healthy with the revision. Until then, bad health is the restart that applies it.
     pub has_worked: bool,
-    /// Whether an offer of telemetry alone restarts the collector. The next bad health counts only if it lasts.
+    /// Whether a restart is expected that is not the revision's, as after an offer that changes only the agent's own
+    /// telemetry or its overlay. The next bad health then counts only if it lasts.
     pub expects_restart: bool,
     /// How often bad health has begun. The restart that applies the revision counts, but no other clean start.
     pub episodes: u8,
     /// The duration of earlier bad health while the agent was connected, in milliseconds.
     pub past_ms: u64,
-    /// Fleet time since which the agent has been in its present condition, in its current session. A healthy agent has
-    /// it only if it is a bridge.
+    /// Fleet time since which the agent has been in its present condition, in its current session. For a healthy agent
+    /// it is `None`, unless the agent is an operator bridge.
     pub since: Option<FleetTime>,
-    /// The error at the time of the offer, which does not count. It is forgotten with the agent's recovery, unless it
-    /// names components: a restarted exporter is healthy until it first misses its backend.
+    /// The agent's error at the time of the offer, which does not count against the revision. It is cleared when the
+    /// agent recovers, unless it names components: a restarted exporter looks healthy until it first fails to reach its
+    /// backend.
     pub error_before: Option<ErrorFingerprint>,
     /// Whether the previous session ended without a goodbye, and the agent has reported no health since.
     pub was_lost: bool,
@@ -108,6 +113,6 @@ pub struct Failure {
     pub at: FleetTime,
     /// The agent's error, at most 512 bytes.
     pub message: Arc<str>,
-    /// What `message` says, if it is the agent's own text.
+    /// The classification of `message`, if that is the agent's own text.
     pub error_class: ErrorClass,
 }

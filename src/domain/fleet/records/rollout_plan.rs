@@ -12,7 +12,7 @@ use crate::selector::Selector;
 use crate::state::limits::{PLAN_NAME_BYTES_MAX, PLAN_SELECTORS_BYTES_MAX, SOAK_SECONDS_MAX, STAGES_MAX};
 use crate::state::sizes::encoded_bytes;
 
-/// An operator's plan for a rollout.
+/// The stages, gates and schedule that an operator has chosen for a rollout.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StagedPlan {
     /// The stages in order, at most [`STAGES_MAX`]. The last one covers 100 percent.

@@ -1,4 +1,5 @@
-//! Taps and samples. These records say who has opened which taps until when; no record of a sample enters the fleet.
+//! Taps and samples. A *tap* copies some of an agent's telemetry to Ampora, and a *sample* is the captured telemetry.
+//! The replicated state says only who has opened which taps until when; the telemetry itself never enters it.
 //!
 //! See `docs/adr/2026-12-30-samples.md`.
 
@@ -9,13 +10,13 @@ use ampora_ids::{BodyHash, InstanceUid, NodeId, RevisionSpecId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-/// The components that are added to the files of one agent, so that it offers some of its records to Ampora.
+/// The components that are added to the files of one agent, so that it sends a copy of some of its telemetry to Ampora.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tap {
     pub agent: InstanceUid,
-    /// The list of components for which the tap was chosen. A collector with another list loses the tap.
+    /// The hash of the collector's available components when the tap was chosen. If that list changes, the agent loses
+    /// the tap.
     pub components: BodyHash,
-    /// The form of the tap.
     pub shape: TapShape,
     /// Changes with the agent's credentials, because the files of the tap contain one. It is not secret.
     pub credential_tag: [u8; 4],
@@ -23,7 +24,7 @@ pub struct Tap {
     pub collector: [u8; 4],
 }
 
-/// The form of a tap.
+/// How much telemetry a tap copies, and for how long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TapShape {
     /// Offers one batch of each signal every few seconds, at little cost.
@@ -48,7 +49,7 @@ pub struct GroupTaps {
     pub failure: Option<(RevisionSpecId, Arc<str>)>,
 }
 
-/// The facts about a sample. Its records are only in the memory of its `node`.
+/// The metadata of a sample. The captured telemetry is only in the memory of `node`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sample {
     pub id: Arc<str>,
@@ -62,15 +63,15 @@ pub struct Sample {
     pub node: NodeId,
     /// The number of records at which the taps close.
     pub wanted: u32,
-    /// The time after which they close at the latest.
+    /// The time after which the taps close at the latest.
     pub seconds: u32,
-    /// Whether they have yet to be closed.
+    /// Whether the taps are still open.
     pub is_open: bool,
-    /// Fleet time at which they were opened.
+    /// Fleet time at which the taps were opened.
     pub opened_at: FleetTime,
     /// The same instant as wall time, for display.
     pub taken_at: WallTime,
-    /// The actor that opened them.
+    /// The actor that took the sample.
     pub taken_by: Arc<str>,
 }
 
@@ -88,7 +89,7 @@ pub struct VolumeFigure {
     pub records: u64,
     /// Their bytes; `None` unless taps have measured them.
     pub bytes: Option<u64>,
-    /// The length of the time from which the figure comes.
+    /// The length of the period over which the volume was measured.
     pub minutes: u32,
 }
 
@@ -98,6 +99,6 @@ pub struct RevisionVolume {
     pub rollout: RolloutId,
     /// The volume before the rollout started.
     pub before: VolumeFigure,
-    /// The volume after it had reached all agents; `None` until a minute later.
+    /// The volume after the rollout had reached all agents; `None` until a minute later.
     pub after: Option<VolumeFigure>,
 }

@@ -45,7 +45,6 @@ impl Secret {
 /// secret has been deleted, because agents may still report it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretValue {
-    /// The identity.
     pub id: ValueId,
     /// The name of the secret.
     pub secret: Arc<str>,
@@ -58,7 +57,7 @@ pub struct SecretValue {
     /// See [`EncryptedValue::has_brace`].
     pub has_brace: bool,
     /// The only hosts to which components that hold the value may connect, each as `HOST` or `HOST:PORT`. An empty list
-    /// allows all. Each value has its own, so that whoever stores a new value gains no say over an earlier one.
+    /// allows all. Each value has its own list, so that storing a new value cannot redirect an earlier one.
     pub hosts: Vec<Arc<str>>,
     /// Whether the value must not be offered any more.
     pub is_revoked: bool,
@@ -73,8 +72,8 @@ impl SecretValue {
     /// Returns `true` if the list `hosts` allows an address that this value does not.
     pub fn is_narrower_than(&self, hosts: &[Arc<str>]) -> bool {
         let is_covered = |address: &Arc<str>| {
-            let mut rests = self.hosts.iter().filter_map(|allowed| address.strip_prefix(&**allowed));
-            rests.any(|rest| rest.is_empty() || rest.starts_with(':'))
+            let mut suffixes = self.hosts.iter().filter_map(|allowed| address.strip_prefix(&**allowed));
+            suffixes.any(|rest| rest.is_empty() || rest.starts_with(':'))
         };
         !self.hosts.is_empty() && (hosts.is_empty() || !hosts.iter().all(is_covered))
     }
@@ -83,18 +82,18 @@ impl SecretValue {
 /// A new value of a secret, as it enters the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EncryptedValue {
-    /// The identity.
     pub id: ValueId,
     /// The value, encrypted with the newest data key.
     pub sealed: Sealed,
-    /// Whether the value contains `{`, which limits where it can stand. Changes are checked without reading values.
+    /// Whether the value contains `{`, which limits where in a file it can be inserted. The flag lets changes be
+    /// checked without decrypting the value.
     pub has_brace: bool,
 }
 
 /// Encrypted and authenticated bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sealed {
-    /// The key that opens them.
+    /// The key that decrypts them.
     pub key: KeyId,
     /// The random nonce.
     pub nonce: [u8; 12],
@@ -152,7 +151,7 @@ impl RevisionSpecRef {
         self.secrets().any(|(used, _)| **used == *name)
     }
 
-    /// Returns the same revision with another value of a secret. `key` is that of the cluster.
+    /// Returns the same revision with another value of a secret. `key` is the cluster's hash key.
     pub(crate) fn with_secret(self, name: &str, value: ValueId, key: HashKey) -> Self {
         let Some(Recipe { mut base, mut parts, .. }) = self.recipe.as_deref().cloned() else {
             return self;

@@ -1,4 +1,5 @@
-//! Silence of connected agents. Heartbeats are not replicated, so an agent's owner reports when its heartbeats stop.
+//! Connected agents that have missed their heartbeats. Heartbeats are not replicated, so the node that holds an agent's
+//! session reports when they stop.
 
 use ampora_ids::Fence;
 use ampora_time::WallTime;

@@ -14,15 +14,16 @@ pub const TEAM_LABEL: &str = "ampora.team";
 /// The item of [`Group::teams`] that stands for every team.
 pub const ALL_TEAMS: &str = "*";
 
-/// The configuration that switches on debug logs in the groups without a team.
+/// The name of the configuration that switches on debug logs in the groups without a team.
 pub const DEBUG_PART: &str = "debug-logs";
 
-/// Returns the name of the configuration that switches on debug logs in the groups of a team. No other team can take it.
+/// Returns the name of the configuration that switches on debug logs in the groups of a team. The name is reserved for
+/// that team.
 pub fn debug_part(team: Option<&str>) -> String {
     team.map_or_else(|| DEBUG_PART.to_owned(), |team| format!("{DEBUG_PART}.{team}"))
 }
 
-/// A team.
+/// The owner of a share of the fleet. Callers with a team see only that share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Team {
     /// The name, which matches `[a-z0-9][a-z0-9._-]{0,62}`.
@@ -96,8 +97,8 @@ impl Membership {
     }
 }
 
-fn admits(owner: Option<&Arc<str>>, guests: &[Arc<str>], team: Option<&Arc<str>>) -> bool {
-    team == owner || team.is_some_and(|team| guests.iter().any(|guest| guest == team || **guest == *ALL_TEAMS))
+fn admits(owner: Option<&Arc<str>>, admitted_teams: &[Arc<str>], team: Option<&Arc<str>>) -> bool {
+    team == owner || team.is_some_and(|team| admitted_teams.iter().any(|name| name == team || **name == *ALL_TEAMS))
 }
 
 impl Group {

@@ -6,13 +6,14 @@ use ampora_ids::InstanceUid;
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-/// An offer that asks an agent for its own metrics. Any other offer restarts the collector, so every node must be able
-/// to repeat this one.
+/// An offer that asks an agent for its own metrics. An offer with different content restarts the collector, so this
+/// record lets every node repeat exactly the same one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TelemetryOffer {
-    /// The URL below which the agent sends, at most [`crate::state::limits::TELEMETRY_URL_BYTES_MAX`] bytes.
+    /// The base URL to which the agent sends its telemetry, at most [`crate::state::limits::TELEMETRY_URL_BYTES_MAX`]
+    /// bytes.
     pub url: Arc<str>,
-    /// Tells the offered credential from the other ones that the agent has had. It is not secret.
+    /// Distinguishes the offered credential from the agent's earlier credentials. It is not secret.
     pub credential_tag: [u8; 4],
     /// Whether the agent is also asked for its own log.
     pub has_logs: bool,

@@ -35,14 +35,13 @@ impl Token {
     }
 }
 
-/// An API token.
+/// A bearer token for the REST API, with the role that it grants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
     /// The id. It is not secret.
     pub id: Arc<str>,
     /// The name. It is displayed, and recorded as the actor of changes if the token has no owner.
     pub name: Arc<str>,
-    /// The permissions.
     pub role: Role,
     /// The team to which the permissions are confined; `None` for the whole cluster.
     pub team: Option<Arc<str>>,
@@ -56,7 +55,7 @@ pub struct Token {
     pub expires_at_wall: Option<WallTime>,
     /// The actor that created the token; set by `apply`. It is `None` for tokens that nodes create themselves.
     pub created_by: Option<Arc<str>>,
-    /// The person as whom the token counts; `None` for the token of a program.
+    /// The person on whose behalf the token acts; `None` for the token of a program.
     pub owner: Option<PersonName>,
     /// The person who created the token, directly or with other tokens, and so may know its secret.
     pub creator: Option<PersonName>,

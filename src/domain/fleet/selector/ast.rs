@@ -21,7 +21,7 @@ pub const PATTERN_BYTES_MAX: usize = 128;
 /// The maximum number of nodes in a tree. It allows every term to be nested to the maximum depth.
 const NODES_MAX: usize = TERMS_MAX * DEPTH_MAX;
 
-/// An expression.
+/// The syntax tree of a selector.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<EncodedNode>", into = "Vec<EncodedNode>")]
 pub enum Expr {
@@ -84,7 +84,7 @@ pub enum Test {
     NotIn(Vec<Arc<str>>),
     /// `key =~ pattern`, where `*` is any text and `?` one character.
     Like(Arc<str>),
-    /// `key<version` and its kin; values that are not versions do not match.
+    /// `key<version`, and likewise `<=`, `>` and `>=`; values that are not versions do not match.
     Version(Relation, Arc<str>),
 }
 
@@ -212,7 +212,6 @@ impl fmt::Display for Key {
     }
 }
 
-/// Returns `true` if the key needs no quotes.
 fn needs_no_quotes(key: &str) -> bool {
     !key.is_empty() && key.chars().all(is_key_char)
 }

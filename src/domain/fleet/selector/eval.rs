@@ -63,10 +63,11 @@ pub(super) fn evaluate_with_server_labels(expr: &Expr, server_labels: &Labels) -
     evaluate(expr, &|term| evaluate_term_with(term, server_labels))
 }
 
-/// Returns `false` if it is certain that other server labels give no agent the result `wanted` that lacked it.
+/// Returns `false` if it is certain that changing the server labels from `labels[0]` to `labels[1]` cannot change the
+/// result of the expression to `wanted`, whatever the agent reports.
 pub(super) fn may_become(expr: &Expr, wanted: bool, labels: [&Labels; 2]) -> bool {
     let [old, new] = labels.map(|labels| evaluate_with_server_labels(expr, labels));
-    let has_cause = || match expr {
+    let reads_changed_label = || match expr {
         Expr::Term(Term { key: Key::Label(key) | Key::Server(key), .. }) => {
             value_in(labels[0], key) != value_in(labels[1], key)
         }
@@ -74,7 +75,7 @@ pub(super) fn may_become(expr: &Expr, wanted: bool, labels: [&Labels; 2]) -> boo
         Expr::Not(child) => may_become(child, !wanted, labels),
         Expr::And(children) | Expr::Or(children) => children.iter().any(|child| may_become(child, wanted, labels)),
     };
-    old != Some(wanted) && new != Some(!wanted) && has_cause()
+    old != Some(wanted) && new != Some(!wanted) && reads_changed_label()
 }
 
 fn evaluate_term_with(term: &Term, server_labels: &Labels) -> Option<bool> {

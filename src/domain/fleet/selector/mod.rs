@@ -39,8 +39,8 @@ impl Selector {
     /// The maximum number of [sets](Self::possible_sets).
     pub const SETS_MAX: usize = 512;
 
-    /// Returns each set of these selectors that one agent may match while it matches no other; `None` if there are more
-    /// than [`Self::SETS_MAX`].
+    /// Returns every subset of these selectors that may be exactly the ones that some agent matches; `None` if there
+    /// are more than [`Self::SETS_MAX`] such subsets.
     pub fn possible_sets<'a>(selectors: impl IntoIterator<Item = &'a Self>) -> Option<Vec<Vec<&'a Self>>> {
         let selectors: BTreeMap<_, _> = selectors.into_iter().map(|selector| (&selector.source, selector)).collect();
         let mut sets = vec![Vec::new()];
@@ -98,8 +98,8 @@ impl Selector {
         eval::evaluate_with_server_labels(&self.expr, server_labels) != Some(false)
     }
 
-    /// Returns `true` if going from the first server labels to the second can make an agent match (`wanted`), or stop
-    /// matching, given any description. It may also return `true` if no such description exists.
+    /// Returns `true` if changing the server labels from `labels[0]` to `labels[1]` can make some agent start matching
+    /// (if `wanted`) or stop matching (otherwise). It may also return `true` if no such agent can exist.
     pub(crate) fn may_become(&self, wanted: bool, labels: [&Labels; 2]) -> bool {
         eval::may_become(&self.expr, wanted, labels)
     }

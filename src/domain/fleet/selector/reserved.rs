@@ -10,9 +10,9 @@ pub enum ReservedKey {
     State,
     /// Whether the agent runs its desired version, or why it does not.
     Config,
-    /// The state for which `Config` is the reason.
+    /// The coarse state of the agent's configuration. `Config` gives the reason for it.
     ConfigState,
-    /// How far the agent is with the collector of its group.
+    /// The agent's progress in getting the collector that its group assigns.
     CollectorState,
     /// Whether the agent's data arrives.
     Flow,

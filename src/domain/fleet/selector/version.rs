@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 /// The maximum length of a version.
 const BYTES_MAX: usize = 128;
-/// The maximum number of numbers in a version.
+/// The maximum number of dot-separated numbers in a version.
 const NUMBERS_MAX: usize = 4;
-/// The number of numbers that name one release: major, minor and patch.
+/// How many numbers identify one release: major, minor and patch.
 const RELEASE_NUMBERS: usize = 3;
 
 /// How a version must relate to the bound of a comparison.
@@ -52,7 +52,7 @@ pub(super) fn is_version(text: &str) -> bool {
 struct Version<'a> {
     /// Numbers that are not written are 0.
     numbers: [u64; NUMBERS_MAX],
-    /// The number of numbers that are written.
+    /// How many of `numbers` the text contains.
     written: usize,
     /// The text after `-`.
     pre_release: Option<&'a str>,

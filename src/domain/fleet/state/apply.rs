@@ -29,16 +29,16 @@ impl Fleet {
 
     fn apply_in_scope(&mut self, index: u64, entry: &Entry, is_dry_run: bool) -> Applied {
         let Some(team) = self.scope().cloned() else {
-            return self.apply_to_whole(index, entry, entry.origin.team.as_ref(), is_dry_run);
+            return self.apply_unfiltered(index, entry, entry.origin.team.as_ref(), is_dry_run);
         };
-        // This is a team's dry run. Its outcome must be the one that the log would have.
+        // Only a dry run has a team filter. Remove the filter, so that the outcome is the same as for the real entry.
         self.set_scope(None);
-        let applied = self.apply_to_whole(index, entry, Some(&team), is_dry_run);
+        let applied = self.apply_unfiltered(index, entry, Some(&team), is_dry_run);
         self.set_scope(Some(team));
         applied
     }
 
-    fn apply_to_whole(&mut self, index: u64, entry: &Entry, team: Option<&Arc<str>>, is_dry_run: bool) -> Applied {
+    fn apply_unfiltered(&mut self, index: u64, entry: &Entry, team: Option<&Arc<str>>, is_dry_run: bool) -> Applied {
         let meta_before = self.meta.clone();
         if entry.fleet_time > self.meta.fleet_time {
             self.meta_mut().fleet_time = entry.fleet_time;

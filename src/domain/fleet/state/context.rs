@@ -18,7 +18,7 @@ use crate::records::{AuditAction, AuditSubject};
 use crate::rows::{Row, RowKey};
 use crate::selector::Selector;
 
-/// The context of one entry.
+/// The metadata of the entry that is being applied, and the rows and effects that it has produced so far.
 #[derive(Clone)]
 pub struct Context<'a> {
     /// The log index of the entry.
@@ -131,7 +131,8 @@ impl<'a> Context<'a> {
         self.audit_in(None, action, target, before, after);
     }
 
-    /// Like [`Self::audit`], for a target that may belong to a team. That team sees the record, whoever made the change.
+    /// Like [`Self::audit`], for a target that may belong to a team. That team sees the record, whoever made the
+    /// change.
     pub(super) fn audit_in(
         &mut self,
         team: Option<&Arc<str>>,
@@ -169,7 +170,7 @@ impl<'a> Context<'a> {
         self.changed_dispatches.insert(id);
     }
 
-    /// Sets rows aside for later parts of the entry, instead of those that were set aside before.
+    /// Reserves part of the entry's row limit for later operations. This replaces the previous reservation.
     pub(super) fn reserve(&mut self, rows: usize) {
         self.reserved_rows = rows;
     }

@@ -1,4 +1,4 @@
-//! Chooses which row makes room in a table of rows that removed agents leave behind.
+//! Chooses the row to evict when a table is full. These tables hold rows that are kept for removed agents.
 
 use std::sync::Arc;
 
@@ -7,10 +7,10 @@ use ampora_ids::quota::{QuotaKey, largest_holder};
 
 use super::{Index, Lookup, keys_in};
 
-/// The account of an agent, the rank of its row, and its uid. The row with the lowest rank goes first.
+/// The account (token or rule) of an agent, the rank of its row, and its uid. The lowest rank is evicted first.
 pub(super) type EvictionKey = (Arc<str>, u64, InstanceUid);
 
-/// An index of such rows.
+/// The rows that may be evicted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct EvictionIndex {
     order: Index<EvictionKey>,
@@ -34,7 +34,8 @@ impl EvictionIndex {
         }
     }
 
-    /// Returns the first row of the team and account that have the most, so that a flood displaces only itself.
+    /// Returns the lowest-ranked row of the team and account that have the most rows. A flood of agents from one
+    /// account thus evicts only that account's rows.
     pub(super) fn most_dispensable(&self, team_of: impl Fn(InstanceUid) -> Option<Arc<str>>) -> Option<InstanceUid> {
         largest_holder((&self.counts).into_iter().filter_map(|(account, count)| {
             let from = (Arc::clone(account), 0, InstanceUid::nil());

@@ -120,12 +120,13 @@ impl Fleet {
         }
     }
 
-    /// Returns a new incident, unless there are too many open ones. Removes one that has expired or whose room is needed.
+    /// Returns a new incident, unless there are too many open ones. Removes the oldest closed incident if it has
+    /// expired, or some closed incident if the table is full.
     fn new_incident(&mut self, cx: &mut Context<'_>, alert: Alert) -> Option<Incident> {
         let id = self.incidents().next().map_or(0, |newest| newest.id.saturating_add(1)).max(cx.index);
         let closed = || self.incidents.values().filter(|incident| incident.until.is_some());
-        let mut dispensable = closed().next().filter(|oldest| oldest.changed_at + INCIDENT_KEPT_MS <= cx.fleet_time);
-        if dispensable.is_none() && self.incidents.len() >= INCIDENTS_MAX {
+        let mut evicted = closed().next().filter(|oldest| oldest.changed_at + INCIDENT_KEPT_MS <= cx.fleet_time);
+        if evicted.is_none() && self.incidents.len() >= INCIDENTS_MAX {
             // The team with the most closed incidents loses its oldest.
             let mut teams = BTreeMap::new();
             for incident in closed() {
@@ -133,9 +134,9 @@ impl Fleet {
                 *count += 1;
             }
             let (_, oldest) = teams.into_values().max_by_key(|(count, _)| *count)?;
-            dispensable = Some(oldest);
+            evicted = Some(oldest);
         }
-        if let Some(removed) = dispensable.map(|incident| incident.id) {
+        if let Some(removed) = evicted.map(|incident| incident.id) {
             self.incidents.remove(cx, &removed);
         }
         Some(Incident::opened(id, alert, cx.fleet_time))
@@ -151,26 +152,26 @@ impl Fleet {
             if old.relapses >= RELAPSES_MAX {
                 return self.open_incident(cx, alert);
             }
-            new.earlier_groups = all_groups(&old.earlier_groups, &old.alert.groups);
+            new.earlier_groups = union_of_groups(&old.earlier_groups, &old.alert.groups);
             new.reopen(alert.since, cx.fleet_time);
             self.announce_incident(cx, &new, None);
         } else {
-            new.alert.groups = all_groups(&old.alert.groups, &alert.groups);
+            new.alert.groups = union_of_groups(&old.alert.groups, &alert.groups);
             let becomes_loss = !old.is_loss() && new.is_loss();
             if old.is_loss() && !new.is_loss() {
-                // Those who were told of the loss must be told of its end.
+                // Keep the signals, so that the end of the incident is also announced as the end of a data loss.
                 new.alert.signals.clone_from(&old.alert.signals);
             } else if becomes_loss {
                 let notice = self.incident_notice(cx, NoticeKind::DataLoss, &new);
                 self.record_notice(cx, notice);
             }
-            let reached: Vec<_> = alert.groups.iter().filter(|group| !old.alert.affects(group)).cloned().collect();
-            if !reached.is_empty() && becomes_loss {
+            let new_groups: Vec<_> = alert.groups.iter().filter(|group| !old.alert.affects(group)).cloned().collect();
+            if !new_groups.is_empty() && becomes_loss {
                 // The notice of the loss goes to the new groups too.
                 let notice = self.incident_notice(cx, NoticeKind::IncidentOpened, &new);
-                self.record_notice(cx, Notice { only_for_groups: Some(reached), ..notice });
-            } else if !reached.is_empty() {
-                self.announce_incident(cx, &new, Some(&reached));
+                self.record_notice(cx, Notice { only_for_groups: Some(new_groups), ..notice });
+            } else if !new_groups.is_empty() {
+                self.announce_incident(cx, &new, Some(&new_groups));
             }
         }
         self.incidents.put(cx, id, new);
@@ -185,7 +186,8 @@ impl Fleet {
         }
     }
 
-    /// Announces that an incident has opened or closed. Rollouts and nodes also announce themselves.
+    /// Announces that an incident has opened or closed. Rollouts and nodes have separate notices of their own in
+    /// addition.
     fn announce_incident(&mut self, cx: &mut Context<'_>, incident: &Incident, only_for_groups: Option<&[Arc<str>]>) {
         let (kind, kind_of_loss) = match incident.until {
             None => (NoticeKind::IncidentOpened, NoticeKind::DataLoss),
@@ -209,8 +211,8 @@ impl Fleet {
     }
 }
 
-/// Returns the sorted union of two lists of groups. If these are more than can exist at a time, it keeps the new ones.
-fn all_groups(old: &[Arc<str>], new: &[Arc<str>]) -> Vec<Arc<str>> {
+/// Returns the sorted union of two lists of groups, or only `new` if the union has more than `GROUPS_MAX`.
+fn union_of_groups(old: &[Arc<str>], new: &[Arc<str>]) -> Vec<Arc<str>> {
     let all: BTreeSet<_> = old.iter().chain(new).collect();
     if all.len() > GROUPS_MAX { new.to_vec() } else { all.into_iter().cloned().collect() }
 }

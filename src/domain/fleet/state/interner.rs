@@ -1,5 +1,5 @@
-//! Shares equal parts between agent records. Most agents have the same keys and profile, and those that a rollout reached
-//! together have the same configuration and rollout history.
+//! Interning: lets agent records share one allocation for equal values. Most agents have the same label keys and
+//! profile, and those that a rollout reached together have the same configuration and rollout history.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,7 +54,7 @@ impl Interner {
     }
 }
 
-/// At most `MAX` values by their hashes. A full cache starts anew.
+/// At most `MAX` values by their hashes. The cache is cleared when it is full.
 #[derive(Debug)]
 struct Cache<T: ?Sized, const MAX: usize>(BTreeMap<u64, Arc<T>>);
 

@@ -10,7 +10,8 @@ use crate::proposal::Proposal;
 
 /// The name of a feature level. A level includes all lower ones.
 ///
-/// The code for the time before a feature can be deleted once upgrades from its predecessor are no longer supported.
+/// The code that handles the levels below a feature can be deleted once upgrades from those levels are no longer
+/// supported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
     /// The formats and rules of version 0.5.0. Lower levels belong to versions whose formats this one cannot use.

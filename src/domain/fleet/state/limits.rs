@@ -5,8 +5,9 @@
 
 /// The maximum number of rows that one log entry can change. The store writes them in one batch.
 ///
-/// Only a change of many groups may exceed this, because it must take effect at once; [`EDITS_MAX`] limits it. So may a
-/// step of its request, which tells the team of each group, and the entry that numbers the revisions of all groups.
+/// Only a change of many groups may exceed this, because it must take effect at once; [`EDITS_MAX`] limits it. That
+/// includes the numbering of those groups' revisions, and each step of a change request for it, which notifies the team
+/// of every group.
 pub const ROWS_MAX: usize = 512;
 
 /// The number of rows, out of [`ROWS_MAX`], that every entry reserves for bookkeeping.
@@ -24,8 +25,8 @@ pub const OPS_MAX: usize = ROWS_MAX - ROWS_RESERVED;
 
 /// The rows that a batch must have for the rename of an agent without queued deliveries.
 ///
-/// These are its record and its enrollment under both uids, what the old uid leaves behind, and the removal of an older
-/// such row.
+/// These are its record and its enrollment under both uids, a `ForgottenAgent` row for the old uid, and the eviction of
+/// an older such row.
 pub const RENAME_ROWS: usize = 6;
 
 /// The maximum size of one entry, as counted by [`super::sizes`]. It is far below the 4 MiB of a replication request.
@@ -132,13 +133,13 @@ pub const TEMPORARY_PART_BYTES_MAX: usize = 1024;
 /// The maximum number of different temporary parts in a group. The same part may be listed with several selectors.
 pub const OVERLAY_PARTS_MAX: usize = 4;
 
-/// The number of offers that could not be rendered which an agent remembers.
+/// The maximum number of rendering errors that are stored for one agent.
 ///
 /// It exceeds the number of revisions between which an agent can fall back: that of a rollout, the settled one, and its
 /// rollback target.
 pub const UNRENDERABLE_MAX: usize = 4;
 
-/// The maximum number of departures that are kept for an agent which has returned from them.
+/// The maximum number of earlier disconnections that are stored for one agent.
 pub const DEPARTURES_MAX: usize = 8;
 
 /// The highest limit of a gate, and the highest value for `rollout.block_after_failures`.
@@ -171,16 +172,17 @@ pub const ROLLBACK_TARGETS_MAX: usize = 64;
 /// The maximum number of agents that a stage lists by UID, in addition to the agents that its threshold covers.
 pub const STAGE_NAMED_MAX: usize = 32;
 
-/// The maximum number of teams for which one revision is stopped. A sign in one more team stops it for all.
+/// The maximum number of teams for which one revision is stopped. If one more team would be stopped, the revision is
+/// stopped for all.
 pub const STOPPED_TEAMS_MAX: usize = 8;
 
 /// The maximum length of the reason why a revision is stopped for a team.
 pub const STOP_REASON_BYTES_MAX: usize = 256;
 
-/// The maximum number of rollouts that one entry can move.
+/// The maximum number of rollouts that one `MoveRollouts` entry can update.
 pub const ROLLOUT_MOVES_MAX: usize = 20;
 
-/// The maximum size of the census of one rollout.
+/// The maximum size of the `Progress` of one rollout.
 pub const PROGRESS_BYTES_MAX: usize = 9 * 1024;
 
 /// The maximum number of agents that one step of a rollout marks as failed.
@@ -376,7 +378,8 @@ pub const SECRETS_MAX: usize = 1_000;
 /// The maximum number of current and earlier values of all secrets. Every node keeps them in memory.
 pub const SECRET_VALUES_MAX: usize = 4_000;
 
-/// The number of values up to which those that no revision uses are kept, because a host may still have them.
+/// Values that no revision uses are kept while the total number of values is at most this, because a host may still
+/// have them.
 pub const SECRET_VALUES_KEPT: usize = SECRET_VALUES_MAX - SECRETS_MAX;
 
 /// The maximum size of the value of a secret. A private key with its certificates fits.
@@ -391,7 +394,8 @@ pub const NOTIFICATIONS_MAX: usize = 256;
 /// The maximum size of the settings of a notification, as counted by [`super::sizes`].
 pub const NOTIFICATION_BYTES_MAX: usize = 4 * 1024;
 
-/// The maximum number of notices. Above the limit, the oldest is given up.
+/// The maximum number of notices (events that wait to be sent to notifications). Above the limit, the oldest is
+/// dropped.
 pub const NOTICES_MAX: usize = 10_000;
 
 /// How long a notice waits for its delivery, in fleet time: 24 hours.
@@ -424,17 +428,18 @@ pub const REQUEST_OPEN_MS: u64 = 604_800_000;
 /// How long a change request is kept beyond that time: 83 days, which makes 90 in all.
 pub const REQUEST_KEPT_MS: u64 = 7_171_200_000;
 
-/// The number of groups that an event of an incident names. So does the notice of a change request, apart from those
-/// that notifications ask for.
+/// The maximum number of groups that an event of an incident, or the notice of a change request, names. The notice also
+/// names any further group for which a notification is set up.
 pub const NOTICE_GROUPS_MAX: usize = 32;
 
 /// The number of revisions that a group keeps, apart from older ones that it runs or can return to.
 pub const REVISIONS_KEPT: usize = 50;
 
-/// The longest time for which a group can let its sources stop.
+/// The highest `silence_seconds` of a group: the time without data after which a steady source counts as silent.
 pub const SILENCE_SECONDS_MAX: u32 = 86_400;
 
-/// The maximum number of incidents. Beyond it, the team with the most closed ones loses its oldest.
+/// The maximum number of incidents. Above the limit, the oldest closed incident of the team with the most closed
+/// incidents is removed.
 pub const INCIDENTS_MAX: usize = 10_000;
 
 /// How long a closed incident is kept: 30 days.

@@ -90,7 +90,9 @@ use ampora_ids::{ConfigHash, DispatchId, InstanceUid, RevisionSpecId, RolloutId}
 /// would copy 10 KiB.
 const CHUNK: usize = 64;
 
+/// A persistent sorted map.
 type Lookup<K, V> = Map<K, V, CHUNK>;
+/// A persistent sorted set.
 type Index<K> = Set<K, CHUNK>;
 
 /// Indices over the tables. They are not stored; `load` rebuilds them.
@@ -142,7 +144,7 @@ struct Derived {
     orphans: Index<Arc<str>>,
     /// The credentials without a record that may be dropped to make room, by account and age.
     absent_credentials: eviction::EvictionIndex,
-    /// The forgotten agents, by account, worth and age.
+    /// The forgotten agents, in the order in which they are evicted from each account.
     forgotten: eviction::EvictionIndex,
     /// See `Fleet::credentialed_count`. Tokens without such agents are omitted.
     credentialed_count: Lookup<Arc<str>, u32>,
@@ -155,7 +157,7 @@ struct Derived {
 pub struct Applied {
     /// The outcome for the proposer.
     pub outcome: Outcome,
-    /// Notices of what changed. They wake the tasks that depend on the changed data.
+    /// Descriptions of what changed. They wake the tasks that depend on the changed data.
     pub effects: Vec<Effect>,
     /// Keys of the changed or removed in-memory rows, sorted and without duplicates. `dirty` and `puts` together
     /// have at most 512 elements, unless the entry is a change of many groups.

@@ -18,7 +18,7 @@ use crate::records::{
 };
 
 /// Adds a file to a package, or a signature to a file. The proposer has verified the signature against the file, and a
-/// majority of the nodes has stored that.
+/// majority of the nodes has stored the file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutPackage {
     /// The text of a [`Signature`].
@@ -57,8 +57,8 @@ impl Command for PutPackage {
         let Signature { manifest, key, .. } = &signature;
         let id: Arc<str> = manifest.package.to_string().into();
         let mut files = fleet.package(&id).map(|package| package.files.clone()).unwrap_or_default();
-        let place = files.binary_search_by(|file| (*file.platform).cmp(manifest.platform.as_str()));
-        let mut file = place.map(|index| files.remove(index)).unwrap_or_else(|_| PackageFile {
+        let position = files.binary_search_by(|file| (*file.platform).cmp(manifest.platform.as_str()));
+        let mut file = position.map(|index| files.remove(index)).unwrap_or_else(|_| PackageFile {
             platform: manifest.platform.as_str().into(),
             name: manifest.file_name().into(),
             sha256: manifest.file.sha256.0,
@@ -76,7 +76,7 @@ impl Command for PutPackage {
         let sha256 = Json::text(manifest.file.sha256);
         let after = Json::object([("key", Json::text(key)), ("platform", platform), ("sha256", sha256)]);
         cx.audit(AuditAction::PackagePut, &id, Json::Null, after);
-        files.insert(place.unwrap_or_else(|index| index), file);
+        files.insert(position.unwrap_or_else(|index| index), file);
         // Hosts that trust only the new key can store the package now.
         if let Some(group) = fleet.groups_with_package(&id).next() {
             cx.effect(Effect::GroupChanged { name: Arc::clone(&group.name) });

@@ -77,7 +77,6 @@ impl Command for DeletePolicy {
 }
 
 impl Fleet {
-    /// Returns a policy.
     pub fn policy(&self, name: &str) -> Option<&Arc<Policy>> {
         self.policies.get(name)
     }

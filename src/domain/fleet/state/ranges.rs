@@ -31,7 +31,8 @@ fn walk<K: Ord + Clone, V: Clone, const N: usize>(
     range: impl RangeBounds<K>,
 ) -> impl Iterator<Item = (&K, &V)> {
     let from_start = (range.start_bound().cloned(), Unbounded);
-    // `first` is the last node that begins before the range. The stack has the later nodes on the path, the next on top.
+    // `first` is the last node that begins before the range. The stack has the later nodes on the path, the next on
+    // top.
     let mut first = None;
     let mut stack = Vec::new();
     let mut next = root;

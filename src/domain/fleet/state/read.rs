@@ -23,7 +23,7 @@ impl Fleet {
         &self.meta
     }
 
-    /// Returns a node.
+    /// Returns a registered node, whether it is live or not.
     pub fn node(&self, id: NodeId) -> Option<&Arc<Node>> {
         self.nodes.get(&id)
     }
@@ -80,7 +80,7 @@ impl Fleet {
         uids.filter_map(|uid| self.agents.get(uid))
     }
 
-    /// Returns a configuration.
+    /// Returns a configuration with the metadata of its versions. The files are only on disk.
     pub fn configuration(&self, name: &str) -> Option<&Arc<Configuration>> {
         self.configurations.get(name)
     }
@@ -90,7 +90,7 @@ impl Fleet {
         self.configurations.after(after.map(Arc::from))
     }
 
-    /// Returns the metadata of a body.
+    /// Returns the metadata of a body: the uploaded files of a configuration version.
     pub fn body(&self, hash: &ConfigHash) -> Option<&Arc<BodyMeta>> {
         self.bodies.get(hash)
     }
@@ -100,7 +100,6 @@ impl Fleet {
         self.bodies.iter().map(|(hash, body)| (*hash, body))
     }
 
-    /// Returns a group.
     pub fn group(&self, name: &str) -> Option<&Arc<Group>> {
         self.groups.get(name)
     }
@@ -123,7 +122,6 @@ impl Fleet {
         *self.rollout_rules
     }
 
-    /// Returns a dispatch.
     pub fn dispatch(&self, id: DispatchId) -> Option<&Arc<Dispatch>> {
         self.dispatches.get(&id)
     }
@@ -133,7 +131,7 @@ impl Fleet {
         self.dispatches.before(before)
     }
 
-    /// Returns a delivery.
+    /// Returns the state of a dispatch for one agent.
     pub fn delivery(&self, id: DispatchId, agent: InstanceUid) -> Option<&Arc<Delivery>> {
         self.deliveries.get(&(id, agent))
     }

@@ -19,7 +19,7 @@ use crate::records::{
     AgentRecord, AuditAction, AuditSubject, Group, GroupTaps, Revision, RevisionVolume, Sample, Tap, TapShape,
 };
 
-/// Opens taps for a new sample. If the group has its maximum of samples, the oldest closed one makes room.
+/// Opens taps for a new sample. If the group has its maximum of samples, the oldest closed one is removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TakeSample {
     /// See [`Sample::id`].
@@ -40,9 +40,7 @@ pub struct TakeSample {
 /// Audits the use of a sample, or deletes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UseSample {
-    /// The sample.
     pub id: Arc<str>,
-    /// The use.
     pub purpose: SampleUse,
 }
 
@@ -51,11 +49,11 @@ pub struct UseSample {
 pub enum SampleUse {
     /// Reads or replays its records.
     Read,
-    /// Downloads them masked.
+    /// Downloads its records, masked.
     Save,
-    /// Downloads them as they are.
+    /// Downloads its records without masking.
     SaveRaw,
-    /// Deletes it.
+    /// Deletes the sample.
     Delete,
 }
 
@@ -196,7 +194,6 @@ impl Command for MoveSamples {
 }
 
 impl Fleet {
-    /// Returns a sample.
     pub fn sample(&self, id: &str) -> Option<&Arc<Sample>> {
         self.samples.get(id)
     }
@@ -206,7 +203,7 @@ impl Fleet {
         self.samples.values()
     }
 
-    /// Returns the standing taps of a group.
+    /// Returns the taps that stay installed on some agents of a group between samples.
     pub fn group_taps(&self, group: &str) -> Option<&Arc<GroupTaps>> {
         self.taps.get(group)
     }

@@ -217,8 +217,8 @@ impl_sequence_serializers! {
     SerializeTupleVariant::serialize_field,
 }
 
-/// Passes on the fields of a struct. Omitted fields at its end leave no trace, so a record that has gained fields keeps its
-/// digest and its size while they have their defaults.
+/// Passes on the fields of a struct. Skipped fields at its end add no bytes, so a record that has gained fields keeps
+/// its digest and its size while they have their defaults.
 struct StructSerializer<'a, S> {
     serializer: &'a mut SinkSerializer<S>,
     /// The number of fields that were omitted since the last one that was passed on.

@@ -6,8 +6,8 @@
 use std::iter::from_fn;
 use std::sync::Arc;
 
-/// The place of an agent in this copy of the fleet. Other nodes have other slots for the same agents, so nothing that
-/// `apply` decides may depend on one.
+/// The index of an agent in this node's copy of the fleet. Other nodes may give the same agent another slot, so no
+/// result of `apply` may depend on a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Slot(pub(super) u32);
 

@@ -1,7 +1,8 @@
-//! Records which objects a source owns, and finds those that have drifted from it.
+//! Records which objects a *source* (a directory managed by `ampora apply`) owns, and finds the objects that have
+//! *drifted* from it by a manual edit.
 //!
-//! Drift is not recorded. A source has the digest that each object had when it matched, so any other edit shows, and
-//! undoing that edit ends the drift.
+//! Drift itself is not stored. A source stores the digest that each object had when it last matched the directory. Any
+//! other edit changes the digest, and undoing that edit ends the drift.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,13 +24,13 @@ use crate::records::{ApplySource, AuditAction, Group, Listing, Object, ObjectKin
 pub struct Declaration {
     /// The name of the source.
     pub source: Arc<str>,
-    /// The commit. It is recorded only with a claim.
+    /// The commit of the directory. It is recorded only if the claims change what the source owns.
     pub commit: Option<Arc<str>>,
-    /// The objects whose marks change.
+    /// The objects whose relation to the source changes.
     pub claims: Vec<(Object, Claim)>,
 }
 
-/// The place of an object in a directory. New variants must be added at the end.
+/// How an object relates to a source's directory. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Claim {
     /// The directory defines the object as the change leaves it.
@@ -70,7 +71,6 @@ impl Change {
 }
 
 impl Fleet {
-    /// Returns a source.
     pub fn source(&self, team: Option<&Arc<str>>, name: &str) -> Option<&Arc<ApplySource>> {
         self.sources.get(&ApplySource::key(team, name))
     }
@@ -80,7 +80,7 @@ impl Fleet {
         self.sources.after(after.map(Arc::from))
     }
 
-    /// Returns the source that owns an existing object, even if it belongs to no team and the fleet is narrowed.
+    /// Returns the source that owns an existing object, ignoring the fleet's team filter.
     pub fn source_of(&self, object: &Object) -> Option<Arc<ApplySource>> {
         let whole = self.whole();
         whole.sources.values().find(|source| whole.is_owned_by(source, object)).cloned()
@@ -89,7 +89,7 @@ impl Fleet {
     /// Returns `true` if an object exists, and a source owns it.
     pub fn is_owned_by(&self, source: &ApplySource, object: &Object) -> bool {
         source.objects.contains_key(object)
-            && self.declared(object).is_some_and(|(_, team)| team == source.teams.get(object))
+            && self.digest_and_team(object).is_some_and(|(_, team)| team == source.teams.get(object))
     }
 
     /// Returns `true` if an object is no longer as its source has left it.
@@ -99,14 +99,14 @@ impl Fleet {
             if is_compared && self.declared_digest(source.team.as_ref(), object) != Some(*digest))
     }
 
-    /// Returns a digest of all that a directory says about a configuration or a group, and a constant for other objects.
-    /// Returns `None` if the object does not exist, or if a source of `team` cannot own it.
+    /// Returns a digest of all that a directory says about a configuration or a group, and a constant for other
+    /// objects. Returns `None` if the object does not exist, or if a source of `team` cannot own it.
     pub fn declared_digest(&self, team: Option<&Arc<str>>, object: &Object) -> Option<[u8; 16]> {
-        self.declared(object).filter(|(_, owner)| team.is_none() || team == *owner).map(|(digest, _)| digest)
+        self.digest_and_team(object).filter(|(_, owner)| team.is_none() || team == *owner).map(|(digest, _)| digest)
     }
 
     /// Returns the digest and the team of an existing object.
-    fn declared(&self, Object { kind, name }: &Object) -> Option<([u8; 16], Option<&Arc<str>>)> {
+    fn digest_and_team(&self, Object { kind, name }: &Object) -> Option<([u8; 16], Option<&Arc<str>>)> {
         let mut digest = Digester::default();
         let owner = match kind {
             ObjectKind::Configuration => {
@@ -114,7 +114,9 @@ impl Fleet {
                 digest.add(&configuration.versions.last().map(|newest| newest.hash));
                 configuration.team.as_ref()
             }
-            ObjectKind::Group => self.group(name).inspect(|group| add_group(&mut digest, group))?.team.as_ref(),
+            ObjectKind::Group => {
+                self.group(name).inspect(|group| add_group_to_digest(&mut digest, group))?.team.as_ref()
+            }
             ObjectKind::Policy => self.policy(name)?.team.as_ref(),
             ObjectKind::Notification => self.notification(name)?.settings.team.as_ref(),
             ObjectKind::Team => self.team(name).map(|_| None)?,
@@ -139,7 +141,7 @@ impl Fleet {
                 *claim != Claim::Unlisted || stored.as_ref().is_some_and(|stored| self.is_owned_by(stored, object));
             let digest = if is_claimed { self.declared_digest(team.as_ref(), object) } else { None };
             teams.remove(object);
-            teams.extend(digest.and_then(|_| Some((object.clone(), Arc::clone(self.declared(object)?.1?)))));
+            teams.extend(digest.and_then(|_| Some((object.clone(), Arc::clone(self.digest_and_team(object)?.1?)))));
             match (claim, digest) {
                 (_, None) => drop(objects.remove(object)),
                 (Claim::Unlisted, _) => {
@@ -185,7 +187,7 @@ impl Fleet {
                 continue;
             }
             if let Some((object, _)) =
-                shared.find(|(object, mark)| **mark != Listing::Unlisted && whole.is_owned_by(other, object))
+                shared.find(|(object, listing)| **listing != Listing::Unlisted && whole.is_owned_by(other, object))
             {
                 return Err(Rejection::OwnedBySource(object.to_string().into(), Arc::clone(&other.name)));
             }
@@ -199,7 +201,7 @@ impl Fleet {
 }
 
 /// Adds what the file of a group defines. The values of secrets and temporary parts are left out.
-fn add_group(digest: &mut Digester, group: &Group) {
+fn add_group_to_digest(digest: &mut Digester, group: &Group) {
     let Group { selector, teams, priority, pace, plan, approval, variables, flow, addresses, .. } = group;
     digest.add(&(&selector.source, teams, priority, pace, plan, approval, variables, flow, addresses));
     digest.add(&(group.silence_seconds(), group.volume, group.samples));

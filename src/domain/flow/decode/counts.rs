@@ -6,10 +6,10 @@ use prost::Message;
 use super::DecodeError;
 use super::otlp::{self, Metric, NumberDataPoint, Parent, Points, Request};
 
-/// The records of one resource that have passed one exit since the collector's last export.
+/// The number of records of one resource that have left the pipelines at one point since the collector's last export.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceCount {
-    /// The index of the exit in [`POINTS_HEADER`](crate::POINTS_HEADER).
+    /// The index of that point in [`POINTS_HEADER`](crate::POINTS_HEADER).
     pub point: usize,
     /// The resource's `service.name`; empty if it has none.
     pub service: Bytes,

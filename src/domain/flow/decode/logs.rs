@@ -30,7 +30,6 @@ pub enum Level {
     Debug,
     /// Information, or no severity.
     Info,
-    /// A warning.
     Warn,
     /// An error, fatal or not.
     Error,
@@ -53,7 +52,6 @@ impl Level {
 pub struct LogLine {
     /// The time by the collector's clock.
     pub at: WallTime,
-    /// The severity.
     pub level: Level,
     /// The component, the message, and the reason for a failure. Its only control characters are tabs and line feeds.
     /// It is neither redacted nor shortened.
@@ -78,7 +76,7 @@ pub fn decode_logs(body: Bytes) -> Result<Vec<LogLine>, DecodeError> {
     let mut lines = Vec::new();
     otlp::for_each(body, |record: LogRecord, scope| {
         if lines.len() < MAX_LINES {
-            lines.push(line(record, scope)?);
+            lines.push(decode_line(record, scope)?);
         }
         Ok(())
     })?;
@@ -102,7 +100,7 @@ fn component_prefix(scope: &Bytes) -> Result<String, DecodeError> {
     Ok(String::new())
 }
 
-fn line(record: LogRecord, scope: &Bytes) -> Result<LogLine, DecodeError> {
+fn decode_line(record: LogRecord, scope: &Bytes) -> Result<LogLine, DecodeError> {
     let mut text = component_prefix(scope)?;
     text.push_str(&String::from_utf8_lossy(&record.body.unwrap_or_default().string_value));
     for attribute in record.attributes {

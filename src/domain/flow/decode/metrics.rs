@@ -19,11 +19,12 @@ use crate::{
 
 /// Decodes an `ExportMetricsServiceRequest`.
 ///
-/// Returns `None` if it has no metric that Ampora knows, or if a component's value is negative, absurd or not a number.
-/// The next export makes up for it, whereas a missing counter would look like a reset.
+/// Returns `None` if it has no metric that Ampora knows, or if a component's value is negative, implausibly large or
+/// not a number. Dropping the whole export is harmless because counters are cumulative, whereas a missing counter would
+/// look like a reset.
 ///
-/// Unknown metrics, sums that are not cumulative, and invalid figures of the process are ignored.
-/// Beyond [`MAX_COMPONENTS`], processors give way to receivers and exporters, and further components are ignored.
+/// Unknown metrics, sums that are not cumulative, and invalid process metrics are ignored. Beyond [`MAX_COMPONENTS`],
+/// receivers and exporters replace processors, and further components are ignored.
 ///
 /// # Errors
 /// Fails if the request is too large or malformed.
@@ -65,7 +66,7 @@ enum Field {
     QueueCapacity,
     /// The batches of which a remote-write exporter has discarded points, although it counts them as sent.
     FailedTranslations,
-    /// The series that it has made of the other points: at least one for each.
+    /// The time series that a remote-write exporter has produced: at least one for each point that it did not discard.
     TranslatedSeries,
 }
 
@@ -101,13 +102,15 @@ struct Builder {
     export: Export,
     /// The earliest start of any series. Series of one process start a few milliseconds apart.
     start: Option<WallTime>,
-    components: Vec<Partial>,
+    components: Vec<ComponentSums>,
     has_invalid_count: bool,
-    /// The traces that tail samplers have dropped, and those that they have kept.
-    traces_decided: [u64; 2],
+    /// The traces that tail samplers have dropped.
+    traces_dropped: u64,
+    /// The traces that tail samplers have kept.
+    traces_kept: u64,
 }
 
-struct Partial {
+struct ComponentSums {
     reading: Reading,
     incoming: u64,
     refused: u64,
@@ -134,7 +137,7 @@ impl Builder {
             Meaning::Cpu => self.export.cpu_ms = Some(whole(value * 1000.0)),
             Meaning::TracesDecided => {
                 let is_sampled = Attributes::decode(Kind::Processor, point.attributes)?.is_sampled;
-                let traces = &mut self.traces_decided[usize::from(is_sampled)];
+                let traces = if is_sampled { &mut self.traces_kept } else { &mut self.traces_dropped };
                 *traces = traces.saturating_add(whole(value));
             }
             Meaning::Component(kind, field, signal) => {
@@ -149,18 +152,20 @@ impl Builder {
         Ok(())
     }
 
-    fn component(&mut self, kind: Kind, signal: Signal, id: &str) -> Option<&mut Partial> {
-        let is_it =
-            |Partial { reading, .. }: &Partial| (reading.kind, reading.signal, &*reading.id) == (kind, signal, id);
-        if let Some(index) = self.components.iter().position(is_it) {
+    fn component(&mut self, kind: Kind, signal: Signal, id: &str) -> Option<&mut ComponentSums> {
+        let is_same = |ComponentSums { reading, .. }: &ComponentSums| {
+            (reading.kind, reading.signal, &*reading.id) == (kind, signal, id)
+        };
+        if let Some(index) = self.components.iter().position(is_same) {
             return self.components.get_mut(index);
         }
         if self.components.len() == MAX_COMPONENTS {
-            let gives_way = |other: &Partial| kind != Kind::Processor && other.reading.kind == Kind::Processor;
-            self.components.remove(self.components.iter().rposition(gives_way)?);
+            let may_be_replaced =
+                |other: &ComponentSums| kind != Kind::Processor && other.reading.kind == Kind::Processor;
+            self.components.remove(self.components.iter().rposition(may_be_replaced)?);
         }
         let reading = Reading::new(kind, signal, id);
-        self.components.push(Partial {
+        self.components.push(ComponentSums {
             reading,
             incoming: 0,
             refused: 0,
@@ -171,8 +176,8 @@ impl Builder {
     }
 
     fn finish(self) -> Option<Export> {
-        let mut readings: Vec<_> = self.components.into_iter().map(Partial::finish).collect();
-        let decided: f64 = self.traces_decided.iter().map(|traces| *traces as f64).sum();
+        let mut readings: Vec<_> = self.components.into_iter().map(ComponentSums::finish).collect();
+        let decided = self.traces_dropped as f64 + self.traces_kept as f64;
         if decided > 0.0 && readings.len() < MAX_COMPONENTS {
             // Tail samplers count traces, so their shares are applied to the spans that no other processor has dropped.
             let spans =
@@ -182,7 +187,8 @@ impl Builder {
                     Kind::Exporter => 0.0,
                 });
             let per_trace = spans.sum::<f64>() / decided;
-            let [dropped, passed] = self.traces_decided.map(|traces| whole(traces as f64 * per_trace));
+            let dropped = whole(self.traces_dropped as f64 * per_trace);
+            let passed = whole(self.traces_kept as f64 * per_trace);
             readings.push(Reading { passed, dropped, ..Reading::new(Kind::Processor, Signal::Traces, TAIL_SAMPLER) });
         }
         if self.has_invalid_count {
@@ -192,7 +198,7 @@ impl Builder {
     }
 }
 
-impl Partial {
+impl ComponentSums {
     fn finish(self) -> Reading {
         let mut reading = self.reading;
         if reading.kind == Kind::Processor {

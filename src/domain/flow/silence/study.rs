@@ -1,4 +1,4 @@
-//! A simulated month of sources whose truth is known, and single cases of the rule.
+//! Tests of the rule for silence: single cases, and a simulated month that counts false and missed incidents.
 
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 

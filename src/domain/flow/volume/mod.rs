@@ -1,8 +1,9 @@
 //! Volume: the records that leave the pipelines of each group, by destination and service.
 //!
-//! Collectors send counts since their last export, so any node can add them to its [`Ledger`], and the sum of all ledgers
-//! is the whole. A collector exports four times a minute, so a [`Window`] of whole minutes has as many minutes of its
-//! counts. One with many counts exports earlier, and a window may then have one export too many or too few.
+//! Collectors send the counts since their last export, so any node can add them to its [`Ledger`], and the ledgers of
+//! all nodes add up to the total. A collector exports four times a minute, so a [`Window`] of whole minutes covers
+//! exactly that many minutes of its counts. A collector with many counts exports earlier, and a window may then have
+//! one export too many or too few.
 //!
 //! The size of records comes from the batches that taps offer at the exits.
 
@@ -35,7 +36,7 @@ pub const TEAM_CELLS_MAX: usize = 10_000;
 /// The most such pairs of all teams.
 const CELLS_MAX: usize = 50_000;
 
-/// The resolution of time.
+/// The length of a *tick*, the unit of time in which counts are kept.
 const TICK_MS: u64 = 10_000;
 const TICKS_PER_MINUTE: u32 = 6;
 
@@ -45,7 +46,7 @@ const TICKS_KEPT: u32 = (MINUTES_MAX + 3) * TICKS_PER_MINUTE;
 /// The ticks for which the last measured sizes are kept: a day.
 const SIZE_TICKS_KEPT: u32 = 24 * 60 * TICKS_PER_MINUTE;
 
-/// The number of records in half a minute after which no more are measured for a destination of a group.
+/// The number of records whose size is measured in half a minute, for one destination of a group.
 const MEASURED_MAX: u64 = 500;
 
 /// A span of whole minutes.
@@ -53,7 +54,6 @@ const MEASURED_MAX: u64 = 500;
 pub struct Window {
     /// The first tick after it.
     end: u32,
-    /// Its length.
     pub minutes: u32,
 }
 
@@ -64,8 +64,8 @@ impl Window {
         (minutes > 0).then(|| Self { end: tick(to), minutes })
     }
 
-    /// Returns the same window by a clock that shows `theirs` while this one shows `ours`. Clocks that are nearly right
-    /// keep their ticks, so that an export counts once whichever node it reaches.
+    /// Converts the window to another node's clock, which shows `theirs` while this one shows `ours`. If the clocks
+    /// differ by less than a tick, the window is unchanged, so that an export counts once whichever node it reaches.
     #[must_use]
     pub fn shifted(self, ours: WallTime, theirs: WallTime) -> Self {
         let is_near = ours.abs_diff(theirs) < TICK_MS;
@@ -95,12 +95,10 @@ fn tick(at: WallTime) -> u32 {
     u32::try_from(at.as_ms() / TICK_MS).unwrap_or(u32::MAX)
 }
 
-/// Some measured records.
+/// The number and the total size of the records that taps have measured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Size {
-    /// Their number.
     pub records: u64,
-    /// Their bytes.
     pub bytes: u64,
 }
 
@@ -115,7 +113,7 @@ impl Size {
     }
 }
 
-/// The place of some records. `team` is that of the agent, which pays for the name.
+/// The origin and the destination of some records. New names count toward the limit of `team`, the agent's team.
 #[derive(Clone, Copy, Debug)]
 pub struct Place<'a> {
     pub team: Option<&'a Arc<str>>,
@@ -131,7 +129,7 @@ pub type Route = (Arc<str>, Signal, Arc<str>);
 #[derive(Debug, Default)]
 pub struct Ledger {
     routes: BTreeMap<Route, BTreeMap<Arc<str>, Cell>>,
-    /// The number of cells that each team pays for.
+    /// The number of cells that count toward the limit of each team.
     cells: BTreeMap<Option<Arc<str>>, usize>,
 }
 
@@ -149,7 +147,7 @@ pub struct Tally {
     records: u64,
     /// The records that were measured since the window began.
     recent: Size,
-    /// Those that were measured before.
+    /// The records that were measured before the window.
     earlier: Size,
 }
 
@@ -159,12 +157,12 @@ pub type Tallies = BTreeMap<Route, BTreeMap<Arc<str>, Tally>>;
 impl Ledger {
     /// Adds counted records, each number with its service.
     pub fn count<'a>(&mut self, place: Place<'_>, counts: impl Iterator<Item = (&'a str, u32)>, now: WallTime) {
-        self.update(place, counts, |cell, records| *slot(&mut cell.counts, now) += u64::from(records));
+        self.update(place, counts, |cell, records| *current_value(&mut cell.counts, now) += u64::from(records));
     }
 
     /// Adds measured records, each size with its service.
     pub fn measure<'a>(&mut self, place: Place<'_>, sizes: impl Iterator<Item = (&'a str, Size)>, now: WallTime) {
-        self.update(place, sizes, |cell, size| slot(&mut cell.sizes, now).add(size));
+        self.update(place, sizes, |cell, size| current_value(&mut cell.sizes, now).add(size));
     }
 
     /// Returns `true` if too few records of a place were measured in the last half minute.
@@ -204,7 +202,7 @@ impl Ledger {
         }
     }
 
-    /// Drops what has become too old, and the groups that `is_kept` refuses.
+    /// Drops expired counts and sizes, and the groups for which `is_kept` returns `false`.
     pub fn sweep(&mut self, now: WallTime, is_kept: impl Fn(&str) -> bool) {
         self.cells.clear();
         self.routes.retain(|(group, ..), services| {
@@ -243,8 +241,8 @@ impl Place<'_> {
     }
 }
 
-/// Returns the value of the present tick.
-fn slot<T: Default>(values: &mut VecDeque<(u32, T)>, now: WallTime) -> &mut T {
+/// Returns the value of the present tick, and adds it if it is missing.
+fn current_value<T: Default>(values: &mut VecDeque<(u32, T)>, now: WallTime) -> &mut T {
     if values.back().is_none_or(|(at, _)| *at != tick(now)) {
         values.drain(..values.len().saturating_sub(TICKS_KEPT as usize));
         values.push_back((tick(now), T::default()));
@@ -272,7 +270,7 @@ pub struct Rate {
     pub records: f64,
     /// Their bytes; `None` if no record of the route was measured.
     pub bytes: Option<f64>,
-    /// Whether the size of other services stands in for that of this one.
+    /// Whether `bytes` is estimated from other services, because no record of this service was measured.
     pub is_rough: bool,
     /// Whether the size was measured before the window, and so perhaps under another revision.
     pub is_old: bool,

@@ -18,7 +18,8 @@ const LISTED_MAX: usize = 50;
 const RECORDS_DEFAULT: usize = 200;
 const RECORDS_MAX: usize = 2000;
 
-/// Returns `None` if the focus names nothing and no exporter gets a record.
+/// Returns the records at the step or exporter that `focus` names. Returns `None` if it names no component, and no step
+/// or exporter matches.
 pub(super) fn of(
     comparison: &Comparison,
     steps: &StepPairs<'_>,
@@ -81,7 +82,7 @@ pub(super) fn of(
     }))
 }
 
-/// Returns a step that has dropped each record.
+/// Maps the number of each dropped record to the ID of a step that has dropped it.
 fn droppers<'a>(comparison: &'a Comparison, steps: &StepPairs<'_>) -> BTreeMap<u32, &'a String> {
     let mut droppers = BTreeMap::new();
     for ((lane, position), pairs) in steps {
@@ -141,7 +142,7 @@ pub(super) fn field_effects(pairs: &[Pair<'_>], ignored: &BTreeSet<String>) -> V
     effects
 }
 
-/// Takes a removed field while there is one, so that the field to which its value has moved is still there.
+/// Takes the next difference. Removed fields come first, so that the added field of a rename is still in the map.
 fn take_next<T>(differences: &mut BTreeMap<String, [Option<T>; 2]>) -> Option<(String, [Option<T>; 2])> {
     let removed = differences.iter().find(|(_, [_, new])| new.is_none()).map(|(name, _)| name.clone());
     removed.and_then(|name| differences.remove_entry(&name)).or_else(|| differences.pop_first())

@@ -22,10 +22,10 @@ const FINDINGS_MAX: usize = 50;
 const PATTERNS_MAX: usize = 32;
 
 /// The types whose purpose is to drop or alter some records.
-const SELECTIVE: [&str; 5] = ["attributes", "filter", "redaction", "resource", "transform"];
+const SELECTIVE_PROCESSORS: [&str; 5] = ["attributes", "filter", "redaction", "resource", "transform"];
 
-/// Finds the pattern in a statement that replaces text, as a string of OTTL.
-static REPLACEMENT: LazyLock<Regex> = LazyLock::new(|| {
+/// Matches an OTTL call that replaces text, and captures its pattern as a quoted string.
+static REPLACE_PATTERN_CALL: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = r#"(?:replace_pattern\([^,]+|replace_all_patterns\([^,]+,\s*"\w+"),\s*("(?:[^"\\]|\\.)*")"#;
     Regex::new(pattern).expect("the pattern is valid")
 });
@@ -37,7 +37,8 @@ pub(super) fn of(comparison: &Comparison, steps: &StepPairs<'_>, deliveries: &[D
     {
         let earlier = of_steps(old, &step_pairs(old));
         findings.iter_mut().for_each(|new| new.known = earlier.iter().any(|old| old.text == new.text));
-        // The failures come first. Their counts change with every step before them, but their statements do not.
+        // The findings start with the failures. Those are compared by statement instead of by text, because the count
+        // in the text depends on the earlier steps.
         for (finding, new) in findings.iter_mut().zip(&comparison.new.failures) {
             let is_same = |old: &Failure| (&old.component, &old.statement) == (&new.component, &new.statement);
             finding.known = old.failures.iter().any(|old| is_same(old) && new.count <= old.count);
@@ -71,9 +72,10 @@ fn of_steps(run: &Run, steps: &StepPairs<'_>) -> Vec<ReplayFinding> {
     let mut findings: Vec<_> = run.failures.iter().map(failure).collect();
     for (step, pairs) in by_id.into_values().filter(|(step, pairs)| step.runs() && !pairs.is_empty()) {
         findings.extend(drops(step, &pairs));
-        let is_idle = SELECTIVE.contains(&&*step.kind) && pairs.iter().all(|pair| pair.outcome == Outcome::Kept);
+        let has_no_effect =
+            SELECTIVE_PROCESSORS.contains(&&*step.kind) && pairs.iter().all(|pair| pair.outcome == Outcome::Kept);
         let all = records(pairs.iter().filter(|pair| pair.before.is_some()).count() as u64);
-        if is_idle && run.failures.iter().all(|failure| failure.component != step.id) {
+        if has_no_effect && run.failures.iter().all(|failure| failure.component != step.id) {
             let verb = if step.kind == "filter" { "drops" } else { "changes" };
             let text = format!("{} {verb} none of the {all}", step.id);
             findings.push(finding(
@@ -102,36 +104,42 @@ fn failure(Failure { component, statement, error, count }: &Failure) -> ReplayFi
     finding(Kind::Failure, component, text, &format!("{statement}: {error}"))
 }
 
+/// Counts the records with some property that enter a step.
+#[derive(Clone, Copy)]
+struct DropCount {
+    dropped: u64,
+    total: u64,
+}
+
 fn drops(step: &ReplayedComponent, pairs: &[Pair<'_>]) -> Option<ReplayFinding> {
-    // Returns the number of dropped records with a property, and that of all with it.
-    let among = |has_it: fn(&Record) -> bool| {
-        let all = pairs.iter().filter(|pair| pair.before.is_some_and(has_it));
-        (all.clone().filter_map(Pair::dropped).count() as u64, all.count() as u64)
+    let count_drops = |has_property: fn(&Record) -> bool| {
+        let all = pairs.iter().filter(|pair| pair.before.is_some_and(has_property));
+        DropCount { dropped: all.clone().filter_map(Pair::dropped).count() as u64, total: all.count() as u64 }
     };
     let id = &step.id;
-    let [untraced, all, errors] = [Record::lacks_trace_id, |_: &Record| true, Record::is_error].map(among);
-    let is_whole = |(dropped, all): (u64, u64)| dropped == all && all >= 5;
-    if step.kind == "probabilisticsampler" && is_whole(untraced) {
-        let text = format!("{id} drops all {} without a trace ID", records(untraced.0));
+    let [untraced, all, errors] = [Record::lacks_trace_id, |_: &Record| true, Record::is_error].map(count_drops);
+    let are_all_dropped = |count: DropCount| count.dropped == count.total && count.total >= 5;
+    if step.kind == "probabilisticsampler" && are_all_dropped(untraced) {
+        let text = format!("{id} drops all {} without a trace ID", records(untraced.dropped));
         Some(finding(
             Kind::NoTraceId,
             id,
             text,
             "With `fail_closed: false`, it keeps the records that it cannot sample.",
         ))
-    } else if is_whole(all) && pairs.iter().all(|pair| pair.after.is_none()) {
-        Some(finding(Kind::DropsAll, id, format!("{id} drops all {}", records(all.0)), ""))
+    } else if are_all_dropped(all) && pairs.iter().all(|pair| pair.after.is_none()) {
+        Some(finding(Kind::DropsAll, id, format!("{id} drops all {}", records(all.dropped)), ""))
     } else {
-        let text = format!("{id} drops {} of {} errors", figure(errors.0), figure(errors.1));
-        (errors.0 > 0).then(|| finding(Kind::DropsErrors, id, text, ""))
+        let text = format!("{id} drops {} of {} errors", figure(errors.dropped), figure(errors.total));
+        (errors.dropped > 0).then(|| finding(Kind::DropsErrors, id, text, ""))
     }
 }
 
 /// Returns the patterns of a step's replacements that match no name and no value before or after it. Go and Rust have
 /// nearly the same syntax, and a pattern that cannot be compiled here is not judged.
 fn unmatched_patterns<'a>(step: &'a ReplayedComponent, pairs: &[Pair<'_>]) -> Vec<&'a str> {
-    let written =
-        step.texts.iter().flat_map(|text| REPLACEMENT.captures_iter(text)).filter_map(|captures| captures.get(1));
+    let calls = step.texts.iter().flat_map(|text| REPLACE_PATTERN_CALL.captures_iter(text));
+    let written = calls.filter_map(|captures| captures.get(1));
     let compiled =
         written.take(PATTERNS_MAX).filter(|pattern| !pattern.as_str().contains("${")).filter_map(|written| {
             let pattern = serde_json::from_str::<String>(written.as_str()).ok()?.replace("$$", "$");
@@ -156,7 +164,7 @@ fn sensitive_findings(Delivery { exit: (id, _), address, pairs }: &Delivery<'_>,
         let with_it: Vec<_> = delivered().filter(|(_, after)| after.sensitive().contains(kind)).collect();
         let services = with_it.iter().map(|(_, after)| after.service().to_owned()).filter(|name| !name.is_empty());
         let fields = with_it.iter().flat_map(|(_, after)| after.sensitive_fields()).filter(|(_, own)| own == kind);
-        let [services, fields] = [services.collect(), fields.map(|(name, _)| name).collect()].map(some_of);
+        let [services, fields] = [services.collect(), fields.map(|(name, _)| name).collect()].map(list_first_three);
         let origin = if services.is_empty() { services } else { format!(", in records from {services}") };
         let place = address.as_deref().unwrap_or(id);
         let article = if *kind == SensitiveKind::EmailAddress { "an" } else { "a" };
@@ -172,7 +180,7 @@ fn sensitive_findings(Delivery { exit: (id, _), address, pairs }: &Delivery<'_>,
     delivered().flat_map(|(_, after)| after.sensitive()).collect::<BTreeSet<_>>().into_iter().map(describe).collect()
 }
 
-fn some_of(names: BTreeSet<String>) -> String {
+fn list_first_three(names: BTreeSet<String>) -> String {
     let rest = (names.len() > 3).then(|| format!("{} more", names.len() - 3));
     enumerated(&Vec::from_iter(names.into_iter().take(3).chain(rest)))
 }

@@ -27,9 +27,9 @@ use crate::{Record, Run, sensitive, signal_name};
 /// The runs of one replay.
 #[derive(Debug)]
 pub struct Comparison {
-    /// The files that are tried.
+    /// The run of the configuration that is tried.
     pub new: Run,
-    /// The files that they are compared with. Without those, they are compared with the sample.
+    /// The run that `new` is compared with. Without it, `new` is compared with the sample itself.
     pub old: Option<Arc<Run>>,
     /// The fields that differ in every run, and so are not compared between the two.
     pub varying: BTreeSet<String>,
@@ -42,14 +42,14 @@ pub struct Comparison {
 #[error("the sample passes no processor or exporter {0}; it passes {1}")]
 pub struct UnknownFocus(String, String);
 
-/// The records of one exporter on both sides.
+/// The records that one exporter gets, paired with those from the old run or from the sample.
 struct Delivery<'a> {
     exit: Exit,
     address: Option<Arc<str>>,
     pairs: Vec<Pair<'a>>,
 }
 
-/// The pairs of each step, by the index of its lane and its own.
+/// The records before and after each step, by the index of the lane and the step's position in it.
 type StepPairs<'a> = BTreeMap<(usize, usize), Vec<Pair<'a>>>;
 
 impl Comparison {
@@ -66,7 +66,7 @@ impl Comparison {
         let deliveries = self.deliveries();
         let steps = step_pairs(&self.new);
         let exporters: Vec<_> = deliveries.iter().map(outcome).collect();
-        let [skipped, approximate] = remarks(&self.new);
+        let Remarks { skipped, approximate } = remarks(&self.new);
         let findings = findings::of(self, &steps, &deliveries);
         let mut replay = Replay {
             summary: String::new(),
@@ -101,8 +101,8 @@ impl Comparison {
             }
             return deliveries;
         };
-        // A skipped connector stands for the exporters behind it. Nothing is known of one that stands for none of the
-        // other side.
+        // A connector that is not replayed counts as an exporter, and is compared with an exporter behind it in the
+        // other run. If the other run has no counterpart, the connector is left out.
         let mut old = earlier.exits();
         for (exit @ (id, signal), (address, after)) in &new {
             let is_former = |(other, theirs): &(&Exit, &Option<Arc<str>>)| {
@@ -196,7 +196,7 @@ impl Comparison {
 
 fn outcome(Delivery { exit: (id, signal), address, pairs }: &Delivery<'_>) -> ExporterOutcome {
     let errors = pairs.iter().filter(|pair| pair.before.is_some_and(Record::is_error));
-    let is_new = |pair: &&Pair<'_>| {
+    let is_newly_sensitive = |pair: &&Pair<'_>| {
         let known = |after: &Record| pair.before.is_some_and(|before| after.sensitive().is_subset(before.sensitive()));
         pair.outcome != Outcome::Kept && pair.after.is_some_and(|after| !after.sensitive().is_empty() && !known(after))
     };
@@ -208,7 +208,7 @@ fn outcome(Delivery { exit: (id, signal), address, pairs }: &Delivery<'_>) -> Ex
         errors: errors.clone().count() as u64,
         errors_dropped: errors.filter_map(Pair::dropped).count() as u64,
         sensitive: sensitive::count(pairs.iter().filter_map(|pair| pair.after)),
-        newly_sensitive: pairs.iter().filter(is_new).count() as u64,
+        newly_sensitive: pairs.iter().filter(is_newly_sensitive).count() as u64,
     }
 }
 
@@ -224,7 +224,8 @@ fn step_pairs(run: &Run) -> StepPairs<'_> {
     all
 }
 
-/// Returns the treatment of a step, which is approximate if it lacks the result of an earlier one.
+/// Returns how a step is replayed. An exact step becomes approximate if an earlier step was skipped, unless the sample
+/// had already passed that step.
 fn treatment(run: &Run, lane: &Lane, position: usize) -> Treatment {
     let mut earlier = lane.steps[..position].iter().filter(|step| !run.has_passed(&step.id));
     match (&lane.steps[position].treatment, earlier.find(|step| matches!(step.treatment, Treatment::Skipped(_)))) {
@@ -238,16 +239,22 @@ fn treatment(run: &Run, lane: &Lane, position: usize) -> Treatment {
     }
 }
 
+#[derive(Default)]
+struct Remarks {
+    skipped: Vec<StepRemark>,
+    approximate: Vec<StepRemark>,
+}
+
 /// Returns the skipped and the approximate steps of the lanes that records enter.
-fn remarks(run: &Run) -> [Vec<StepRemark>; 2] {
-    let mut lists = [Vec::new(), Vec::new()];
+fn remarks(run: &Run) -> Remarks {
+    let mut lists = Remarks::default();
     for lane in run.used_lanes().into_iter().map(|index| &run.plan.lanes[index]) {
         let steps = lane.steps.iter().zip(0..).map(|(step, position)| (&step.id, treatment(run, lane, position)));
         let connectors = lane.exporters.iter().filter_map(|(id, _)| run.plan.connectors.get(id));
         for (id, treatment) in steps.chain(connectors.map(|connector| (&connector.id, connector.treatment.clone()))) {
             let (list, reason): (&mut Vec<StepRemark>, _) = match treatment {
-                Treatment::Skipped(reason) => (&mut lists[0], reason),
-                Treatment::Approximate(reason) => (&mut lists[1], reason),
+                Treatment::Skipped(reason) => (&mut lists.skipped, reason),
+                Treatment::Approximate(reason) => (&mut lists.approximate, reason),
                 Treatment::Exact | Treatment::Transparent => continue,
             };
             if list.iter().all(|known| known.id != *id) {
@@ -258,7 +265,8 @@ fn remarks(run: &Run) -> [Vec<StepRemark>; 2] {
     lists
 }
 
-/// Returns the figures of the old files after the same step, or after the last earlier one that they have.
+/// Returns the figures of the old run after the same step. If the old run lacks that step, uses the last earlier step
+/// that both runs have.
 fn earlier_step(old: &Run, lane: &Lane, position: usize) -> EarlierStep {
     let Some(index) = old.plan.lanes.iter().position(|other| other.id == lane.id) else {
         return EarlierStep { new: true, edited: false, records: 0, bytes: 0 };

@@ -1,4 +1,4 @@
-//! The verdict of a replay in one line. It has only counts, because change requests store it.
+//! The verdict of a replay in one line. It quotes no record, because change requests store it.
 
 use ampora_api_types::replays::{ExporterOutcome, Replay, ReplayFindingKind};
 use ampora_api_types::sentences::{enumerated, number};
@@ -6,7 +6,7 @@ use ampora_text::pluralize;
 
 use crate::matching;
 
-/// The counts come from `outcomes`.
+/// Returns the one-line verdict of a replay, with the counts from `outcomes`.
 pub(super) fn summary(replay: &Replay, outcomes: &[ExporterOutcome]) -> String {
     let counts = matching::sum(outcomes.iter().map(|outcome| outcome.counts));
     let name = &replay.config;
@@ -14,23 +14,23 @@ pub(super) fn summary(replay: &Replay, outcomes: &[ExporterOutcome]) -> String {
         Some(old) => format!("the {} that {old} delivers", records(counts.before())),
         None => format!("the {}", records(counts.before())),
     };
-    let mut deeds = Vec::new();
+    let mut effects = Vec::new();
     for (verb, count) in
         [("drops", counts.dropped), ("changes", counts.changed)].into_iter().filter(|counted| counted.1 > 0)
     {
-        let of_all = if deeds.is_empty() { format!(" of {all}") } else { String::new() };
+        let of_all = if effects.is_empty() { format!(" of {all}") } else { String::new() };
         let errors = if verb == "drops" { errors(outcomes) } else { String::new() };
-        deeds.push(format!("{verb} {}{of_all}{errors}", figure(count)));
+        effects.push(format!("{verb} {}{of_all}{errors}", figure(count)));
     }
-    deeds.extend((counts.added > 0).then(|| format!("adds {}", records(counts.added))));
+    effects.extend((counts.added > 0).then(|| format!("adds {}", records(counts.added))));
     let mut clauses = vec![match &replay.against {
-        _ if deeds.is_empty() && counts.kept == 0 => format!("{name} delivers no record of the sample"),
-        Some(old) if deeds.is_empty() => format!("{name} delivers the same {} as {old}", records(counts.kept)),
-        None if deeds.is_empty() => format!("{name} delivers {all} unchanged"),
+        _ if effects.is_empty() && counts.kept == 0 => format!("{name} delivers no record of the sample"),
+        Some(old) if effects.is_empty() => format!("{name} delivers the same {} as {old}", records(counts.kept)),
+        None if effects.is_empty() => format!("{name} delivers {all} unchanged"),
         _ => {
             let bytes = percent_text(counts.bytes_before as f64, counts.bytes_after as f64);
-            deeds.extend(bytes.map(|change| format!("sends {change} bytes")));
-            format!("{name} {}", enumerated(&deeds))
+            effects.extend(bytes.map(|change| format!("sends {change} bytes")));
+            format!("{name} {}", enumerated(&effects))
         }
     }];
     clauses.extend(warnings(replay));

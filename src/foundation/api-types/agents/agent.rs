@@ -26,7 +26,8 @@ pub struct Agent {
     pub agent_version: Arc<str>,
     #[schema(value_type = AgentState)]
     pub state: OrOther<AgentState>,
-    /// Whether the agent has said goodbye. It is then `disconnected`. Omitted if false.
+    /// Whether the agent has announced its shutdown with `AgentDisconnect`. It is then `disconnected`. Omitted if
+    /// false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub left: bool,
     #[schema(value_type = Option<Transport>)]
@@ -78,11 +79,11 @@ pub struct Agent {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub effect: Option<Effect>,
-    /// With `region`: the name of the cluster.
+    /// Only with the query parameter `region`: the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,
-    /// With `region`: the regions whose data is missing.
+    /// Only with the query parameter `region`: the regions whose data is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub incomplete: Option<Vec<MissingRegion>>,
@@ -115,8 +116,8 @@ pub struct AgentConfig {
     /// The `hash` of the version that the agent should run.
     pub desired_hash: Option<String>,
     pub desired: Option<DesiredVersion>,
-    /// The version that is assigned to the agent's group, if the agent is not offered it. `reason` says why. Null
-    /// if the agent is stranded on that version.
+    /// The version that is assigned to the agent's group, if the agent is not offered it. `reason` says why. Null if
+    /// the agent keeps that version because it could not roll back.
     pub withheld: Option<DesiredVersion>,
     /// The hash in the agent's latest status report.
     pub reported_hash: Option<String>,

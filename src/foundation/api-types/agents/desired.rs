@@ -16,7 +16,7 @@ pub struct DesiredConfig {
     pub hash: Option<String>,
     /// The configuration and the parts that apply to the agent, in order, each as `NAME@VERSION`.
     pub sources: Vec<String>,
-    /// With `region`: the name of the cluster.
+    /// Only with the query parameter `region`: the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,

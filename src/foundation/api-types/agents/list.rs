@@ -74,7 +74,7 @@ pub struct AgentList {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub total: Option<usize>,
-    /// With `region`: the regions whose data is missing.
+    /// Only with the query parameter `region`: the regions whose data is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub incomplete: Option<Vec<MissingRegion>>,
@@ -114,7 +114,8 @@ pub struct AgentRow {
     pub agent_type: Arc<str>,
     pub agent_version: Arc<str>,
     pub state: AgentState,
-    /// Whether the agent has said goodbye. It is then `disconnected`, and has no `health`. Omitted if false.
+    /// Whether the agent has announced its shutdown with `AgentDisconnect`. It is then `disconnected`, and has no
+    /// `health`. Omitted if false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub left: bool,
     pub health: Option<RowHealth>,
@@ -136,7 +137,7 @@ pub struct AgentRow {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub matches: Option<bool>,
-    /// With `region`: the name of the cluster.
+    /// Only with the query parameter `region`: the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,
@@ -162,8 +163,8 @@ pub struct RowConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub revision_number: Option<u32>,
-    /// The version that is assigned to the agent's group, if the agent is not offered it. `reason` says why. Null
-    /// if the agent is stranded on that version.
+    /// The version that is assigned to the agent's group, if the agent is not offered it. `reason` says why. Null if
+    /// the agent keeps that version because it could not roll back.
     pub withheld: Option<DesiredVersion>,
     /// The redacted error if `reason` is `failed`, otherwise empty.
     pub error: Arc<str>,
@@ -193,7 +194,7 @@ pub struct CountsByKey {
     /// without the key are not counted.
     pub by: BTreeMap<String, BTreeMap<String, usize>>,
     pub applied_index: u64,
-    /// With `region`: the regions whose data is missing.
+    /// Only with the query parameter `region`: the regions whose data is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub incomplete: Option<Vec<MissingRegion>>,
@@ -217,7 +218,7 @@ pub struct SuggestionsQuery {
 pub struct SuggestionList {
     pub items: Vec<Suggestion>,
     pub applied_index: u64,
-    /// With `region`: the name of the cluster.
+    /// Only with the query parameter `region`: the name of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub region: Option<Arc<str>>,

@@ -19,7 +19,7 @@ closed_enum! {
         Unhealthy = "unhealthy",
         Stale = "stale",
         Disconnected = "disconnected",
-        /// The agent has said goodbye. The filter `state=disconnected` matches it too.
+        /// The agent has announced its shutdown with `AgentDisconnect`. The filter `state=disconnected` matches it too.
         Left = "left",
         /// The agent is connected and reports no health.
         Unknown = "unknown",
@@ -67,11 +67,11 @@ closed_enum! {
     /// The state of an agent's configuration. `reason` explains it. These are the values of the filter key
     /// `config_state`.
     ConfigState {
-        /// Look at the agent.
+        /// The configuration has failed on the agent, or the agent runs something else.
         Failed = "failed",
         /// Ampora withholds the revision until someone acts.
         Blocked = "blocked",
-        /// Wait.
+        /// The agent will get its revision without further action.
         Updating = "updating",
         /// The agent runs its revision.
         UpToDate = "up_to_date",
@@ -81,8 +81,8 @@ closed_enum! {
 }
 
 impl ConfigCondition {
-    /// Returns the state for which this is the reason. An agent that keeps files which it should have given up has
-    /// failed, whatever its reason is.
+    /// Returns the state for which this is the reason. An agent that still runs withdrawn files has failed, whatever
+    /// its reason is.
     pub fn state(self, keeps_withdrawn_files: bool) -> ConfigState {
         match self {
             _ if keeps_withdrawn_files => ConfigState::Failed,

@@ -7,14 +7,14 @@ use sha2::{Digest, Sha256};
 
 use super::secrets::PREFIX;
 
-/// The length of the text after the prefix. That of a token is shorter.
+/// The length of the text after the prefix. Tokens have the same prefix, but are shorter.
 const ENCODED_BYTES: usize = 64;
 
-/// A secret. Its text contains the uid, so that a node needs no index of secrets.
+/// The secret of one agent. Its text contains the uid, so that a node needs no index of secrets.
 #[derive(Clone, Copy)]
 pub struct AgentSecret {
     pub agent: InstanceUid,
-    /// The random bytes, which the host has drawn.
+    /// The random bytes, which the agent's host has generated.
     pub random: [u8; 32],
 }
 

@@ -1,7 +1,8 @@
 //! The request by which a host gets a credential, and its answer.
 //!
-//! Both are JSON. The request is a POST to `opamp.path` with [`CONTENT_TYPE`], so it takes every way that OpAMP takes.
-//! It may be authenticated like OpAMP too, which proves that the host has the uid already. A refusal is plain text.
+//! Both are JSON. The request is a POST to `opamp.path` with [`CONTENT_TYPE`], so it passes the same proxies as OpAMP.
+//! It may also be authenticated like an OpAMP request, which proves that the host already owns the uid. A refusal is
+//! plain text.
 
 use ampora_ids::InstanceUid;
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,6 @@ pub struct Issued {
     pub instance_uid: InstanceUid,
     /// The certificate in PEM, if one was requested.
     pub certificate: Option<String>,
-    /// The end of that certificate, as RFC 3339 writes it.
+    /// The time at which the certificate expires, in RFC 3339 format.
     pub expires_at: Option<String>,
 }

@@ -76,7 +76,7 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
 /// Returns a warning for each key that differs from its default, but has no effect without another one.
 pub(super) fn without_effect(config: &Config, origins: &Origins) -> Vec<String> {
     let has_bucket = config.backup.s3.bucket.is_some();
-    // The beginning of the names of some keys, the key that they need, and whether that is set.
+    // Each entry has a prefix of key names, the key that those keys need, and whether the needed key is set.
     let needs = [
         ("admin.proxy_auth", "`admin.trusted_proxies`", !config.admin.trusted_proxies.is_empty()),
         ("backup.keep", "`backup.directory` or `backup.s3`", has_bucket || config.backup.directory.is_some()),

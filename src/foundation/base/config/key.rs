@@ -54,15 +54,11 @@ pub(super) use section;
 /// A key's value in a printable form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DisplayValue {
-    /// Not set.
     Unset,
     /// A number, in the unit that the key's name ends with.
     Number(u64),
-    /// True or false.
     Flag(bool),
-    /// A string.
     Text(String),
-    /// A list of strings.
     List(Vec<String>),
     /// A secret that is set; its text is not available here.
     Redacted,

@@ -36,6 +36,13 @@ pub(super) struct Layer {
     pub(super) problems: Vec<ConfigProblem>,
 }
 
+/// Whether one source may set a key again in the same spelling.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Repeats {
+    Allowed,
+    Rejected,
+}
+
 impl Layer {
     /// Collects the settings of a file.
     pub(super) fn from_file(path: &Path, tree: &Tree) -> Self {
@@ -49,7 +56,7 @@ impl Layer {
                 layer.problems.push(ConfigProblem::at(&origin, text));
             }
         }
-        layer.reject_duplicates(false);
+        layer.reject_duplicates(Repeats::Rejected);
         layer
     }
 
@@ -76,7 +83,7 @@ impl Layer {
             let raw = RawValue { value: text_value(value), base_dir: PathBuf::new() };
             layer.add(&path, name, raw, SettingSource::Variable(name.clone()));
         }
-        layer.reject_duplicates(false);
+        layer.reject_duplicates(Repeats::Rejected);
         layer
     }
 
@@ -100,7 +107,7 @@ impl Layer {
             let origin = SettingSource::Flag("--data-dir".to_owned());
             layer.add(&["node", "data_dir"], "--data-dir", raw, origin);
         }
-        layer.reject_duplicates(true);
+        layer.reject_duplicates(Repeats::Allowed);
         layer
     }
 
@@ -171,9 +178,7 @@ impl Layer {
     }
 
     /// Reports keys that are set twice. A secret and its `…_file` key count as the same key.
-    ///
-    /// With `allow_repeats`, a key may be set again in the same spelling.
-    fn reject_duplicates(&mut self, allow_repeats: bool) {
+    fn reject_duplicates(&mut self, repeats: Repeats) {
         let mut seen: BTreeMap<&str, &Setting> = BTreeMap::new();
         let settings_with_value = self.settings.iter().filter(|setting| setting.raw.value != Value::Unset);
         for setting in settings_with_value {
@@ -182,7 +187,7 @@ impl Layer {
             let Some(previous) = seen.insert(key_name, setting) else {
                 continue;
             };
-            if allow_repeats && previous.written_name == setting.written_name {
+            if repeats == Repeats::Allowed && previous.written_name == setting.written_name {
                 continue;
             }
             let text = format!("`{key_name}` is set twice, also by {}", previous.origin);

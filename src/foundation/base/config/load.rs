@@ -35,7 +35,6 @@ pub struct Sources {
 /// A valid configuration with its warnings.
 #[derive(Debug, Clone)]
 pub struct Loaded {
-    /// The configuration.
     pub config: Config,
     /// The file that was read.
     pub file: Option<PathBuf>,

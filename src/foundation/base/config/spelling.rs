@@ -23,7 +23,6 @@ const COMMAND_LINE_VARIABLES: [&str; 6] = ["URL", "TOKEN", "CONTEXT", "CONFIG", 
 /// The result of resolving a key path.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum ResolvedKey {
-    /// A key.
     Key(&'static ConfigKey),
     /// A section that contains keys.
     Section,
@@ -31,7 +30,6 @@ pub(super) enum ResolvedKey {
     Connection(LegacyDatabase),
     /// An obsolete legacy setting, with the reason why it is ignored.
     Obsolete(&'static str),
-    /// An unknown name.
     Unknown,
 }
 

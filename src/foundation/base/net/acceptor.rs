@@ -54,7 +54,8 @@ pub struct AcceptedConnection {
 }
 
 impl AcceptedConnection {
-    /// Returns the certificate chain whose key the client has; empty if it has presented none.
+    /// Returns the certificate chain that the client has presented, or an empty slice. The handshake has proven that
+    /// the client holds the private key.
     pub fn client_certificates(&self) -> &[CertificateDer<'static>] {
         match &self.stream {
             MaybeTlsStream::Left(_) => &[],

@@ -31,20 +31,13 @@ pub enum ServerTrust {
 pub enum TrustError {
     /// A file cannot be read.
     #[error("cannot read {}", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The I/O error.
-        source: io::Error,
-    },
+    Read { path: PathBuf, source: io::Error },
     /// A file lacks the expected PEM section.
     #[error("{} holds no {what} in PEM", path.display())]
     MissingPem {
-        /// The file.
         path: PathBuf,
         /// The kind of section that is missing.
         what: &'static str,
-        /// The parse error.
         source: pem::Error,
     },
     /// The TLS library rejects a certificate, a key or the system's trust store.

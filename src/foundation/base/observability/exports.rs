@@ -7,7 +7,7 @@ use metrics::Counter;
 use super::frames::counters;
 use super::names;
 
-/// The fate of one export of a collector's own metrics, logs, counts or tap.
+/// The outcome of one export from a collector: of its own metrics or logs, of volume counts, or of a tap's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::VariantNames)]
 #[strum(serialize_all = "snake_case")]
 pub enum ExportOutcome {
@@ -31,7 +31,7 @@ pub enum ExportOutcome {
 
 static EXPORTS: LazyLock<Vec<Counter>> = LazyLock::new(|| counters::<ExportOutcome>(names::FLOW_EXPORTS, "outcome"));
 
-/// Counts exports that had the same fate.
+/// Counts a number of exports with the same outcome.
 pub fn count_exports(outcome: ExportOutcome, exports: usize) {
     EXPORTS[outcome as usize].increment(exports as u64);
 }

@@ -19,9 +19,9 @@ use tracing_subscriber::registry::LookupSpan;
 
 /// The limit for lines that a client can cause: 20 at once, and then 20 in ten seconds.
 pub const IN_A_FLOOD: u128 = limit(20, 10_000);
-/// The limit for a loop that waits for something.
+/// The limit for a loop that waits for something: one line in ten seconds.
 pub const FOR_TEN_SECONDS: u128 = limit(1, 10_000);
-/// The limit for a condition that lasts.
+/// The limit for a lasting condition: one line in an hour.
 pub const FOR_AN_HOUR: u128 = limit(1, 3_600_000);
 
 const FIELD: &str = "suppressed";

@@ -47,7 +47,6 @@ pub enum LogsError {
     Level {
         /// The invalid directives.
         directives: String,
-        /// The parse error.
         #[source]
         source: tracing_subscriber::filter::ParseError,
     },
@@ -118,8 +117,8 @@ fn restrict_to_ampora(directive: &str) -> String {
     }
 }
 
-/// Parts of the node, each with a target that its name would not find.
-const OTHER_TARGETS: &[(&str, &str)] = &[
+/// Names that an operator can write after `ampora::`, each with a `tracing` target that cannot be derived from it.
+const TARGET_ALIASES: &[(&str, &str)] = &[
     ("agents", "ampora_duties"),
     ("agents::duties", "ampora_duties"),
     ("live", "ampora_index"),
@@ -137,7 +136,7 @@ fn with_crate_names(directive: String) -> String {
         return directive;
     };
     let others =
-        OTHER_TARGETS.iter().filter_map(|(part, target)| Some(format!(",{target}{}", rest.strip_prefix(part)?)));
+        TARGET_ALIASES.iter().filter_map(|(part, target)| Some(format!(",{target}{}", rest.strip_prefix(part)?)));
     format!("{directive},ampora_{rest},ampora_base::{rest},ampora_agents::{rest}{}", String::from_iter(others))
 }
 

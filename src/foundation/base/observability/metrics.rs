@@ -95,7 +95,7 @@ mod tests {
             "ampora_history_dropped_total{reason=\"set_back\"} 0",
             "ampora_opamp_frame_duration_seconds_bucket{le=\"0.00005\"} 0",
         ] {
-            assert!(text.lines().any(|it| it == line), "{line} is missing in {text}");
+            assert!(text.lines().any(|rendered| rendered == line), "{line} is missing in {text}");
         }
         assert_eq!(text.matches("ampora_agent_credential_requests_total{").count(), 6);
         assert!(!text.contains(names::BACKUP_AGE), "an age of 0 would claim a fresh backup");

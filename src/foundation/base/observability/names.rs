@@ -1,7 +1,8 @@
 //! Declares every metric: its type, name, help text and first series.
 //!
 //! `zero` exports a series with the value 0 from the start, for each combination of the values of its labels. A rate
-//! over a counter would otherwise miss the first increment. A comment names the labels that the entry does not.
+//! over a counter would otherwise miss the first increment. If neither `zero` nor the help text names a metric's
+//! labels, its comment does.
 
 use strum::VariantNames;
 

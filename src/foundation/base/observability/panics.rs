@@ -13,8 +13,8 @@ use crate::tasks::{PanicScope, TaskName};
 
 /// The beginnings of the names of threads on which a panic is critical, unless the task has a scope of its own.
 ///
-/// The crates of consensus and storage, openraft and sled start their tasks and threads themselves. `raft` covers the
-/// runtime of consensus and the thread `raft-log`.
+/// Threads are matched by name, because the crates for consensus and storage, including openraft and sled, start their
+/// own tasks and threads. `raft` covers the runtime of consensus and the thread `raft-log`.
 const CRITICAL_THREADS: [&str; 9] = ["main", "raft", "flush", "rows", "load", "sled", "bodies", "history", "logs"];
 
 /// Replaces a message that was formatted at run time, because it may quote a configuration or a secret.
@@ -48,7 +48,7 @@ fn report(info: &PanicHookInfo<'_>, exit: Exit) {
     if !tracing::enabled!(tracing::Level::ERROR) {
         drop(writeln!(std::io::stderr(), "ampora: a task panicked: {task}, at {location}: {reason}"));
     } else if name == TaskName::ShortLived {
-        // A limit of its own, so that the panics of a client's requests cannot hide that of a background task.
+        // A separate call site has its own rate limit, so panics in requests cannot hide a panic of a background task.
         tracing::error!(suppressed = IN_A_FLOOD, task, %location, reason, "a task panicked");
     } else {
         tracing::error!(suppressed = IN_A_FLOOD, task, %location, reason, "a background task panicked");

@@ -18,7 +18,8 @@ const REPEAT_AFTER_MS: u64 = 3_600_000;
 const LINES_PER_MINUTE_MAX: u64 = 10;
 const MINUTE_MS: u64 = 60_000;
 
-/// The number of refusals that are remembered. It exceeds the lines of [`REPEAT_AFTER_MS`].
+/// The number of refusals that are remembered. It exceeds the number of lines that can be logged within
+/// [`REPEAT_AFTER_MS`].
 const REMEMBERED_MAX: usize = 1_024;
 
 static REFUSALS: Mutex<RefusalLog> = Mutex::new(RefusalLog::new());
@@ -44,7 +45,8 @@ pub fn log_refusal_with(client: IpAddr, reason: &'static str, detail: &str) {
 
 /// The recently logged refusals.
 ///
-/// The limit of the call site would not do: a refusal that it suppressed would count as logged, and stay hidden.
+/// `LogLimiter` cannot replace `lines`: a refusal that it suppressed would count as logged here, and stay hidden for an
+/// hour.
 #[derive(Debug)]
 struct RefusalLog {
     repeats: Buckets<(IpAddr, &'static str)>,

@@ -11,19 +11,26 @@ tokio::task_local! {
 #[strum(serialize_all = "snake_case")]
 pub enum TaskName {
     Backup,
+    /// Copies the large reports (*bodies*) of agents to the node that serves those agents.
     BodyCollection,
+    /// Deletes the stored reports that no agent record refers to.
     BodySweep,
     CertificateReload,
+    /// Advances dispatches and their deliveries, on one node of the cluster.
     Deliveries,
+    /// Hands queued deliveries to the agent sessions of this node.
     DeliveryHandover,
+    /// Proposes changes of the state of deliveries to the Raft log.
     DeliveryMarks,
     EventPublisher,
+    /// Polls how far the export to Postgres has advanced.
     ExportCursors,
     Flow,
     HistoryExport,
     HistoryRetention,
     HistoryWriter,
     IncidentDetection,
+    /// Tracks whether this node lags behind the committed Raft log.
     LagWatch,
     Membership,
     MemoryWatch,
@@ -33,11 +40,16 @@ pub enum TaskName {
     PeerSync,
     PostgresWatch,
     QuorumWatch,
+    /// Updates the desired configuration of this node's agents when the replicated state changes.
     Reconciler,
+    /// Calls one region periodically, to detect outages.
     RegionContact,
+    /// Starts contacting new regions and stops contacting removed ones.
     RegionSync,
+    /// Finds the cluster members whose addresses have changed.
     Rendezvous,
     Retention,
+    /// Disconnects the agents whose token or credential is no longer valid.
     Revocation,
     Rollout,
     Samples,
@@ -45,9 +57,12 @@ pub enum TaskName {
     SessionTimers,
     /// One connection, request or job.
     ShortLived,
+    /// Records when an agent stops sending heartbeats, and when it resumes.
     Silence,
     SnapshotSweep,
+    /// Exports agent events from the history files of this node to Postgres.
     SpoolExport,
+    /// Records the offset between wall time and the replicated clock.
     WallTime,
 }
 

@@ -19,7 +19,7 @@ use super::problem::{Code, Problem};
 use crate::Api;
 
 impl Api {
-    /// Returns the time against which requests expire.
+    /// Returns the current time on the clock by which change requests expire.
     pub(crate) fn deadline_time(&self) -> DeadlineTime {
         self.backend.view().fleet.deadline_time(self.backend.now().fleet_time)
     }
@@ -98,7 +98,7 @@ pub(crate) fn request_body(
         comment: Arc::clone(comment),
     };
     let expired = ending.map(|_| rest::RequestDecision { by: None, at: expires_at.clone(), comment: "".into() });
-    let is_closed = ending.map(|_| ApprovalRejection::Closed(request.id).to_string());
+    let closed_reason = ending.map(|_| ApprovalRejection::Closed(request.id).to_string());
     Ok(rest::ChangeRequest {
         id: request.id.to_string(),
         state: state_name(ending),
@@ -114,7 +114,7 @@ pub(crate) fn request_body(
         effect: effect.with_sentences(),
         decision: request.decision.as_ref().map(decided).or(expired),
         rollouts: request.decision.iter().flat_map(|decision| &decision.rollouts).map(ToString::to_string).collect(),
-        cannot_approve: is_closed
+        cannot_approve: closed_reason
             .or_else(|| approver(&fleet, request, caller).err().map(|problem| problem.detail().to_owned())),
         can_withdraw: matches!(ending, None | Some(Ending::Rejected)) && may_withdraw(request, caller),
     })
@@ -149,7 +149,8 @@ pub(crate) async fn reviewed_body(
     Ok(body)
 }
 
-/// Refuses a request that a policy denies now. Policies, and the agents that would move, may have changed since it was made.
+/// Refuses a request that a policy denies now. Policies, and the agents that would move, may have changed since the
+/// request was made.
 pub(crate) async fn check_policies(api: &Api, request: &ChangeRequest) -> Result<(), Problem> {
     let has_policies = api.backend.view().fleet.policies(None).next().is_some();
     if !has_policies {
@@ -157,7 +158,7 @@ pub(crate) async fn check_policies(api: &Api, request: &ChangeRequest) -> Result
     }
     let Some(change) = &request.change else { return Ok(()) };
     let mut violations = match review(api, request, change, &Effect::default()).await {
-        // The decision finds the request outdated.
+        // The change no longer applies. The approval that follows marks the request as outdated.
         Err(ChangeError::Rejected(_)) => Vec::new(),
         reviewed => reviewed?.effect.policies,
     };

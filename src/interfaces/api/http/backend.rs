@@ -1,7 +1,9 @@
 //! The interface between the REST handlers and a node, independent of HTTP.
 //!
-//! The node implements it with consensus, storage and the agent registry. Tests implement it with
-//! an in-memory fleet.
+//! The node implements it with consensus, storage and the agent registry. Tests implement it with an in-memory fleet.
+//!
+//! The *owner* of an agent is the node that the agent is connected to. A *body* is a large piece of content that is
+//! stored by its hash: the files of a version, or a report of an agent. The *body node* of an agent stores its reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -58,7 +60,7 @@ pub trait Backend: Send + Sync + 'static {
         Arc::default()
     }
 
-    /// Returns what this node last found to be wrong, in constant time.
+    /// Returns the alerts (the causes of incidents) that this node last detected, in constant time.
     fn alerts(&self) -> Arc<Alerts> {
         Arc::default()
     }
@@ -68,7 +70,7 @@ pub trait Backend: Send + Sync + 'static {
         Arc::clone(&self.flow().archive)
     }
 
-    /// Asks the owner of agents about their telemetry. Returns `None` if it does not answer within seconds.
+    /// Asks a node about the telemetry of the agents that it owns. Returns `None` if it does not answer within seconds.
     fn ask_owner(&self, _owner: NodeId, _question: Question) -> BoxFuture<'_, Option<Answer>> {
         Box::pin(std::future::ready(None))
     }
@@ -239,7 +241,6 @@ pub enum ClusterError {
 /// A reference to a body that an agent reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReportedBodyRef {
-    /// The hash of the body.
     pub hash: BodyHash,
     /// The node that stores the body.
     pub body_node: NodeId,
@@ -261,7 +262,6 @@ pub struct ReportedFile {
     pub name: Arc<str>,
     /// The content type; may be empty.
     pub content_type: Arc<str>,
-    /// The content of the file.
     pub body: Bytes,
 }
 
@@ -312,7 +312,6 @@ pub enum SubsystemState {
 /// The health of a subsystem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubsystemHealth {
-    /// The current state.
     pub state: SubsystemState,
     /// The cause of a degraded or failed state; otherwise empty.
     pub reason: String,

@@ -61,13 +61,11 @@ impl FromRequestParts<Api> for ClientAddr {
 pub(crate) struct WriteRequest {
     /// The authenticated caller.
     pub(crate) caller: Caller,
-    /// The request headers.
     pub(crate) headers: HeaderMap,
     /// The whole body.
     pub(crate) body: Bytes,
     /// The actor, request ID and idempotency key.
     pub(crate) origin: Origin,
-    /// The client's address.
     pub(crate) client: ClientAddr,
     /// The name of the calling cluster, if the request comes from another cluster.
     pub(crate) calling_cluster: Option<Arc<str>>,
@@ -196,7 +194,7 @@ impl WriteRequest {
         reject_content_encoding(&parts.headers)?;
         let permit = extension::<RequestPermit>(&parts)?;
         let body = {
-            let Some(_place) = api.caller_limits.bodies.take(caller.quota_key()) else {
+            let Some(_body_permit) = api.caller_limits.bodies.take(caller.quota_key()) else {
                 let detail = "too many request bodies are being received";
                 return Err(Problem::new(Code::Overloaded, detail));
             };

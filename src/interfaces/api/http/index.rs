@@ -19,19 +19,19 @@ const SCANS_MAX: usize = 2;
 
 /// The time for which an ordinary read waits for the index.
 const READ_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The same in a large fleet, if the index lacks no change of an operator. An update
-/// takes long there while a rollout is under way, and that is when operators need to see the fleet.
+/// Replaces `READ_WAIT_MAX` in a large fleet, if the index already includes every change by an operator. During a
+/// rollout, updating a large index takes long, and that is when operators need to see the fleet.
 const LARGE_READ_WAIT_MAX: Duration = Duration::from_millis(30);
 /// The number of agents from which a fleet is large.
 const LARGE_FLEET: usize = 20_000;
 
-/// The number of callers whose writes are told apart. Callers that share a place wait for each other's writes.
-const WRITERS: usize = 256;
+/// The number of slots in `SharedIndex::writes`. Callers that hash to the same slot wait for each other's writes.
+const WRITE_SLOTS: usize = 256;
 
 /// A read that does not wait long for the index.
 #[derive(Clone, Copy)]
 struct BoundedRead {
-    /// The log entry that the index must have in any case, because the caller has written it.
+    /// The Raft log position that the agent index must have reached, so that the caller sees its own last write.
     own_write: u64,
     /// The last log entry of the first outdated index that the request has used.
     outdated_at: Option<u64>,
@@ -51,7 +51,7 @@ pub(crate) struct SharedIndex {
     /// Lets only one count or suggestion query run at a time, so that one of `scan_permits` remains for list queries.
     count_limiter: Arc<Semaphore>,
     /// The last log entry that this node had applied when it answered a write, by a hash of the caller.
-    writes: [AtomicU64; WRITERS],
+    writes: [AtomicU64; WRITE_SLOTS],
 }
 
 impl Default for SharedIndex {
@@ -61,7 +61,7 @@ impl Default for SharedIndex {
             update_lock: Arc::default(),
             scan_permits: Arc::new(Semaphore::new(SCANS_MAX)),
             count_limiter: Arc::new(Semaphore::new(1)),
-            writes: [const { AtomicU64::new(0) }; WRITERS],
+            writes: [const { AtomicU64::new(0) }; WRITE_SLOTS],
         }
     }
 }
@@ -69,16 +69,17 @@ impl Default for SharedIndex {
 impl Api {
     fn last_write_of(&self, actor: &str) -> &AtomicU64 {
         let hash = actor.bytes().fold(0, |hash: usize, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
-        &self.shared_index.writes[hash % WRITERS]
+        &self.shared_index.writes[hash % WRITE_SLOTS]
     }
 
-    /// Notes that a caller has written, so that its later reads show the result however long that takes.
+    /// Records a write of a caller, so that its later reads wait for the index to include the write, however long that
+    /// takes.
     pub(super) fn note_write(&self, actor: &str) {
         self.last_write_of(actor).fetch_max(self.backend.view().applied_index, Ordering::Relaxed);
     }
 
-    /// Runs a read that takes the previous index instead of waiting long. If it has done so, also returns the last log
-    /// entry of that index.
+    /// Runs a read that uses an outdated index rather than waiting long for an update. If the read did use an outdated
+    /// index, also returns the last log entry that this index includes.
     pub(super) async fn with_bounded_wait<T>(&self, actor: &str, read: impl Future<Output = T>) -> (T, Option<u64>) {
         let bounds = BoundedRead { own_write: self.last_write_of(actor).load(Ordering::Relaxed), outdated_at: None };
         READ.scope(Cell::new(bounds), async { (read.await, READ.with(Cell::get).outdated_at) }).await
@@ -95,8 +96,8 @@ impl Api {
         }
     }
 
-    /// Returns the agent index, updated with every log entry that this node had applied before the call, except
-    /// [`Self::with_bounded_wait`].
+    /// Returns the agent index, updated with every log entry that this node had applied before the call. Inside
+    /// [`Self::with_bounded_wait`], the index may be older.
     pub(crate) async fn index(&self) -> Result<Arc<AgentIndex>, Problem> {
         Ok(self.visible_part(self.whole().whole_index().await?))
     }
@@ -121,8 +122,9 @@ impl Api {
             let wait = {
                 // Every change of an operator leaves an audit record, through whichever node it was made.
                 let fleet = &self.backend.view().fleet;
-                let has_changes = latest().is_some_and(|index| index.fleet.audit().last >= fleet.audit().last);
-                if has_changes && fleet.agent_records_len() >= LARGE_FLEET {
+                let has_all_operator_changes =
+                    latest().is_some_and(|index| index.fleet.audit().last >= fleet.audit().last);
+                if has_all_operator_changes && fleet.agent_records_len() >= LARGE_FLEET {
                     LARGE_READ_WAIT_MAX
                 } else {
                     READ_WAIT_MAX
@@ -209,7 +211,7 @@ mod tests {
             response
         };
         let (_, consistent, ordinary) = tokio::join!(lists, app.get("/summary?consistent=true"), ordinary);
-        assert_eq!([&ordinary, &consistent].map(|it| it.ok(200)["agents"]["total"].clone()), [0, 1]);
+        assert_eq!([&ordinary, &consistent].map(|response| response.ok(200)["agents"]["total"].clone()), [0, 1]);
         assert_eq!(ordinary.header("ampora-applied-index"), before["applied_index"].to_string());
     }
 

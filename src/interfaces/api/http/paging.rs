@@ -130,7 +130,7 @@ impl PageRequest {
         (taken, None)
     }
 
-    /// Answers with the first of `records`, each as `describe` presents it.
+    /// Answers with a page of up to `limit` of `records`, each converted by `describe`.
     pub(crate) fn respond<T, K: AsRef<[u8]>, R>(
         &self,
         applied_index: u64,

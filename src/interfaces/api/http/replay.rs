@@ -26,10 +26,11 @@ use crate::Api;
 /// The most samples on which one change is replayed.
 const CHANGE_REPLAYS_MAX: usize = 3;
 
-/// The fewest records from which a sample stands for its group. A newer one with fewer is passed over, and suggests no drop.
+/// The minimum number of records that makes a sample representative of its group. An older sample with this many is
+/// preferred to a newer one with fewer. With fewer, a replay suggests no `expected_drop`.
 const ENOUGH_RECORDS: u64 = 100;
 
-/// The time after which a change does without a replay.
+/// The time limit for replaying a change. After it, the change proceeds without the result.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(6);
 
 impl From<ReplayError> for Problem {
@@ -46,7 +47,7 @@ impl From<ReplayError> for Problem {
 }
 
 impl Api {
-    /// Returns the figures of the samples that some nodes have, by their IDs.
+    /// Asks `nodes` for the counts of the samples that they hold, and returns them by sample ID.
     pub(crate) async fn sample_figures(
         &self,
         nodes: BTreeSet<NodeId>,
@@ -84,7 +85,8 @@ impl Api {
         .await
     }
 
-    /// Waits for a turn, and returns it with the collector for the agents of a sample, and with the sample's records.
+    /// Waits for a permit to replay. Returns the permit, the collector binary for the sample's agents, and the sample's
+    /// records.
     pub(crate) async fn begin_replay(
         &self,
         sample: &Sample,
@@ -115,8 +117,8 @@ impl Api {
         let replay = run(move || comparison.report(focus.as_ref())).await?;
         let mut replay =
             replay.map_err(|error| Problem::at(Code::ValidationFailed, "/focus/component", error.to_string()))?;
-        let other = new.collector_version().filter(|version| *version != replay.collector);
-        replay.notes.extend(other.map(|version| {
+        let agents_version = new.collector_version().filter(|version| *version != replay.collector);
+        replay.notes.extend(agents_version.map(|version| {
             format!(
                 "The replay ran in collector {}, but the agents have {}.",
                 replay.collector,
@@ -127,7 +129,7 @@ impl Api {
     }
 }
 
-/// Merges the layers of a replay.
+/// Merges a configuration and its parts into the files on which a sample is replayed.
 pub(crate) async fn subject(stack: &Stack) -> Result<Subject, Problem> {
     Ok(Subject { name: stack.name.clone(), files: stack.merge().await? })
 }
@@ -138,7 +140,7 @@ pub(crate) async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'st
 }
 
 /// Replays a planned change on one sample for each signal of the groups whose files it changes, if the caller may read
-/// those. It never fails: a replay without a result says why.
+/// samples. It never fails: the summary of a replay without a result gives the reason.
 pub(crate) async fn replay_change(
     api: &Api,
     write: &WriteRequest,
@@ -214,7 +216,7 @@ async fn replay_group(
         Ok(Ok(Replay { summary, findings, exporters, expected_drop, .. })) => {
             let has_enough_records = exporters.iter().any(|exporter| exporter.counts.before() >= ENOUGH_RECORDS);
             let expected_drop = if has_enough_records { expected_drop } else { None };
-            // The findings speak of single processors, but a changed pipeline or route drops records too.
+            // The findings cover only single processors, but a changed pipeline or route drops records too.
             let drops_too_much = exporters.iter().any(|exporter| {
                 exporter.errors_dropped > 0 || exporter.counts.before() > 0 && exporter.counts.after() == 0
             });

@@ -10,9 +10,9 @@ pub(crate) struct Resource {
     pub(crate) tag: &'static str,
     /// The description of the tag.
     pub(crate) text: &'static str,
-    /// The functions that declare the routes whose handlers answer a caller with a team, one for each module.
+    /// The functions that declare the routes which a caller with a team may use, one function for each module.
     pub(crate) team_routes: &'static [fn() -> Vec<Route>],
-    /// The functions that declare the routes which refuse such a caller.
+    /// The functions that declare the routes which refuse a caller with a team.
     pub(crate) routes: &'static [fn() -> Vec<Route>],
     /// The parameters in the paths of the routes.
     pub(crate) parameters: &'static [PathParameter],

@@ -1,4 +1,7 @@
 //! Runs a change: plans it, and then proposes it or requests its approval, unless the request is a dry run.
+//!
+//! The *basis* of a change is the log index of the state from which it was planned. If a group has changed since then,
+//! the change is rejected as outdated and planned again.
 
 use ampora_api_types::change_requests::{ChangeRequest, SHOW_CHANGE_REQUEST};
 use ampora_api_types::changes::Effect;
@@ -124,7 +127,8 @@ struct ChangeLock(Mutex<()>);
 ///
 /// # Errors
 ///
-/// Fails if the change is refused, needs approval or cannot be committed. Returns 503 if other changes overtake it too often.
+/// Fails if the change is refused, needs approval or cannot be committed. Returns 503 if concurrent changes make it
+/// outdated too often.
 pub(crate) async fn run_change<P: Plannable>(
     api: &Api,
     write: &WriteRequest,
@@ -151,14 +155,14 @@ pub(crate) async fn run_change<P: Plannable>(
         api.backend.read_barrier().await?;
     }
     let lock = api.whole().state::<ChangeLock>();
-    let _turn = if request.needs_basis() { Some(lock.0.lock().await) } else { None };
+    let _change_guard = if request.needs_basis() { Some(lock.0.lock().await) } else { None };
     for _ in 0..ATTEMPTS_MAX {
         let view = api.backend.view();
         if let Some(earlier) = earlier_result(api, write, &view)? {
             return Ok(earlier);
         }
         let (mut planned, report) = match request.plan(&context(), &view).await {
-            // This node may be behind, so its refusal counts only once it has caught up.
+            // This node may be behind, so catch up and plan again before refusing the change.
             Err(_) if !is_current => {
                 api.backend.read_barrier().await?;
                 is_current = true;

@@ -25,7 +25,7 @@ const BODIES_MAX: usize = 256;
 /// A token's share of [`BODIES_MAX`]. It is low because a body holds much memory.
 const BODIES_PERCENT: usize = 12;
 
-/// The maximum number of requests that wait before they can be authenticated. Above it, an older one gives way.
+/// The maximum number of requests that wait before they can be authenticated. Above it, an older one is evicted.
 pub(crate) const ANONYMOUS_WAITS_MAX: usize = 256;
 
 /// The limits that authenticated callers share.
@@ -97,8 +97,8 @@ impl Api {
         }
     }
 
-    /// Returns this node's only value of the type `T`, which the first call creates. A resource keeps what it holds in
-    /// memory in a type of its own. Each team has values of its own.
+    /// Returns this node's only value of the type `T`, which the first call creates. Each resource defines a type for
+    /// its in-memory state, and gets it here. Each team has separate values.
     pub(crate) fn state<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
         Arc::clone(self.resource_states.lock().get_or_insert_default::<Arc<T>>())
     }

@@ -1,7 +1,8 @@
 //! A node as one team sees it.
 //!
-//! Each method narrows its answer, passes on a call whose key can only come from a narrowed record, or refuses. A method
-//! that [`Backend`] implements by default and that is not listed here answers with nothing.
+//! Each method does one of three things: it filters its answer by team, it forwards a call whose argument can only come
+//! from a record that the team sees, or it refuses. A method that [`Backend`] implements by default and that is not
+//! listed here returns an empty result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -50,7 +51,8 @@ impl Backend for TeamBackend {
         self.whole.submit(Origin { team: Some(Arc::clone(&self.team)), ..origin }, proposal)
     }
 
-    /// Has the figures of the team's groups. Those of a group without a team include the agents of others.
+    /// Returns the figures of only the team's groups. The figures of a group without a team would include other teams'
+    /// agents.
     fn flow(&self) -> Arc<ClusterFlow> {
         let cluster_flow = self.whole.flow();
         let fleet = self.view().fleet;
@@ -98,7 +100,7 @@ impl Backend for TeamBackend {
         })
     }
 
-    /// Has the history of the team's present agents, since they joined it.
+    /// Returns history only for the team's current agents, and only from when they joined the team.
     fn history(&self, query: Query) -> BoxFuture<'_, Result<HistorySlice, HistoryError>> {
         match self.view().fleet.agent(query.agent) {
             Some(agent) => {

@@ -1,7 +1,7 @@
 //! Narrows the API to a team. See `docs/adr/2026-12-27-teams.md`.
 //!
-//! The router passes each handler an [`Api`] that is narrowed to the caller's team. Only this layer can get back to the
-//! whole one, so a handler has nothing to remember.
+//! The router passes each handler an [`Api`] that is *narrowed* to the caller's team: it shows only what that team may
+//! see. Only the module `http` can get the unfiltered API back, so a handler cannot forget to filter by team.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

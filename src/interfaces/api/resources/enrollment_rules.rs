@@ -111,30 +111,30 @@ pub(crate) fn validate(fleet: &Fleet, name: Arc<str>, form: NewEnrollmentRule) -
         (Some(_), Some(_)) | (None, None) => return Err(invalid("", "a rule has either `certificate` or `jwt`")),
     };
     let rule = EnrollmentRule { name, attestation, labels, created: 0, resource_version: 0 };
-    refuse_twin(fleet, &rule)?;
+    refuse_duplicate(fleet, &rule)?;
     Ok(rule)
 }
 
-/// Refuses a rule for the same JWTs as another, because the first by name would take the agents of both. A rule that is
-/// stored with these JWTs already can still be changed.
-fn refuse_twin(fleet: &Fleet, rule: &EnrollmentRule) -> Result<(), Problem> {
-    let is_twin = |other: &&Arc<EnrollmentRule>| match (&rule.attestation, &other.attestation) {
+/// Refuses a rule that accepts the same JWTs as another, because the rule whose name sorts first would admit the agents
+/// of both. A stored rule that already accepts these JWTs can still be changed.
+fn refuse_duplicate(fleet: &Fleet, rule: &EnrollmentRule) -> Result<(), Problem> {
+    let accepts_same_jwts = |other: &&Arc<EnrollmentRule>| match (&rule.attestation, &other.attestation) {
         (
             Attestation::Jwt { issuer, audience, claims, keys, .. },
             Attestation::Jwt { issuer: its_issuer, audience: its_audience, claims: its_claims, keys: its_keys, .. },
         ) => (issuer, audience, claims, keys) == (its_issuer, its_audience, its_claims, its_keys),
         (Attestation::Certificate { .. }, _) | (_, Attestation::Certificate { .. }) => false,
     };
-    let is_stored = fleet.enrollment_rule(&rule.name).filter(is_twin).is_some();
+    let is_stored = fleet.enrollment_rule(&rule.name).filter(accepts_same_jwts).is_some();
     if is_stored {
         return Ok(());
     }
-    let Some(twin) = fleet.enrollment_rules(None).find(is_twin) else { return Ok(()) };
+    let Some(duplicate) = fleet.enrollment_rules(None).find(accepts_same_jwts) else { return Ok(()) };
     let advice = "another cluster needs its own --issuer, or its --keys if both issuers have the same URL";
-    Err(invalid("/jwt", format_args!("the rule {} accepts the same JWTs: {advice}", twin.name)))
+    Err(invalid("/jwt", format_args!("the rule {} accepts the same JWTs: {advice}", duplicate.name)))
 }
 
-/// `used` are the placeholders in the labels.
+/// Validates a rule for certificates. `used` are the placeholders in the rule's labels, which the pattern must define.
 fn for_certificates(
     CertificateRule { authorities, pattern }: CertificateRule,
     used: &[&str],

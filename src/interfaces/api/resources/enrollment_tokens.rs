@@ -133,7 +133,7 @@ async fn delete(
     if !with_agents || deleted.as_ref().is_err_and(|problem| problem.code() != Code::TokenNotFound) {
         return deleted.map(|()| StatusCode::NO_CONTENT);
     }
-    // No exchange can follow the deletion, so this list is complete.
+    // After the deletion, no agent can exchange the token for a credential, so this list is complete.
     api.backend.read_barrier().await?;
     let fleet = api.backend.view().fleet;
     let exchanged = fleet
@@ -149,7 +149,8 @@ async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Validates the server labels of a token or rule, and returns them sorted by key, with those for its settings.
+/// Validates the server labels of a token or rule, and returns them sorted by key. `team` and `forget_after` are stored
+/// as labels too, and are included.
 pub(super) fn validate_labels(
     mut requested: BTreeMap<String, String>,
     team: Option<&Arc<str>>,

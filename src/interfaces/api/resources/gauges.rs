@@ -1,7 +1,7 @@
 //! Computes fleet gauges when metrics are scraped.
 //!
-//! Counting the agents takes a scan. Only one runs at a time, and its values are reused for nine times as long as it took,
-//! up to a minute. If a scan takes long, the scrape has the previous counts.
+//! Counting the agents takes a scan. Only one runs at a time, and its values are reused for nine times as long as it
+//! took, up to a minute. If a scan takes long, the scrape returns the previous counts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -90,7 +90,8 @@ pub(crate) fn stage_selectors<'a>(stages: &'a [NewStage], pointer: &str) -> Vec<
     selectors.map(|(index, text)| (format!("{pointer}/stages/{index}/selector"), text)).collect()
 }
 
-/// Returns the keys that an expression compares with `=~` or by version. Both let a caller close in on a value.
+/// Returns the keys that an expression compares with `=~` or by version. Both let a caller narrow a value down step by
+/// step.
 fn pattern_keys(expr: &Expr) -> Vec<&Key> {
     match expr {
         Expr::Term(Term { key, test: Test::Like(_) | Test::Version(..) }) => vec![key],

@@ -74,15 +74,16 @@ fn guarded_router(api: &Api, routes: Vec<Route>) -> Router<Api> {
     let mut router = Router::new();
     for route in routes {
         let Route { endpoint, access, has_open_dry_run, is_open_to_teams, across_regions, handler, .. } = route;
-        let rules = Rules { access, has_open_dry_run, is_open_to_teams, across_regions };
+        let rules = AccessRules { access, has_open_dry_run, is_open_to_teams, across_regions };
         let guard = middleware::from_fn_with_state((api.clone(), rules), guard);
-        router = router.route(endpoint.path, narrowing(&endpoint.method, handler).route_layer(guard));
+        router = router.route(endpoint.path, with_team_filter(&endpoint.method, handler).route_layer(guard));
     }
     router
 }
 
-/// Makes the state of a handler the API as the caller's team sees it. A handler has no other way to reach the node.
-fn narrowing(method: &Method, handler: MethodRouter<Api>) -> MethodRouter<Api> {
+/// Wraps a handler so that its `Api` state is filtered by the caller's team. Handlers reach the node only through that
+/// state, so they cannot see other teams' data.
+fn with_team_filter(method: &Method, handler: MethodRouter<Api>) -> MethodRouter<Api> {
     let method = MethodFilter::try_from(method.clone()).expect("endpoints have standard methods");
     on(method, move |State(api): State<Api>, request: Request| {
         let team = request.extensions().get::<Caller>().and_then(|caller| caller.team.as_ref());
@@ -93,15 +94,15 @@ fn narrowing(method: &Method, handler: MethodRouter<Api>) -> MethodRouter<Api> {
 
 /// The parts of a [`Route`] that decide whether a request reaches its handler.
 #[derive(Clone, Copy)]
-struct Rules {
+struct AccessRules {
     access: Access,
     has_open_dry_run: bool,
     is_open_to_teams: bool,
     across_regions: Option<AcrossRegions>,
 }
 
-impl Rules {
-    /// Refuses a caller with a team that asks for more than this cluster's part of that team.
+impl AccessRules {
+    /// Refuses a caller with a team if the route concerns the whole cluster, or if the request names another region.
     fn check_team(self, caller: &Caller, uri: &Uri) -> Result<(), Problem> {
         let mut query = url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
         if caller.team.is_none() {
@@ -125,7 +126,7 @@ fn assemble(api: Api, routes: Vec<Route>) -> Router {
 }
 
 /// Authenticates and authorizes a request before passing it to its handler.
-async fn guard(State((api, rules)): State<(Api, Rules)>, mut request: Request, next: Next) -> Response {
+async fn guard(State((api, rules)): State<(Api, AccessRules)>, mut request: Request, next: Next) -> Response {
     let Access::Needs(role) = rules.access else {
         return next.run(request).await;
     };

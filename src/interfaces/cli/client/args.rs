@@ -111,10 +111,8 @@ impl ClientCommand {
 /// A command with subcommands. Connection options may appear anywhere after it.
 #[derive(Debug, Args)]
 pub struct ResourceArgs<C: Subcommand> {
-    /// The subcommand.
     #[command(subcommand)]
     pub command: C,
-    /// Connection options.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -122,10 +120,8 @@ pub struct ResourceArgs<C: Subcommand> {
 /// Arguments of `status`.
 #[derive(Debug, Args)]
 pub struct StatusArgs {
-    /// The `--watch` option.
     #[command(flatten)]
     pub watch: WatchArgs,
-    /// Connection options.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -186,7 +182,6 @@ const NAME_BYTES_MAX: usize = 63;
 /// A reference to a configuration version, written as `NAME` or `NAME@V`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VersionName {
-    /// The name of the configuration.
     pub name: String,
     /// The version number, or `None` for the newest version.
     pub version: Option<u32>,

@@ -44,10 +44,15 @@ pub(super) struct DropArgs {
 }
 
 impl DropArgs {
-    /// Returns the declared drop, if any. The last percentage of a signal counts.
+    /// Returns the drop that `--expect-drop` declares, if any. If a signal is given twice, its last percentage is used.
     pub(super) fn expected_drop(&self) -> Option<ExpectedDrop> {
-        let of = |wanted| self.expect_drop.iter().rfind(|(signal, _)| *signal == wanted).map(|(_, percent)| *percent);
-        let drop = ExpectedDrop { traces: of(Signal::Traces), metrics: of(Signal::Metrics), logs: of(Signal::Logs) };
+        let percent_of =
+            |wanted| self.expect_drop.iter().rfind(|(signal, _)| *signal == wanted).map(|(_, percent)| *percent);
+        let drop = ExpectedDrop {
+            traces: percent_of(Signal::Traces),
+            metrics: percent_of(Signal::Metrics),
+            logs: percent_of(Signal::Logs),
+        };
         (!self.expect_drop.is_empty()).then_some(drop)
     }
 }
@@ -80,7 +85,7 @@ impl OverrideArgs {
         rollout.parse().is_ok_and(|id| self.replaces.contains(&id))
     }
 
-    /// Returns the query of a change that has no body.
+    /// Returns the query parameters for these options together with those of `effect`.
     pub(super) fn query(&self, effect: &EffectArgs) -> ChangeQuery {
         ChangeQuery { skip_plan: self.skip_plan.clone(), replaces: self.replaces(), ..effect.query() }
     }

@@ -92,7 +92,7 @@ pub(super) fn list_call(all: bool, group: Option<String>) -> Call<ChangeRequestL
     LIST_CHANGE_REQUESTS.call().query(&ChangeRequestQuery { state, group, ..Default::default() })
 }
 
-/// Prints the request in which the change of a command is stored.
+/// Prints the change request that a command has opened because its change needs approval.
 ///
 /// # Errors
 /// Fails unless the request has been applied.
@@ -101,7 +101,7 @@ pub(super) fn report(context: &CommandContext, request: &Reply<ChangeRequest>) -
     verdict(context, &request.body)
 }
 
-/// Waits until a request has ended. A node that is away for a while does not end the wait.
+/// Waits until a change request is no longer open. Transient errors, such as an unreachable node, are ignored.
 ///
 /// # Errors
 /// Fails unless the request has been applied.
@@ -173,7 +173,7 @@ fn state_text(request: &ChangeRequest) -> String {
 }
 
 fn details_text(request: &ChangeRequest, options: &RenderOptions) -> String {
-    let list = |lines: Vec<String>| (!lines.is_empty()).then(|| lines.join("\n"));
+    let join_lines = |lines: Vec<String>| (!lines.is_empty()).then(|| lines.join("\n"));
     let consequences = request
         .consequences
         .iter()
@@ -189,13 +189,13 @@ fn details_text(request: &ChangeRequest, options: &RenderOptions) -> String {
         Some(("requested", format!("{} by {}", age(&request.requested_at, options.now), cell(&request.requested_by)))),
         teams::line(request.team.as_ref()),
         unless_empty(&request.comment).map(|text| ("reason", text)),
-        list(request.effect.approval.iter().map(|reason| cell(&reason.text)).collect())
+        join_lines(request.effect.approval.iter().map(|reason| cell(&reason.text)).collect())
             .map(|text| ("needs approval", text)),
-        list(consequences.collect()).map(|text| ("consequences", text)),
-        list(edits.collect()).map(|text| ("edits", text)),
-        list(request.effect.policies.iter().map(effect::violation_line).collect()).map(|text| ("policies", text)),
-        list(request.effect.replays.iter().map(effect::replay_verdict).collect()).map(|text| ("replay", text)),
-        list(request.effect.notes.iter().map(cell).collect()).map(|text| ("notes", text)),
+        join_lines(consequences.collect()).map(|text| ("consequences", text)),
+        join_lines(edits.collect()).map(|text| ("edits", text)),
+        join_lines(request.effect.policies.iter().map(effect::violation_line).collect()).map(|text| ("policies", text)),
+        join_lines(request.effect.replays.iter().map(effect::replay_verdict).collect()).map(|text| ("replay", text)),
+        join_lines(request.effect.notes.iter().map(cell).collect()).map(|text| ("notes", text)),
         (!request.rollouts.is_empty()).then(|| ("rollouts", joined(&request.rollouts, ", "))),
         is_open.then(|| ("expires", cell(&request.expires_at))),
         if is_open { request.cannot_approve.as_ref().map(|reason| ("hint", cell(reason))) } else { None },

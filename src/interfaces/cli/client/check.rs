@@ -73,8 +73,8 @@ struct InputFile {
 }
 
 impl InputFile {
-    /// Returns the file with stars for its secrets, because the output often ends up in the log of a CI job. Lines and
-    /// columns stay the same.
+    /// Returns a copy in which secrets are replaced with `*`, because the output often ends up in the log of a CI job.
+    /// Lines and columns stay the same.
     fn masked(&self) -> Self {
         let mut secrets = ampora_redact::secrets(&self.text, Certainty::Possible).into_iter().peekable();
         let letters = self.text.char_indices().map(|(at, letter)| {

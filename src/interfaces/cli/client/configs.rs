@@ -333,7 +333,7 @@ fn put_text(created: &CreatedVersion, is_created: bool) -> String {
     )
 }
 
-/// Formats a finding with its location. None is called an error, because the version has been stored.
+/// Formats a finding with its location. Errors get a milder label, because the version has been stored despite them.
 fn finding_text(finding: &Finding) -> String {
     let Finding { severity, file, line, column, message, .. } = finding;
     let label = match severity {

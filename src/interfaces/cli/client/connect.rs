@@ -28,7 +28,6 @@ const SYSTEM_DATA_DIR: &str = "/var/lib/ampora";
 pub(super) struct ClientSettings {
     /// The base URL of the node's REST API.
     pub(super) url: Url,
-    /// The API token.
     pub(super) token: TokenLookup,
     /// How to verify the node's TLS certificate.
     pub(super) trust: ServerTrust,
@@ -39,13 +38,10 @@ pub(super) struct ClientSettings {
 /// The result of looking for an API token.
 #[derive(Debug, Clone)]
 pub(super) enum TokenLookup {
-    /// A token was found.
     Found {
-        /// The secret.
         text: Secret<String>,
         from: TokenSource,
     },
-    /// No token was found.
     Missing {
         /// One message for each source that was tried.
         searched: Vec<String>,
@@ -122,7 +118,8 @@ pub(super) fn from_context(name: &str, context: &Context, options: ClientArgs) -
     })
 }
 
-/// The local configuration is loaded only if necessary, so that an error in it does not block access to a remote node.
+/// Resolves the settings from the options, the environment and the local node's configuration. That configuration is
+/// loaded only if necessary, so that an error in it does not block access to a remote node.
 fn find_without_context(connection: ConnectionArgs, process: &ProcessContext) -> Result<ClientSettings, CliError> {
     let env_var = |name: &str| process.variable(name).map(str::to_owned);
     let explicit_url = match (connection.client.url, env_var("AMPORA_URL")) {
@@ -159,7 +156,8 @@ fn find_without_context(connection: ConnectionArgs, process: &ProcessContext) ->
     } else {
         let is_dir_explicit = connection.source.data_dir.is_some();
         let mut sources = sources(connection.source, process);
-        // Only the service may read the file of the Debian package. Other users can still connect with a token.
+        // The Debian package's configuration file is readable only by the service's user. Skip it, so that other users
+        // can still connect with a token.
         let is_denied =
             |path: &PathBuf| File::open(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
         sources.default_files.retain(|path| !is_denied(path));
@@ -190,7 +188,8 @@ fn find_without_context(connection: ConnectionArgs, process: &ProcessContext) ->
     Ok(ClientSettings { url, token: token.unwrap_or_else(|| read_token_file(token_file.as_deref())), trust, identity })
 }
 
-/// Warns of the options for the settings of a local node, where the command does not read those.
+/// Warns that `--config`, `--data-dir` and `--set` have no effect. Call it when the local node's configuration is not
+/// read.
 fn warn_of_unread(source: &SourceArgs, reason: &str) {
     let SourceArgs { config, data_dir, set } = source;
     for (option, is_given) in

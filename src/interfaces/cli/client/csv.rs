@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::text::escape_lines;
 
 /// The fields that identify a row. Their columns come first.
-const LEADING: [&str; 5] = ["at", "id", "instance_uid", "name", "seq"];
+const LEADING_COLUMNS: [&str; 5] = ["at", "id", "instance_uid", "name", "seq"];
 
 /// The fields of one row, by their path, such as `health.status`.
 type Row<'a> = BTreeMap<String, &'a Value>;
@@ -21,7 +21,7 @@ pub(super) fn of(response: &Value) -> String {
     }
     let headings: BTreeSet<_> = rows.iter().flat_map(Row::keys).collect();
     let mut headings: Vec<_> = headings.into_iter().collect();
-    headings.sort_by_key(|heading| !LEADING.contains(&heading.as_str()));
+    headings.sort_by_key(|heading| !LEADING_COLUMNS.contains(&heading.as_str()));
     let cells = |row: &Row<'_>| line(headings.iter().map(|heading| row.get(*heading).copied().map(cell)));
     let head = (!headings.is_empty()).then(|| line(headings.iter().map(|heading| Some(text_cell(heading)))));
     head.into_iter().chain(rows.iter().map(cells)).collect()
@@ -49,7 +49,8 @@ fn cell(value: &Value) -> String {
     }
 }
 
-/// Agents choose their own names and labels, so a text that a spreadsheet would run as a formula gets an apostrophe.
+/// Quotes a text for CSV. A text that a spreadsheet would run as a formula is prefixed with an apostrophe, because
+/// agents choose their own names and labels.
 fn text_cell(text: &str) -> String {
     let guard = if text.trim_start().starts_with(['=', '+', '-', '@']) { "'" } else { "" };
     let text = format!("{guard}{}", escape_lines(text));

@@ -58,7 +58,7 @@ pub(super) fn violation_line(violation: &Violation) -> String {
     format!("{consequence}: {}{remark}", cell(violation))
 }
 
-/// Like [`text`], for a resource that has an effect only in the answer to a change.
+/// Like [`text`], but returns an empty string for `None`. A resource has an `effect` only in the response to a change.
 pub(super) fn optional_text(effect: Option<&Effect>, run: Run) -> String {
     effect.map(|effect| text(effect, run)).unwrap_or_default()
 }

@@ -16,23 +16,13 @@ pub enum ClientError {
     Usage(String),
     /// An input file cannot be read.
     #[error("cannot read {}", path.display())]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: std::io::Error,
-    },
+    File { path: PathBuf, source: std::io::Error },
     /// One or more input files are invalid. The text lists each file with its error.
     #[error("{0}")]
     InvalidFiles(String),
     /// A file cannot be written.
     #[error("cannot write {}", path.display())]
-    Write {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: std::io::Error,
-    },
+    Write { path: PathBuf, source: std::io::Error },
     /// The output file already exists.
     #[error("{} exists: --force replaces it", .0.display())]
     Exists(PathBuf),
@@ -41,12 +31,10 @@ pub enum ClientError {
     Backup {
         /// The operation that failed, as a verb.
         operation: &'static str,
-        /// The file.
         path: PathBuf,
-        /// The cause.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// A call got no answer, or one that a node would not give.
+    /// A call failed other than by a refusal: for example, it got no valid response, or its change needs approval.
     #[error("{}{}", .0, call_hint(.0))]
     Call(CallError),
     /// No running node uses this data directory.

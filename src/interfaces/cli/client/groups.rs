@@ -297,7 +297,7 @@ fn progress_text(group: &Group) -> String {
     if let disconnected @ 1.. = group.disconnected {
         text.push_str(&format!("; {disconnected} more offline"));
     }
-    // Those that have gone back also count as up to date.
+    // A failed agent that has returned to the previous revision is also counted as up to date.
     if let failed @ 1.. = group.failed {
         text.push_str(&format!("; {failed} failed in the latest rollout"));
     }

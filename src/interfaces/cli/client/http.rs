@@ -42,7 +42,7 @@ impl Client {
         self.rest.call(call).await.map_err(|error| self.explain(error))
     }
 
-    /// Makes a call that needs no token, so that a refusal is not blamed on one.
+    /// Makes a call that needs no token. If it is refused, the error has no hint about a missing or invalid token.
     pub(super) async fn call_anonymously<R: DeserializeOwned, Q, B>(
         &self,
         call: Call<R, Q, B>,

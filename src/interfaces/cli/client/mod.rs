@@ -139,12 +139,12 @@ impl CommandContext {
         self.show_list(&self.client.list(call, limit).await?, renderers)
     }
 
-    /// Sends the request that deletes the object `name`, and confirms it.
+    /// Sends the request that deletes the object `name`, and prints that it was deleted.
     async fn delete(&self, request: Request, name: &str) -> Result<(), CliError> {
         self.remove(request, name, &format!("{} deleted", cell(name))).await
     }
 
-    /// Sends the request that removes the object `id`, and confirms it with `text`.
+    /// Sends the request that removes the object `id`, and prints `text` on success.
     async fn remove(&self, request: Request, id: &str, text: &str) -> Result<(), CliError> {
         self.client.call(Call::<()>::from(request)).await?;
         match self.output.format {
@@ -170,13 +170,13 @@ pub(super) fn run(
     let output = output_settings(&connection, process);
     // These commands need no running node, or not always.
     if let ClientCommand::Agents(ResourceArgs { command: AgentsCommand::Simulate(args), .. }) = command {
-        // The parser copies the simulation's own `--ca-file` to this place.
+        // clap also copies the simulation's own `--ca-file` into the global option of the same name.
         connection.client.ca_file = None;
         source_args_only(connection)?;
         return simulate::agents(args);
     }
     if let ClientCommand::Configs(ResourceArgs { command: ConfigsCommand::New(args), .. }) = &command {
-        // The parser copies the command's own `--set` to this place.
+        // clap also copies the command's own `--set` into the global option of the same name.
         connection.source.set.clear();
         if args.dry_run {
             return configs::new::dry_run(args, output);

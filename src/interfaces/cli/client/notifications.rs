@@ -99,7 +99,7 @@ const LIST: Renderers<NotificationList> = Renderers {
     names: |list| list.items.iter().map(|notification| cell(&notification.name)).collect(),
 };
 
-const ONE: Renderers<Notification> =
+const DETAILS: Renderers<Notification> =
     Renderers { text: notification_text, names: |notification| vec![cell(&notification.name)] };
 
 const TESTED: Renderers<NotificationTest> =
@@ -109,9 +109,11 @@ pub(super) async fn run(context: &CommandContext, command: NotificationsCommand)
     let client = &context.client;
     match command {
         NotificationsCommand::List(limit) => context.list(LIST_NOTIFICATIONS.call(), limit.limit, LIST).await,
-        NotificationsCommand::Show { name } => context.show(&client.call(SHOW_NOTIFICATION.at([&name])).await?, ONE),
+        NotificationsCommand::Show { name } => {
+            context.show(&client.call(SHOW_NOTIFICATION.at([&name])).await?, DETAILS)
+        }
         NotificationsCommand::Put(args) => {
-            context.show(&client.call(PUT_NOTIFICATION.at([&args.name]).body(&args.body()?)).await?, ONE)
+            context.show(&client.call(PUT_NOTIFICATION.at([&args.name]).body(&args.body()?)).await?, DETAILS)
         }
         NotificationsCommand::Test { name } => {
             let test = client.call(TEST_NOTIFICATION.at([&name])).await?;
@@ -206,7 +208,7 @@ mod tests {
             failure,
             ..chat.clone()
         };
-        assert_snapshot!("card", rendered(ONE, &pager));
+        assert_snapshot!("card", rendered(DETAILS, &pager));
         let list =
             NotificationList { applied_index: 7, r#continue: None, items: vec![chat, pager], known_kinds: Vec::new() };
         assert_snapshot!("list", rendered(LIST, &list));

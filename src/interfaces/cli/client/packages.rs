@@ -83,7 +83,7 @@ const LIST: Renderers<PackageList> = Renderers {
     names: |list| list.items.iter().map(name).collect(),
 };
 
-const ONE: Renderers<Package> = Renderers {
+const DETAILS: Renderers<Package> = Renderers {
     text: |package, _| {
         let groups = if package.groups.is_empty() { "none".to_owned() } else { cell(joined(&package.groups, ", ")) };
         let mut lines = vec![("package", name(package)), ("groups", groups)];
@@ -97,6 +97,7 @@ fn name(package: &Package) -> String {
     cell(format!("{}@{}", package.name, package.version))
 }
 
+/// Returns `true` if no reachable node has the file.
 fn is_lost(file: &PackageFile) -> bool {
     file.nodes.as_ref().is_some_and(Vec::is_empty)
 }
@@ -136,12 +137,12 @@ pub(super) async fn run(context: &CommandContext, command: PackagesCommand) -> R
             let call = PUT_PACKAGE_FILE.at([package.name(), &package.version().to_string(), platform.as_str()]);
             let call = call.raw_body("application/octet-stream", bytes.into());
             let signature = key.sign(manifest).to_string();
-            context.show(&context.client.upload(call, (SIGNATURE_HEADER, &signature)).await?, ONE)
+            context.show(&context.client.upload(call, (SIGNATURE_HEADER, &signature)).await?, DETAILS)
         }
         PackagesCommand::List { limit } => context.list(LIST_PACKAGES.call(), limit.limit, LIST).await,
         PackagesCommand::Show { package } => {
             let call = SHOW_PACKAGE.at([package.name(), &package.version().to_string()]);
-            context.show(&context.client.call(call).await?, ONE)
+            context.show(&context.client.call(call).await?, DETAILS)
         }
         PackagesCommand::Delete { package } => {
             let call = DELETE_PACKAGE.at([package.name(), &package.version().to_string()]);
@@ -150,7 +151,8 @@ pub(super) async fn run(context: &CommandContext, command: PackagesCommand) -> R
     }
 }
 
-/// Writes a new key and its public part. It never replaces a file, because hosts may trust the key in that.
+/// Writes a new private key, and its public key beside it. It never replaces a file, because hosts may already trust
+/// the existing key.
 pub(super) fn keygen(private: &Path) -> Result<(), CliError> {
     let public = private.with_extension("pub");
     let text = SigningKey::new_pem(entropy::bytes());

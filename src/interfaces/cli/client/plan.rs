@@ -123,7 +123,7 @@ pub(super) fn coverage(selector: Option<&str>, percent: Option<u32>) -> String {
     selector.map_or_else(|| format!("{}%", percent.unwrap_or(0)), str::to_owned)
 }
 
-/// Formats the hours in which a rollout makes offers.
+/// Formats a change window: the days and hours in which a rollout may offer its revision to agents.
 pub(super) fn window_text(window: &ChangeWindow) -> String {
     let [from, to, zone] = [&*window.from, &window.to, &window.time_zone].map(cell);
     format!("{} {from}-{to} {zone}", joined(&window.days, ","))

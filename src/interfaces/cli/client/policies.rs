@@ -122,7 +122,7 @@ const LIBRARY: Renderers<PolicyLibrary> = Renderers {
     names: |library| library.items.iter().map(|policy| cell(&policy.name)).collect(),
 };
 
-const ONE: Renderers<Policy> = Renderers {
+const DETAILS: Renderers<Policy> = Renderers {
     text: |policy, _| {
         let violations = policy.violations.iter().map(|violation| {
             let details =
@@ -151,7 +151,7 @@ pub(super) async fn run(context: &CommandContext, command: PoliciesCommand) -> R
                 .list(LIST_POLICIES.call().query(&PolicyListQuery { group, ..Default::default() }), limit.limit, LIST)
                 .await
         }
-        PoliciesCommand::Show { name } => context.show(&context.client.call(SHOW_POLICY.at([&name])).await?, ONE),
+        PoliciesCommand::Show { name } => context.show(&context.client.call(SHOW_POLICY.at([&name])).await?, DETAILS),
         PoliciesCommand::Install { name, saved_as, allow, common } => {
             let library = context.client.call(SHOW_POLICY_LIBRARY.call()).await?;
             let Some(name) = name else { return context.show(&library, LIBRARY) };
@@ -180,6 +180,6 @@ async fn save(context: &CommandContext, name: &str, policy: NewPolicy, args: Com
     let policy =
         NewPolicy { mode: args.mode.unwrap_or(policy.mode), groups: args.groups, team: args.team.team, ..policy };
     let query = PutPolicyQuery { dry_run: args.dry_run.then_some(true) };
-    context.show(&context.client.call(PUT_POLICY.at([name]).query(&query).body(&policy)).await?, ONE)?;
+    context.show(&context.client.call(PUT_POLICY.at([name]).query(&query).body(&policy)).await?, DETAILS)?;
     if args.dry_run && context.output.is_human_readable() { print(DRY_RUN_NOTICE) } else { Ok(()) }
 }

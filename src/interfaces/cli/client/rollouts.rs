@@ -204,10 +204,10 @@ pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> R
         RolloutsCommand::History(args) => history::run(context, args).await,
         RolloutsCommand::Advance(args) => advance::run(context, args).await,
         RolloutsCommand::Pause(args) => match args.target {
-            Some(target) => steer(context, target, PAUSE_ROLLOUT).await,
+            Some(target) => pause_or_resume(context, target, PAUSE_ROLLOUT).await,
             None => context.show(&context.client.call(PAUSE_ALL_ROLLOUTS.call()).await?, PAUSED),
         },
-        RolloutsCommand::Resume(args) => steer(context, args.target, RESUME_ROLLOUT).await,
+        RolloutsCommand::Resume(args) => pause_or_resume(context, args.target, RESUME_ROLLOUT).await,
         RolloutsCommand::Rollback(args) => back::run(context, args).await,
         RolloutsCommand::Retry(args) => {
             let call = RETRY_GROUP.at([&args.group]).query(&args.overrides.query(&args.effect));
@@ -227,7 +227,7 @@ async fn list(context: &CommandContext, args: ListArgs) -> Result<(), CliError> 
         return watch::show(context, args.watch, change_requests::LIST, fetch_requests).await;
     }
     let is_local_table = context.output.is_human_readable() && client.region.is_none();
-    // This is no error, because the rollouts of a deleted group can still be listed.
+    // An unknown group is only a warning, because the rollouts of a deleted group can still be listed.
     if is_local_table
         && let Some(group) = &args.group
         && let Err(ClientError::Refused(refusal)) = client.call(SHOW_GROUP.at([group])).await
@@ -241,7 +241,7 @@ async fn list(context: &CommandContext, args: ListArgs) -> Result<(), CliError> 
             && query.state.is_none()
             && let Some(requests) = fetch_requests().await.ok().filter(|reply| !reply.body.items.is_empty())
         {
-            // A watch rebuilds the body from the JSON.
+            // Also store the requests in the JSON, because `--watch` deserializes the body from it again.
             reply.body.requests = Some(requests.body);
             reply.json["requests"] = requests.json;
         }
@@ -260,7 +260,8 @@ pub(super) async fn show(context: &CommandContext, id: &str, watch: WatchArgs) -
     ended.as_ref().and_then(failure_text).map_or(Ok(()), |text| Err(CliError::Failed(text)))
 }
 
-/// Follows a rollout until it ends, stops, or has no agent to go to. Returns how it fell short, if it did.
+/// Follows a rollout until it ends, is paused or rolled back, or has no agent to update. Returns an error message if it
+/// was paused or rolled back, or ended without success.
 pub(super) async fn follow(context: &CommandContext, id: &str) -> Result<Option<String>, CliError> {
     // Behind a load balancer, the call may reach a node that does not know the rollout yet.
     let fetch = async || context.client.call(SHOW_ROLLOUT.at([id]).consistent()).await;
@@ -289,12 +290,13 @@ fn title(rollout: &Rollout) -> String {
     cell(format_args!("{} {}", rollout.group, rollout.to.short_name()))
 }
 
-/// Returns the argument by which a command finds an open rollout. A number would be read as an id.
+/// Returns the `GROUP` argument for a suggested command: the group's name, or the rollout's id if that name is a number
+/// and would be parsed as an id.
 fn argument(group: &str, id: &str) -> String {
     cell(if group.parse::<u64>().is_ok() { id } else { group })
 }
 
-/// Says how an ended rollout fell short, or returns `None` if it has succeeded.
+/// Returns an error message for an ended rollout, or `None` if it has succeeded for all teams.
 fn failure_text(rollout: &Rollout) -> Option<String> {
     if rollout.state == RolloutState::Succeeded && !rollout.stopped_teams.is_empty() {
         return Some(format!("the rollout of {} has left out some teams", title(rollout)));
@@ -304,7 +306,7 @@ fn failure_text(rollout: &Rollout) -> Option<String> {
     (rollout.state != RolloutState::Succeeded).then_some(text)
 }
 
-async fn steer(
+async fn pause_or_resume(
     context: &CommandContext,
     target: Target,
     endpoint: Endpoint<1, Rollout, (), ()>,
@@ -333,7 +335,7 @@ fn stranded_text(counts: &RolloutCounts) -> Option<String> {
     (counts.stranded > 0).then(|| format!("{agents} could not return to an earlier configuration"))
 }
 
-/// Returns the lines that count the agents. Only the first is shown if it is zero.
+/// Returns the lines that count the agents. Counts of zero are omitted, except for `up to date`.
 fn count_lines(counts: &RolloutCounts) -> Vec<(&'static str, String)> {
     let agents = |count: u32| agents_text(count as usize);
     let mut lines = vec![("up to date", format!("{} of {}", counts.confirmed, agents(counts.agents)))];

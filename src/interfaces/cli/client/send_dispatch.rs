@@ -107,12 +107,16 @@ fn parse_expiry(text: &str) -> Result<u64, String> {
 /// The action of the dispatch that a command asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum RequestedAction {
-    /// Restart the agents.
-    Restart { pace: Option<RestartPace> },
+    Restart {
+        pace: Option<RestartPace>,
+    },
     /// Offer the desired configuration again.
     PushConfig,
-    /// Send a custom message.
-    Message { capability: String, message_type: String, data: Vec<u8> },
+    Message {
+        capability: String,
+        message_type: String,
+        data: Vec<u8>,
+    },
 }
 
 impl RequestedAction {

@@ -33,7 +33,7 @@ struct Status {
     cluster: Option<Cluster>,
     /// Why `cluster` is missing, such as for lack of a valid token.
     cluster_error: Option<String>,
-    /// The open incidents.
+    /// Only the open incidents.
     incidents: Vec<Incident>,
     warnings: Vec<Warning>,
     groups: Vec<Group>,
@@ -65,7 +65,7 @@ async fn fetch_status(context: &CommandContext) -> Result<(Reply<Status>, bool),
     let is_ready = health.as_ref().is_none_or(|health| health.status.is_success());
     let (cluster, cluster_error, may_read) = match client.call(SHOW_CLUSTER.call()).await {
         Ok(cluster) => (Some(cluster), None, true),
-        // Every role may read the cluster, so the caller has a team.
+        // Every role may read `/cluster`, so a refusal means that the caller is limited to a team.
         Err(ClientError::Refused(refusal)) if refusal.problem.is(Code::Forbidden) => {
             (None, Some("the caller has a team".to_owned()), true)
         }
@@ -108,7 +108,7 @@ fn status_text(status: &Status, options: &RenderOptions) -> String {
 fn problem_lines(status: &Status) -> Vec<(&'static str, String)> {
     let incidents = || status.incidents.iter();
     let mut lines: Vec<_> = incidents().map(|incident| ("incident", cell(&incident.text))).collect();
-    // A node that does not answer is no incident at first, and cannot become one without a quorum.
+    // An incident for a node that is down opens only after a delay, and never without a quorum, so warn about it here.
     if let Some(cluster) = &status.cluster
         && incidents().all(|incident| incident.kind != IncidentKind::NodeDown)
     {

@@ -1,4 +1,5 @@
-//! Tables. A column states its heading and its cells together, and every cell is escaped.
+//! A builder for tables. Each column is declared with its heading and a function that returns its cell. Every cell is
+//! escaped.
 
 use std::fmt::Display;
 

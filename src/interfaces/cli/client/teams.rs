@@ -70,7 +70,7 @@ const LIST: Renderers<TeamList> = Renderers {
     names: |list| list.items.iter().map(|team| cell(&team.name)).collect(),
 };
 
-const ONE: Renderers<Team> = Renderers {
+const DETAILS: Renderers<Team> = Renderers {
     text: |team, _| {
         card(&[("name", cell(&team.name)), ("description", cell(&team.description)), ("agents", cell(team.agents))])
     },
@@ -81,7 +81,7 @@ pub(super) async fn run(context: &CommandContext, command: TeamsCommand) -> Resu
     match command {
         TeamsCommand::List(limit) => context.list(LIST_TEAMS.call(), limit.limit, LIST).await,
         TeamsCommand::Put { name, description } => {
-            context.show(&context.client.call(PUT_TEAM.at([&name]).body(&PutTeam { description })).await?, ONE)
+            context.show(&context.client.call(PUT_TEAM.at([&name]).body(&PutTeam { description })).await?, DETAILS)
         }
         TeamsCommand::Delete { name } => context.delete(DELETE_TEAM.at([&name]).request, &name).await,
     }

@@ -41,7 +41,6 @@ pub struct TimelineArgs {
     limit: Option<u32>,
     #[command(flatten)]
     watch: WatchArgs,
-    /// Connection options.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }

@@ -29,7 +29,7 @@ fn time_relative_to(text: &str, now: WallTime) -> Result<String, String> {
     })
 }
 
-/// Makes a valid time of the numbers in a text, by moving each into its range.
+/// Suggests a valid time for an invalid text, by clamping each of its numbers to the valid range.
 fn nearest_time(text: &str) -> Option<String> {
     let numbers: Vec<u32> =
         text.split(|c: char| !c.is_ascii_digit()).filter_map(|digits| digits.parse().ok()).collect();

@@ -135,7 +135,7 @@ fn remaining_tokens_warning(tokens: &[Token], revoked: &Token) -> Option<String>
     })
 }
 
-/// Sends the request that revokes an API, enrollment or join token, and confirms it.
+/// Sends the request that revokes an API, enrollment or join token, and prints that it was revoked.
 pub(super) async fn revoke(
     context: &CommandContext,
     request: Request,

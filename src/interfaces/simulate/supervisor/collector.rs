@@ -9,7 +9,8 @@ use uuid::Uuid;
 use crate::config::{component_names, merge_files, pipeline_names};
 use crate::message::single_file;
 
-/// The size of an effective configuration. It is missed by less than one scrape job, unless the offer alone is larger.
+/// The target size of an effective configuration. The actual size exceeds it by less than one scrape job, unless the
+/// offered configuration alone is larger.
 const EFFECTIVE_BYTES: usize = 24_000;
 
 /// The configuration on the supervisor's own disk, with the defaults that a collector fills in.
@@ -35,9 +36,9 @@ pub(super) enum Phase {
 pub(super) struct Collector {
     /// The effective configuration, with [`UID_PLACEHOLDER`].
     effective: String,
-    /// The names of the extensions in the tree of health.
+    /// The names of the extensions in the health tree.
     extensions: Vec<String>,
-    /// The names of the pipelines in that tree, each with the names of its components.
+    /// The names of the pipelines in the health tree, each with the names of its components.
     pipelines: Vec<(String, Vec<String>)>,
 }
 
@@ -86,7 +87,7 @@ impl Collector {
 
 /// Formats a configuration as YAML, with as many scrape jobs as it takes to reach [`EFFECTIVE_BYTES`].
 fn format_with_jobs(mut config: Value) -> Result<String, yaml_serde::Error> {
-    // The first copy shows the size of a job, so that the file is formatted only three times.
+    // The first pass adds one job to learn a job's size, so that the file is formatted only three times.
     let mut text = yaml_serde::to_string(&config)?;
     let mut job_bytes = usize::MAX;
     while text.len() < EFFECTIVE_BYTES

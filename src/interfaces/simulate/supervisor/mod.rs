@@ -2,9 +2,10 @@
 //! contrib collector.
 //!
 //! A start takes six messages: the description, the list of components when the server asks for it, and the four
-//! messages of a launch of the collector. A change takes seven: *applying* with the old effective configuration, an
-//! empty health, a launch, and *applied*. A goodbye takes two. Measurements of different builds are only comparable while this stays the
-//! same, so the tests compare it with messages that were captured from a real supervisor.
+//! messages of a collector's launch. A configuration change takes seven: the status *applying* with the old effective
+//! configuration, an empty health report, the four of a launch, and the status *applied*. A disconnect takes two.
+//! Benchmarks of different builds are comparable only while this sequence stays the same, so the tests compare it with
+//! messages that were captured from a real supervisor.
 
 mod collector;
 mod distribution;
@@ -45,7 +46,7 @@ enum DelayedMessage {
     Applied,
 }
 
-/// Steps, each with its delay in milliseconds since their cause.
+/// Delayed messages, each with its delay in milliseconds after the start, offer or restart that causes it.
 type Schedule = &'static [(u64, DelayedMessage)];
 
 /// The steps after *applying*. A supervisor reports *applied* only after its `config_apply_timeout`, 5 s by default.
@@ -62,7 +63,8 @@ const RESTART: Schedule = CHANGE.split_at(CHANGE.len() - 1).0;
 /// The first launch has no collector to stop.
 const LAUNCH: Schedule = RESTART.split_at(1).1;
 
-/// One supervisor. It shares everything large with its neighbors, and builds a large message only to send it.
+/// One simulated supervisor. It shares all large data with the other supervisors, and builds a large message only to
+/// send it.
 #[derive(Debug)]
 pub(super) struct Supervisor {
     sender: Sender,

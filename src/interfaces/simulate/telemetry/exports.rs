@@ -38,7 +38,8 @@ pub(crate) struct Exports {
 }
 
 impl Exports {
-    /// Creates the HTTP client. Without `trust` it accepts no certificate, and saves the time to read the authorities.
+    /// Creates the HTTP client. Without `trust` it accepts no certificate, which saves the time to load CA
+    /// certificates.
     pub(crate) fn new(settings: OwnMetrics, trust: Option<&ServerTrust>, stats: Arc<RunStats>) -> io::Result<Self> {
         let http = reqwest::Client::builder().no_proxy().timeout(EXPORT_TIMEOUT);
         let http = match trust {
@@ -56,13 +57,13 @@ impl Exports {
     pub(crate) fn attach(self: &Arc<Self>, agent: Box<dyn Agent>, profile: Profile, tasks: &Tasks) -> Box<dyn Agent> {
         let (launch, launches) = watch::channel(Launch::default());
         if profile == Profile::Tappable {
-            tasks.spawn(tasks.stopping().run_until_cancelled_owned(self.clone().feed_added(launches.clone())));
+            tasks.spawn(tasks.stopping().run_until_cancelled_owned(self.clone().run_added_exporters(launches.clone())));
         }
         tasks.spawn(tasks.stopping().run_until_cancelled_owned(self.clone().run(launches)));
         Box::new(ReportingAgent { agent, cache: self.cache.clone(), launch })
     }
 
-    /// Runs one process after the other, until the agent is gone.
+    /// Simulates one collector process after another, until the agent is dropped.
     async fn run(self: Arc<Self>, mut launches: watch::Receiver<Launch>) {
         loop {
             let launch = launches.borrow_and_update().clone();
@@ -90,8 +91,8 @@ impl Exports {
         }
     }
 
-    /// Sends what the taps and counters of the running process have gathered.
-    async fn feed_added(self: Arc<Self>, launches: watch::Receiver<Launch>) {
+    /// Periodically sends what the taps and counters of the running process have gathered; see `AddedExporter`.
+    async fn run_added_exporters(self: Arc<Self>, launches: watch::Receiver<Launch>) {
         let mut since = SystemClock.wall_time();
         while launches.has_changed().is_ok() {
             tokio::time::sleep(TAP_INTERVAL).await;
@@ -104,7 +105,7 @@ impl Exports {
         }
     }
 
-    /// Posts the request that `build` returns, if there is a target. `path` completes an endpoint that has none.
+    /// Posts the request that `build` returns, if there is a target. `path` is used if the target's URL has no path.
     async fn post(&self, target: Option<&Target>, path: &str, build: impl FnOnce() -> Option<Vec<u8>>) {
         let Some((target, body)) = target.and_then(|target| Some((target, build()?))) else {
             return;

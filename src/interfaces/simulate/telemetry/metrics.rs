@@ -13,14 +13,14 @@ use super::otlp::{collector_scope, key_value, scope_metrics, unix_nano};
 use super::pipelines::{Exporter, Fault, Pipelines, SIGNALS, kind};
 use crate::plan::OwnMetrics;
 
-/// The items of each signal, as the names of metrics call them.
+/// The word that metric names use for the items of each signal, in the order of `SIGNALS`.
 const ITEMS: [&str; 3] = ["spans", "metric_points", "log_records"];
 
 /// An exporter's queue holds this many requests, and gets [`REQUESTS_PER_SECOND`].
 const QUEUE_CAPACITY: f64 = 1000.0;
 const REQUESTS_PER_SECOND: f64 = 5.0;
 
-/// The periods of the two waves that make the traffic swing, in seconds.
+/// The periods, in seconds, of the two sine waves by which the simulated traffic varies.
 const WAVE_SECONDS: [f64; 2] = [230.0, 610.0];
 
 /// The description of every metric. Its length gives an export the size of a real one.
@@ -106,7 +106,7 @@ impl Metrics {
         }
     }
 
-    /// Returns the metrics of the process, whose needs grow with its traffic.
+    /// Returns the process metrics. Memory and CPU use grow with the traffic.
     fn process(&self) -> Scope {
         let traffic: f64 = self.settings.items_per_second.into_iter().map(f64::from).sum();
         let bytes = 90e6 + traffic * 20e3;
@@ -132,7 +132,7 @@ impl Metrics {
         self.now.ms_since(self.started) as f64 / 1000.0
     }
 
-    /// Returns a share of the items of a signal that have arrived in the last seconds.
+    /// Returns the number of items of a signal that arrived in the last `seconds`, multiplied by `share`.
     pub(super) fn items(&self, signal: usize, share: f64, seconds: f64) -> f64 {
         let now = self.now.as_ms() as f64 / 1000.0;
         let wave_integral = |period: f64| {

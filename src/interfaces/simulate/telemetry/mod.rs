@@ -1,8 +1,9 @@
-//! The own metrics and logs of simulated collectors, and what their taps and counters send.
+//! The own metrics and logs of simulated collectors, and what their taps and counters send. Taps (which copy records)
+//! and counters (which count them) are components that Ampora adds to a configuration.
 //!
 //! An agent obeys an offer of own telemetry as the stock supervisor does. A changed offer, a new configuration and a
-//! restart each end the collector's process, which exports once more, and start one that counts from zero. The
-//! collector exports on a task of its own, so it goes on while its agent is disconnected.
+//! restart each end the collector's process, which exports once more, and start a new process that counts from zero.
+//! The collector exports in a separate task, so it continues while its agent is disconnected.
 
 mod exports;
 mod metrics;
@@ -35,11 +36,12 @@ struct Launch {
     pipelines: Arc<Pipelines>,
     metrics: Option<Target>,
     logs: Option<Target>,
-    /// They hold the agent's credential, so agents cannot share them as they share their pipelines.
+    /// The exporters of taps and counters. They contain the agent's credential, so unlike `pipelines` they are not
+    /// shared between agents.
     added: Vec<AddedExporter>,
 }
 
-/// The parts of an offer that a supervisor uses.
+/// Where a collector sends one kind of telemetry: the parts of an offer that a supervisor uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Target {
     endpoint: String,

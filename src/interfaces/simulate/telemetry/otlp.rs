@@ -1,7 +1,7 @@
 //! Builds the OTLP requests of simulated collectors.
 //!
-//! `MetricsData` and `LogsData` are encoded like the export requests. Concatenated requests are one request with several
-//! resources.
+//! `MetricsData` and `LogsData` are encoded like the export requests. Concatenated requests are one request with
+//! several resources.
 
 use ampora_time::WallTime;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value};

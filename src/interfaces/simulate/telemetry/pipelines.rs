@@ -23,7 +23,7 @@ pub(super) type Key = (usize, String);
 pub(super) struct Pipelines {
     /// The receivers of a signal have equal shares.
     pub(super) receivers: BTreeMap<Key, f64>,
-    /// The incoming and the outgoing share. `batch` counts neither.
+    /// The incoming and the outgoing share of each processor. `batch` is left out, because it reports neither.
     pub(super) processors: BTreeMap<Key, (f64, f64)>,
     pub(super) exporters: BTreeMap<Key, Exporter>,
     pub(super) cleaning: Cleaning,
@@ -49,25 +49,25 @@ pub(super) enum Fault {
 impl Pipelines {
     /// Reads the offered files. They have no pipelines if one of them is not a YAML mapping.
     fn of(files: Option<&wire::AgentConfigMap>) -> Self {
-        let mut found = Self::default();
+        let mut result = Self::default();
         let Ok(config) = merge_files(Value::Null, files) else {
-            return found;
+            return result;
         };
-        let is_marked =
+        let has_loss_marker =
             files.iter().flat_map(|files| files.config_map.values()).any(|file| contains(&file.body, LOSS_MARKER));
         for (index, signal) in SIGNALS.into_iter().enumerate() {
             let all = config["service"]["pipelines"].as_object().into_iter().flatten();
             let pipelines: Vec<_> = all.filter(|(name, _)| kind(name) == signal).map(|(_, lists)| lists).collect();
             let receivers: BTreeSet<_> = pipelines.iter().flat_map(|lists| ids(&config, &lists["receivers"])).collect();
             let receiver_share = 1.0 / receivers.len().max(1) as f64;
-            found.receivers.extend(receivers.into_iter().map(|id| ((index, id.to_owned()), receiver_share)));
+            result.receivers.extend(receivers.into_iter().map(|id| ((index, id.to_owned()), receiver_share)));
             for lists in pipelines {
                 let mut share = receiver_share * ids(&config, &lists["receivers"]).count() as f64;
                 for id in ids(&config, &lists["processors"]).filter(|id| kind(id) != "batch") {
-                    let (incoming, outgoing) = found.processors.entry((index, id.to_owned())).or_default();
+                    let (incoming, outgoing) = result.processors.entry((index, id.to_owned())).or_default();
                     let settings = &config["processors"][id];
                     let mut kept_percent = settings["sampling_percentage"].as_f64().unwrap_or(100.0);
-                    if signal == "logs" && found.cleaning.note(kind(id), settings) {
+                    if signal == "logs" && result.cleaning.note(kind(id), settings) {
                         kept_percent = PERCENT_WITHOUT_HEALTH_CHECKS;
                     }
                     *incoming += share;
@@ -75,17 +75,17 @@ impl Pipelines {
                     *outgoing += share;
                 }
                 for id in ids(&config, &lists["exporters"]) {
-                    let new = || Exporter::new(&config["exporters"][id], signal, is_marked);
-                    found.exporters.entry((index, id.to_owned())).or_insert_with(new).share += share;
+                    let new_exporter = || Exporter::new(&config["exporters"][id], signal, has_loss_marker);
+                    result.exporters.entry((index, id.to_owned())).or_insert_with(new_exporter).share += share;
                 }
             }
         }
-        found
+        result
     }
 }
 
 impl Exporter {
-    fn new(settings: &Value, signal: &str, is_marked: bool) -> Self {
+    fn new(settings: &Value, signal: &str, has_loss_marker: bool) -> Self {
         let endpoint = settings[format!("{signal}_endpoint")].as_str().or(settings["endpoint"].as_str());
         let server = endpoint.and_then(|endpoint| {
             let scheme = if endpoint.contains("://") { "" } else { "https://" };
@@ -93,7 +93,7 @@ impl Exporter {
             Some((url.host_str()?.to_owned(), url.port_or_known_default()?))
         });
         let is_unknown = server.as_ref().is_some_and(|(host, _)| host.ends_with(".invalid"));
-        let fault = if is_unknown { Some(Fault::UnknownHost) } else { is_marked.then_some(Fault::Rejected) };
+        let fault = if is_unknown { Some(Fault::UnknownHost) } else { has_loss_marker.then_some(Fault::Rejected) };
         Self { share: 0.0, server, fault }
     }
 }

@@ -12,7 +12,7 @@ use super::otlp::{encode_logs, encode_metrics, key_value, scope_metrics, string_
 const HEALTH_ROUTE: &str = "/healthz";
 const FILE_ATTRIBUTE: &str = "log.file.path";
 
-/// The part of the logs that are no health checks.
+/// The percentage of the logs that are not health checks.
 pub(super) const PERCENT_WITHOUT_HEALTH_CHECKS: f64 = 88.0;
 
 /// The number and the name of a severity.
@@ -53,19 +53,20 @@ const SERVICES: [(&str, &[Line]); 4] = [
     ("ledger", &[(7, INFO, "/entries", "entry # was booked")]),
 ];
 
-/// The effect of a collector's processors on the logs. No statement is run, so other conditions change nothing.
+/// The effect of a collector's processors on the logs. OTTL is not evaluated: only these two cases are recognized.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cleaning {
-    /// A `filter` names [`HEALTH_ROUTE`].
+    /// Whether the settings of a `filter` processor mention [`HEALTH_ROUTE`].
     drops_health_checks: bool,
-    /// A `transform` names [`FILE_ATTRIBUTE`].
-    deletes_file: bool,
+    /// Whether the settings of a `transform` processor mention [`FILE_ATTRIBUTE`].
+    deletes_file_attribute: bool,
 }
 
 impl Cleaning {
-    /// Notes a processor of logs. Returns `true` if it is the first that drops the health checks.
+    /// Records the effect of one processor in a logs pipeline. Returns `true` if it is the first that drops the health
+    /// checks.
     pub(super) fn note(&mut self, kind: &str, settings: &Value) -> bool {
-        self.deletes_file |= kind == "transform" && settings.to_string().contains(FILE_ATTRIBUTE);
+        self.deletes_file_attribute |= kind == "transform" && settings.to_string().contains(FILE_ATTRIBUTE);
         let drops = kind == "filter" && !self.drops_health_checks && settings.to_string().contains(HEALTH_ROUTE);
         self.drops_health_checks |= drops;
         drops
@@ -78,7 +79,7 @@ impl Cleaning {
             let records = lines.zip(0..).map(|(&(_, (severity, level), route, body), index)| {
                 let number = 100_000 + (now.as_ms() + index * 7_919) % 900_000;
                 let mut attributes = vec![key_value("http.route", route)];
-                if !self.deletes_file {
+                if !self.deletes_file_attribute {
                     attributes.push(key_value(FILE_ATTRIBUTE, &format!("/var/log/pods/{service}/0.log")));
                 }
                 LogRecord {
@@ -116,7 +117,8 @@ pub fn made_up_logs(hundreds: u32, now: WallTime) -> Vec<u8> {
     Cleaning::default().logs(hundreds * 100, now)
 }
 
-/// Encodes what `count` connectors export. Each count is the index of an exit, a service and its number of records.
+/// Encodes what `count` connectors export. Each count is the index of an exit (the end of a pipeline), a service name
+/// and a number of records.
 pub fn encode_counts<'a>(counts: impl Iterator<Item = (usize, &'a str, i64)>, now: WallTime) -> Vec<u8> {
     let requests = counts.flat_map(|(exit, service, records)| {
         let value = Some(number_data_point::Value::AsInt(records));

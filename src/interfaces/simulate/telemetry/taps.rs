@@ -12,13 +12,13 @@ use super::pipelines::{Pipelines, SIGNALS};
 use super::records::{Cleaning, encode_counts};
 use crate::config::merge_files;
 
-/// The time between two batches of a standing tap. Counts go out as often, as those of a busy collector do.
+/// The time between two batches of a tap. Counts are sent at the same interval, as a busy collector would send them.
 pub(super) const TAP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The most records in one batch of a tap.
 const BATCH_RECORDS_MAX: u32 = 500;
 
-/// The exporter of one tap, or that of all counters.
+/// An exporter that Ampora has added to a configuration: either for one tap, or for all counters together.
 #[derive(Clone, Debug)]
 pub(super) struct AddedExporter {
     pub(super) target: Target,

@@ -2,8 +2,8 @@
 //!
 //! An offered [`RemoteConfig`] is checked while the old collector runs, recorded as the *trial*, and only then started.
 //! It becomes the working configuration once it has been healthy for the apply timeout. If it exits or does not become
-//! healthy, the working configuration runs again. No input tells how the server is doing, so only the collector is
-//! judged.
+//! healthy, the working configuration runs again. No input describes the connection to the server, so a trial depends
+//! only on the collector.
 
 mod record;
 #[cfg(test)]
@@ -20,7 +20,8 @@ pub(crate) use self::record::{Record, RemoteConfig, choice_of, has_package};
 
 /// The pause before a collector that has failed is started again.
 const RETRY_MS: u64 = 5_000;
-/// How often a trial is resumed. It may be the trial that takes the host down.
+/// How often a trial is resumed after the supervisor has ended during it. The limit exists because the trial itself may
+/// be what crashes the host.
 const INTERRUPTIONS_MAX: u32 = 3;
 
 /// The settings that decisions depend on.
@@ -28,12 +29,12 @@ const INTERRUPTIONS_MAX: u32 = 3;
 pub(crate) struct Rules {
     /// How long a collector must be healthy to pass its trial.
     pub(crate) apply_ms: u64,
-    /// How long it may take to become healthy.
+    /// How long a collector may take to become healthy.
     pub(crate) patience_ms: u64,
     pub(crate) takes_packages: bool,
 }
 
-/// A fault with its detail.
+/// The category of a failure, and a text that describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure(pub(crate) Fault, pub(crate) String);
 
@@ -43,7 +44,7 @@ impl Failure {
     }
 }
 
-/// Something that has happened.
+/// An event that the state machine handles.
 #[derive(Clone, Debug)]
 pub(crate) enum Input {
     /// Time has passed.
@@ -51,13 +52,13 @@ pub(crate) enum Input {
     Offer(RemoteConfig),
     /// The server asks for a restart, or has changed something that a collector reads only when it starts.
     Restart,
-    /// These packages are stored now.
+    /// The complete list of the packages that are now stored on the host.
     Stored(Vec<Choice>),
     /// The answer to [`Effect::Check`]: whether the configuration has a pipeline.
     Checked(Result<bool, Failure>),
     /// The answer to [`Effect::Save`], which must come before any other input.
     Saved(Result<(), Failure>),
-    /// The collector has reported its health, with those failing components that can count against it.
+    /// The collector has reported its health. `failing` lists the types of the failing components, except exporters.
     Health {
         has_started: bool,
         failing: Vec<String>,
@@ -66,12 +67,12 @@ pub(crate) enum Input {
     Exited(String),
 }
 
-/// Something to do, in the given order.
+/// An action that the state machine asks for. Actions must be carried out in order.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Effect {
     Save(Box<Record>),
-    /// Read the configuration's files and verify its program. If `validates`, also ask that program whether it takes
-    /// them.
+    /// Read the configuration's files and verify its executable. If `validates`, also run the collector's `validate`
+    /// command on them.
     Check {
         remote_config: RemoteConfig,
         validates: bool,
@@ -82,7 +83,7 @@ pub(crate) enum Effect {
     Report(RemoteConfigStatus),
 }
 
-/// The answer that the machine waits for.
+/// The effect whose result the machine is waiting for.
 #[derive(Debug)]
 enum Phase {
     Idle,
@@ -98,7 +99,7 @@ enum Phase {
 struct Run {
     has_started: bool,
     healthy_since: Option<BootTime>,
-    /// The time by which it must be healthy; `None` once it has missed that.
+    /// The time by which the collector must be healthy; `None` once that deadline has been missed.
     due_at: Option<BootTime>,
 }
 
@@ -106,15 +107,18 @@ struct Run {
 pub(crate) struct Machine {
     rules: Rules,
     record: Record,
+    /// The record as of the last `Effect::Save`.
     saved: Record,
+    /// The status in the last `Effect::Report`.
     reported: Option<RemoteConfigStatus>,
-    /// The newest offer, while it waits for its package or for the end of a step.
+    /// The newest offer, while it waits for its package or for the phase to become `Idle`.
     offer: Option<RemoteConfig>,
     stored: Vec<Choice>,
     phase: Phase,
-    /// Whether a collector exists, even one whose configuration has been given up.
+    /// Whether a collector process exists. It may still run a configuration that has been abandoned.
     is_alive: bool,
     run: Option<Run>,
+    /// The failing components in the last health report.
     failing: Vec<String>,
     /// The time at which the current configuration is to be started.
     start_at: Option<BootTime>,
@@ -154,27 +158,27 @@ impl Machine {
             Input::Offer(remote_config) => self.offer = Some(remote_config),
             Input::Restart => self.start_at = Some(now),
             Input::Stored(stored) => self.stored = stored,
-            Input::Checked(result) => self.checked(now, result),
-            Input::Saved(result) => self.saved(now, result),
+            Input::Checked(result) => self.on_checked(now, result),
+            Input::Saved(result) => self.on_saved(now, result),
             Input::Health { has_started, failing } => {
                 if let Some(run) = &mut self.run {
                     run.has_started = has_started;
                     self.failing = failing;
                 }
             }
-            Input::Exited(detail) => self.exited(now, detail),
+            Input::Exited(detail) => self.on_exited(now, detail),
         }
         if matches!(self.phase, Phase::Idle) {
             self.take_offer();
         }
         if !matches!(self.phase, Phase::SavingTrial(_)) {
-            self.judge(now);
+            self.evaluate_health(now);
         }
         if matches!(self.phase, Phase::Idle) && self.start_at.is_some_and(|at| at <= now) {
             self.effects.push(Effect::Check { remote_config: self.record.current(), validates: false });
             self.phase = Phase::CheckingCurrent(self.record.current());
         }
-        // Nothing is done or said before the disk knows it.
+        // Save the record before any other effect, including the report to the server.
         if self.saved != self.record || matches!(self.phase, Phase::SavingTrial(_)) {
             self.saved = self.record.clone();
             self.effects.insert(0, Effect::Save(Box::new(self.record.clone())));
@@ -222,7 +226,7 @@ impl Machine {
                 self.phase = Phase::CheckingOffer(remote_config);
             }
         } else if !is_answered || self.record.current() != remote_config {
-            // The collector that has these files already is judged without a restart.
+            // The running collector already has these files, so its trial needs no restart.
             self.begin_trial(remote_config);
         }
     }
@@ -234,12 +238,12 @@ impl Machine {
         if let Some(run) = &mut self.run {
             run.due_at = run.due_at.or(Some(BootTime::ZERO));
         }
-        self.answer(&remote_config, Applying, String::new());
+        self.set_status(&remote_config, Applying, String::new());
         self.record.trial = Some(remote_config);
         self.record.interruptions = 0;
     }
 
-    fn checked(&mut self, now: BootTime, result: Result<bool, Failure>) {
+    fn on_checked(&mut self, now: BootTime, result: Result<bool, Failure>) {
         match (mem::replace(&mut self.phase, Phase::Idle), result) {
             (Phase::CheckingOffer(_), _) if self.offer.is_some() => {}
             (Phase::CheckingOffer(remote_config), Ok(_)) => {
@@ -247,7 +251,7 @@ impl Machine {
                 self.begin_trial(remote_config);
             }
             (Phase::CheckingOffer(remote_config), Err(failure)) => {
-                self.answer(&remote_config, Failed, failure.message());
+                self.set_status(&remote_config, Failed, failure.message());
             }
             (Phase::CheckingCurrent(remote_config), _) if remote_config != self.record.current() => {}
             (Phase::CheckingCurrent(remote_config), Ok(has_pipelines)) => {
@@ -264,8 +268,9 @@ impl Machine {
         }
     }
 
-    /// Any other record than that of a new trial may be lost, because the next start then repeats the trial.
-    fn saved(&mut self, now: BootTime, result: Result<(), Failure>) {
+    /// Handles the result of a save. Only a failure to save a new trial matters: if a later record is lost, the next
+    /// start repeats the trial.
+    fn on_saved(&mut self, now: BootTime, result: Result<(), Failure>) {
         let Phase::SavingTrial(before) = &mut self.phase else { return };
         let before = mem::take(&mut **before);
         self.phase = Phase::Idle;
@@ -273,7 +278,7 @@ impl Machine {
             Ok(()) => self.replace_collector(now),
             Err(failure) => {
                 let remote_config = mem::replace(&mut self.record, before).current();
-                self.answer(&remote_config, Failed, failure.message());
+                self.set_status(&remote_config, Failed, failure.message());
             }
         }
     }
@@ -293,7 +298,7 @@ impl Machine {
         }
     }
 
-    fn exited(&mut self, now: BootTime, detail: String) {
+    fn on_exited(&mut self, now: BootTime, detail: String) {
         self.is_alive = false;
         if matches!(self.phase, Phase::Stopping) {
             self.replace_collector(now);
@@ -303,16 +308,16 @@ impl Machine {
         }
     }
 
-    fn judge(&mut self, now: BootTime) {
+    fn evaluate_health(&mut self, now: BootTime) {
         let Some(run) = &mut self.run else { return };
         let is_trial = self.record.trial.is_some();
         let newly_failing = self.failing.iter().find(|name| is_trial && !self.record.failing_before.contains(name));
         run.healthy_since = (run.has_started && newly_failing.is_none()).then(|| run.healthy_since.unwrap_or(now));
         match run.healthy_since {
-            Some(since) if is_trial && since + self.rules.apply_ms <= now => self.pass(),
+            Some(since) if is_trial && since + self.rules.apply_ms <= now => self.pass_trial(),
             Some(_) => {
                 if let Some(message) = self.record.failure.take() {
-                    self.conclude(message);
+                    self.mark_failed(message);
                 }
             }
             None if run.due_at.take_if(|at| *at <= now).is_some() => {
@@ -326,10 +331,10 @@ impl Machine {
         }
     }
 
-    fn pass(&mut self) {
+    fn pass_trial(&mut self) {
         let Some(remote_config) = self.record.trial.take() else { return };
         if self.status_of(&remote_config).is_some() {
-            self.answer(&remote_config, Applied, String::new());
+            self.set_status(&remote_config, Applied, String::new());
         }
         let last_without_package = self
             .record
@@ -349,24 +354,24 @@ impl Machine {
         let remote_config = self.record.current();
         let is_awaited = self.status_of(&remote_config) == Some(Applying);
         if self.record.trial.is_some() && self.record.can_roll_back_from(&remote_config) {
-            // The answer waits until it is known whether the rollback works.
+            // The status is reported only once it is known whether the rollback works.
             self.record.failure = is_awaited.then(|| failure.message());
             self.record.trial = None;
             self.run = None;
             self.start_at = Some(now);
         } else if is_awaited {
             let fault = if self.record.working.is_some() { Fault::RollbackFailed } else { failure.0 };
-            self.conclude(fault.message(&failure.1));
+            self.mark_failed(fault.message(&failure.1));
         } else if let Some(first) = &self.record.failure {
             if self.record.status.as_ref().is_some_and(|status| status.status() == Applying) {
-                self.conclude(Fault::RollbackFailed.message(format!("{}\nThe trial before it: {first}", failure.1)));
+                self.mark_failed(Fault::RollbackFailed.message(format!("{}\nThe trial before it: {first}", failure.1)));
             }
         } else if failure.0 == Fault::Checksum
             && let Some(previous) =
                 self.record.previous.take_if(|previous| choice_of(previous) != choice_of(&remote_config))
         {
             // The configuration is tried again as soon as its package is back.
-            self.answer(&remote_config, Failed, failure.message());
+            self.set_status(&remote_config, Failed, failure.message());
             self.offer.get_or_insert(remote_config);
             self.record.working = Some(previous);
             self.record.trial = None;
@@ -381,14 +386,14 @@ impl Machine {
         status.map(RemoteConfigStatus::status)
     }
 
-    fn answer(&mut self, remote_config: &RemoteConfig, status: RemoteConfigStatuses, error_message: String) {
+    fn set_status(&mut self, remote_config: &RemoteConfig, status: RemoteConfigStatuses, error_message: String) {
         let last_remote_config_hash = remote_config.config_hash.clone();
         self.record.status = Some(RemoteConfigStatus { last_remote_config_hash, status: status.into(), error_message });
         self.record.failure = None;
     }
 
-    /// Turns the last answer into a failure.
-    fn conclude(&mut self, message: String) {
+    /// Changes the status of the last offer to `Failed`.
+    fn mark_failed(&mut self, message: String) {
         if let Some(status) = &mut self.record.status {
             status.status = Failed.into();
             status.error_message = message;

@@ -3,11 +3,11 @@
 use ampora_packaging::{Choice, SyntaxError};
 use ampora_proto::wire::{AgentRemoteConfig, RemoteConfigStatus};
 
-/// A configuration and its collector, which the file [`Choice::FILE_NAME`] names. The default has the host's own files
-/// and collector.
+/// An offered configuration. Its file [`Choice::FILE_NAME`], if present, names the package of the collector to run. The
+/// default value stands for the host's own files and collector.
 pub(crate) type RemoteConfig = AgentRemoteConfig;
 
-/// Returns the package of a configuration, or `None` for the host's own collector.
+/// Returns the package that a configuration asks for, or `None` for the host's own collector.
 pub(crate) fn choice_of(remote_config: &RemoteConfig) -> Result<Option<Choice>, SyntaxError> {
     let file = remote_config.config.as_ref().and_then(|files| files.config_map.get(Choice::FILE_NAME));
     file.map(|file| String::from_utf8_lossy(&file.body).parse()).transpose()
@@ -24,10 +24,10 @@ pub(crate) struct Record {
     /// The last configuration that has passed its trial.
     #[prost(message, optional, tag = 1)]
     pub(crate) working: Option<RemoteConfig>,
-    /// The one before it, which runs if the program of `working` is damaged.
+    /// The working configuration before `working`. It runs if the executable of `working` is damaged.
     #[prost(message, optional, tag = 2)]
     pub(crate) previous: Option<RemoteConfig>,
-    /// The configuration that runs in the place of `working`, and has yet to prove itself.
+    /// The configuration that runs instead of `working`, and has not yet been healthy for long enough to replace it.
     #[prost(message, optional, tag = 3)]
     pub(crate) trial: Option<RemoteConfig>,
     /// How often the supervisor has ended during the trial.
@@ -39,7 +39,7 @@ pub(crate) struct Record {
     /// The error of a failed trial, until `working` runs again.
     #[prost(string, optional, tag = 6)]
     pub(crate) failure: Option<String>,
-    /// The answer to the last offer.
+    /// The status to report for the last offer.
     #[prost(message, optional, tag = 7)]
     pub(crate) status: Option<RemoteConfigStatus>,
     /// The last configuration that has worked with the host's own collector, while `working` has a package.
@@ -53,7 +53,7 @@ impl Record {
         self.trial.as_ref().or(self.working.as_ref()).cloned().unwrap_or_default()
     }
 
-    /// Returns `true` if there is a working configuration that differs from this one.
+    /// Returns `true` if there is a working configuration whose files differ from those of `remote_config`.
     pub(super) fn can_roll_back_from(&self, remote_config: &RemoteConfig) -> bool {
         self.working.as_ref().is_some_and(|working| working.config != remote_config.config)
     }

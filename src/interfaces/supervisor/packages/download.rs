@@ -1,4 +1,4 @@
-//! Fetches, verifies, unpacks and tries one package, in a folder from which no collector is started.
+//! Downloads, verifies, unpacks and test-runs one package, in a folder from which no collector is started.
 
 use std::fs::{self, File};
 use std::io::{self, SeekFrom};
@@ -31,10 +31,10 @@ const FILE: &str = ".download";
 const RESERVE_BYTES: u64 = 32 << 20;
 /// How long a download may make no progress.
 pub(super) const STALL: Duration = Duration::from_secs(60);
-/// How long it may make none because the server asks it to wait.
+/// How long a download may make no progress while the server answers with `Retry-After`.
 const BUSY_MS_MAX: u64 = 3_600_000;
 const PAUSE: Duration = Duration::from_millis(500);
-/// The least distance between two reports of progress, each of which enters the server's log.
+/// The minimum progress and time between two progress reports. Each report is written to the server's replicated log.
 const REPORT_PERCENT: u64 = 10;
 const REPORT_MS: u64 = 2_000;
 
@@ -47,7 +47,7 @@ pub(super) struct Download {
     pub(super) stall: Duration,
 }
 
-/// The end of a request that has not completed the file.
+/// The reason why a request has not completed the file.
 enum DownloadError {
     Transient(String),
     Busy(Duration),
@@ -67,14 +67,14 @@ impl From<reqwest::Error> for DownloadError {
 }
 
 struct Progress {
-    /// The most bytes that the file has had, and when it got them.
+    /// The largest size that the file has reached, at the time `at`.
     bytes: u64,
     at: BootTime,
     reported_at: BootTime,
 }
 
 impl Download {
-    /// Leaves the program and its signatures in the folder. It continues a file that an earlier try has left there.
+    /// Leaves the executable and its signatures in the folder. Resumes a partial download from an earlier attempt.
     pub(super) async fn run(self) -> Result<(), Failure> {
         let manifest = self.signature.manifest.clone();
         let path = self.folder.join(FILE);
@@ -149,7 +149,7 @@ impl Download {
         let request = request.try_clone().ok_or_else(|| refusal("the URL or a header is invalid".to_owned()))?;
         let request = if bytes == 0 { request } else { request.header(RANGE, format!("bytes={bytes}-")) };
         let silence = |_| DownloadError::Transient(format!("no data has arrived for {:?}", self.stall));
-        // A connection that has died silently is replaced before the stall counts.
+        // Time out after half of `stall`, so that a dead connection is retried before the download is given up.
         let mut response = timeout(self.stall / 2, request.send()).await.map_err(silence)??;
         match response.status() {
             StatusCode::OK => bytes = file.rewind().await?,
@@ -172,14 +172,14 @@ impl Download {
             }
             file.write_all(&chunk).await?;
             file.flush().await?;
-            self.note(progress, bytes);
+            self.record_progress(progress, bytes);
         }
-        // Without a length, the end of the body may be that of the connection.
-        let is_cut = bytes < size && !response.headers().contains_key(reqwest::header::CONTENT_LENGTH);
-        if is_cut { Err(DownloadError::Transient("the file has ended early".to_owned())) } else { Ok(()) }
+        // Without `Content-Length`, a dropped connection looks like the end of the body.
+        let is_truncated = bytes < size && !response.headers().contains_key(reqwest::header::CONTENT_LENGTH);
+        if is_truncated { Err(DownloadError::Transient("the file has ended early".to_owned())) } else { Ok(()) }
     }
 
-    fn note(&self, progress: &mut Progress, bytes: u64) {
+    fn record_progress(&self, progress: &mut Progress, bytes: u64) {
         let now = SystemClock.boot_time();
         if bytes > progress.bytes {
             progress.bytes = bytes;
@@ -193,7 +193,8 @@ impl Download {
     }
 }
 
-/// Replaces a file with its program. No archive is opened before its hash is known to be the signed one.
+/// Unpacks the executable from the downloaded file at `path`, and deletes that file. An archive is opened only after
+/// its hash has matched the signed one.
 fn unpack(manifest: &Manifest, path: &Path, program: &Path) -> Result<(), Failure> {
     let mismatch = |what| Failure(Fault::Checksum, format!("the {what} is not the one that was signed"));
     if File::open(path).and_then(archive::measure).map_err(unwritable)? != manifest.file {

@@ -27,7 +27,8 @@ use crate::collector::Program;
 use crate::machine::Failure;
 use crate::settings::{Settings, read_text};
 
-/// The file beside a program, with all its signatures, so that the host may come to trust another key. No package has such a name.
+/// The file beside an executable that holds all its signatures, so that the package stays usable if the host changes
+/// its trusted keys. No package can have this name.
 const SIGNATURE: &str = ".signature";
 const OFFERED_MAX: usize = 16;
 
@@ -156,7 +157,7 @@ impl Packages {
         Active { signature, source, percent, result: download.run().boxed_local() }
     }
 
-    /// Drives the download until it has made progress or has ended. It can be cancelled.
+    /// Drives the download until it has made progress or has ended. It is cancel safe.
     pub(crate) async fn advance(&mut self) {
         let Some(active) = &mut self.active else { return std::future::pending().await };
         let result = tokio::select! {
@@ -219,7 +220,7 @@ impl Packages {
     }
 }
 
-/// Checks that a host could still run a stored package with other keys or another minimum.
+/// Checks that the host could still run a stored package under `trust`, which has new keys or a new minimum version.
 pub(crate) fn check_trust(storage: &Path, choice: &Choice, trust: &Trust) -> Result<(), Failure> {
     let signatures = read_text(&folder_of(&storage.join("packages"), choice).join(SIGNATURE));
     signatures.map_or(Ok(()), |signatures| trust.verify(choice, signatures.as_bytes()).map(drop))

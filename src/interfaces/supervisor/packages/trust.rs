@@ -1,4 +1,4 @@
-//! Decides which packages the host takes. Nothing that the server sends can change that.
+//! Decides which packages the host accepts. The server cannot influence this decision.
 
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
@@ -32,7 +32,7 @@ impl Trust {
         Self { keys, min_version }
     }
 
-    /// Returns the beginnings of the keys, as `ampora admin packages show` prints them.
+    /// Returns the first bytes of each key, as `ampora admin packages show` prints them.
     fn fingerprints(&self) -> String {
         Vec::from_iter(self.keys.iter().map(|key| format!("{}…", hex::encode(&key.0[..4])))).join(", ")
     }
@@ -41,7 +41,7 @@ impl Trust {
         !self.keys.is_empty()
     }
 
-    /// Returns the one of these signatures that allows the host to run a file.
+    /// Returns the first of `signatures` (one per line) that allows the host to run the package `choice`.
     pub(super) fn verify(&self, choice: &Choice, signatures: &[u8]) -> Result<Signature, Failure> {
         let untrusted = |detail| Failure(Fault::Untrusted, detail);
         if let Some(minimum) = self.min_version.as_ref().filter(|minimum| choice.package.version() < minimum) {
@@ -75,10 +75,10 @@ fn read_keys(path: &Path, allows_writable: bool) -> Result<Vec<PublicKey>> {
         text => text?,
     };
     // A user who can write to a directory can replace its files and links.
-    for place in std::path::absolute(path)?.ancestors().chain(path.canonicalize()?.ancestors()) {
-        let metadata = place.metadata()?;
+    for ancestor in std::path::absolute(path)?.ancestors().chain(path.canonicalize()?.ancestors()) {
+        let metadata = ancestor.metadata()?;
         let is_protected = metadata.uid() == 0 && metadata.mode() & 0o022 == 0;
-        ensure!(is_protected || allows_writable, "others than root can write to {}", place.display());
+        ensure!(is_protected || allows_writable, "others than root can write to {}", ancestor.display());
     }
     Ok(PublicKey::all_from_pem(&text)?)
 }

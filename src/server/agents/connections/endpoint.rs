@@ -47,7 +47,8 @@ use crate::sessions::wake::{SocketWakeup, Wakeup};
 /// The maximum number of agents on one socket. Gateways typically carry hundreds.
 const AGENTS_PER_SOCKET_MAX: usize = 4096;
 
-/// Close code for a socket whose agents were all forgotten or revoked, or whose token was (RFC 6455: policy violation).
+/// Close code for a socket whose token was revoked, or whose agents were all forgotten or revoked (RFC 6455: policy
+/// violation).
 const POLICY_VIOLATION: u16 = 1008;
 
 /// The error for an agent behind a gateway whose token is not known.
@@ -56,8 +57,8 @@ const NO_FORWARDED_TOKEN: &str = "the gateway has not forwarded the enrollment t
 /// The range of the jitter, in seconds, added to the one-second retry delay of a poll that was not processed.
 const POLL_RETRY_JITTER_SECONDS: u64 = 4;
 
-/// A collector that restarts causes five messages within about this time. A busy node reads and answers them together,
-/// because waking up for a message costs as much as handling it.
+/// A collector that restarts causes five messages within about this time. A busy node pauses reading for this long and
+/// answers them together, because waking up for a message costs as much as handling it.
 const RESTART_PAUSE: Duration = Duration::from_millis(60);
 
 /// The agent server's interface to the transports.
@@ -245,9 +246,9 @@ pub struct AgentSocket {
     must_prompt: bool,
     /// Whether the last message shows that the agent's collector is restarting.
     is_restarting: bool,
-    /// How many more messages may pass without waiting for the log.
+    /// How many more messages may be handled before the socket must wait for room in the queue of claims again.
     admitted_messages: u8,
-    /// The work since the last step; see [`WORK_STEP_BYTES`].
+    /// The work that has not been charged yet; see [`WORK_STEP_BYTES`].
     uncharged_work: usize,
 }
 
@@ -285,7 +286,7 @@ impl AgentSocket {
         (exchange::handle(&self.server, source, agent, incoming), malformed)
     }
 
-    /// Returns the party that was charged for the socket's last message.
+    /// Returns the quota key to which the socket's last message was charged.
     fn quota_key(&self) -> QuotaKey {
         let forwarded = self.gateway.as_ref().and_then(|gateway| gateway.last_principal.as_ref());
         let principal = forwarded.or(self.source.principal.as_ref());

@@ -36,10 +36,10 @@ use crate::sessions::agent::{Agent, ConnectionState};
 use crate::sessions::last_seen;
 use crate::sessions::source::MessageSource;
 
-/// The error for an agent whose credential is in use.
+/// The error for an agent whose credential another live agent is using.
 const CLONE_ERROR: &str = "another live agent has the same credential: enroll each host by itself";
 
-/// The error for a message whose search for secrets has failed.
+/// The error for a message from which secrets could not be removed.
 const SEARCH_ERROR: &str = "the node could not search the message for secrets";
 
 /// The reply to a message, and its effect on the connection.
@@ -62,7 +62,7 @@ pub enum Attachment {
 pub enum Reply {
     /// The reply is available immediately, as for most messages.
     Ready(ExchangeResult),
-    /// The reply waits for the search for secrets, a claim, a delivery, or the body of an offer.
+    /// The reply waits for the removal of secrets, a claim, a delivery, or the body of an offer.
     Pending(Pin<Box<dyn Future<Output = ExchangeResult> + Send>>),
 }
 
@@ -123,7 +123,8 @@ pub fn handle(
     }))
 }
 
-/// Handles a message that has no value of a secret any more.
+/// Handles a message from which the values of secrets have been removed. `is_withheld` says whether its free text was
+/// replaced as a whole; see `reports::scrub`.
 fn handle_clean(
     server: &Arc<AgentServer>,
     source: &MessageSource,
@@ -208,7 +209,8 @@ fn serve(
                 return (refusal, Attachment::Unchanged);
             }
             if issuance::is_requested(&arrival.incoming.message) {
-                // The agent stays attached after a refusal. It is asked for the rest of the message with its next one.
+                // After a refusal, the agent stays attached. The rest of this message is not processed, so the reply to
+                // its next message asks for that state again.
                 match Box::pin(issuance::answer_agent(&server.identities, &source, &agent, &arrival.incoming)).await {
                     Ok(settings) => arrival.certificate = Some(Box::new(settings)),
                     Err(refusal) => return (encode(source.transport(), &refusal), Attachment::Attached(agent.clone())),
@@ -302,7 +304,8 @@ fn process(
     connection_settings::note_message(&mut state, message);
     let certificate = arrival.certificate.take();
     let is_heartbeat = message_kind(&arrival.incoming.message) == MessageKind::Heartbeat;
-    // Agents ignore connection settings beside a command, so nothing else is offered beside a certificate.
+    // Agents ignore connection settings in a message that has a command, so a reply with a certificate carries no
+    // offers or deliveries.
     let mut outcome = run_session(&server.reports, source, &mut state, arrival, certificate.is_none(), now);
     if !outcome.goodbye {
         connection_settings::offer(&server.offers, &mut state, &mut outcome.reply.message, certificate, is_heartbeat);

@@ -1,7 +1,7 @@
 //! Connects the transports to the other modules.
 //!
-//! [`endpoint`] takes the messages of sockets and polls, and [`forward`] sends a poll to the node that owns its agent.
-//! [`exchange`] runs a message through its session, and [`outgoing`] builds the reply. A message can touch every
+//! [`endpoint`] receives the messages of sockets and polls, and [`forward`] sends a poll to the node that owns its
+//! agent. [`exchange`] runs a message through its session, and [`outgoing`] builds the reply. A message can touch every
 //! module, so only this module takes the whole [`crate::server::AgentServer`].
 
 mod attached;

@@ -40,7 +40,8 @@ pub struct EncodedMessage {
 pub struct WriteReceipt {
     agent: Arc<Agent>,
     offer: Option<[u8; 32]>,
-    /// The settings for own telemetry, and the offer in them as the fleet records it.
+    /// The change of the agent's own-telemetry settings in the message, and the same offer in the form that the fleet
+    /// records.
     telemetry: Option<Box<(TelemetryChange, Option<Arc<TelemetryOffer>>)>>,
     delivery_ids: Vec<DeliveryId>,
 }
@@ -81,7 +82,8 @@ pub async fn build(
         && let Some(hash) = agent.with(|state| state.session.delivered_config())
         && let Ok(files) = load_offer(server, agent, hash).await
     {
-        // A reader in the files takes the place of the offered one, so it needs the same URL and credential.
+        // A metrics reader in the configuration files replaces the offered one, so the files must be sent again with
+        // the same URL and credential.
         body = destination
             .complete_reader(&files)
             .filter(|completed| fits_size_limit(&server.node, &outgoing.message, completed));
@@ -120,7 +122,8 @@ fn note_failed_offer(reports: &Reports, agent: &Agent, hash: [u8; 32], error: &O
         reports.batches.report(agent.uid, quota_key, update, &reports.node.consensus, now);
     } else if !matches!(error, OfferError::Outdated) {
         metrics::counter!(names::OFFERS_DISCARDED, "reason" => "unreadable").increment(1);
-        // The readiness of the node tells of a missing key, which would otherwise be logged for every message.
+        // A missing secrets key already shows in the node's readiness. Logging it here would repeat it for every
+        // message.
         if !matches!(error, OfferError::SecretUnavailable) {
             tracing::error!(agent.id = %agent.uid, error = ?error, "cannot load an offer");
         }
@@ -192,7 +195,7 @@ pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
     server.reports.batches.report(agent.uid, quota_key, update, &server.node.consensus, now);
 }
 
-/// Starts the span of an offer in the trace of the rollout that caused it, or from which the agent returns.
+/// Starts the span of an offer in the trace of the rollout that caused it, or that the agent is being rolled back from.
 #[cold]
 fn offer_span(fleet: &Fleet, uid: InstanceUid, hash: ConfigHash) -> Option<Span> {
     let record = fleet.agent_record(uid)?;

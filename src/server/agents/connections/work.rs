@@ -1,28 +1,29 @@
-//! Prices the work that agents cause, so that teams share the processors fairly.
+//! Estimates the CPU cost of what agents do, so that teams share the processors fairly.
 
 use ampora_base::net::limits::QuotaKey;
 
 use crate::server::AgentServer;
 
-/// The work that a message causes beside its content, as an amount of input; see [`SharedWork`]. These prices come from
-/// `load shares --attacks`, and include the work of the log, the index and the history.
+/// The fixed cost of a message, expressed as the number of input bytes that take as long to process; see
+/// [`SharedWork`]. These costs were measured with `load shares --attacks`, and include the work of the log, the index
+/// and the history.
 ///
 /// [`SharedWork`]: ampora_base::net::limits::SharedWork
 pub(super) const MESSAGE_WORK_BYTES: usize = 768;
 
-/// The same for a poll.
+/// The fixed cost of a poll.
 pub(super) const POLL_WORK_BYTES: usize = 2 * 1024;
 
-/// The same for opening and closing a socket.
+/// The cost of opening and closing a socket.
 pub(super) const SOCKET_WORK_BYTES: usize = 16 * 1024;
 
-/// The same for the first message of an agent on a socket, which causes a claim.
+/// The cost of an agent's first message on a socket, which causes a claim.
 pub(super) const ARRIVAL_WORK_BYTES: usize = 24 * 1024;
 
-/// A socket is charged for its work in steps of this size, so that nearly no heartbeat takes a lock for it.
+/// A socket's work is charged in steps of this size, so that most heartbeats take no lock for it.
 pub(super) const WORK_STEP_BYTES: usize = 16 * 1024;
 
-/// Charges work, and waits while its team is beyond its share of the processors.
+/// Charges work to `quota_key`, and sleeps if its team has exceeded its share of the processors.
 pub(super) async fn wait_for_turn(server: &AgentServer, quota_key: QuotaKey, bytes: usize) {
     let pause = server.sessions.work.charge(&quota_key, bytes, server.node.clock.boot_time());
     if !pause.is_zero() {

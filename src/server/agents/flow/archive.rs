@@ -1,4 +1,4 @@
-//! Keeps the series of the last week in a file, and fills their gaps from other nodes.
+//! Saves the time series of the last week's flow to a file, and fills their gaps with data from other nodes.
 //!
 //! Every node records the same sums, so the series outlive any one node. They are not part of a backup.
 
@@ -20,19 +20,19 @@ use super::Flow;
 use super::digests::other_nodes;
 use super::messages::{self, Message, Reply};
 
-/// The name of the file in the data directory. It is a sequence of pages, each after its length in four bytes.
+/// The name of the file in the data directory. It is a sequence of pages, each preceded by its length in four bytes.
 const FILE: &str = "flow.series";
 
-/// The number of series in a page. So many full ones fit into a stored value.
+/// The number of series in a page. This many full series fit within the size limit of an encoded value.
 const PAGE_SERIES: usize = 32;
 
 /// How often the task looks for work.
 const TICK: Duration = Duration::from_secs(1);
 
-/// The time between two saves for each page, so that a large archive is written less often than a small one.
+/// The time between two saves, per page of the archive, so that a large archive is written less often than a small one.
 const SAVE_MS_PER_PAGE: u64 = 15_000;
 
-/// The least time until gaps are filled again, after a success and after a failure.
+/// The minimum time until gaps are filled again: `FILL_MS` after a success, `FILL_RETRY_MS` after a failure.
 const FILL_MS: u64 = 60_000;
 const FILL_RETRY_MS: u64 = 10_000;
 
@@ -50,7 +50,7 @@ fn fill(flow: &Flow, page: Vec<(Subject, Series)>) {
 /// Loads the archive, and keeps it complete and saved until `stop` is cancelled.
 pub(super) async fn drive(flow: &Arc<Flow>, data_dir: &Path, stop: &CancellationToken) {
     let path = data_dir.join(FILE);
-    if let Err(error) = on_disk(flow, path.clone(), load).await {
+    if let Err(error) = run_blocking(flow, path.clone(), load).await {
         tracing::warn!(%error, path = %path.display(), "the series of the data flow cannot be read in full");
     }
     flow.has_gap.store(true, Ordering::Relaxed);
@@ -65,7 +65,7 @@ pub(super) async fn drive(flow: &Arc<Flow>, data_dir: &Path, stop: &Cancellation
         }
         let is_last = stop.run_until_cancelled(tokio::time::sleep(TICK)).await.is_none();
         if (is_last || now >= save_at) && flow.is_unsaved.swap(false, Ordering::Relaxed) {
-            let pages = on_disk(flow, path.clone(), save).await.unwrap_or_else(|error| {
+            let pages = run_blocking(flow, path.clone(), save).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, path = %path.display(), "the series of the data flow cannot be saved");
                 0
             });
@@ -77,7 +77,7 @@ pub(super) async fn drive(flow: &Arc<Flow>, data_dir: &Path, stop: &Cancellation
     }
 }
 
-/// Returns whether all other nodes have sent their series.
+/// Fills gaps from all other live nodes. Returns whether every one of them has sent all its series.
 async fn fill_from_peers(flow: &Flow) -> bool {
     let nodes = other_nodes(&flow.node, &flow.node.consensus.view().fleet);
     let mut is_filled = true;
@@ -98,7 +98,7 @@ async fn fill_from(flow: &Flow, node: NodeId) -> bool {
     false
 }
 
-async fn on_disk<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     flow: &Arc<Flow>,
     path: PathBuf,
     work: fn(&Flow, &Path) -> io::Result<T>,
@@ -124,7 +124,7 @@ fn load(flow: &Flow, path: &Path) -> io::Result<()> {
     }
 }
 
-/// Replaces the file, which ends with the length 0. Returns the number of its pages.
+/// Replaces the file, and ends it with a length of 0. Returns the number of pages.
 fn save(flow: &Flow, path: &Path) -> io::Result<u64> {
     let replacement = Replacement::new(path)?;
     let mut file = BufWriter::new(replacement.file());

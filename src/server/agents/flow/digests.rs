@@ -1,5 +1,5 @@
-//! Sends the digest of this node's agents to all other nodes, and merges the digests of all nodes into the cluster
-//! flow.
+//! Sends this node's *digest*, a summary of the flow of its agents, to all other nodes, and merges the digests of all
+//! nodes into the figures of the whole cluster (`ClusterFlow`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const PERIOD_MAX: Duration = Duration::from_secs(10);
 /// The age at which a digest no longer counts.
 const DIGEST_AGE_MAX_MS: u64 = 35_000;
 
-/// The latest digest, or the latest observations, of each node, with the time of the arrival.
+/// The latest digest, or the latest observations, of each node, with the time at which they arrived.
 #[derive(Debug, Default)]
 pub(super) struct Latest<T>(Mutex<BTreeMap<NodeId, (BootTime, Arc<T>)>>);
 
@@ -51,7 +51,8 @@ pub(super) fn other_nodes(node: &LocalNode, fleet: &Fleet) -> Vec<NodeId> {
     fleet.nodes().filter(|other| other.live && other.id != node.id).map(|other| other.id).collect()
 }
 
-/// Exchanges digests until `stop` is cancelled. A cluster without flow and refusals exchanges none.
+/// Exchanges digests until `stop` is cancelled. Nothing is sent while flow is not measured and no host was recently
+/// refused.
 pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
     let mut was_in_use = false;
     loop {
@@ -64,13 +65,14 @@ pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
     }
 }
 
-/// Makes one digest and one cluster flow. Returns whether there is anything to exchange.
+/// Computes this node's digest, rebuilds the cluster's figures, and sends the digest to the other nodes. Returns
+/// whether there was anything to send.
 async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
     let fleet_time = flow.node.consensus.fleet_time();
-    let own = Some(flow.node.id);
-    flow.logs.retain(|uid| fleet.log_stream(uid, fleet_time).is_some() && intake::owner(&fleet, uid) == own);
+    let this_node = Some(flow.node.id);
+    flow.logs.retain(|uid| fleet.log_stream(uid, fleet_time).is_some() && intake::owner(&fleet, uid) == this_node);
     flow.samples.sweep(&flow.node, &fleet);
-    // Agents go on reporting while a rollout switches flow off, and some report without being asked.
+    // Agents keep exporting while a rollout switches flow off, and some export without being asked.
     let has_flow = !flow.cluster_flow().statuses.is_empty()
         || fleet.groups(None).any(|group| group.flow || group.settled.as_ref().is_some_and(|settled| settled.flow));
     let summing = {
@@ -117,7 +119,7 @@ fn publish(flow: &Flow, fleet: &Fleet, has_flow: bool) {
     let tiers = Tiers::of(fleet);
     let traffic = figures.traffic(&tiers, None);
     if !missing.is_empty() {
-        // A part of the rates would look like a loss of data.
+        // Rates that lack some nodes would look like a loss of data, so they are not recorded.
         flow.has_gap.store(true, Ordering::Relaxed);
     } else if !traffic.groups.is_empty() {
         old.archive.write().record(flow.node.clock.wall_time(), &traffic, &tiers);

@@ -1,7 +1,9 @@
-//! Takes the exports that reach this node, and passes each to the owner of its agent.
+//! Receives the OTLP exports that reach this node, and passes each to the node that owns its agent.
 //!
-//! The collector has its answer by then, so nothing here can delay it. Counters are cumulative, so the next export makes
-//! up for one that is dropped.
+//! Exports are passed on after the collector has got its response, so nothing here can delay it. Counters are
+//! cumulative, so the next export makes up for a dropped one.
+//!
+//! In this file, a *sample* is one decoded export of a collector's own metrics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,46 +27,50 @@ use super::{Flow, taps, tracks, volume};
 use crate::node::LocalNode;
 use crate::reports::scrub::Scrub;
 
-/// The maximum number of samples that wait. A usual one takes 1 kB.
+/// The maximum number of queued samples. A typical sample takes 1 kB.
 const QUEUE_MAX: usize = 16_384;
 
-/// The least memory for which a sample is charged, so that the shares of the memory divide the places too.
+/// The minimum size that a sample is charged for, so that a quota key's share of the memory also limits its share of
+/// the queue's slots.
 const SAMPLE_BYTES_MIN: usize = 2 * 1024;
 
-/// A quota key's share of the queue, and of what is on its way to a node.
+/// The percentage of the queue, and of the memory in flight to a node, that one quota key may use.
 const SHARE_PERCENT: usize = 90;
 
-/// The part of each of those that a team has however many others are active.
+/// The amount of each of these limits that a team may use regardless of how many other teams are active.
 const TEAM_BYTES_MIN: usize = 4 * 1024 * 1024;
 
-/// The maximum number of samples in a batch. So many of the largest samples fit into a message between nodes.
+/// The maximum number of samples in a batch. This many of the largest samples fit into a message between nodes.
 const BATCH_MAX: usize = 256;
 
-/// The time for which samples gather after a batch that was not full.
+/// The pause after a batch that was not full, in which more samples can accumulate.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
 
-/// The memory for the samples, and again for the lines, that are on their way to one node.
+/// The memory limit for the samples in flight to one node. Log lines and tapped batches share a second limit of this
+/// size.
 const IN_FLIGHT_BYTES: usize = 16 * 1024 * 1024;
 
-/// The memory for which a message with lines is charged.
+/// The fixed size that a message with log lines is charged for.
 const LINES_BYTES: usize = IN_FLIGHT_BYTES / 32;
 
 /// The number of agents of one token that are examined to find the sender of an export.
 const NAMESAKES_MAX: usize = 256;
 
-/// A sample that waits, with its agent and its part of the queue.
-type Waiting = (InstanceUid, (Export, SharePermit));
+/// A queued sample, with its agent and the permit for its memory.
+type QueuedSample = (InstanceUid, (Export, SharePermit));
 
 /// The samples that wait to be passed on.
 #[derive(Debug)]
 pub(super) struct Intake {
-    queue: mpsc::Sender<Waiting>,
-    waiting: tokio::sync::Mutex<mpsc::Receiver<Waiting>>,
+    queue: mpsc::Sender<QueuedSample>,
+    waiting: tokio::sync::Mutex<mpsc::Receiver<QueuedSample>>,
     queued_bytes: SharedLimit,
-    /// The work of decoding. It is apart from that of messages, so that a rollout cannot blind its own data gate.
+    /// The CPU budget for decoding exports. It is separate from the budget for OpAMP messages, so that the messages of
+    /// a rollout cannot crowd out the metrics that its data gate needs.
     work: SharedWork,
     teams: ActiveTeams,
-    /// The limits by node, and by whether they are for lines and batches. A node that hangs thus holds up only its own agents.
+    /// The memory limits of the exports in flight, by target node and by whether they are anything other than metrics.
+    /// A node that hangs therefore delays only the exports of its own agents.
     in_flight: Mutex<BTreeMap<(NodeId, bool), SharedLimit>>,
 }
 
@@ -75,7 +81,7 @@ impl Intake {
             queue,
             waiting: waiting.into(),
             queued_bytes: memory_limit(QUEUE_MAX * SAMPLE_BYTES_MIN, teams),
-            // A byte of an export takes about half the work of one of a message.
+            // A byte of an export takes about half as much work as a byte of an OpAMP message.
             work: SharedWork::new(teams, 2 * ampora_base::process::processors()),
             teams: teams.clone(),
             in_flight: Mutex::default(),
@@ -88,7 +94,7 @@ impl Intake {
         permit.is_some_and(|permit| self.queue.try_send((uid, (sample, permit))).is_ok())
     }
 
-    /// Takes room for an export on its way to another node, or counts the export as dropped.
+    /// Reserves memory for an export that is sent to another node. If there is none, counts the export as dropped.
     pub(super) fn room_to(
         &self,
         node: NodeId,
@@ -120,7 +126,8 @@ fn charged_bytes(sample: &Export) -> usize {
     sample.readings.iter().map(bytes).sum::<usize>().max(SAMPLE_BYTES_MIN)
 }
 
-/// Takes an export. With an offered credential, it counts for that agent, whichever agent its content names.
+/// Handles an export. If it carries a credential that Ampora offered to an agent, it is attributed to that agent,
+/// whatever its content says.
 pub(crate) fn take(flow: &Arc<Flow>, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), BadExport> {
     if !flow.intake.work.admits(&sender.quota_key, body.len().max(SAMPLE_BYTES_MIN), flow.node.clock.boot_time()) {
         return Err(BadExport::Overload);
@@ -151,13 +158,14 @@ pub(crate) fn take(flow: &Arc<Flow>, sender: &Exporter, kind: ExportKind, body: 
     Ok(())
 }
 
-/// Returns the agent that an unasked export names, if it connects as `principal`. An agent that could be asked is refused,
-/// so that the holder of a shared token cannot forge the evidence of the data gate.
+/// Finds the sender of an unsolicited export: the agent with the export's `service.instance.id` that connects as
+/// `principal`. Agents that accept offers of own metrics are excluded, so that the holder of a shared token cannot
+/// forge the evidence of the data gate.
 fn named_agent(node: &LocalNode, principal: Option<&Principal>, body: &Bytes) -> Result<InstanceUid, BadExport> {
     let fleet = &node.consensus.view().fleet;
     let id = decode_instance_id(body.clone()).map_err(|_| BadExport::Malformed)?.unwrap_or_default();
-    // The extension chooses its uid by itself, and reports this ID in its description. The prefix `reported.` would
-    // keep the search from using the index.
+    // The collector's `opamp` extension chooses its own uid, but reports this ID in its description. The selector omits
+    // the prefix `reported.`, which would keep the search from using the index.
     let selector = Selector::parse(&format!("service.instance.id={:?}", String::from_utf8_lossy(&id)));
     let selector = selector.map_err(|_| BadExport::OtherAgent)?;
     let named = match principal {
@@ -167,10 +175,10 @@ fn named_agent(node: &LocalNode, principal: Option<&Principal>, body: &Bytes) ->
         Some(Principal::Token(id)) => fleet.search(Some(&selector)).enrolled_with(id).step(None, NAMESAKES_MAX).agents,
         None => fleet.search(Some(&selector)).step(None, NAMESAKES_MAX).agents,
     };
-    let own = named
+    let candidates = named
         .into_iter()
         .filter(|agent| !agent.reports_own_metrics() && principal.is_none_or(|by| fleet.opens(agent.uid, &by.proof())));
-    own.max_by_key(|agent| fleet.session_valid(agent)).map(|agent| agent.uid).ok_or(BadExport::OtherAgent)
+    candidates.max_by_key(|agent| fleet.session_valid(agent)).map(|agent| agent.uid).ok_or(BadExport::OtherAgent)
 }
 
 fn take_lines(flow: &Arc<Flow>, uid: InstanceUid, quota_key: &QuotaKey, mut lines: Vec<ampora_flow::LogLine>) {
@@ -231,7 +239,7 @@ pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
     }
 }
 
-/// Sorts items by the owners of their agents.
+/// Groups items by the node that owns their agent.
 pub(super) fn by_owner<T>(
     node: &LocalNode,
     items: impl IntoIterator<Item = (InstanceUid, T)>,
@@ -244,7 +252,8 @@ pub(super) fn by_owner<T>(
     sorted
 }
 
-/// Sends a message in the background, if it has any export. Each of those has one of the `permits`.
+/// Sends a message in the background. `permits` has one entry for each export in the message; if it is empty, nothing
+/// is sent.
 pub(super) fn forward(flow: &Arc<Flow>, node: NodeId, message: Message, permits: Vec<SharePermit>) {
     if permits.is_empty() {
         return;

@@ -1,4 +1,5 @@
-//! The newest lines of collectors' own logs. They are only in the memory of the owner, and only while a stream is open.
+//! The newest lines of collectors' own logs. They are kept only in the memory of the node that owns the agent, and only
+//! while the agent's log stream is open.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,7 +13,7 @@ use parking_lot::Mutex;
 /// The maximum number of lines of one agent.
 const LINES_MAX: usize = 2000;
 
-/// The maximum size of their texts. The fleet limits the number of streams.
+/// The maximum total size of one agent's lines. The fleet limits the number of streams.
 const BYTES_MAX: usize = 512 * 1024;
 
 /// The lines by agent.
@@ -32,7 +33,8 @@ impl Logs {
         count_exports(ExportOutcome::Used, 1);
         let mut buffers = self.0.lock();
         let buffer = buffers.entry(uid).or_default();
-        // The numbers begin at the time in microseconds, so that they keep growing when the agent changes owners.
+        // Line numbers start at the current time in microseconds, so that they keep growing when the agent moves to
+        // another node.
         let first = buffer.lines.back().map_or(now.as_ms().saturating_mul(1000), |(last, _)| last + 1);
         for (number, line) in (first..).zip(lines) {
             buffer.bytes += line.text.len();

@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 pub enum Message {
     /// Exports of the receiver's agents.
     Exports(Vec<(InstanceUid, Export)>),
-    /// Redacted lines of one of the receiver's agents.
+    /// Redacted log lines of one of the receiver's agents.
     Lines(InstanceUid, Vec<LogLine>),
     /// The digest of the sender's agents.
     Digest(Arc<Digest>),
@@ -35,18 +35,18 @@ pub enum Message {
     Question(Question),
     /// Asks for the [`Reply::Evidence`] of agents, each with the fleet time of its offer.
     Evidence(Vec<(InstanceUid, FleetTime)>),
-    /// Asks for the [`Reply::Series`] after this one.
+    /// Asks for the page of the archive ([`Reply::Series`]) that follows this subject, or for the first page.
     Series(Option<Subject>),
     /// The observations of the sender.
     Observations(Arc<Observations>),
-    /// An encoded request for the sample with this id, which the receiver keeps.
+    /// A batch from a tap, as an encoded OTLP request, for the sample with this id. The receiver holds that sample.
     Tapped(Arc<str>, TapPoint, Bytes),
 }
 
 /// The reply to a [`Message`]. New variants belong at the end.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Reply {
-    /// The message asked for nothing.
+    /// Acknowledges a message that needs no answer.
     Taken,
     /// The answer to a question.
     Answer(Answer),
@@ -87,8 +87,8 @@ async fn handle(flow: &Arc<Flow>, from: NodeId, message: Message) -> Option<Repl
         Message::Tapped(id, point, request) => samples::add(flow, id, point, request).await,
         Message::Question(question) => return answer(flow, question).await.map(Reply::Answer),
         Message::Evidence(agents) => {
-            let of = |(uid, since)| (uid, tracks::evidence(flow, uid, since));
-            return Some(Reply::Evidence(agents.into_iter().map(of).collect()));
+            let with_evidence = |(uid, since)| (uid, tracks::evidence(flow, uid, since));
+            return Some(Reply::Evidence(agents.into_iter().map(with_evidence).collect()));
         }
         Message::Series(after) => return Some(Reply::Series(archive::page(flow, after.as_ref()))),
     }
@@ -118,7 +118,8 @@ pub(super) async fn call(flow: &Arc<Flow>, node: NodeId, message: Message) -> Op
     if node == flow.node.id { handle(flow, node, message).await } else { send(flow, node, &message).await }
 }
 
-/// Asks the owner of agents, which may be this node. Returns `None` if it does not answer within three seconds.
+/// Sends a question to the node `owner`, which may be this node. Returns `None` if it does not answer within three
+/// seconds.
 pub async fn ask(flow: &Arc<Flow>, owner: NodeId, question: Question) -> Option<Answer> {
     let Reply::Answer(answer) = call(flow, owner, Message::Question(question)).await? else { return None };
     Some(answer)
@@ -127,7 +128,7 @@ pub async fn ask(flow: &Arc<Flow>, owner: NodeId, question: Question) -> Option<
 /// Collects the evidence for the data gate from the owners of agents, each given with the fleet time of its offer.
 ///
 /// The result has every agent. If an agent has no owner, or its owner does not answer within three seconds, it gets
-/// [`Evidence::none`] as if it had just changed owners, for which the gate waits.
+/// [`Evidence::none`] as if it had just changed owners. The gate then waits for that agent.
 pub async fn evidence(flow: &Arc<Flow>, agents: &[(InstanceUid, FleetTime)]) -> BTreeMap<InstanceUid, Evidence> {
     let now = flow.node.clock.wall_time();
     let mut found: BTreeMap<_, _> = agents.iter().map(|(uid, _)| (*uid, Evidence::none(now, now, now))).collect();

@@ -1,7 +1,8 @@
 //! The data flow, as measured by the own metrics and logs that collectors export.
 //!
-//! Any node takes an export and passes it to the agent's owner, which keeps a track of the agent. The nodes exchange
-//! digests of their tracks, and each keeps an archive of the sums. See `docs/adr/2026-12-26-flow-outside-the-log.md`.
+//! Any node accepts an export and passes it to the agent's owner, which keeps the agent's recent exports in a *track*.
+//! The nodes exchange *digests*, which summarize their tracks, and each node keeps an archive of the sums. See
+//! `docs/adr/2026-12-26-flow-outside-the-log.md`.
 
 mod archive;
 mod digests;

@@ -1,4 +1,5 @@
-//! Chooses the destinations that have a name in the sums of a node, if its agents name too many.
+//! Chooses which destinations are listed by name in a node's figures, if its agents export to more than
+//! `MAX_DESTINATIONS`. The rest are summed up under `OTHER_DESTINATIONS`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,7 +7,7 @@ use std::sync::Arc;
 use ampora_base::net::limits::{FairQueue, QuotaKey};
 use ampora_flow::{Delta, MAX_DESTINATIONS, OTHER_DESTINATIONS};
 
-/// The destinations that the agents of each quota key name.
+/// The destinations to which the agents of each quota key export.
 #[derive(Debug, Default)]
 pub(super) struct WantedNames(FairQueue<Arc<str>, ()>);
 
@@ -17,7 +18,7 @@ impl WantedNames {
         }
     }
 
-    /// Lets the quota keys take turns until the names run out.
+    /// Picks destinations from the quota keys in round-robin order, up to `MAX_DESTINATIONS`.
     pub(super) fn choose(mut self) -> ChosenNames {
         let mut chosen = BTreeSet::from([OTHER_DESTINATIONS.into()]);
         while chosen.len() < MAX_DESTINATIONS
@@ -30,12 +31,12 @@ impl WantedNames {
     }
 }
 
-/// The destinations that have a name.
+/// The destinations that are listed by name.
 #[derive(Debug)]
 pub(super) struct ChosenNames(BTreeSet<Arc<str>>);
 
 impl ChosenNames {
-    /// Lets all other destinations of an agent count together.
+    /// Renames every destination that was not chosen to `OTHER_DESTINATIONS`.
     pub(super) fn apply(&self, delta: &mut Delta) {
         let names = delta.exporters.iter_mut().filter_map(|exporter| exporter.destination.as_mut());
         names.filter(|name| !self.0.contains(&***name)).for_each(|name| *name = OTHER_DESTINATIONS.into());

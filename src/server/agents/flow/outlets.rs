@@ -1,4 +1,5 @@
-//! A cache of the outlets of agents' files: their pipelines, the destinations of their exporters, and their settings for own metrics.
+//! Caches the *outlets* of agents' configurations: their pipelines, the destinations of their exporters, and their
+//! settings for own metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -20,7 +21,7 @@ use parking_lot::Mutex;
 use super::Flow;
 use crate::offers::cache::read_files;
 
-/// The maximum number of cached combinations. A group without parts has one or two at a time.
+/// The maximum number of cached combinations of a revision and parts. A group without parts has one or two at a time.
 const COMBINATIONS_MAX: NonZeroUsize = NonZeroUsize::new(2048).expect("the number is not zero");
 
 /// The largest effective configuration that is read. The exports of all other agents wait meanwhile.
@@ -65,8 +66,8 @@ pub(super) async fn load(flow: &Flow, fleet: &Fleet, agent: &AgentRecord) -> Arc
     load_spec(flow, spec_of(fleet, agent), agent).await
 }
 
-/// Returns the outlets in the effective configuration of an agent that sends its metrics unasked. `None` if this node
-/// cannot read that yet. They are empty if it is too large.
+/// Returns the outlets in the effective configuration of an agent that sends its metrics unasked. Returns `None` if
+/// this node cannot read that configuration yet, and empty outlets if it is too large.
 pub(super) async fn load_reported(flow: &Flow, effective: BodyHash) -> Option<Arc<Outlets>> {
     let reports = Arc::clone(&flow.reports);
     let reading = heavy(move || {
@@ -99,11 +100,11 @@ pub async fn difference(
             let new = load_spec(flow, new, agent).await;
             let was_incomplete = difference.is_incomplete;
             old.topology.add_difference(&new.topology, &secrets, &mut difference);
-            // The same files have the same receivers, even if a reference hides them.
+            // Identical files have the same receivers, even if a reference keeps the comparison from seeing them.
             if combinations[0] == combinations[1] && secrets.is_empty() {
                 difference.is_incomplete = was_incomplete;
             }
-            // Another collector has other code for every receiver.
+            // A different collector package may change the behavior of every receiver.
             if collectors[0] != collectors[1] {
                 difference.is_incomplete = PerSignal::from_fn(|_| true);
             }

@@ -1,4 +1,5 @@
-//! Tells the sessions of agents that a restart would discard a stuck queue, so that they withhold a rollout's offer.
+//! Tells the sessions of agents that a restart would discard a *stuck queue* (an in-memory queue from which an exporter
+//! sends nothing), so that they withhold a rollout's offer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,9 +14,10 @@ use super::Flow;
 use crate::offers::desired;
 use crate::sessions::StuckQueue;
 
-/// Returns the status and the queue of an agent whose `stuck` exporters hold queues in memory.
+/// Returns the flow status and the `StuckQueue` of an agent whose `stuck` exporters have in-memory queues.
 ///
-/// Until the files of the open rollout have been read, the offer is withheld, but the planner is not told so.
+/// Until the files of the open rollout have been read, the offer is withheld, but the status is `Stuck` and not `Held`,
+/// so the rollout planner does not know of it.
 pub(super) fn judge(
     flow: &Flow,
     fleet: &Fleet,
@@ -32,7 +34,8 @@ pub(super) fn judge(
     (status, StuckQueue { altered_by: compared.and_then(|(id, is_altered)| is_altered.then_some(id)) })
 }
 
-/// Replaces the stuck queues of this node's agents. Wherever that changes one, an offer may be due or no longer be.
+/// Replaces the stuck queues of this node's agents. Updates the session of each agent whose entry has changed, because
+/// its offer may now be released or withheld.
 pub(super) fn tell_sessions(flow: &Flow, queues: &BTreeMap<InstanceUid, StuckQueue>) {
     let before = std::mem::replace(&mut *flow.sessions.stuck_queues.write(), queues.clone());
     let changed = before.keys().chain(queues.keys()).filter(|uid| before.get(uid) != queues.get(uid));

@@ -19,20 +19,30 @@ use parking_lot::Mutex;
 use super::Flow;
 use crate::node::LocalNode;
 
-/// The memory for the records of a sample from entrances, and for those from exits. The fleet limits the samples.
-const BYTES_MAX: [usize; 2] = [3 * 1024 * 1024, 1024 * 1024];
+/// The memory for the records that a sample takes from the entrances of pipelines. The fleet limits the number of
+/// samples.
+const ENTRANCE_BYTES_MAX: usize = 3 * 1024 * 1024;
 
-/// The memory that is counted for a batch beside its records.
+/// The memory for the records that a sample takes from the exits of pipelines.
+const EXIT_BYTES_MAX: usize = 1024 * 1024;
+
+/// The overhead that is counted for each batch, in addition to its records.
 const BATCH_BYTES: usize = 512;
 
 /// The samples by id.
 #[derive(Default)]
-pub(super) struct Samples(Mutex<BTreeMap<Arc<str>, Held>>);
+pub(super) struct Samples(Mutex<BTreeMap<Arc<str>, HeldSample>>);
 
-struct Held {
+struct HeldSample {
     since: BootTime,
     batches: Vec<(TapPoint, Bytes)>,
     figures: BTreeMap<TapPoint, PointFigures>,
+}
+
+/// How much more a sample can take.
+struct Room {
+    records: usize,
+    bytes: usize,
 }
 
 impl std::fmt::Debug for Samples {
@@ -41,26 +51,28 @@ impl std::fmt::Debug for Samples {
     }
 }
 
-impl Held {
+impl HeldSample {
     /// Returns the records and the bytes that still fit at the entrances, or at the exits.
-    fn room(&self, sample: &Sample, is_exit: bool) -> (usize, usize) {
+    fn room(&self, sample: &Sample, is_exit: bool) -> Room {
         let records: u64 =
             self.figures.iter().filter(|(at, _)| at.is_exit() == is_exit).map(|(_, figures)| figures.records).sum();
         let batches = self.batches.iter().filter(|(at, _)| at.is_exit() == is_exit);
         let bytes: usize = batches.map(|(_, request)| BATCH_BYTES + request.len()).sum();
         let records = usize::try_from(u64::from(sample.wanted).saturating_sub(records)).unwrap_or(0);
-        (records, BYTES_MAX[usize::from(is_exit)].saturating_sub(bytes + BATCH_BYTES))
+        let bytes_max = if is_exit { EXIT_BYTES_MAX } else { ENTRANCE_BYTES_MAX };
+        Room { records, bytes: bytes_max.saturating_sub(bytes + BATCH_BYTES) }
     }
 }
 
 impl Samples {
-    /// Begins the open samples of this node, and drops those that are deleted. Without a quorum, they still expire.
+    /// Starts holding the open samples that are assigned to this node, and drops deleted and expired ones. Expiry uses
+    /// the local clock, so it also works without a quorum.
     pub(super) fn sweep(&self, node: &LocalNode, fleet: &Fleet) {
         let mut all = self.0.lock();
         let now = node.clock.boot_time();
         all.retain(|id, held| fleet.sample(id).is_some() && now.ms_since(held.since) < SAMPLE_LIFETIME_MS);
         for sample in fleet.samples().filter(|sample| sample.is_open && sample.node == node.id) {
-            let new = || Held { since: now, batches: Vec::new(), figures: BTreeMap::new() };
+            let new = || HeldSample { since: now, batches: Vec::new(), figures: BTreeMap::new() };
             all.entry(Arc::clone(&sample.id)).or_insert_with(new);
         }
     }
@@ -74,10 +86,11 @@ impl Samples {
         self.0.lock().get(id).map(|held| held.batches.clone())
     }
 
-    /// Adds as much of a request as fits. Returns `true` if the entrances have no room for more.
+    /// Adds as much of a request as fits. Returns whether the sample is full at its entrances, or `None` if this node
+    /// does not hold it.
     fn add(&self, sample: &Sample, point: TapPoint, request: &[u8]) -> Option<bool> {
         let room = self.0.lock().get(&sample.id)?.room(sample, point.is_exit());
-        let batch = Batch::decode_first(point.signal, request, room.0, room.1).ok();
+        let batch = Batch::decode_first(point.signal, request, room.records, room.bytes).ok();
         let kept = Bytes::from(batch.as_ref().map(Batch::encode).unwrap_or_default());
         let records = batch.map(Batch::into_records).unwrap_or_default();
         let sensitive: Vec<_> =
@@ -85,7 +98,7 @@ impl Samples {
         let mut all = self.0.lock();
         let held = all.get_mut(&sample.id)?;
         // Another batch may have taken the room meanwhile.
-        let (records_left, bytes_left) = held.room(sample, point.is_exit());
+        let Room { records: records_left, bytes: bytes_left } = held.room(sample, point.is_exit());
         let is_known = held.figures.len() < 2 * MAX_POINTS || held.figures.contains_key(&point);
         if !records.is_empty() && records.len() <= records_left && kept.len() <= bytes_left + BATCH_BYTES && is_known {
             let figures = held.figures.entry(point.clone()).or_default();
@@ -94,7 +107,7 @@ impl Samples {
             sensitive.into_iter().for_each(|kind| *figures.sensitive.entry(kind.clone()).or_default() += 1);
             held.batches.push((point.clone(), kept));
         }
-        Some(!point.is_exit() && (held.room(sample, false).0 == 0 || request.len() > room.1))
+        Some(!point.is_exit() && (held.room(sample, false).records == 0 || request.len() > room.bytes))
     }
 }
 

@@ -39,7 +39,7 @@ pub struct Flow {
     pub(super) volume: Volume,
     pub(super) digests: Latest<Digest>,
     pub(super) observations: Latest<Observations>,
-    /// What this node last found to be wrong. The task that finds it needs the index, and so runs elsewhere.
+    /// The problems that this node has last detected. The detection needs the agent index, so it runs in another crate.
     pub alerts: RwLock<Arc<Alerts>>,
     pub(super) cluster: RwLock<Arc<ClusterFlow>>,
     /// Whether other nodes may have recorded minutes that the archive lacks.

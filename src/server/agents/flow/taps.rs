@@ -1,5 +1,6 @@
-//! Takes the batches that taps offer. A tap is open while a sample wants its records, or while volume lacks their size.
-//! The body of a closed tap is never read.
+//! Receives the batches that *taps* send. A tap is an exporter that Ampora adds to a configuration to copy records. It
+//! is *open* while a sample wants its records, or while the volume figures lack record sizes for it. The request body
+//! of a closed tap is never read.
 
 use std::sync::Arc;
 
@@ -22,13 +23,13 @@ const BATCH_RECORDS_MAX: usize = 2000;
 /// The most bytes that are read of one batch.
 const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
-/// Returns the points that the header of an export names, if they are well-formed.
+/// Returns the tap points in the header of an export, if they are well-formed.
 pub(super) fn points(sender: &Exporter) -> Option<Vec<TapPoint>> {
     let points: Vec<TapPoint> = serde_json::from_slice(sender.points.as_ref()?.as_bytes()).ok()?;
     (points.len() <= MAX_POINTS && points.iter().all(TapPoint::is_within_limits)).then_some(points)
 }
 
-/// Returns `true` if the batch of a tap is wanted. Otherwise, counts it.
+/// Returns `true` if the batch of a tap is wanted. Otherwise, counts the refusal in a metric.
 pub(crate) fn is_tap_open(flow: &Flow, sender: &Exporter) -> bool {
     let fleet = &flow.node.consensus.view().fleet;
     let agent = if let ExportOrigin::Asked(uid) = sender.origin { fleet.agent(uid) } else { None };
@@ -38,7 +39,7 @@ pub(crate) fn is_tap_open(flow: &Flow, sender: &Exporter) -> bool {
             (_, None) => ExportOutcome::Malformed,
             (Some(agent), Some(point)) => {
                 let lacks_sizes = || flow.volume.lacks_sizes(fleet, agent, &point, flow.node.clock.wall_time());
-                if !wanting(flow, fleet, agent.uid, &point).is_empty() || lacks_sizes() {
+                if !samples_wanting(flow, fleet, agent.uid, &point).is_empty() || lacks_sizes() {
                     return true;
                 }
                 ExportOutcome::Closed
@@ -48,7 +49,7 @@ pub(crate) fn is_tap_open(flow: &Flow, sender: &Exporter) -> bool {
     false
 }
 
-fn wanting<'a>(flow: &Flow, fleet: &'a Fleet, uid: InstanceUid, point: &TapPoint) -> Vec<&'a Arc<Sample>> {
+fn samples_wanting<'a>(flow: &Flow, fleet: &'a Fleet, uid: InstanceUid, point: &TapPoint) -> Vec<&'a Arc<Sample>> {
     let now = flow.node.consensus.fleet_time();
     fleet.samples_from(uid).filter(|sample| sample.signal == point.signal && sample.takes_records(now)).collect()
 }
@@ -68,7 +69,7 @@ pub(super) fn take(flow: &Arc<Flow>, sender: &Exporter, uid: InstanceUid, body: 
         }
     };
     scrub.inspect(|scrub| batch.edit_texts(&mut |_, text| scrub.text(text)));
-    let samples = wanting(flow, fleet, uid, &point);
+    let samples = samples_wanting(flow, fleet, uid, &point);
     let request = Bytes::from(if samples.is_empty() { Vec::new() } else { batch.encode() });
     for sample in samples {
         let permit = flow.intake.room_to(sample.node, ExportKind::Tap, &sender.quota_key, request.len());

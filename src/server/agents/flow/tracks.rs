@@ -1,4 +1,5 @@
-//! The tracks of the agents that this node owns. They are only in memory, so a new owner starts afresh.
+//! The *tracks* (recent exports and derived rates) of the agents that this node owns. They are kept only in memory, so
+//! a new owner starts without any.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use crate::sessions::StuckQueue;
 /// The number of locks. A pass over all tracks holds one at a time.
 const SHARDS: usize = 64;
 
-/// The time within which a collector sends the exports that give its first rates: two intervals and a restart.
+/// The time that a collector needs to deliver its first rates: a restart and two export intervals.
 const STARTING_MS: u64 = 150_000;
 
 /// The longest time from sending an offer until the fleet has recorded it.
@@ -34,7 +35,7 @@ const OFFER_LAG_MS: u64 = 60_000;
 /// The time after an offer within which the last export of the old process arrives.
 const SHUTDOWN_MS: u64 = 15_000;
 
-/// The error that times may have because they were taken a little late.
+/// The amount by which the time of an offer is moved back, because it is read slightly after the offer was sent.
 const CLOCK_SLACK_MS: u64 = 250;
 
 /// The tracks by agent.
@@ -47,7 +48,8 @@ impl Default for Tracks {
     }
 }
 
-/// An agent that is asked for its metrics, or that cannot be asked and sends them by itself.
+/// The track and related state of an agent that is asked for its metrics, or that cannot be asked and sends them by
+/// itself.
 #[derive(Debug)]
 struct Watched {
     track: Track,
@@ -72,7 +74,7 @@ struct Watched {
 struct Process {
     start: WallTime,
     offer: Option<Offer>,
-    /// Whether the agent had answered that offer. Until it does, the process may be the one before.
+    /// Whether the agent had reported that offer's hash. If not, this may still be the process from before the offer.
     is_answered: bool,
     outlets: Arc<Outlets>,
 }
@@ -111,16 +113,16 @@ impl Watched {
         self.offered_at.map_or(self.since, |(at, _)| at)
     }
 
-    /// Tells the track whether the process of the latest export runs a proven revision.
-    fn follow(&mut self, fleet: &Fleet, agent: &AgentRecord) {
+    /// Tells the track whether the process of the latest export runs the agent's rollback target (is *proven*).
+    fn update_proven(&mut self, fleet: &Fleet, agent: &AgentRecord) {
         self.track.set_proven(self.process.as_ref().is_none_or(|process| fleet.is_proven_on(agent, process.offer)));
     }
 
     /// Returns the start of the current process, if it runs a revision that the agent was offered at `since` or later.
     fn restarted_at(&self, fleet: &Fleet, agent: &AgentRecord, since: FleetTime) -> Option<WallTime> {
         let process = self.process.as_ref().filter(|process| process.is_answered)?;
-        let runs_it = agent.attempt()?.offered_at >= since && process.offer == fleet.given_offer(agent);
-        if runs_it { self.track.process_began() } else { None }
+        let runs_offer = agent.attempt()?.offered_at >= since && process.offer == fleet.given_offer(agent);
+        if runs_offer { self.track.process_began() } else { None }
     }
 
     /// Records a sample, and returns the items since the previous one. `current` describes the sample's process, if
@@ -151,7 +153,7 @@ impl Watched {
         delta.map(|delta| delta.signals)
     }
 
-    /// Returns the status. `outlets` returns those of the agent's configuration, if they are known.
+    /// Returns the flow status. `outlets` returns the outlets of the agent's configuration, if they are known.
     fn status(&self, now: WallTime, outlets: impl FnOnce() -> Option<Arc<Outlets>>) -> FlowStatus {
         if let Some(state) = self.track.state(now) {
             return state.into();
@@ -169,7 +171,7 @@ impl Watched {
         })
     }
 
-    /// Returns the status and the queue, if a restart would discard a stuck one.
+    /// Returns the flow status and the queue, if a restart would discard a stuck in-memory queue.
     fn stuck_queue(
         &self,
         flow: &Flow,
@@ -185,7 +187,8 @@ impl Watched {
         (!stuck.is_empty()).then(|| queues::judge(flow, fleet, agent, topology, &stuck))
     }
 
-    /// Adds the rates of the configured receivers. Those that a receiver creates come and go, and count only for their signal.
+    /// Adds the rates of the configured receivers. Receivers that another receiver creates at run time come and go, so
+    /// they count only toward the total of their signal.
     fn add_sources(&self, observations: &mut Observations, now: WallTime) {
         let Some(counted) = self.track.receivers(now) else { return };
         let Some(group) = &self.group else { return };
@@ -220,7 +223,7 @@ impl Watched {
     }
 }
 
-/// Notes that this node has sent an offer that restarts the collector. An offer of telemetry begins a track.
+/// Records that this node has sent an offer that restarts the collector. An offer of own telemetry starts a track.
 pub(crate) fn note_offer(flow: &Flow, uid: InstanceUid, offers_telemetry: bool) {
     let tracks = &flow.tracks;
     let at = flow.node.clock.wall_time() - CLOCK_SLACK_MS;
@@ -238,18 +241,18 @@ fn is_asked(fleet: &Fleet, uid: InstanceUid) -> bool {
     fleet.agent_record(uid).is_some_and(|record| record.sent_telemetry())
 }
 
-fn owned<'a>(node: &LocalNode, fleet: &'a Fleet, uid: InstanceUid) -> Option<&'a Arc<AgentRecord>> {
+fn owned_record<'a>(node: &LocalNode, fleet: &'a Fleet, uid: InstanceUid) -> Option<&'a Arc<AgentRecord>> {
     let is_own = |session: SessionRecord| session.node == node.id;
     fleet.agent_record(uid).filter(|record| fleet.valid_session(record).is_some_and(is_own))
 }
 
-/// Records samples of this node's agents.
+/// Records the metrics exports of this node's agents.
 pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
     let fleet = flow.node.consensus.view().fleet.clone();
     let now = flow.node.clock.wall_time();
     let mut items = BTreeMap::<GroupKey, PerSignal<Counts>>::new();
     for (uid, sample) in samples {
-        let Some(record) = owned(&flow.node, &fleet, uid) else {
+        let Some(record) = owned_record(&flow.node, &fleet, uid) else {
             count_exports(ExportOutcome::NoOwner, 1);
             continue;
         };
@@ -266,7 +269,7 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
         let process = Process { start: sample.start, offer, is_answered, outlets };
         let counts = flow.tracks.update(uid, now, |watched| {
             watched.group.clone_from(&group);
-            watched.follow(&fleet, record);
+            watched.update_proven(&fleet, record);
             watched.record(sample, process, now)
         });
         count_exports(ExportOutcome::Used, 1);
@@ -277,7 +280,8 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
     items.iter().for_each(|(group, counts)| count_items(group.as_ref(), counts));
 }
 
-/// Returns the outlets of the files that an agent was given, or else of those that it reports.
+/// Returns the outlets of the configuration that an agent was given. For an agent that cannot be asked for its metrics,
+/// returns those of its effective configuration.
 async fn outlets_of(flow: &Flow, fleet: &Fleet, agent: &AgentRecord, now: WallTime) -> Arc<Outlets> {
     if agent.reports_own_metrics() {
         return outlets::load(flow, fleet, agent).await;
@@ -308,12 +312,12 @@ fn count_items(group: Option<&Arc<str>>, counts: &PerSignal<Counts>) {
 pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_flow: bool) -> (Digest, Observations) {
     let tracks = &flow.tracks;
     let now = flow.node.clock.wall_time();
-    let is_due = |uid: &InstanceUid| {
+    let needs_track = |uid: &InstanceUid| {
         tracks.read(*uid, |_| ()).is_none()
-            && owned(&flow.node, fleet, *uid).is_some_and(|record| record.sent_telemetry())
+            && owned_record(&flow.node, fleet, *uid).is_some_and(|record| record.sent_telemetry())
     };
     if has_flow {
-        flow.sessions.registry.uids().into_iter().filter(is_due).for_each(|uid| tracks.update(uid, now, |_| ()));
+        flow.sessions.registry.uids().into_iter().filter(needs_track).for_each(|uid| tracks.update(uid, now, |_| ()));
     }
     let mut digest = Digest::default();
     let mut observations = Observations::default();
@@ -321,7 +325,7 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_flow: bool) -> (Digest, Obse
     for shard in &tracks.0 {
         shard.lock().retain(|uid, watched| {
             let is_watched = |record: &&Arc<AgentRecord>| record.sent_telemetry() || !record.reports_own_metrics();
-            let Some(record) = owned(&flow.node, fleet, *uid).filter(is_watched) else {
+            let Some(record) = owned_record(&flow.node, fleet, *uid).filter(is_watched) else {
                 let has_left = intake::owner(fleet, *uid).is_some_and(|owner| owner != flow.node.id);
                 // The fleet may not have recorded the offer yet, or the agent may be reconnecting.
                 let active_at = watched.asked_at().max(watched.heard_at.unwrap_or_default());
@@ -374,7 +378,8 @@ pub(super) fn sum(flow: &Flow, uids: &[InstanceUid], with_hour: bool) -> (Figure
     (figures, hour)
 }
 
-/// Sums the current rates of agents that name too many destinations, so that their quota keys share the names.
+/// Sums the current rates of agents that export to too many destinations. The destinations that are listed by name are
+/// shared fairly among quota keys.
 fn sum_with_shared_names(
     tracks: &Tracks,
     fleet: &Fleet,
@@ -410,11 +415,12 @@ pub(super) async fn agent_figures(flow: &Flow, uid: InstanceUid) -> Option<Agent
     })
 }
 
-/// Returns the evidence of an agent whose past ends with an offer that the fleet recorded at `since`.
+/// Returns the data gate's evidence for an agent. The baseline is the time before an offer that the fleet recorded at
+/// `since`.
 pub(super) fn evidence(flow: &Flow, uid: InstanceUid, since: FleetTime) -> Evidence {
     let now = flow.node.clock.wall_time();
     let recorded = now - flow.node.consensus.fleet_time().ms_since(since);
-    // The gate waits for the first export of an agent that may have reported before, and for no other.
+    // The gate waits for an agent's first export only if the agent may have exported before this node began its track.
     let unheard = |awaited_since: Option<WallTime>| Evidence::none(awaited_since.unwrap_or_default(), recorded, now);
     let fleet = flow.node.consensus.view().fleet.clone();
     let known = flow.tracks.shard(uid).lock().get_mut(&uid).map(|watched| {
@@ -422,11 +428,11 @@ pub(super) fn evidence(flow: &Flow, uid: InstanceUid, since: FleetTime) -> Evide
             return unheard(watched.was_asked_before.then_some(watched.since));
         }
         let restarted = fleet.agent_record(uid).and_then(|agent| {
-            watched.follow(&fleet, agent);
+            watched.update_proven(&fleet, agent);
             watched.restarted_at(&fleet, agent, since)
         });
-        // `recorded` is too late by every period without a leader, in which fleet time stood still. The process that
-        // runs the new revision must not be taken for the past, so any earlier sign of the offer counts.
+        // Fleet time stands still while there is no leader, so `recorded` can be too late. The process that runs the
+        // new revision must not become part of the baseline, so use the earliest sign of the offer.
         let sent = watched.offered_at.filter(|(_, at)| *at + OFFER_LAG_MS > since).map(|(at, _)| at);
         watched.track.evidence(sent.into_iter().chain(restarted).fold(recorded, WallTime::min), now)
     });

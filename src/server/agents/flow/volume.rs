@@ -35,9 +35,10 @@ impl Volume {
         self.ledger.lock().sweep(now, |name| fleet.group(name).is_some_and(|group| group.volume));
     }
 
-    /// Sums the windows of an asker whose clock shows `theirs`.
-    pub(super) fn answer(&self, mut windows: BTreeMap<Arc<str>, Window>, theirs: WallTime, now: WallTime) -> Answer {
-        windows.values_mut().for_each(|window| *window = window.shifted(theirs, now));
+    /// Sums the counts in each group's window. `asker_now` is the time on the asking node's clock, by which the windows
+    /// are shifted.
+    pub(super) fn answer(&self, mut windows: BTreeMap<Arc<str>, Window>, asker_now: WallTime, now: WallTime) -> Answer {
+        windows.values_mut().for_each(|window| *window = window.shifted(asker_now, now));
         let is_complete = windows.values().all(|window| window.is_covered(self.since, now));
         Answer::Volume(self.ledger.lock().tallies(&windows), is_complete)
     }
@@ -46,14 +47,14 @@ impl Volume {
         places(counting_group(fleet, agent), agent, point).any(|place| self.ledger.lock().lacks_sizes(place, now))
     }
 
-    /// Notes the sizes of the records in a batch from an exit, and nothing else of them.
+    /// Records the sizes of the records in a batch from a pipeline exit. Their content is not kept.
     pub(super) fn measure(&self, fleet: &Fleet, agent: &AgentRecord, point: &TapPoint, batch: Batch, now: WallTime) {
         let places: Vec<_> = places(counting_group(fleet, agent), agent, point).collect();
         let records = if places.is_empty() { Vec::new() } else { batch.into_records() };
         for place in places {
             let sizes = records
                 .iter()
-                .map(|record| (name(record.service().as_bytes()), Size { records: 1, bytes: record.bytes }));
+                .map(|record| (service_name(record.service().as_bytes()), Size { records: 1, bytes: record.bytes }));
             self.ledger.lock().measure(place, sizes, now);
         }
     }
@@ -64,7 +65,8 @@ fn counting_group<'a>(fleet: &'a Fleet, agent: &'a AgentRecord) -> Option<&'a Gr
     fleet.group_of(agent).filter(|group| group.volume).map(|group| &**group)
 }
 
-/// Returns the places of the records that pass a point of an agent. Without a group, they have none.
+/// Returns one place (team, group, signal and destination) for each destination of a tap point. Returns none without a
+/// group.
 fn places<'a>(
     group: Option<&'a Group>,
     agent: &'a AgentRecord,
@@ -75,8 +77,8 @@ fn places<'a>(
     point.destinations.iter().filter_map(place)
 }
 
-/// Returns the name of a service, if it can be shown as one.
-fn name(bytes: &[u8]) -> &str {
+/// Returns `bytes` as a service name, or `OTHER` if they are not UTF-8, are too long, or contain control characters.
+fn service_name(bytes: &[u8]) -> &str {
     str::from_utf8(bytes)
         .ok()
         .filter(|name| name.len() <= MAX_NAME_BYTES && !name.contains(char::is_control))
@@ -101,8 +103,9 @@ pub(super) fn take(flow: &Flow, sender: &Exporter, uid: InstanceUid, body: Bytes
     }
     for (index, point) in points.iter().enumerate() {
         for place in places(Some(group), agent, point) {
-            let own = counts.iter().filter(|count| count.point == index);
-            flow.volume.ledger.lock().count(place, own.map(|count| (name(&count.service), count.records)), now);
+            let at_point = counts.iter().filter(|count| count.point == index);
+            let by_service = at_point.map(|count| (service_name(&count.service), count.records));
+            flow.volume.ledger.lock().count(place, by_service, now);
         }
     }
     count_exports(ExportOutcome::Used, 1);

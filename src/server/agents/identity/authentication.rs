@@ -58,17 +58,18 @@ pub(crate) fn exporter(node: &LocalNode, client: IpAddr, headers: &HeaderMap) ->
 
 /// Returns the principal of a request.
 ///
-/// A certificate of the cluster comes first, because an agent that has requested one may go on sending its token. A
-/// foreign certificate comes last, because a rule must not take over agents that have a token or secret.
+/// A certificate that the cluster issued takes precedence, because an agent that has requested one may go on sending
+/// its token. A certificate from another CA is used last, because an enrollment rule must not take over agents that
+/// have a token or secret.
 pub(super) fn principal_of(
     fleet: &Fleet,
     headers: &HeaderMap,
     certified: Option<&Certified>,
 ) -> Result<Principal, AuthFailure> {
     let of_certificate = certified.map(|certified| certified.clone().map_err(AuthFailure::Refused));
-    let is_own = |principal: &Principal| matches!(principal.proof(), Proof::Key(_));
+    let is_issued_by_cluster = |principal: &Principal| matches!(principal.proof(), Proof::Key(_));
     let principal = match (of_certificate, bearer_token(headers)) {
-        (Some(Ok(principal)), Some(_)) if is_own(&principal) => principal,
+        (Some(Ok(principal)), Some(_)) if is_issued_by_cluster(&principal) => principal,
         (_, Some(text)) => bearer(fleet, text)?,
         (Some(principal), None) => principal?,
         (None, None) => return Err(AuthFailure::Unknown),

@@ -183,7 +183,7 @@ pub fn denial_reply(source: &MessageSource, uid: InstanceUid, text: &'static str
     )
 }
 
-/// Counts and logs a message that a limit keeps out, and builds the reply.
+/// Counts and logs a message that is refused because of a limit, and builds the reply.
 pub(crate) fn overload_reply(
     node: &LocalNode,
     source: &MessageSource,

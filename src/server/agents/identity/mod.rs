@@ -1,8 +1,8 @@
 //! Finds out who sends a message, and which uid the sender may use.
 //!
-//! `authentication` finds the principal of a request, and `gateway` those of the agents behind a gateway.
+//! `authentication` finds the principal of a request, and `gateway` the principals of the agents behind a gateway.
 //! [`enrollment`] binds a uid to a principal, [`issuance`] gives an agent a credential of its own, and [`revocation`]
-//! disconnects it when that ends. [`uids`] tells apart two agents that use one uid.
+//! disconnects agents whose token or credential is no longer valid. [`uids`] tells apart two agents that use one uid.
 
 pub(crate) mod authentication;
 pub mod enrollment;

@@ -16,14 +16,15 @@ use crate::node::LocalNode;
 use crate::sessions::Sessions;
 use crate::sessions::source::MessageSource;
 
-/// The pause before each call to the owner. The first lets an agent that is moving leave its old socket, and the others
-/// add up to the time that the owner's socket has to answer.
+/// The pause before each call to the owner. The first pause lets an agent that is moving between nodes close its old
+/// socket. The others add up to the time that the owner's socket has to answer a ping.
 const PAUSES_MS: [u64; 4] = [GRACE_MS, 100, 400, 2_500];
 
 /// The time that the owner has to answer one call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Probes the owner's agent in the background, for the agent on `source` that was displaced at `since`.
+/// Asks the new owner of `uid`, in the background, whether its agent is alive. The agent on `source` lost the session
+/// to that owner at `since`.
 pub(crate) fn start(sessions: &Arc<Sessions>, source: &MessageSource, uid: InstanceUid, since: BootTime) {
     sessions.node.tasks.spawn(run(sessions.clone(), source.clone(), uid, since));
 }
@@ -42,7 +43,7 @@ async fn run(sessions: Arc<Sessions>, source: MessageSource, uid: InstanceUid, s
         agent.lock().holder.record_probe(source.connection(), is_alive, sessions.node.clock.boot_time());
     }
     if is_alive.is_some() {
-        // The result takes effect with the next sign of life.
+        // The result takes effect with the next message or pong on this socket, so provoke one.
         source.ping();
     }
 }
@@ -66,7 +67,7 @@ async fn ask(node: &LocalNode, owner: NodeId, uid: InstanceUid, since: BootTime)
     Some(false)
 }
 
-/// Tells another node whether an agent has proven to be alive in the last `within_ms`. Pings a socket that has not.
+/// Tells another node whether an agent has proven to be alive in the last `within_ms`. If it has not, pings its socket.
 pub fn answer(sessions: &Sessions, uid: InstanceUid, within_ms: u64) -> ProbeResult {
     let Some(agent) = sessions.registry.get(uid) else {
         return ProbeResult::Silent;

@@ -18,7 +18,8 @@ const AGENTS_PER_YIELD: usize = 256;
 /// The interval between two checks if nothing announces a change.
 const CHECK_PERIOD: Duration = Duration::from_secs(60);
 
-/// The least time between two checks. Each visits all agents, and many may replace their credentials in a row.
+/// The minimum time between two checks. Each check visits all agents, and many agents may replace their credentials in
+/// quick succession.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// Makes sure that the source's socket closes when `principal` is no longer valid.

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 
 use crate::sessions::wake::SocketWakeup;
 
-/// The number of sockets that are checked while new ones wait for the lock.
+/// The number of sockets that are checked each time the lock is taken. New sockets wait for the lock meanwhile.
 const SOCKETS_PER_LOCK: usize = 256;
 
 #[derive(Debug)]
@@ -43,7 +43,8 @@ impl OpenSockets {
 
     /// Closes every socket with a principal that is no longer valid, by waking its task.
     ///
-    /// `fleet` is called for each step, because a socket may have authenticated against a newer state than the last.
+    /// `fleet` is called again for each chunk of sockets, because a new socket may have authenticated against a newer
+    /// state than the previous chunk saw.
     pub async fn close_revoked(&self, fleet: impl Fn() -> Fleet) {
         let mut from = Unbounded;
         loop {

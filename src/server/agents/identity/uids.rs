@@ -43,7 +43,7 @@ pub(crate) struct Arrival {
     pub(crate) parts: Option<Box<LargeParts>>,
     /// The answer to the certificate request in the message.
     pub(crate) certificate: Option<Box<wire::OpAmpConnectionSettings>>,
-    /// Whether the free text of the message was withheld.
+    /// Whether the free text of the message was replaced, because it may contain a secret that this node cannot read.
     pub(crate) is_withheld: bool,
 }
 
@@ -61,7 +61,7 @@ pub(crate) enum MessageRoute {
     Serve,
     /// Only acknowledge the message, because another connection holds the uid.
     Bystander,
-    /// Refuse the message, because another live agent has the same credential, which opens no other uid.
+    /// Refuse the message, because another live agent has the same credential, which is valid for no other uid.
     Clone,
     /// Serve the message under this uid instead. A message is redirected at most once.
     Redirect(InstanceUid),
@@ -69,7 +69,8 @@ pub(crate) enum MessageRoute {
 
 /// Returns the uid under which a message with the uid `sent` is served, unless duplicates give it another.
 ///
-/// An agent with a foreign certificate cannot know the uid that its rule has chosen, and is told with each reply.
+/// An agent with a certificate from another CA cannot know the uid that its enrollment rule has chosen, so each reply
+/// tells it.
 pub(crate) fn served_uid(principal: Option<&Principal>, sent: InstanceUid) -> InstanceUid {
     principal
         .and_then(Principal::identity)
@@ -173,28 +174,28 @@ pub(crate) fn route(
 /// Returns `true` if the agent must use another uid, which it gets with the reply to its next message.
 pub fn handle_pong(identities: &Identities, source: &MessageSource, agent: &Arc<Agent>) -> bool {
     let now = identities.node.clock.boot_time();
-    let verdict = agent.with(|state| {
+    let action = agent.with(|state| {
         let proven_at = source.proven_at(now);
-        let verdict = state.holder.pong(source.connection(), proven_at, now);
-        if let Some(UidAction::Keep { newcomer, fingerprint }) = verdict {
+        let action = state.holder.pong(source.connection(), proven_at, now);
+        if let Some(UidAction::Keep { newcomer, fingerprint }) = action {
             restore_holder(identities, agent.uid, state, source, newcomer, fingerprint);
         }
         if state.ownership.uses(source.connection()) {
             state.proven_at = proven_at;
         }
-        verdict
+        action
     });
-    if let Some(UidAction::Probe { since }) = verdict {
+    if let Some(UidAction::Probe { since }) = action {
         probe::start(&identities.sessions, source, agent.uid, since);
     }
-    if let Some(UidAction::Keep { newcomer, .. }) = verdict {
+    if let Some(UidAction::Keep { newcomer, .. }) = action {
         // There is no message to reply to, so the full state is requested in a message of its own.
         identities.sessions.full_states.defer(source.quota_key(&identities.node, Some(agent.uid)), agent.uid);
         if newcomer == OTHER_NODE {
             claims::claim_in_background(&identities.owner, agent);
         }
     }
-    matches!(verdict, Some(UidAction::NewUid { .. }))
+    matches!(action, Some(UidAction::NewUid { .. }))
         || source.identity().is_none() && replacement_uid(identities, source, agent.uid, false).is_some()
 }
 

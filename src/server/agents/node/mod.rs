@@ -32,7 +32,7 @@ pub struct LocalNode {
     pub(crate) agents_max: u32,
     /// The replicated log and the state that results from it (the fleet).
     pub consensus: Consensus,
-    /// The keys that open the values of secrets.
+    /// The keys that decrypt the values of secrets.
     pub vault: Arc<Vault>,
     /// The source of boot time and wall time.
     pub clock: Arc<dyn Clock>,
@@ -46,7 +46,7 @@ pub struct LocalNode {
     pub(crate) settings: AgentSettings,
     /// Changes to the fleet that this node's tasks have not processed yet.
     pub changes: Arc<Changes>,
-    /// The recent refusals of hosts, from which incidents follow.
+    /// The recent refusals of hosts. Incident detection reads them.
     pub(crate) refusals: refusals::Refusals,
     /// The client for other nodes, once it is available.
     pub remote_nodes: OnceLock<Arc<dyn RemoteNodes>>,

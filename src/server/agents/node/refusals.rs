@@ -1,4 +1,4 @@
-//! Remembers for which reasons this node has lately refused hosts whose token, rule or credential it knows.
+//! Remembers why this node has recently refused hosts whose token, enrollment rule or credential it recognized.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,13 +8,15 @@ use ampora_index::flow::Refusal;
 use ampora_time::WallTime;
 use parking_lot::Mutex;
 
-/// The time without a refusal after which a series has ended. A refused supervisor retries at least once a minute.
+/// The time without a refusal after which a series of refusals counts as ended. A refused supervisor retries at least
+/// once a minute.
 const QUIET_MS: u64 = 180_000;
 
 /// A team and a reason.
 type Key = (Option<Arc<str>>, &'static str);
 
-/// The series of refusals. There are only a few reasons, so the number of teams bounds their number.
+/// The ongoing series of refusals, by team and reason. There are only a few reasons, so the number of teams bounds the
+/// size of the map.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals(Mutex<BTreeMap<Key, Refusal>>);
 
@@ -27,7 +29,7 @@ impl Refusals {
         series.agent = agent;
     }
 
-    /// Returns the series that go on, and forgets the others.
+    /// Returns the series that are still ongoing, and forgets the others.
     pub(crate) fn current(&self, now: WallTime) -> BTreeMap<(Option<Arc<str>>, Arc<str>), Refusal> {
         let mut all = self.0.lock();
         all.retain(|_, series| now.abs_diff(series.since + series.lasted_ms) < QUIET_MS);

@@ -1,8 +1,9 @@
-//! Recognizes a restarted bridge that has its files already.
+//! Recognizes a restarted *bridge* (the OpAMP bridge of the Kubernetes operator) that already has its configuration
+//! files.
 //!
-//! A bridge forgets its status when it restarts. In the mode `standalone`, it also restarts all its collectors for every
-//! offer, even of the files that it has. Its effective configuration is exactly those files, so it can stand for the
-//! status.
+//! A bridge forgets its remote configuration status when it restarts. In the mode `standalone`, it also restarts all
+//! its collectors for every offer, even if it already has the offered files. Its effective configuration is exactly
+//! those files, so the status can be inferred from it.
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ use prost::Message;
 
 use super::Offers;
 
-/// Returns `true` if a message is the full state of an agent that has files, but names no configuration.
+/// Returns `true` if a message has a description and a non-empty effective configuration, but no hash of a remote
+/// configuration.
 pub(crate) fn may_lack_status(message: &wire::AgentToServer) -> bool {
     message.agent_description.is_some()
         && message.remote_config_status.as_ref().is_none_or(|status| status.last_remote_config_hash.is_empty())
@@ -43,10 +45,10 @@ pub(crate) async fn implied_status(
     let offer = offers.cache.get(hash, &node.consensus, &node.vault, |_| Some(agent.into())).await.ok()?;
     let offered = wire::ServerToAgent::decode(offer).ok()?.remote_config?.config?;
     let present = files_of(message)?;
-    let has = |(name, file): (_, &wire::AgentConfigFile)| {
+    let is_present = |(name, file): (_, &wire::AgentConfigFile)| {
         present.config_map.get(name).is_some_and(|stored| stored.body == file.body)
     };
-    offered.config_map.iter().all(has).then(|| wire::RemoteConfigStatus {
+    offered.config_map.iter().all(is_present).then(|| wire::RemoteConfigStatus {
         last_remote_config_hash: hash.0.to_vec().into(),
         status: wire::RemoteConfigStatuses::Applied.into(),
         error_message: String::new(),

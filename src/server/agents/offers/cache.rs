@@ -33,14 +33,14 @@ const TEMPLATE_FACTOR: usize = 4;
 /// The memory that is counted for a combination that cannot be rendered.
 const ERROR_BYTES: usize = 1024;
 
-/// A combination that is ready for its agents.
+/// A combination of a revision and parts, prepared for making offers.
 #[derive(Clone, Debug)]
 enum Prepared {
-    /// The encoded offer, which is the same for all of them.
+    /// The encoded offer, which is the same for all agents with this combination.
     Encoded(Bytes),
-    /// The files that need values.
+    /// The merged files, in which each agent's labels and secrets have yet to be filled in.
     Template(Arc<Composition>),
-    /// The reason why there are no files.
+    /// The reason why the files cannot be merged or used.
     Invalid(Arc<CompositionError>),
 }
 
@@ -79,20 +79,20 @@ pub enum OfferError {
     /// The fleet has changed since the session chose the offer. The session will learn of that.
     #[error("the offer is out of date")]
     Outdated,
-    /// The files have a secret that this node cannot read, or that has been revoked.
+    /// The files refer to a secret that this node cannot read, or that has been revoked.
     #[error("a secret of the offer is not available")]
     SecretUnavailable,
     /// The agent's parts conflict, or one of its values is refused. Every node would find the same.
     #[error(transparent)]
     Unrenderable(CompositionError),
-    /// The agent does not take the collector of its group, and its own lacks this component.
+    /// The agent does not install its group's collector package, and its own collector lacks this component.
     #[error("the agent keeps its own collector, which lacks the {0}")]
     Unsuited(String),
 }
 
 impl OfferCache {
-    /// Returns the encoded `remote_config` field of the offer with this hash. `record` returns the agent with its latest
-    /// labels, and is not called if the offer is the same for many agents and is cached.
+    /// Returns the encoded `remote_config` field of the offer with this hash. `record` returns the agent with its
+    /// latest labels, and is not called if the offer is the same for many agents and is cached.
     ///
     /// # Errors
     /// Fails if a body cannot be read or the files cannot be rendered; the agent is then not offered anything.
@@ -160,7 +160,7 @@ fn fill(
     let mut secrets = BTreeMap::new();
     let mut contents = None;
     for id in agent.secrets_of(spec).filter_map(|(_, value)| value) {
-        // A default must never stand in for a value that exists.
+        // Fail if a stored value cannot be read. Otherwise, the reference's default would silently be used instead.
         let text = contents.get_or_insert_with(|| vault.contents(fleet)).value(id);
         let (stored, text) = fleet.secret_value(id).zip(text).ok_or(OfferError::SecretUnavailable)?;
         if !fleet.may_offer_value(id) {
@@ -169,7 +169,7 @@ fn fill(
         secrets.insert(&*stored.secret, (&stored.hosts[..], Arc::clone(text)));
     }
     if !secrets.is_empty() {
-        // No preview may have seen this combination of parts.
+        // Check here too, because this combination of parts may never have been previewed.
         let hosts_of = |name: &str| secrets.get(name).map_or(&[][..], |(hosts, _)| *hosts);
         template.check_hosts(hosts_of).map_err(OfferError::Unrenderable)?;
         if let Some((key, origin)) = template.endpoint_labels().find(|(key, _)| agent.only_reports(key)) {
@@ -189,12 +189,13 @@ pub(super) fn find_spec<'a>(fleet: &'a Fleet, agent: &AgentRecord, hash: ConfigH
     let of_teams = |group| fleet.teams_left_out(group).filter_map(|stop| fleet.spec_kept_by(stop));
     let of_group = fleet.group_of(agent).into_iter().flat_map(|group| group.specs().chain(of_teams(group)));
 
-    let mut likely = of_group.map(|spec| spec.id).chain(agent.own_specs()).filter_map(|id| fleet.revision_spec(id));
-    let is_meant = |spec: &&Arc<RevisionSpec>| agent.hash_of(&spec.reference) == hash;
-    likely.find(is_meant).or_else(|| fleet.spec_with_hash(hash).filter(is_meant))
+    let mut candidates = of_group.map(|spec| spec.id).chain(agent.own_specs()).filter_map(|id| fleet.revision_spec(id));
+    let has_hash = |spec: &&Arc<RevisionSpec>| agent.hash_of(&spec.reference) == hash;
+    candidates.find(has_hash).or_else(|| fleet.spec_with_hash(hash).filter(has_hash))
 }
 
-/// Prepares a combination. `shared_hash` is the hash of the offer, if all agents with the combination have the same.
+/// Prepares a combination. `shared_hash` is the hash of the offer, if it is the same for all agents with the
+/// combination.
 async fn load(
     layers: Vec<Layer>,
     tap: Option<TapShape>,
@@ -216,7 +217,8 @@ async fn load(
             (Ok(composition), Some(hash)) if composition.template().references().is_empty() => {
                 Prepared::Encoded(encode(composition.template().files(), hash, choice.as_ref()))
             }
-            // The check parses the files once, which must not happen on the threads of agents.
+            // The first check parses the files. Do it here, so that it does not happen on the threads that serve
+            // agents.
             (Ok(composition), _) => match composition.check_hosts(|_| &[]) {
                 Ok(()) => Prepared::Template(Arc::new(composition)),
                 Err(error) => Prepared::Invalid(Arc::new(error)),
@@ -227,7 +229,7 @@ async fn load(
     heavy(prepare).await.map_err(|error| OfferError::Read(first, error))?
 }
 
-/// Encodes an offer, with the file that names its collector if it has one.
+/// Encodes an offer. With a `choice`, adds the file that names the collector package to run.
 fn encode(files: &Files, hash: ConfigHash, choice: Option<&Choice>) -> Bytes {
     let choice = choice.map(|choice| config::File {
         name: Choice::FILE_NAME.to_owned(),
@@ -237,7 +239,7 @@ fn encode(files: &Files, hash: ConfigHash, choice: Option<&Choice>) -> Bytes {
     encode_offer(files.iter().chain(&choice), hash.0)
 }
 
-/// Checks that this node fills in the variables as the node did that assigned them.
+/// Checks that this node renders the variables to the same files as the node that assigned them.
 fn verify(layer: &Layer, files: &Files, key: HashKey) -> Result<(), OfferError> {
     let hash = layer.source.hash;
     let is_same = |files: Files| key.config_hash(config::hash(&files)) == hash;
@@ -257,7 +259,8 @@ async fn read_layers(layers: Vec<Layer>, consensus: &Consensus) -> Result<Vec<(L
     Ok(read)
 }
 
-/// Returns the merged files of some layers, for finding out what they configure. Labels and secrets are still references.
+/// Returns the merged files of some layers, for finding out what they configure. Labels and secrets are still
+/// references.
 ///
 /// # Errors
 /// Fails if a body cannot be read, or the files cannot be merged.

@@ -15,7 +15,8 @@ use super::Offers;
 use crate::node::settings::AgentSettings;
 use crate::sessions::agent::{ConnectionState, HashTag};
 
-/// An interval that the budget demands is a multiple of this many seconds, so that it changes rarely.
+/// An interval that is stretched to fit `opamp.heartbeat_budget_per_second` is a multiple of this many seconds, so that
+/// it changes rarely.
 const STEP_SECONDS: u64 = 5;
 
 /// Returns the heartbeat interval to offer on a node with this many agents, in seconds; 0 for none.
@@ -36,7 +37,8 @@ pub(crate) fn adjust_heartbeats(offers: &Offers) {
         .store(heartbeat_seconds(&offers.node.settings, offers.sessions.registry.count()), Ordering::Relaxed);
 }
 
-/// Notes what a message says about the agent's settings. Call this before the session handles it.
+/// Records what a message reveals about the agent's connection settings. Call this before the session handles the
+/// message.
 pub(crate) fn note_message(state: &mut ConnectionState, message: &wire::AgentToServer) {
     // An agent forgets the interval when it restarts, and then describes itself.
     if message.agent_description.is_some() {
@@ -44,7 +46,8 @@ pub(crate) fn note_message(state: &mut ConnectionState, message: &wire::AgentToS
     }
     if let Some(status) = &message.connection_settings_status {
         let reported = Some(tag(&status.last_connection_settings_hash));
-        // Only a change of the reported hash repeats an offer, so an agent that ignores it does not get it forever.
+        // Repeat an offer only when the reported hash changes, so that an agent that ignores the offer does not get it
+        // forever.
         if std::mem::replace(&mut state.settings.reported, reported) != reported && state.settings.offered != reported {
             state.session.doubt_telemetry();
         }
@@ -53,7 +56,7 @@ pub(crate) fn note_message(state: &mut ConnectionState, message: &wire::AgentToS
 
 /// Adds a certificate to a reply, or the heartbeat interval if that is due.
 ///
-/// `is_heartbeat` describes the agent's message.
+/// `is_heartbeat` says whether the message that is being answered is a heartbeat.
 pub(crate) fn offer(
     offers: &Offers,
     state: &mut ConnectionState,
@@ -78,8 +81,8 @@ pub(crate) fn offer(
     attach(state, reply, wire::ConnectionSettingsOffers { opamp: Some(opamp), ..Default::default() });
 }
 
-/// Puts settings into a message with their hash, unless the agent has reported that hash: it then has them, or has
-/// failed to apply them (C-152).
+/// Puts settings and their hash into a message, unless the agent has reported that hash. In that case, it has either
+/// applied the settings or failed to (C-152).
 pub(super) fn attach(
     state: &mut ConnectionState,
     message: &mut wire::ServerToAgent,

@@ -1,9 +1,8 @@
-//! The credential with which one agent sends its own telemetry and downloads packages, and which is good for
-//! nothing else.
+//! The credential with which one agent sends its own telemetry and downloads packages. It is valid for nothing else.
 //!
-//! It is [`PREFIX`], the agent's uid and a code, in hexadecimal. The code is computed from the cluster's key, the uid and
-//! the proof with which the agent connects. Nothing is stored, and every node issues the same credential, also after a
-//! restore.
+//! It consists of [`PREFIX`], the agent's uid and an authentication code, in hexadecimal. The code is computed from the
+//! cluster's key, the uid and the *basis*: a string that identifies the proof (token, secret or key) with which the
+//! agent connects. Nothing is stored, and every node issues the same credential, even after a restore.
 
 use ampora_base::access::secrets;
 use ampora_fleet::records::{Principal, Proof};
@@ -19,18 +18,18 @@ pub(crate) const PREFIX: &str = "ampora_own_";
 /// The number of hexadecimal digits after the prefix: those of a uid and of a code.
 const DIGITS: usize = 2 * (16 + 32);
 
-/// Returns the credential for a connection that has authenticated as `principal`, if at all. If its proof has just been
-/// revoked, so has the credential. It consists of letters, digits and `_`.
+/// Returns the credential for an agent that has authenticated as `principal`, or not at all. If the principal's proof
+/// has just been revoked, the returned credential is invalid too. It consists of letters, digits and `_`.
 pub(crate) fn issue(fleet: &Fleet, uid: InstanceUid, principal: Option<&Principal>) -> String {
     let code = fleet.meta().hash_key.telemetry_code(uid, &basis(fleet, uid, principal));
     format!("{PREFIX}{}{}", uid.simple(), hex::encode(code))
 }
 
-/// Returns the agent that a credential belongs to, unless the agent was forgotten, or it or its proof was revoked.
+/// Returns the agent that a credential belongs to, unless the agent was forgotten or revoked, or its proof was revoked.
 ///
-/// After the revocation of its token, an agent looks as it did before its first enrollment. With `needs_token`, the
-/// credential from that time is therefore void. Without it, anybody can get an agent's credential by connecting under
-/// its uid.
+/// An agent whose token was revoked has no proof, just as before its first enrollment. With `needs_token`, a credential
+/// that was issued without a proof is therefore rejected. Without `needs_token` it is accepted, because anybody can get
+/// an agent's credential anyway by connecting under its uid.
 pub(crate) fn verify(fleet: &Fleet, credential: &str, needs_token: bool) -> Option<InstanceUid> {
     let (uid, presented) = credential.strip_prefix(PREFIX)?.split_at_checked(32)?;
     let uid = InstanceUid::from_bytes(hex::FromHex::from_hex(uid).ok()?);
@@ -41,7 +40,7 @@ pub(crate) fn verify(fleet: &Fleet, credential: &str, needs_token: bool) -> Opti
     (bases.chain(without_proof).any(is_genuine) && fleet.agent_record(uid).is_some()).then_some(uid)
 }
 
-/// Returns bytes that change whenever the result of [`issue`] does, and that tell nothing about it.
+/// Returns a fingerprint that changes whenever the result of [`issue`] does, but reveals nothing about the credential.
 pub(super) fn tag(fleet: &Fleet, uid: InstanceUid, principal: Option<&Principal>) -> [u8; 4] {
     let digest = Sha256::new().chain_update(uid.as_bytes()).chain_update(basis(fleet, uid, principal)).finalize();
     digest.first_chunk().copied().unwrap_or_default()
@@ -63,20 +62,23 @@ pub(crate) fn erase(message: Bytes) -> Bytes {
     erased.map_or(message, Bytes::from)
 }
 
-/// Returns the name of the presented proof, or else of the agent's newest one; empty if it has no valid one.
+/// Returns the basis of the presented proof, or else of the agent's newest valid proof. Returns an empty string if
+/// there is none.
 fn basis(fleet: &Fleet, uid: InstanceUid, presented: Option<&Principal>) -> String {
-    presented.map(|principal| name(&principal.proof())).or_else(|| valid_bases(fleet, uid).next()).unwrap_or_default()
+    let of_presented = presented.map(|principal| basis_of(&principal.proof()));
+    of_presented.or_else(|| valid_bases(fleet, uid).next()).unwrap_or_default()
 }
 
-/// Iterates over the names of the proofs that open the uid, newest first.
+/// Iterates over the bases of the proofs that are valid for the uid, newest first.
 fn valid_bases(fleet: &Fleet, uid: InstanceUid) -> impl Iterator<Item = String> {
     let own = fleet.credential(uid).into_iter().flat_map(|credential| credential.proofs().cloned());
     let shared = fleet.enrollment(uid).and_then(|enrollment| enrollment.token.clone()).map(Proof::Token);
-    own.chain(shared).filter(move |proof| fleet.opens(uid, proof)).map(|proof| name(&proof))
+    own.chain(shared).filter(move |proof| fleet.opens(uid, proof)).map(|proof| basis_of(&proof))
 }
 
-/// Names a proof. A renewed certificate has the same key, so its collector does not restart.
-fn name(proof: &Proof) -> String {
+/// Returns the basis of a proof. A renewed certificate has the same key and so the same basis, which spares its
+/// collector a restart.
+fn basis_of(proof: &Proof) -> String {
     match proof {
         Proof::Token(id) => id.to_string(),
         Proof::Secret(hash) | Proof::Key(hash) => hex::encode(hash),
@@ -161,7 +163,7 @@ mod tests {
     #[test]
     fn credentials_are_erased_and_nothing_else() {
         let credential = issue(&Fleet::default(), UID, None);
-        let text = |it: &str| format!("{PREFIX}name: Bearer {it}, {it}");
+        let text = |credential: &str| format!("{PREFIX}name: Bearer {credential}, {credential}");
         assert_eq!(erase(text(&credential).into()), text(&format!("{PREFIX}{}", "x".repeat(DIGITS))));
     }
 }

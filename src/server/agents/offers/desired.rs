@@ -2,8 +2,8 @@
 //!
 //! The description holds the labels that decide which group, and so which configuration, an agent gets. Committing it
 //! to the replicated log takes milliseconds, or seconds if it changes often. In the meantime, the agent must not get an
-//! offer based on its old labels. An agent without a description gets no offer. The agent's last offer counts before it
-//! is committed too.
+//! offer based on its old labels. An agent without a description gets no offer. Likewise, the last offer that was sent
+//! to the agent is taken into account before it is committed.
 
 use std::borrow::Cow;
 
@@ -64,7 +64,8 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
     let latest = match &state.pending_description {
         Some(latest) => {
             let mut updated_record = AgentRecord { description: latest.clone(), ..record.clone() };
-            // An agent that the backup lacks may run a newer revision, which only the commit of its report can tell.
+            // After a restore, an agent that the backup lacks may run a newer revision. That is known only once its
+            // report is committed.
             let is_restored =
                 fleet.group_of(&updated_record).is_some_and(|group| group.admission == Admission::Restored);
             if is_restored && !record.is_described() {
@@ -90,8 +91,8 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
     let is_unassigned = desired.has_nothing_to_offer();
     super::packages::update_session(sessions, fleet, &latest, &mut desired, state);
     let desired_hash = desired.version.as_ref().map(|spec| latest.hash_of(spec));
-    // A rollout tries files again that have failed on the agent in an earlier one. It does so once, although the record
-    // shows the old failure until the new offer is in the log.
+    // A new rollout retries files that failed on the agent in an earlier rollout. `retried_for` limits this to one
+    // retry, because the record shows the old failure until the new offer is committed.
     if let (Basis::Rollout(id), Some(hash)) = (desired.basis, desired_hash)
         && !desired.has_failed()
         && record.config.failed_hash == Some(hash)

@@ -1,8 +1,10 @@
-//! Asks agents for their own telemetry: tells each session what is desired, and builds the offers that it makes.
+//! Asks agents for their own telemetry: tells each session which signals are wanted, and builds the connection settings
+//! that the session offers.
 //!
-//! A collector restarts for every offer that differs from the last. An agent therefore keeps its URL, whichever node it
-//! reaches by whichever name, until it gets other files or another credential, or an operator pushes its configuration.
-//! A client can name any host, so a URL is never passed from one holder of a shared token to another.
+//! A collector restarts for every offer that differs from the last. An agent therefore keeps its telemetry URL, even if
+//! it reconnects to another node or host name, until it gets other files or another credential, or an operator pushes
+//! its configuration. The URL comes from the host name that the client sends, which can be anything. A URL that one
+//! holder of a shared token has chosen is therefore never offered to another holder.
 
 use std::sync::Arc;
 
@@ -23,8 +25,8 @@ use crate::sessions::Sessions;
 use crate::sessions::agent::{Agent, ConnectionState};
 use crate::sessions::source::MessageSource;
 
-/// Returns the telemetry that an agent should send while it is given `spec`. An agent that is given nothing keeps
-/// sending its metrics, as it keeps its files.
+/// Returns the telemetry that an agent should send while it is assigned `spec`. An agent that is assigned nothing keeps
+/// sending its metrics, just as it keeps its files.
 pub(crate) fn desired(
     node: &LocalNode,
     fleet: &Fleet,
@@ -43,7 +45,8 @@ pub(crate) fn desired(
     })
 }
 
-/// Withdraws the offers of logs whose streams have run out. No log entry announces that.
+/// Withdraws the offers of own logs whose log streams have expired. This is polled, because no log entry announces an
+/// expiry.
 pub(crate) fn end_log_streams(sessions: &Sessions) {
     let view = sessions.node.consensus.view();
     for stream in view.fleet.log_streams().filter(|stream| stream.until <= sessions.node.consensus.fleet_time()) {
@@ -56,13 +59,14 @@ pub(crate) fn end_log_streams(sessions: &Sessions) {
     }
 }
 
-/// The place to which one agent sends its own telemetry, and from which it downloads packages.
+/// The URL and credential with which one agent sends its own telemetry and downloads packages.
 pub(crate) struct Destination {
     url: Arc<str>,
-    /// The URL by which the agent has just connected. A download restarts nothing, so it need not keep an earlier one.
+    /// The URL of the agent's current connection. Downloads use it, because changing their URL does not restart the
+    /// collector.
     current_url: Option<Arc<str>>,
     credential: String,
-    /// Whether the agent has been offered another URL.
+    /// Whether `url` differs from the URL that the agent was offered before.
     has_moved: bool,
 }
 
@@ -74,7 +78,7 @@ impl Destination {
         let principal = agent.with(|state| state.principal.clone());
         let earlier = record.and_then(|record| record.rollout_history.telemetry.as_ref());
         // The holder of a revoked token may have chosen the earlier URL.
-        let is_renewed =
+        let has_new_credential =
             earlier.is_some_and(|sent| sent.credential_tag != credential::tag(fleet, agent.uid, principal.as_ref()));
         let has_new_files = outgoing.offer.is_some_and(|hash| {
             let is_pushed = !outgoing.delivery_ids.is_empty();
@@ -84,7 +88,7 @@ impl Destination {
         let is_shared = matches!(principal, Some(Principal::Token(_)));
         let kept = offered.filter(|url| !is_shared || names_a_node(fleet, url, source.server_url.as_deref()));
         let current = source.server_url.as_ref();
-        let url = if is_renewed || has_new_files { current.or(kept) } else { kept.or(current) };
+        let url = if has_new_credential || has_new_files { current.or(kept) } else { kept.or(current) };
         let own_address = || fleet.node(node.id).map_or("", |own| &own.opamp_address);
         let url = url.cloned().unwrap_or_else(|| format!("http://{}", own_address()).into());
         let credential = credential::issue(fleet, agent.uid, principal.as_ref());
@@ -118,8 +122,8 @@ impl Destination {
         Some(Arc::new(TelemetryOffer { url: Arc::clone(&self.url), credential_tag, has_logs }))
     }
 
-    /// Fills in the URL and the credential of the reader, the taps and the counters in an encoded offer of files; see
-    /// [`own_metrics`]. `None` if they have none.
+    /// Replaces the placeholders for the URL and the credential in an encoded offer of files. They occur in the metrics
+    /// reader, the taps and the counters; see [`own_metrics`]. Returns `None` if the files have no placeholder.
     pub(crate) fn complete_reader(&self, offer: &Bytes) -> Option<Bytes> {
         memmem::find(offer, own_metrics::CREDENTIAL.as_bytes())?;
         let mut message = wire::ServerToAgent::decode(offer.clone()).ok()?;
@@ -149,10 +153,10 @@ impl Destination {
     }
 }
 
-/// Whether a URL has the address of a node, and the scheme of the URL that the connection has named.
-fn names_a_node(fleet: &Fleet, url: &str, named: Option<&str>) -> bool {
+/// Returns whether `url` has the address of a node, and the same scheme as `connection_url`.
+fn names_a_node(fleet: &Fleet, url: &str, connection_url: Option<&str>) -> bool {
     url.split_once("://").is_some_and(|(scheme, address)| {
-        named.and_then(|named| named.split_once("://")).is_none_or(|(named, _)| named == scheme)
+        connection_url.and_then(|url| url.split_once("://")).is_none_or(|(used_scheme, _)| used_scheme == scheme)
             && fleet.nodes().any(|node| *node.opamp_address == *address)
     })
 }

@@ -1,8 +1,8 @@
-//! Offers hosts the collectors that they should store, in their turn, and holds a configuration back until its collector
-//! is stored.
+//! Offers hosts the collector packages that they should store, and holds a configuration back until its package is
+//! stored. Only a limited number of hosts download at once; the others wait for their *turn*.
 //!
-//! An agent deletes what an offer leaves out, and downloads whatever it lacks of it. An agent that waits for its turn is
-//! therefore offered nothing, unless it must stop a download.
+//! An agent deletes the packages that an offer leaves out, and downloads the offered packages that it lacks. An agent
+//! that waits for its turn is therefore offered nothing, unless it must stop a download.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ use crate::sessions::Sessions;
 use crate::sessions::agent::{Agent, ConnectionState};
 use crate::sessions::downloads::Progress;
 
-/// Tells the session which packages to offer. If the agent lacks the collector of `desired`, that becomes what it has.
+/// Tells the session which packages to offer. If the agent lacks the collector package of `desired`, changes `desired`
+/// to the revision that the agent keeps during the download.
 pub(super) fn update_session(
     sessions: &Sessions,
     fleet: &Fleet,
@@ -113,7 +114,7 @@ fn hash_of_all(fleet: &Fleet, choices: &[Choice]) -> [u8; 32] {
     sorted.into_iter().fold(Sha256::new(), add).finalize().into()
 }
 
-/// Adds the packages to a message that the session has given an offer of them.
+/// Fills in the packages of a message in which the session has started an offer of packages.
 pub(crate) fn complete(node: &LocalNode, destination: &Destination, agent: &Agent, outgoing: &mut Outgoing) {
     let Some(offer) = &mut outgoing.message.packages_available else { return };
     let fleet = &node.consensus.view().fleet;

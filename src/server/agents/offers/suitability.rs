@@ -1,4 +1,5 @@
-//! Keeps files that were written for a group's collector from the members whose own collector lacks their components.
+//! Withholds files that were written for a group's collector package from agents that keep their own collector, if that
+//! collector lacks a required component.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -20,10 +21,11 @@ use tokio::sync::Mutex;
 use super::cache::{OfferError, find_spec, read_files};
 use crate::reports::Reports;
 
-/// The number of results that are kept. Agents of one build share theirs.
+/// The number of cached results. Agents with the same files and the same collector build share one.
 const RESULTS_MAX: NonZeroUsize = NonZeroUsize::new(1024).expect("the number is not zero");
 
-/// A component that a list lacks, by the combination of files and the list. The lock also lets agents share one search.
+/// Caches the missing component, if any, by the combination of files and the hash of an agent's list of available
+/// components. The lock is held during a search, so that concurrent agents wait for its result.
 #[derive(Debug)]
 pub(crate) struct Suitability(Mutex<LruCache<(ConfigHash, BodyHash), Option<String>>>);
 
@@ -34,7 +36,8 @@ impl Default for Suitability {
 }
 
 impl Suitability {
-    /// Checks the offer with this hash. An agent whose components are unknown gets it, as it would in any other group.
+    /// Checks the offer with this hash. An agent whose components are unknown passes, as it would in a group without a
+    /// collector package.
     pub(crate) async fn check(
         &self,
         reports: &Arc<Reports>,
@@ -72,14 +75,16 @@ async fn find_missing(
     agent: &AgentRecord,
     list: BodyHash,
 ) -> Option<Option<String>> {
-    // The list comes first. Without it, nothing is cached, and each offer would merge the files under the lock.
+    // Read the list first. If it is unavailable, nothing is cached, and each offer would merge the files under the lock
+    // in vain.
     let holder = Arc::clone(reports);
     let list = heavy(move || reported::components(holder.bodies.get(list).ok()??).ok()).await.ok()??;
     let layers = Layer::of_agent(spec, agent);
     let counts_volume = spec.reference.counts_volume();
     let files = read_files(layers.clone(), &reports.node.consensus).await.ok()?;
     let search = heavy(move || {
-        // Viewers read the reason, and the value of a variable may be secret.
+        // Users with the viewer role can read this text, and the component's name may come from a variable whose value
+        // is secret.
         let is_hidden =
             |name: &str| layers.iter().flat_map(|layer| layer.variables.values()).any(|value| value.contains(name));
         first_missing(&files, counts_volume, &list).map(|component| {
@@ -93,7 +98,8 @@ async fn find_missing(
     search.await.ok()
 }
 
-/// Returns a component that an offer of these files needs, and that the list lacks. Only the offer has the counters.
+/// Returns a component that an offer of these files needs, and that the list lacks. The counters for volume are not in
+/// `files`, because they are added only to the offer.
 fn first_missing(files: &Files, counts_volume: bool, list: &Value) -> Option<Component> {
     let mut required = check_files(files).required;
     if counts_volume {
@@ -109,7 +115,8 @@ mod tests {
     #[test]
     fn a_collector_needs_the_counters_only_in_a_group_with_volume() {
         let list = serde_json::json!({"connectors": {"components": {"forward": {}}}});
-        let missing = |counts_volume| first_missing(&Files::default(), counts_volume, &list).map(|it| it.name);
+        let missing =
+            |counts_volume| first_missing(&Files::default(), counts_volume, &list).map(|component| component.name);
         assert_eq!([false, true].map(missing), [None, Some("count".to_owned())]);
     }
 }

@@ -1,4 +1,4 @@
-//! Takes and gives up the ownership of agents, and tends the sessions that this node owns.
+//! Takes and gives up the ownership of agents, and maintains the sessions that this node owns.
 //!
 //! Only one node owns an agent at a time. [`crate::sessions::ownership`] decides when this node claims and releases it,
 //! and [`transitions`] and [`claims`] carry that out. [`renewal`] keeps the lease on which all sessions of the node

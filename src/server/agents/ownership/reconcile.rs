@@ -26,14 +26,15 @@ const UNPACED_OFFERS: usize = 16_384;
 /// The pause for each further offer, which gives the sockets time to send it.
 const OFFER_PAUSE: Duration = Duration::from_micros(30);
 
-/// While the log is behind, the number of this node's operations that it must take for each further offer. A fixed rate
-/// would overload a slow machine, and waiting for the log to catch up would let a flood of reports hold up a rollback.
+/// While the log is behind, the number of this node's operations that must be proposed for each further offer. A fixed
+/// rate would overload a slow machine, and waiting for the log to catch up would let a flood of reports hold up a
+/// rollback.
 const OPS_PER_OFFER: u64 = 2;
 
-/// The longest pause for each offer, in case the log takes nothing.
+/// The longest pause for each offer, in case the log makes no progress.
 const OFFER_PAUSE_MAX: Duration = Duration::from_millis(10);
 
-/// The wait of the oldest report from which the log is behind.
+/// The log counts as *behind* if the oldest pending report is overdue by more than this.
 const LAG_MAX_MS: u64 = 500;
 
 /// The name of an agent's group, if it has one.
@@ -47,7 +48,7 @@ struct Backlog {
 }
 
 impl Backlog {
-    /// Takes some agents of the next group.
+    /// Takes up to `AGENTS_PER_YIELD` agents of the next group, in round-robin order.
     fn next_turn(&mut self) -> Option<Vec<InstanceUid>> {
         let later = self.by_group.keys().find(|group| **group > self.last_turn);
         self.last_turn = later.or_else(|| self.by_group.keys().next())?.clone();
@@ -66,16 +67,16 @@ pub async fn drive(owner: Arc<Owner>, stop: CancellationToken) {
             let mut is_scan_due = apply(&owner, owner.node.changes.next_desired().await).await;
             while is_scan_due {
                 is_scan_due = scan(&owner, &mut backlog).await;
-                is_scan_due = work_off(&owner, &mut backlog, is_scan_due).await;
+                is_scan_due = drain_backlog(&owner, &mut backlog, is_scan_due).await;
             }
         }
     };
     stop.run_until_cancelled(work).await;
 }
 
-/// Starts the offers of the backlog until it is empty or must make way for a scan. Returns whether a scan is due.
-async fn work_off(owner: &Arc<Owner>, backlog: &mut Backlog, mut is_scan_due: bool) -> bool {
-    // Frequent changes must leave time for the backlog.
+/// Starts the offers in the backlog until it is empty or a scan of all agents must run. Returns whether a scan is due.
+async fn drain_backlog(owner: &Arc<Owner>, backlog: &mut Backlog, mut is_scan_due: bool) -> bool {
+    // Delay the next scan, so that frequent changes leave time for the backlog.
     let mut until_scan = pause_after_scan(Duration::ZERO, owner.sessions.registry.count());
     while (!is_scan_due || !until_scan.is_zero())
         && let Some(turn) = backlog.next_turn()
@@ -155,7 +156,7 @@ fn group_of_new_offer(sessions: &Sessions, uid: InstanceUid) -> Option<GroupName
 /// The pause after one turn of the backlog.
 struct Pause {
     offers: u32,
-    /// The count of taken operations at which the offers are paid for.
+    /// The value of `Batcher::taken_ops` at which the log has made enough progress for these offers.
     until_ops: u64,
     waited: Duration,
 }
@@ -187,7 +188,7 @@ fn reconcile(owner: &Arc<Owner>, uid: InstanceUid) {
     let record = view.fleet.agent_record(uid);
     // Installing a snapshot does not report which sessions this node has lost, so check each one.
     if let Some(fence) =
-        fence.filter(|fence| record.and_then(|session| session.session).is_none_or(|session| session.fence != *fence))
+        fence.filter(|fence| record.and_then(|record| record.session).is_none_or(|session| session.fence != *fence))
     {
         claims::session_moved(owner, uid, fence);
     }

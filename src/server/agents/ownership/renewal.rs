@@ -6,8 +6,9 @@
 //! the cluster considers the lease expired. A node that was declared dead registers a new epoch and reclaims its
 //! connected agents.
 //!
-//! That costs a claim for each agent, so a node must not lose its lease merely because it is busy. The renewals therefore
-//! run beside Raft, and leave all work that grows with the number of agents to the node's *main* runtime.
+//! Reclaiming costs a claim for each agent, so a node must not lose its lease merely because it is busy. The renewals
+//! therefore run on the Raft runtime, and leave all work that grows with the number of agents to the node's *main*
+//! runtime.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,8 +39,8 @@ const RENEWAL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// The delay after a failed renewal or registration.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// How long renewals go on while the main runtime runs no task. Other nodes must then take over this node's singleton
-/// tasks.
+/// How long renewals continue while the main runtime runs no task. After that, the lease is left to expire, so that
+/// other nodes take over this node's singleton tasks.
 const STALL_MAX: Duration = Duration::from_secs(60);
 
 /// Renews this node's lease through the leader.
@@ -82,7 +83,7 @@ fn has_epoch_ended(fleet: &Fleet, node: NodeId, epoch: Epoch) -> bool {
     fleet.node(node).is_some_and(|record| record.epoch > epoch || (record.epoch == epoch && !record.live))
 }
 
-/// Runs `work` on the main runtime, as if the caller did: it ends with the caller, and its panic is the caller's.
+/// Runs `work` on the main runtime. It is aborted if the caller is dropped, and a panic in it propagates to the caller.
 async fn run_on(main: &Handle, work: impl Future<Output = ()> + Send + 'static) {
     let result = AbortOnDropHandle::new(Tasks::new().spawn_critical_on(main, "lease renewal", work)).await;
     if let Err(Ok(panic)) = result.map_err(JoinError::try_into_panic) {
@@ -90,7 +91,7 @@ async fn run_on(main: &Handle, work: impl Future<Output = ()> + Send + 'static) 
     }
 }
 
-/// An empty task on the main runtime, which tells a busy node from one that hangs.
+/// An empty task on the main runtime. Whether it finishes distinguishes a busy node from one that hangs.
 struct Watchdog {
     task: JoinHandle<()>,
     spawned_at: BootTime,
@@ -251,7 +252,7 @@ async fn start_new_epoch(owner: &Arc<Owner>, main: &Handle) {
     }
 }
 
-/// Keeps the cluster from ending an epoch in which this node may not act yet. Never returns.
+/// Keeps renewing the lease of a new epoch, without letting this node act in it yet. Never returns.
 async fn keep_alive(owner: &Owner, epoch: Epoch) {
     loop {
         tokio::time::sleep(owner.node.liveness.ttl / RENEWALS_PER_TTL).await;

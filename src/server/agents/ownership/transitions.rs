@@ -20,7 +20,8 @@ use crate::sessions::ownership::{OwnershipAction as Action, OwnershipEvent, Sess
 /// Passes an event to the ownership state machine and performs its actions. Returns `true` if the caller must start a
 /// claim, which only `ClaimWanted` and `SessionEnded` can require.
 pub(crate) fn apply(owner: &Owner, uid: InstanceUid, state: &mut ConnectionState, event: OwnershipEvent) -> bool {
-    // After half a transition, this node could act for an agent that it does not own.
+    // A panic in the middle of a transition could leave this node acting for an agent that it does not own, so it must
+    // end the process.
     critical("session ownership", || transition(owner, uid, state, event))
 }
 
@@ -32,7 +33,8 @@ fn transition(owner: &Owner, uid: InstanceUid, state: &mut ConnectionState, even
     for action in &actions {
         perform(owner, uid, state, *action);
     }
-    // A claim that has created the agent's record has stored its bodies too, unless the disk refuses them.
+    // Have the agent's missing bodies collected (see `reports::body_nodes`). That is unnecessary if the claim created
+    // the record with its first report, which stored the bodies, unless the disk refused them.
     if let OwnershipEvent::Granted(grant) = event
         && state.ownership.fence() == Some(grant.fence)
         && (!grant.created || !grant.reported || owner.reports.bodies.is_dropping())

@@ -1,4 +1,4 @@
-//! Admits new agents only as fast as the log takes their claims, and history records their first reports.
+//! Admits new agents only as fast as the log commits their claims and history records their first reports.
 //!
 //! While history is behind, claims wait. While claims queue up, so do gateways (see [`super::batches`]) and new
 //! sockets. Every wait is bounded, so that neither a flood nor a failed disk can lock agents out.
@@ -18,24 +18,27 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// The longest delay of one batch of claims.
 const CLAIM_DELAY_MAX: Duration = Duration::from_millis(200);
 
-/// The longest wait of the first WebSocket in the line, so that the line always moves.
+/// The longest wait of the WebSocket at the head of a line, so that the line always moves.
 const TURN_MAX: Duration = Duration::from_millis(5);
 
 /// The longest wait of a WebSocket. It is then refused, and told when to try again.
 const LINE_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// The number of waiting gateways that make a *crowd*. They are enough to keep the log busy.
+/// The number of waiting gateways of one team or quota key from which they count as a *crowd*. This many keep the log
+/// busy.
 const CROWD: usize = 64;
 
-/// Like [`TURN_MAX`], behind a crowd. The socket is probably a gateway too, and brings hundreds of agents.
+/// Like [`TURN_MAX`], for a socket that waits behind a crowd. It is probably a gateway too, and brings hundreds of
+/// agents.
 const TURN_BEHIND_CROWD_MAX: Duration = Duration::from_millis(500);
 
-/// The sockets that wait for the node.
+/// The new sockets that wait to be admitted.
 #[derive(Debug, Default)]
 pub(crate) struct SocketQueue {
     line: SocketLines,
     line_behind_crowds: SocketLines,
-    /// The number of gateways that wait for the log, by [party](QuotaKey::party). It has no zeros.
+    /// The number of gateways that wait for the log, by [party](QuotaKey::party). An entry is removed when it reaches
+    /// zero.
     waiting_gateways: Mutex<HashMap<QuotaKey, usize>>,
 }
 
@@ -46,8 +49,9 @@ impl SocketQueue {
         WaitingGateway(self, quota_key.party())
     }
 
-    /// Lets the party's gateways finish before more of them begin. If thousands took turns, each would take as long
-    /// as all together. Its heartbeats would wait behind its new agents, and its first agents would seem silent.
+    /// Waits while a crowd of the same party's gateways is still introducing its agents. If thousands of gateways took
+    /// turns, each would take as long as all together. A gateway's heartbeats would wait behind its new agents, and its
+    /// first agents would seem silent. Returns `false` if the wait times out.
     async fn pass_crowd(&self, quota_key: &QuotaKey) -> bool {
         let is_crowded = || self.waiting_gateways.lock().get(&quota_key.party()).is_some_and(|count| *count >= CROWD);
         self.line_behind_crowds.pass(quota_key, TURN_BEHIND_CROWD_MAX, is_crowded).await
@@ -69,7 +73,7 @@ impl Drop for WaitingGateway<'_> {
 }
 
 /// The lines in which new sockets wait: one for each team, and one for all others. Sockets leave a line one by one, so
-/// that each feels the effect of earlier ones.
+/// that each checks for room after the load of the earlier ones has been added.
 #[derive(Debug, Default)]
 struct SocketLines(Mutex<HashMap<Option<Arc<str>>, Weak<Line>>>);
 

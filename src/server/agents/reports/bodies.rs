@@ -33,10 +33,10 @@ const JOBS_MAX: usize = 16_384;
 /// The backlog size above which callers write bodies themselves.
 const BACKLOG_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// A quota key's share of the backlog.
+/// The percentage of the backlog that one quota key may use.
 const SHARE_PERCENT: usize = 90;
 
-/// The part of the backlog that a team has however many others are active.
+/// The part of the backlog that a team may use regardless of how many other teams are active.
 const TEAM_BYTES_MIN: usize = BACKLOG_BYTES_MAX / 8;
 
 /// How much is written between two checks of the free space. A check costs more than writing a small body.
@@ -44,10 +44,10 @@ const UNCHECKED_BYTES_MAX: usize = 256 * 1024;
 
 /// How long the writer waits for more jobs. Waking it costs more than writing a small body.
 const LINGER: Duration = Duration::from_millis(5);
-/// The pause after a round of a busy writer. A collector that starts replaces its health several times within this time,
-/// and the replaced bodies are never written.
+/// The pause after a round of a busy writer. A collector that starts replaces its health several times within this
+/// time, and the replaced bodies are never written.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
-/// The number of bodies in one round from which the writer is busy.
+/// The number of bodies in one round from which the writer counts as busy.
 const BUSY_BODIES: usize = 16;
 /// The number of bodies that are written together.
 const BODIES_PER_WRITE: usize = 64;
@@ -80,7 +80,8 @@ struct BodyWriter {
     removal: RwLock<()>,
     /// Whether the last write has dropped a body.
     is_dropping: AtomicBool,
-    /// The bases of effective configurations, by quota key and shape.
+    /// The *bases* of effective configurations, by quota key and shape. Similar configurations are stored as
+    /// differences from their base.
     bases: Mutex<Bases<(QuotaKey, shape::Shape)>>,
 }
 
@@ -124,8 +125,8 @@ impl ReportedBodies {
         self.inner.backlog_bytes.divide_among(teams, TEAM_BYTES_MIN);
     }
 
-    /// Expresses an effective configuration against a similar one of the same quota key, if there is one. `hash` must
-    /// be its [`BodyHash::of`].
+    /// Encodes an effective configuration as its difference from a similar one of the same quota key, if there is one.
+    /// `hash` must be its [`BodyHash::of`].
     pub fn compact(&self, quota_key: QuotaKey, hash: BodyHash, body: Bytes) -> CompactBody {
         if !(BASE_BYTES_MIN..=BASE_BYTES_MAX).contains(&body.len()) {
             return body.into();
@@ -141,7 +142,7 @@ impl ReportedBodies {
             self.put_untracked(&reporter.quota_key, hash, body.clone());
             return true;
         }
-        // A body that others have too takes no space, so it is no reason to begin tracking an agent.
+        // A body that is already stored takes no further space, so it is no reason to begin tracking an agent.
         let is_tracked = self.inner.tracker.lock().has(reporter.uid);
         let is_stored = |_removal| self.retain_if(hash, || self.inner.files.refresh(hash));
         if !is_tracked && self.inner.removal.try_read().is_some_and(is_stored) {
@@ -196,7 +197,7 @@ impl ReportedBodies {
                 queued.is_tracked &= body.is_tracked;
                 return;
             }
-            // The least charge divides the places for jobs too.
+            // Charge a minimum size, so that a quota key's share of the bytes also limits its share of the job queue.
             let bytes = body.content.own_bytes().max(BACKLOG_BYTES_MAX / JOBS_MAX);
             let Some(permit) = self.inner.backlog_bytes.take_many(quota_key.clone(), bytes) else {
                 drop(backlog);

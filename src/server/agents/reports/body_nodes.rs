@@ -1,7 +1,7 @@
 //! Moves an agent's bodies to the node that serves it, and reads bodies from other nodes.
 //!
-//! An agent's *body node* is the last node that stored all its bodies. A node that claims an agent copies the missing bodies
-//! from there, one at a time. If that fails, it requests the agent's full state, subject to the rate limit of
+//! An agent's *body node* is the last node that stored all its bodies. A node that claims an agent copies the missing
+//! bodies from there, one at a time. If that fails, it requests the agent's full state, subject to the rate limit of
 //! [`crate::sessions::full_states`]. It becomes the body node once it has them all.
 
 use std::collections::BTreeSet;
@@ -19,7 +19,8 @@ use tokio_util::sync::CancellationToken;
 use super::Reports;
 use crate::node::LocalNode;
 
-/// How long a claimed agent is left alone. Most agents send their full state in this time without being asked.
+/// How long to wait after a claim before collecting an agent's bodies. Most agents send their full state in this time
+/// without being asked.
 const ARRIVAL_DELAY: Duration = Duration::from_millis(500);
 
 /// The timeout for fetching a body of several megabytes from another node.
@@ -44,8 +45,8 @@ pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
     stop.run_until_cancelled(work).await;
 }
 
-/// Copies the bodies that this node lacks, or requests them from the agent. A body node that does not answer is added to
-/// `unreachable`, so that it delays only one agent.
+/// Copies the bodies that this node lacks, or requests them from the agent. A body node that does not answer is added
+/// to `unreachable`, so that it delays only one agent.
 async fn collect(reports: &Reports, uid: InstanceUid, unreachable: &mut BTreeSet<NodeId>) {
     let Some((record, agent)) = owned_record(&reports.node, uid).zip(reports.sessions.registry.get(uid)) else {
         return;
@@ -75,8 +76,8 @@ async fn collect(reports: &Reports, uid: InstanceUid, unreachable: &mut BTreeSet
     }
 }
 
-/// Returns whether this node, which has stored the bodies of `update`, can become the agent's new body node. If so, nothing
-/// remains to be collected.
+/// Returns whether this node, which has stored the bodies of `update`, can become the agent's new body node. If so,
+/// nothing remains to be collected.
 pub(super) fn completes_move(reports: &Reports, uid: InstanceUid, update: &AgentUpdate) -> bool {
     let record = owned_record(&reports.node, uid).filter(|record| record.body_node != reports.node.id);
     let is_complete = record.is_some_and(|record| missing_bodies(reports, &record, update).is_empty());

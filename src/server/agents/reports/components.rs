@@ -1,7 +1,7 @@
 //! Remembers lists of components, so that the agents of one build need not all send theirs.
 //!
-//! An agent chooses the hash of its list, and the node cannot verify it. A list is therefore only assumed for agents of
-//! the same quota key, and only after two of them have sent it.
+//! An agent chooses the hash of its list, and the node cannot verify it. A known list is therefore reused only for
+//! agents of the same quota key, and only after two of them have sent the same list with that hash.
 
 use std::num::NonZeroUsize;
 
@@ -56,7 +56,8 @@ pub(crate) fn is_known(reports: &Reports, source: &MessageSource, uid: InstanceU
     has_own_list(reports, uid, hash) || shared_list(reports, source, uid, hash).is_some()
 }
 
-/// Remembers the list of an update, or adds the list of other agents to an update that has only a hash.
+/// If an update has a list of components, remembers it. If it has only a hash, adds the list that other agents have
+/// sent for that hash.
 pub(super) fn share(reports: &Reports, source: &MessageSource, uid: InstanceUid, update: &mut AgentUpdate) {
     let Some(hash) = &update.components_hash else {
         return;

@@ -83,7 +83,8 @@ impl LargeParts {
         Self::new(uid, report.description.as_ref(), health, effective)
     }
 
-    /// Lets the effective configuration share its bytes with similar ones, unless it does already.
+    /// Encodes the effective configuration as its difference from a similar one, unless it is already encoded or
+    /// stored.
     pub fn compact(&mut self, bodies: &ReportedBodies, quota_key: &QuotaKey) {
         if let Some(body) = self.effective.as_mut().filter(|body| !body.is_stored && body.content.base().is_none()) {
             body.content = bodies.compact(quota_key.clone(), body.hash, body.content.to_bytes());

@@ -1,27 +1,29 @@
-//! Reads from a health tree what its top does not say: the failing components, and the pods of a bridge's collectors.
+//! Extracts what the root of a health tree does not show: the failing components, and the ready pods of the collectors
+//! that a bridge (of the Kubernetes operator) manages.
 
 use ampora_fleet::records::{Condition, ErrorFingerprint, Health, is_error_status, pods};
 use ampora_proto::wire::ComponentHealth;
 
-/// Completes the summary of a tree's top with what only its components say.
-pub(super) fn with_components(top: Health, tree: &ComponentHealth) -> Health {
+/// Adds to `root`, the summary of a tree's root, what only the tree's components show.
+pub(super) fn with_components(root: Health, tree: &ComponentHealth) -> Health {
     if tree.healthy
         && let Some((ready, desired)) = collector_pods(tree)
     {
-        return Health::new(ready >= desired, format!("{ready}/{desired}"), top.last_error);
+        return Health::new(ready >= desired, format!("{ready}/{desired}"), root.last_error);
     }
-    if top.condition() == Condition::Failing {
-        return Health { components: failing_components(tree, ErrorFingerprint::default()), ..top };
+    if root.condition() == Condition::Failing {
+        return Health { components: failing_components(tree, ErrorFingerprint::default()), ..root };
     }
-    top
+    root
 }
 
-/// Sums up the pods of the operator's bridge, which is always healthy at its top. Only the status of a collector shows
-/// a crash loop, because such pods are running.
+/// Returns the numbers of ready and of desired pods of all collectors of a bridge, whose root is always healthy. Only
+/// the status of a collector shows a crash loop, because such pods count as running.
 fn collector_pods(tree: &ComponentHealth) -> Option<(u32, u32)> {
     let collectors = tree.component_health_map.values().filter_map(|collector| {
         let (ready, desired) = pods(&collector.status)?;
-        // While a Deployment surges, all desired pods are ready, and a new one may never start.
+        // While a Deployment surges, all desired pods are ready, although the new pod may never start. An unhealthy
+        // collector therefore counts as at least one pod short.
         Some((ready.min(desired.saturating_sub((!collector.healthy).into())), desired))
     });
     collectors.reduce(|sum, pods| (sum.0.saturating_add(pods.0), sum.1.saturating_add(pods.1)))

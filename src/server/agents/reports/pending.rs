@@ -115,8 +115,8 @@ impl PendingReports {
         self.pending.insert(uid, Box::new(pending));
     }
 
-    /// Passes the turn to the next quota key with an update that is due at `now`. Returns it, and its agent that has
-    /// waited longest.
+    /// Picks, in round-robin order, the next quota key with an update that is due at `now`. Returns that key, and its
+    /// agent that has waited longest.
     pub fn next_turn(&mut self, now: BootTime) -> Option<(QuotaKey, InstanceUid)> {
         self.due.next_turn(now)
     }
@@ -292,7 +292,8 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
             || Some(report.hash.as_slice()).filter(|hash| !hash.is_empty())
                 != config.reported_hash.as_deref().filter(|hash| !hash.is_empty())
     });
-    // After a restore, an agent is offered nothing until the log has its report, even if the backup has the same.
+    // After a restore, an agent is offered nothing until its report is committed, even if the report equals the
+    // restored record.
     let verifies = record.rollout_history.is_unverified && (update.description.is_some() || update.config.is_some());
     if status_differs
         || verifies

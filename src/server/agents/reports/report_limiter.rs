@@ -19,7 +19,7 @@ const RESERVE_REFILL_MS: u64 = 600_000;
 /// The time in which the smallest reserve regains one update. It holds 300 000 updates.
 const RESERVE_MS_PER_UPDATE: u64 = 2;
 
-/// The reserve grows by its smallest size with every so many agents, so that it holds four updates for each.
+/// The reserve grows by its smallest size for each this many agents, so that it holds four updates per agent.
 const AGENTS_PER_RESERVE: usize = 75_000;
 
 /// The number of bytes that the smallest reserve regains per millisecond. It holds about 77 MB.

@@ -1,13 +1,14 @@
 //! Removes the values of secrets from what agents report, before anything else reads it.
 //!
-//! A node cannot find a value that it cannot read, or that its state of the fleet lacks. It withholds the free text of the
-//! agents that may have such a value, and asks them to repeat it once that has changed.
+//! In this module, a *value* is the value of a secret. A node cannot find a value that it cannot decrypt, or that its
+//! copy of the fleet does not have yet. For agents that may have such a value, it *withholds* all free text, by
+//! replacing it with a notice. Once it can search their reports, it asks them for their full state.
 //!
-//! The reports of a team's agent lose only the values that it may have been given. Otherwise the team could report guesses
-//! of the values of others, and see which are replaced.
+//! In the reports of a team's agent, only the values that the agent may have been given are replaced. Otherwise, the
+//! team could report guesses of other teams' values, and see which are replaced.
 //!
-//! Texts on which a decision rests stay as they are, so that storing a secret moves no agent: the labels that a group
-//! reads, and the fixed texts of health reports.
+//! Texts that the server acts on are left unchanged, so that storing a secret never moves an agent to another group or
+//! state: the labels that a group reads, and the fixed texts of health reports.
 
 #[cfg(test)]
 mod tests;
@@ -40,7 +41,7 @@ const LABEL_VALUE_BYTES_MIN: usize = 16;
 /// The size of the largest message that is searched on a thread which serves agents.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
 
-/// The text in the place of one that is withheld.
+/// The notice that replaces withheld text.
 const WITHHELD: &str = "withheld, because it may hold a secret that the node cannot read";
 
 /// Cleans the reports of one agent.
@@ -49,7 +50,7 @@ pub(crate) struct Scrub {
     withholds: bool,
     view: Arc<View>,
     uid: InstanceUid,
-    /// The team of the agent, or that which a new one gets by enrolling.
+    /// The agent's team or, for a new agent, the team that it joins by enrolling.
     team: Option<Arc<str>>,
     search: RefCell<Search>,
 }
@@ -61,15 +62,16 @@ pub(crate) enum Cleaned {
         /// Whether its free text was withheld.
         is_withheld: bool,
     },
-    /// The message is large, and has been taken. The future returns it clean, and whether its free text was withheld;
-    /// `None` if the search has failed.
+    /// The message is large, and has been moved into the future. The future returns the clean message and whether its
+    /// free text was withheld, or `None` if the search has failed.
     Later(BoxFuture<'static, Option<(wire::AgentToServer, bool)>>),
 }
 
-/// The relation of this node to an agent.
+/// What this node knows about an agent from its connection state.
 #[derive(Clone, Copy, Default)]
 struct Contact {
-    /// Whether the node owns the agent. It has then applied every entry that led to an offer of another node.
+    /// Whether this node owns the agent. If so, it has applied every log entry on which another node could have based
+    /// an offer.
     is_owner: bool,
     /// See [`ConnectionState::was_withheld`].
     was_withheld: bool,
@@ -81,7 +83,8 @@ impl Contact {
     }
 }
 
-/// Cleans a message. A large one is searched on another thread, of which each team gets one.
+/// Removes the values of secrets from a message. A large message is searched on a blocking thread, one at a time per
+/// team.
 pub(crate) fn clean(
     sessions: &Arc<Sessions>,
     uid: InstanceUid,
@@ -89,7 +92,7 @@ pub(crate) fn clean(
     message: &mut wire::AgentToServer,
 ) -> Cleaned {
     let report = || message.remote_config_status.as_ref().map(config_report);
-    let Some(scrub) = has_text(message).then(|| Scrub::after(sessions, uid, principal, report().as_ref())).flatten()
+    let Some(scrub) = has_text(message).then(|| Scrub::new(sessions, uid, principal, report().as_ref())).flatten()
     else {
         return Cleaned::Now { is_withheld: false };
     };
@@ -101,7 +104,7 @@ pub(crate) fn clean(
     let mut message = std::mem::take(message);
     Cleaned::Later(Box::pin(async move {
         let turn = sessions.scrubbing.turn(scrub.team.as_ref()).lock_owned().await;
-        // The job holds the turn, even if the agent stops waiting.
+        // The job holds the team's lock until it ends, even if this future is dropped.
         let job = Tasks::new().spawn_blocking(move || {
             let _turn = turn;
             scrub.message(&sessions, &mut message);
@@ -111,8 +114,8 @@ pub(crate) fn clean(
     }))
 }
 
-/// Asks an agent for its description if its record hides a label that a group has begun to read. Returns `true`
-/// if it asks.
+/// Asks an agent for its description if a secret was removed from one of its labels, and a group has since begun to
+/// read that label. Returns `true` if it asks.
 pub(crate) fn request_hidden_labels(
     sessions: &Sessions,
     fleet: &Fleet,
@@ -142,11 +145,11 @@ pub(crate) fn request_withheld(sessions: &Sessions, uid: InstanceUid, state: &mu
 impl Scrub {
     /// Returns `None` if there is nothing to remove or to withhold. Locks the agent's state.
     pub(crate) fn of(sessions: &Sessions, uid: InstanceUid) -> Option<Self> {
-        Self::after(sessions, uid, None, None)
+        Self::new(sessions, uid, None, None)
     }
 
-    /// Like [`Self::of`], for text that comes from a principal, and with the status of a configuration.
-    fn after(
+    /// Like [`Self::of`], for a message: `principal` is its sender, and `report` its remote configuration status.
+    fn new(
         sessions: &Sessions,
         uid: InstanceUid,
         principal: Option<&Principal>,
@@ -184,19 +187,20 @@ impl Scrub {
         self.withholds
     }
 
-    /// Drops the destinations that may have a value. The owner of the agent then takes them from the configuration.
+    /// Drops the destinations that may contain a secret's value. The agent's owner then takes them from the
+    /// configuration.
     pub(crate) fn sample(&self, sample: &mut Export) {
         for reading in &mut sample.readings {
             reading.destination.take_if(|destination| self.must_hide(destination.as_bytes()));
         }
     }
 
-    /// Returns `true` if a name may have a value.
+    /// Returns `true` if `name` may contain a secret's value.
     pub(crate) fn must_hide(&self, name: &[u8]) -> bool {
         self.withholds || self.without_values(name, 0).is_some()
     }
 
-    /// Cleans every text in a message. The message is taken apart, so that a new field cannot be overlooked.
+    /// Cleans every text in a message. The message is destructured, so that a new field cannot be overlooked.
     fn message(&self, sessions: &Sessions, message: &mut wire::AgentToServer) {
         let wire::AgentToServer {
             agent_description,
@@ -239,7 +243,7 @@ impl Scrub {
         custom_message.iter_mut().for_each(|custom| self.body(&mut custom.data));
     }
 
-    /// The decoder limits the depth of the recursion, also that in [`Self::value`].
+    /// Cleans a health tree. The protobuf decoder limits the depth of the recursion, both here and in [`Self::value`].
     fn health(&self, health: &mut wire::ComponentHealth) {
         if !HealthClass::is_keyword(&health.last_error) {
             self.text(&mut health.last_error);
@@ -281,7 +285,8 @@ impl Scrub {
         }
     }
 
-    /// Cleans a name like a label, because Ampora goes by names too. A secret cannot stand in a key of a configuration.
+    /// Cleans a name or key. As in labels, short values are not removed, because Ampora also acts on names, and a key
+    /// of a configuration cannot refer to a secret.
     fn name(&self, text: &mut String) {
         self.replace(text, LABEL_VALUE_BYTES_MIN);
     }
@@ -309,7 +314,8 @@ impl Scrub {
         let fleet = &self.view.fleet;
         let is_sought = |id| match (fleet.secret_value(id), &self.team) {
             (Some(value), Some(team)) => fleet.may_have_reached(value, team, fleet.agent(self.uid).map(Arc::as_ref)),
-            // The agent may be one of a team under another uid. But no team may rewrite its labels.
+            // The agent may be a team's agent under another uid, so search for all values. In labels and names, skip
+            // the values of teams, or a team could rewrite this agent's labels by storing a secret.
             (Some(value), None) => value.team.is_none() || value_bytes_min < LABEL_VALUE_BYTES_MIN,
             // The value is newer than the view.
             (None, _) => true,
@@ -318,7 +324,7 @@ impl Scrub {
     }
 }
 
-/// Returns `true` if a message has anything to clean. A heartbeat has not.
+/// Returns `true` if a message has anything to clean. A heartbeat does not.
 fn has_text(message: &wire::AgentToServer) -> bool {
     message.agent_description.is_some()
         || message.health.is_some()
@@ -351,7 +357,8 @@ fn must_withhold(
         || !node.liveness.is_alone() && may_be_ahead_of_node(fleet, node.may_act(), uid, report, contact)
 }
 
-/// Returns `true` if an agent may have files that a restore has lost. The backup need not have any secret.
+/// Returns `true` if an agent may run files that were lost in a restore. Those may contain secrets even if the backup
+/// has none.
 fn may_be_ahead_of_backup(fleet: &Fleet, uid: InstanceUid, report: Option<&ConfigReport>) -> bool {
     let agent = || fleet.agent(uid).map(Arc::as_ref);
     fleet.is_restored()

@@ -1,4 +1,4 @@
-//! Takes a report from a message to the disk, history and the queue for the log.
+//! Passes an agent's report to the disk, to history, and to the queue for the log.
 
 use ampora_fleet::records::AgentUpdate;
 use ampora_proto::session::Report;

@@ -25,7 +25,6 @@ use crate::node::LocalNode;
 /// An agent that this node serves.
 #[derive(Debug)]
 pub struct Agent {
-    /// The agent's instance UID.
     pub uid: InstanceUid,
     /// Held while a message is handled, so that overlapping copies of a poll are answered one after the other (C-049).
     pub message_lock: tokio::sync::Mutex<()>,
@@ -47,7 +46,7 @@ pub struct ConnectionState {
     pub is_removed: bool,
     /// The hash of the last offer and the boot time at which it was sent, until the agent reports it as applied.
     pub offered: Option<Box<([u8; 32], BootTime)>>,
-    /// The party as which the agent has authenticated last.
+    /// The principal as which the agent last authenticated.
     pub principal: Option<Principal>,
     /// The connection settings that the agent was offered, and that it has reported.
     pub(crate) settings: KnownSettings,
@@ -60,13 +59,16 @@ pub struct ConnectionState {
     pub pending_description: Option<Arc<Description>>,
     /// The record of the last offer, until it is committed to the fleet.
     pub pending_offer: Option<Box<AgentUpdate>>,
-    /// The last rollout for which the session has forgotten an earlier failure; 0 if there was none.
+    /// The last rollout for which the session has discarded an earlier failure in order to retry its files; 0 if there
+    /// was none.
     pub retried_for: RolloutId,
     /// Whether the fleet record describes another agent that used this uid in the meantime.
     pub record_is_foreign: bool,
-    /// Whether a report was withheld, so that the agent has to repeat it once the node can clean it.
+    /// Whether the free text of a report was withheld (see `reports::scrub`), so that the agent has to repeat the
+    /// report once the node can remove secrets from it.
     pub was_withheld: bool,
-    /// Whether the agent has been asked to repeat a label that its record hides, and that a group has begun to read.
+    /// Whether the agent has been asked to repeat a label from which a secret was removed, and that a group has begun
+    /// to read.
     pub was_asked_for_labels: bool,
     /// The agent's latest transport.
     pub transport: Transport,
@@ -111,7 +113,7 @@ pub(crate) type HashTag = [u8; 4];
 pub(crate) struct KnownSettings {
     pub(crate) offered: Option<HashTag>,
     pub(crate) reported: Option<HashTag>,
-    /// The heartbeat interval that the agent was offered; 0 if it may have its own.
+    /// The heartbeat interval that the agent was offered; 0 if it may be using its own default.
     pub(crate) heartbeat_seconds: u16,
 }
 
@@ -131,8 +133,8 @@ impl ConnectionState {
         if self.expects_heartbeats { self.last_seen } else { self.alive_at() }
     }
 
-    /// Returns the party that is charged for the agent's reports. Without its uid, returns that of its connection,
-    /// which is charged for claims and releases.
+    /// Returns the quota key to which the reports of `agent` are charged. With `None`, returns the quota key of the
+    /// connection, to which claims and releases are charged.
     pub fn quota_key(&self, node: &LocalNode, agent: Option<InstanceUid>) -> QuotaKey {
         node.consensus.view().fleet.quota_key(agent, self.principal.as_ref(), self.client)
     }

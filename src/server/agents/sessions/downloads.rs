@@ -8,8 +8,8 @@ use ampora_time::BootTime;
 /// The time after which an agent that reports no progress loses its turn. It reports every tenth of a file.
 const STALL_MS: u64 = 900_000;
 
-/// The time that an agent has to take up an offer, before the failure or the silence in its record counts. An agent that
-/// polls does so every 30 s.
+/// The time that an agent has to start an offered download. Until then, an old failure or a lack of progress in its
+/// record does not end its turn. A polling agent polls every 30 s.
 const START_MS: u64 = 45_000;
 
 /// The wait after a first failure. It doubles up to [`RETRY_MAX_MS`].
@@ -19,7 +19,7 @@ const RETRY_MAX_MS: u64 = 600_000;
 /// The recorded progress of an agent with the package that it lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// The agent has reported nothing about it.
+    /// The agent has reported nothing about the package.
     Unknown,
     Percent(u8),
     Failed,
@@ -58,7 +58,7 @@ impl Downloads {
             .remove(&uid)
             .map(|download| (download, true))
             .or(self.waiting.remove(&uid).map(|download| (download, false)));
-        // A download that began with another node goes on.
+        // A download that began while another node owned the agent continues without waiting for a turn.
         let new = || {
             (
                 Entry { package, is_urgent, progress: Progress::Unknown, failures: 0, due_at: now },
@@ -98,7 +98,8 @@ impl Downloads {
         [self.active.len(), self.waiting.len()]
     }
 
-    /// Ends the turns that have failed or stalled, and begins others up to `limit`. Returns the agents of those.
+    /// Ends the turns that have failed or stalled, and begins new ones until `limit` are active. Returns the agents
+    /// whose turn has begun.
     pub(crate) fn advance(&mut self, limit: usize, now: BootTime) -> Vec<InstanceUid> {
         for (uid, entry) in self.active.extract_if(.., |_, entry| entry.due_at <= now) {
             let wait_ms = RETRY_MAX_MS.min(RETRY_FIRST_MS << entry.failures.min(16));

@@ -24,7 +24,7 @@ const DEBT_MS_MAX: u64 = 60_000;
 
 const KIB: u64 = 1024;
 
-/// The most that the response of a team's agent costs in the budget of the node.
+/// The maximum number of bytes that one response of a team's agent is charged in the node's budget.
 const TEAM_RESPONSE_BYTES_MAX: usize = 128 * 1024;
 
 /// A node's rate limiter for full state requests.
@@ -34,7 +34,7 @@ pub struct FullStateLimiter(Mutex<Requests>);
 #[derive(Debug)]
 struct Requests {
     node: Budgets,
-    /// The bytes of the responses of each team. Teams with a full budget need no entry.
+    /// The byte budget of each team's responses. A team with a full budget needs no entry.
     teams: BTreeMap<Arc<str>, TokenBucket>,
     deferred: FairQueue<InstanceUid, ()>,
 }
@@ -71,8 +71,8 @@ impl FullStateLimiter {
         Self(Mutex::new(Requests { node, teams: BTreeMap::new(), deferred: FairQueue::default() }))
     }
 
-    /// Reserves budget for a request in a reply, or defers the request. A team that has deferred requests does not
-    /// overtake those of others.
+    /// Reserves budget for a request in a reply, or defers the request. If a team already has deferred requests, its
+    /// new ones do not overtake the deferred requests of others.
     pub fn reserve_or_defer(&self, quota_key: QuotaKey, uid: InstanceUid, now: BootTime) -> Option<ReservedKib> {
         let mut requests = self.0.lock();
         let would_overtake = (1..requests.deferred.len()).contains(&requests.deferred.len_of_party(&quota_key));
@@ -84,7 +84,7 @@ impl FullStateLimiter {
         counted(reservation)
     }
 
-    /// Reserves budget for a request whose turn has come. Returns `None` if there is none.
+    /// Reserves budget for a request whose turn has come. Returns `None` if the budget is used up.
     pub fn reserve(&self, now: BootTime) -> Option<ReservedKib> {
         counted(self.0.lock().node.reserve(now))
     }

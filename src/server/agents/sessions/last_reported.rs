@@ -180,7 +180,8 @@ pub(crate) fn hash_status(config: &ConfigReport) -> u64 {
     hash(&(&config.hash, config.status as u8, error))
 }
 
-/// Every supervisor reports that it has no packages. That has the hash of no report, so it causes no event.
+/// Hashes the counts of packages. Every supervisor reports that it has no packages; that hashes to 0 like a missing
+/// report, so it causes no event.
 pub(crate) fn hash_counts(aggregate: &AgentPackages) -> u64 {
     let AgentPackages { offered_hash, installed, pending, failed, .. } = aggregate;
     let is_empty = offered_hash.is_empty() && [installed, pending, failed] == [&0; 3];

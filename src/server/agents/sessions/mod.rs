@@ -55,16 +55,17 @@ pub struct Sessions {
     pub(crate) stuck_queues: RwLock<BTreeMap<InstanceUid, StuckQueue>>,
     /// The agents that lack a package.
     pub(crate) downloads: Mutex<downloads::Downloads>,
-    /// What the searches for secrets in reports share.
+    /// The locks and caches for removing secrets from reports.
     pub(crate) scrubbing: Scrubbing,
-    /// The last desired hash with each first byte.
+    /// A small cache that lets sessions share one allocation of their desired hash: the latest hash for each first
+    /// byte.
     hashes: Mutex<BTreeMap<u8, SharedHash>>,
 }
 
 /// A queue in the memory of a collector, from which the exporter sends nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StuckQueue {
-    /// The rollout that is known to alter that exporter, and so may be its repair.
+    /// The rollout that is known to change that exporter, and so may repair it.
     pub(crate) altered_by: Option<RolloutId>,
 }
 
@@ -106,7 +107,8 @@ impl Sessions {
         self.registry.presence(uid, self.node.clock.boot_time(), window_ms)
     }
 
-    /// Moves the agent's timer to the next deadline of its session. The timer of an idle agent removes it in the end.
+    /// Moves the agent's timer to the next deadline of its session. An idle agent gets a timer that eventually removes
+    /// it from the registry.
     pub(crate) fn schedule(&self, uid: InstanceUid, state: &mut ConnectionState) {
         let release_check = state.is_idle().then(|| self.node.clock.boot_time() + RELEASE_CHECK_MS);
         let at = release_check.or_else(|| state.session.poll_timeout()).unwrap_or(BootTime::MAX);
@@ -148,7 +150,7 @@ impl Sessions {
         }
     }
 
-    /// Requests the full state of an agent in its turn, without waiting for its next message.
+    /// Requests the full state of an agent as soon as the rate limit allows, without waiting for its next message.
     pub(crate) fn request_full_state(&self, uid: InstanceUid, state: &mut ConnectionState) {
         state.session.request_full_state();
         self.full_states.defer(state.quota_key(&self.node, Some(uid)), uid);

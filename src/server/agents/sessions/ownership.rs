@@ -246,7 +246,8 @@ impl Ownership {
             self.phase = Phase::Owned(grant.fence);
         } else {
             if grant.reported {
-                // The claim has put the first report into the fleet, so history would not take it for new later.
+                // The claim has put the first report into the fleet. Record it in history now, because later it would
+                // not count as a change.
                 actions.push(Action::RecordConnect(grant.fence));
                 actions.push(Action::RecordDisconnect(grant.fence, ReleaseReason::Lost));
             }

@@ -18,18 +18,19 @@ use super::agent::{Agent, ConnectionState, POLLS};
 /// The number of shards: enough to make contention rare, and few enough to iterate quickly.
 const SHARDS: usize = 64;
 
-/// The pause between two periodic scans for each agent that they visit. A visit takes about half a microsecond.
+/// The pause between two periodic scans, per agent that they visit. A visit takes about half a microsecond.
 const PAUSE_PER_AGENT: Duration = Duration::from_micros(30);
 
-/// Returns the pause after a periodic scan of `agents`: the `usual` one, or longer if the scans would otherwise take more
-/// than a few percent of a core.
+/// Returns the pause after a periodic scan of `agents`: the `usual` one, or longer if the scans would otherwise take
+/// more than a few percent of a core.
 pub(crate) fn pause_after_scan(usual: Duration, agents: usize) -> Duration {
     usual.max(PAUSE_PER_AGENT.saturating_mul(u32::try_from(agents).unwrap_or(u32::MAX)))
 }
 
 type Shard = RwLock<HashSet<ByUid>>;
 
-/// An agent that a set finds by its uid. A map would repeat the uid in each of its places, half of which are empty.
+/// An agent that is hashed and compared by its uid. A `HashMap` would store the uid again in each of its slots, half of
+/// which are empty.
 #[derive(Debug)]
 struct ByUid(Arc<Agent>);
 

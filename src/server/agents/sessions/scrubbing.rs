@@ -1,4 +1,4 @@
-//! Holds what the searches for secrets in the reports of one team's agents share.
+//! The locks and caches, by team, for removing secrets from reports; see `reports::scrub`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -12,7 +12,7 @@ type Team = Option<Arc<str>>;
 /// The keys of labels.
 type Keys = Arc<BTreeSet<Arc<str>>>;
 
-/// The lock that the search in a large report holds.
+/// The lock that is held while a large report is searched for secrets.
 type Turn = tokio::sync::Mutex<()>;
 
 /// The state of the searches, by team.
@@ -20,7 +20,7 @@ type Turn = tokio::sync::Mutex<()>;
 pub(crate) struct Scrubbing {
     /// The locks that a search holds or waits for.
     turns: Mutex<BTreeMap<Team, Weak<Turn>>>,
-    /// The index of the last change of the fleet, and the labels that have been looked up since.
+    /// The index of the fleet's last change, and the results of `Fleet::deciding_labels` that have been cached since.
     deciding_labels: Mutex<(u64, BTreeMap<Team, Keys>)>,
 }
 
@@ -34,7 +34,7 @@ impl Scrubbing {
         turn
     }
 
-    /// Returns [`Fleet::deciding_labels`], and visits the groups only once after each change.
+    /// Returns [`Fleet::deciding_labels`]. The result is cached until the fleet changes.
     pub(crate) fn deciding_labels(&self, fleet: &Fleet, team: Option<&Arc<str>>) -> Keys {
         let (change, known) = &mut *self.deciding_labels.lock();
         if std::mem::replace(change, fleet.meta().last_change) != fleet.meta().last_change {

@@ -21,7 +21,7 @@ pub struct MessageSource {
     pub channel: Channel,
     /// The address of the client, if it is known.
     pub client: Option<IpAddr>,
-    /// The party as which the sender has authenticated; `None` if tokens are not required.
+    /// The principal as which the sender has authenticated; `None` if tokens are not required.
     pub principal: Option<Principal>,
     /// See [`ampora_opamp::ClientInfo::can_use_certificate`].
     pub can_use_certificate: bool,
@@ -65,7 +65,8 @@ impl MessageSource {
         self.principal.as_ref()?.identity()
     }
 
-    /// Returns the party that is charged for a message of an agent, or else for the connection.
+    /// Returns the quota key to which a message of `agent` is charged. With `None`, returns the quota key of the
+    /// connection.
     pub fn quota_key(&self, node: &LocalNode, agent: Option<InstanceUid>) -> QuotaKey {
         node.consensus.view().fleet.quota_key(agent, self.principal.as_ref(), self.client)
     }

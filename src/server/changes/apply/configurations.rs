@@ -1,4 +1,5 @@
-//! Adds a version to the change for each declared configuration whose files differ from the newest ones.
+//! Plans the configurations of `ampora apply`: adds a `CreateVersion` edit for each declared configuration whose files
+//! differ from those of its newest version.
 
 use std::sync::Arc;
 
@@ -25,12 +26,13 @@ use crate::{ChangeError, hidden};
 
 /// A version that the request creates.
 pub(super) struct AddedVersion {
-    /// The index of its entry in the changes of the result.
-    position: usize,
+    /// The index of the version's entry in `Planner::result.changes`.
+    change_index: usize,
     pub(super) name: Arc<str>,
     number: u32,
     files: Files,
-    /// Whether the version takes a group back, so that errors do not refuse it.
+    /// Whether these files are in a group's current or previous fully rolled-out revision. Validation errors are then
+    /// ignored, so that a rollback always works.
     was_run: bool,
 }
 
@@ -39,27 +41,29 @@ impl Planner<'_> {
     pub(super) async fn add_version(
         &mut self,
         name: &str,
-        form: NewVersion,
+        requested: NewVersion,
         allow_errors: bool,
     ) -> Result<bool, ChangeError> {
         let name = validate_name(name, "")?;
-        let team = form.team.clone().or_else(|| self.before.fleet.scope().cloned());
-        let Upload { files, comment, allow_empty } = Upload::of(form)?;
+        let team = requested.team.clone().or_else(|| self.before.fleet.scope().cloned());
+        let Upload { files, comment, allow_empty } = Upload::of(requested)?;
         let files = self.visible(files).await?;
         let existing = self.with_versions.fleet.configuration(&name).cloned();
         let newest = existing.as_ref().map_or(0, |existing| existing.newest);
         let expected = ExpectedResourceVersion::of(existing.as_ref().map(|existing| u64::from(existing.newest)));
-        let mut change = planned_put(PlannedKind::Configuration, &name, newest.into());
+        let mut planned = planned_put(PlannedKind::Configuration, &name, newest.into());
         if let Some(version) = existing.as_ref().and_then(|existing| existing.versions.last()) {
-            change.details = file_differences(&self.visible_version(version.hash).await?, &files);
-            // The dry run below refuses the configuration of another team, even if it has the same files.
-            let is_usable = existing
+            planned.details = file_differences(&self.visible_version(version.hash).await?, &files);
+            // Do not return early for another team's configuration, even with the same files: `apply_to_copy` must
+            // reject it.
+            let is_shared_or_own_team = existing
                 .as_ref()
                 .is_some_and(|configuration| configuration.team.is_none() || configuration.team == team);
-            if change.details.is_empty() && is_usable {
+            if planned.details.is_empty() && is_shared_or_own_team {
                 return Ok(false);
             }
-            // A local version would keep that cluster from sending further ones.
+            // Skip a configuration that another cluster has sent. After one local version, that cluster could no longer
+            // update it.
             let mut clusters = self.before.fleet.regions().invitations.keys();
             if let Some(cluster) =
                 clusters.find(|cluster| existing.as_ref().is_some_and(|own| own.is_imported_from(cluster)))
@@ -67,15 +71,15 @@ impl Planner<'_> {
                 self.result.warnings.push(format!("the configuration {name} is left as cluster {cluster} has sent it"));
                 return Ok(false);
             }
-            change.details.insert(0, format!("version: {newest} -> {}", newest.saturating_add(1)));
+            planned.details.insert(0, format!("version: {newest} -> {}", newest.saturating_add(1)));
         }
-        change.findings = validate_files(&files, allow_empty).await?;
+        planned.findings = validate_files(&files, allow_empty).await?;
         if self.merged.contains(&*name) {
-            change.findings.retain(holds_for_part);
+            planned.findings.retain(holds_for_part);
         }
         let was_run = self.was_run(&files);
         if !allow_errors && !was_run {
-            refuse_errors(&change, &files)?;
+            refuse_errors(&planned, &files)?;
         }
         if !self.context.hides_secrets {
             reject_redacted(self.context.bodies, &self.before.fleet, &name, &files).await?;
@@ -91,32 +95,32 @@ impl Planner<'_> {
         };
         (self.with_versions, _) = self.context.apply_to_copy(&self.with_versions, &version.clone().into())?;
         self.request.change.edits.push(Edit::CreateVersion(version));
-        let position = self.result.changes.len();
-        self.added.push(AddedVersion { position, name, number: newest.saturating_add(1), files, was_run });
-        self.result.changes.push(change);
+        let change_index = self.result.changes.len();
+        self.added.push(AddedVersion { change_index, name, number: newest.saturating_add(1), files, was_run });
+        self.result.changes.push(planned);
         Ok(true)
     }
 
-    /// Judges the settings of the new versions by the agents that get them, which are known once the groups are
-    /// planned.
+    /// Turns warnings about the settings in the new versions into errors, depending on the collectors of the agents
+    /// that get them. Those agents are known only once the groups are planned.
     pub(super) async fn judge_settings(&mut self, after: &Fleet, allow_errors: bool) -> Result<(), ChangeError> {
-        for AddedVersion { position, name, number, files, was_run } in &self.added {
-            let change = &mut self.result.changes[*position];
-            escalate_for_users(after, name, Some(*number), &mut change.findings).await;
+        for AddedVersion { change_index, name, number, files, was_run } in &self.added {
+            let planned = &mut self.result.changes[*change_index];
+            escalate_for_users(after, name, Some(*number), &mut planned.findings).await;
             if !allow_errors && !was_run {
-                refuse_errors(change, files).map_err(locate_error(PlannedKind::Configuration, &change.name))?;
+                refuse_errors(planned, files).map_err(locate_error(PlannedKind::Configuration, &planned.name))?;
             }
         }
         Ok(())
     }
 
-    /// Returns `true` if these files are in the revision on which a group has settled, or in the one before. The check
-    /// may have gained errors since, and must not block a rollback.
+    /// Returns `true` if these files are in a group's fully rolled-out revision, or in the one before. Validation rules
+    /// that were added since then must not block a rollback.
     fn was_run(&self, files: &Files) -> bool {
         let fleet = &self.before.fleet;
         let hash = hash_files(&self.before.fleet, files);
         let proven = fleet.groups(None).flat_map(|group| group.settled.iter().chain(&group.previous));
-        proven.flat_map(RevisionSpecRef::versions).any(|(.., template)| template == hash)
+        proven.flat_map(RevisionSpecRef::versions).any(|(.., files_hash)| files_hash == hash)
     }
 
     /// Adds the files of a new version to the request, unless they are stored. Returns their hash.
@@ -135,7 +139,7 @@ impl Planner<'_> {
         Ok(hash)
     }
 
-    /// Returns files in the form in which they may be compared and checked for the caller.
+    /// Redacts the files if the caller may not see secrets, so that comparisons and checks reveal none.
     pub(super) async fn visible(&mut self, files: Files) -> Result<Files, ChangeError> {
         if !self.context.hides_secrets {
             return Ok(files);
@@ -155,12 +159,12 @@ impl Planner<'_> {
 }
 
 /// Fails if the check of a new version with these files has found errors.
-fn refuse_errors(change: &PlannedChange, files: &Files) -> Result<(), ChangeError> {
-    let errors: Vec<_> = change.findings.iter().filter_map(|found| error_detail(found, files)).collect();
+fn refuse_errors(planned: &PlannedChange, files: &Files) -> Result<(), ChangeError> {
+    let errors: Vec<_> = planned.findings.iter().filter_map(|found| error_detail(found, files)).collect();
     if errors.is_empty() {
         return Ok(());
     }
-    let detail = format!("collectors would reject the configuration {}", change.name);
+    let detail = format!("collectors would reject the configuration {}", planned.name);
     Err(ChangeError::Content { detail, errors })
 }
 

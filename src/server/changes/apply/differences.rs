@@ -1,4 +1,5 @@
-//! Describes the changes of a plan. They are printed in the logs of CI jobs, so they must not contain secrets.
+//! Describes the changes of a plan. The descriptions are printed in the logs of CI jobs, so they must not contain
+//! secrets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Compares the declared groups with the fleet, and plans the change of those that differ.
 //!
 //! `apply` may run every minute, so it must not undo what a gate, an operator or another cluster has done since the
-//! last commit. Such a group is skipped.
+//! last commit. A group for which it would do so is skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -75,10 +75,11 @@ impl Planner<'_> {
             let change = &self.request.change;
             let under_way = fleet.open_rollout(&name).filter(|rollout| rollout.is_under_way());
             let is_replaced = under_way.is_some_and(|open| change.replaces.contains(&open.id));
-            if let Some(reason) = stored.zip(spec.as_ref()).and_then(|(stored, spec)| withheld(fleet, stored, spec)) {
+            let withheld = stored.zip(spec.as_ref()).and_then(|(stored, spec)| reason_to_withhold(fleet, stored, spec));
+            if let Some(reason) = withheld {
                 self.result.skipped.push(SkippedGroup { group, reason });
             } else if !is_replaced && stored.is_some_and(|stored| is_unchanged(stored, &put, spec.as_ref())) {
-                // Skipping the plan of one group must not hurry the scheduled rollouts of all others.
+                // `--skip-plan` is meant for the changed groups. It must not speed up the rollouts of unchanged ones.
                 match under_way
                     .filter(|open| change.skip_plan.is_some() && open.staged_plan().is_some())
                     .map(|open| open.id)
@@ -92,7 +93,7 @@ impl Planner<'_> {
                     None => self.result.unchanged += 1,
                 }
             } else if let Some(reason) =
-                self.foreign_rollout(&name).or_else(|| self.held_value(stored?, spec.as_ref()?))
+                self.foreign_rollout(&name).or_else(|| self.secret_waits_for_paused_rollout(stored?, spec.as_ref()?))
             {
                 self.result.skipped.push(SkippedGroup { group, reason });
             } else {
@@ -103,7 +104,8 @@ impl Planner<'_> {
         Ok(differing)
     }
 
-    /// Returns the reason to skip a group to which another cluster is rolling out, unless the request replaces that.
+    /// Returns the reason to skip a group to which another cluster is rolling out, unless the request replaces that
+    /// rollout.
     pub(super) fn foreign_rollout(&self, group: &str) -> Option<String> {
         let fleet = &self.before.fleet;
         let open = fleet.open_rollout(group).filter(|open| open.is_active())?;
@@ -120,8 +122,9 @@ impl Planner<'_> {
         (!only_renews && !self.request.change.replaces.contains(&open.id)).then_some(open.id)
     }
 
-    /// Returns the reason to skip a group whose paused rollout only the new value of a secret would set going again.
-    fn held_value(&self, group: &Group, spec: &RevisionSpecRef) -> Option<String> {
+    /// Returns the reason to skip a group whose rollout is paused, if the only change is a new value of a secret.
+    /// Applying that value would start a new rollout, and so end the pause.
+    fn secret_waits_for_paused_rollout(&self, group: &Group, spec: &RevisionSpecRef) -> Option<String> {
         let id = self.paused_rollout(group)?;
         differs_only_in_secrets(group.assigned.as_ref()?, spec).then(|| {
             format!("rollout {id} is paused, so a secret's new value waits; resume it, roll it back, or add `--replaces {id}`")
@@ -134,13 +137,13 @@ impl Planner<'_> {
         groups: Vec<DeclaredGroup>,
         deleted: &[Arc<Group>],
     ) -> Result<Planned, ChangeError> {
-        // A new group may be a renamed one, which must not undo the withdrawal of a revision under its old name. Only
-        // the dry run shows whether it is.
+        // A new group may be a deleted group under a new name. Renaming must not bring back a revision that was
+        // withdrawn under the old name. Only a dry run shows which candidates are really renames.
         let mut renames: BTreeMap<_, _> = groups.iter().filter_map(|group| possible_rename(group, deleted)).collect();
         let mut planned = self.try_groups(&groups, deleted, &renames).await?;
-        let supposed = renames.len();
+        let candidate_count = renames.len();
         renames.retain(|name, old| planned.after.fleet.group(name).is_some_and(|new| new.withdrawn == old.withdrawn));
-        if renames.len() < supposed {
+        if renames.len() < candidate_count {
             planned = self.try_groups(&groups, deleted, &renames).await?;
         }
         let after = &planned.after.fleet;
@@ -153,7 +156,7 @@ impl Planner<'_> {
             change.details = group_differences(old, group, self.context.hides_secrets);
             change.affected = planned.impact.changed_by_group.get(&put.name).copied().unwrap_or(0);
             self.result.changes.push(change);
-            let reason = spec.as_ref().and_then(|spec| withheld(after, group, spec));
+            let reason = spec.as_ref().and_then(|spec| reason_to_withhold(after, group, spec));
             self.result.skipped.extend(reason.map(|reason| SkippedGroup { group: Arc::clone(&put.name), reason }));
         }
         let deletions =
@@ -233,13 +236,13 @@ fn declared_parts(parts: Vec<rest::Part>) -> Result<DeclaredParts, ChangeError> 
 
 /// Converts a declared group. Omitted fields are reset, so that removing a setting from a file restores its default.
 fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutGroup, ChangeError> {
-    let of_request = [
+    let request_only_fields = [
         ("skip_plan", form.skip_plan.is_some()),
         ("skip_approval", form.skip_approval.is_some()),
         ("replaces", form.replaces.is_some()),
         ("expected_drop", form.expected_drop.is_some()),
     ];
-    if let Some((field, _)) = of_request.into_iter().find(|(_, is_set)| *is_set) {
+    if let Some((field, _)) = request_only_fields.into_iter().find(|(_, is_set)| *is_set) {
         return Err(ChangeError::invalid(
             format!("/{field}"),
             format!("`{field}` belongs to the request, not a group"),
@@ -291,7 +294,7 @@ fn differs_only_in_secrets(old: &RevisionSpecRef, new: &RevisionSpecRef) -> bool
 }
 
 /// Returns the reason why a group must not get its declared revision.
-fn withheld(fleet: &Fleet, group: &Group, spec: &RevisionSpecRef) -> Option<String> {
+fn reason_to_withhold(fleet: &Fleet, group: &Group, spec: &RevisionSpecRef) -> Option<String> {
     let fate = if fleet.blocked_revision(&group.name, spec.id).is_some() {
         "is blocked"
     } else if has_withdrawn(group, spec) {
@@ -306,13 +309,15 @@ fn withheld(fleet: &Fleet, group: &Group, spec: &RevisionSpecRef) -> Option<Stri
     ))
 }
 
-/// Returns `true` if a revision was withdrawn from a group. A switch of flow does not bring withdrawn files back.
+/// Returns `true` if a revision was withdrawn from a group. Its twin, which differs only in `flow`, counts too, so that
+/// switching flow does not bring withdrawn files back.
 fn has_withdrawn(group: &Group, spec: &RevisionSpecRef) -> bool {
     let has_other_files = group.assigned.as_ref().is_none_or(|assigned| assigned.hash != spec.hash);
     group.withdrawn.is_some_and(|id| id == spec.id || has_other_files && id == spec.twin())
 }
 
-/// Returns the name of a new group, and a deleted group from which its declared revision was withdrawn.
+/// Detects a new group that may be a renamed one. Returns its name, and the deleted group from which its declared
+/// revision was withdrawn.
 fn possible_rename(new: &DeclaredGroup, deleted: &[Arc<Group>]) -> Option<(Arc<str>, Arc<Group>)> {
     if new.put.resource_version != Some(ExpectedResourceVersion::Absent) {
         return None;

@@ -30,13 +30,13 @@ struct Planner<'a> {
     with_versions: View,
     /// The change so far.
     request: RequestedChange,
-    /// Its description.
+    /// The description of the change so far.
     result: ApplyResult,
     /// The configurations that declared groups merge with others, so that they need not be complete.
     merged: BTreeSet<String>,
     /// The new versions so far.
     added: Vec<configurations::AddedVersion>,
-    /// Whether a declared file or variable was used without its secrets.
+    /// Whether a declared file or variable was redacted, because the caller may not know secrets.
     has_hidden: bool,
     source: Option<&'a NamedSource>,
     /// The names of the declared configurations and groups.
@@ -73,10 +73,10 @@ pub fn plan<'a>(
     })
 }
 
-/// Returns the declared groups that must not get the new value of a secret by itself.
+/// Returns the declared groups that must not get the new value of a secret in a rollout of its own.
 ///
-/// These are the groups that also get other files, for which alone the value may be meant, and those whose rollout is paused.
-/// `view` has the values, but no group has them yet.
+/// These are the groups whose files change too, because the value may only work with the new files, and the groups
+/// whose rollout is paused. In `view`, the new values are stored but not yet assigned to any group.
 ///
 /// # Errors
 /// Fails like [`plan`] if a declared object is not valid.

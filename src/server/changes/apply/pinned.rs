@@ -15,7 +15,8 @@ use super::{Planner, locate_error};
 use crate::ChangeError;
 use crate::versions::{decode_files, hash_files};
 
-/// The maximum number of versions that are read to find the files of a viewer, which have no hash to look up.
+/// The maximum number of versions that are compared with the files in a viewer's dry run. Those files cannot be looked
+/// up by their hash, because a match would confirm a guessed secret.
 const COMPARED_MAX: usize = 16;
 
 impl Planner<'_> {
@@ -30,13 +31,13 @@ impl Planner<'_> {
             numbers.insert(key, number);
         }
         for group in request.groups.values_mut() {
-            let own = group
+            let base = group
                 .configuration
                 .iter_mut()
                 .flatten()
                 .map(|configuration| (&configuration.name, &mut configuration.version));
             for (name, version) in
-                own.chain(group.parts.iter_mut().flatten().map(|part| (&part.name, &mut part.version)))
+                base.chain(group.parts.iter_mut().flatten().map(|part| (&part.name, &mut part.version)))
             {
                 *version = version.map(|number| numbers.get(&format!("{name}@{number}")).copied().unwrap_or(number));
             }

@@ -1,6 +1,7 @@
 //! Tells an approver what a requested change risks, the most important first.
 //!
-//! Unlike the sentences of an effect, these need the fleet and the files, so they are stored with the request.
+//! Unlike the sentences of an effect, these sentences cannot be rebuilt without the fleet and the files, so they are
+//! stored with the request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,10 +25,10 @@ const SENTENCES_MAX: usize = 20;
 /// The maximum number of names in one sentence.
 const NAMES_MAX: usize = 3;
 
-/// The maximum number of hosts that are named for an address with a label.
+/// The maximum number of hosts that are named for an address that contains `${ampora:label.KEY}`.
 const HOSTS_MAX: usize = 50;
 
-/// The detail of a new route that is not known.
+/// The detail of a consequence if the setting that causes a new route cannot be named.
 const READ_THE_DIFF: &str = "The files cannot be compared setting by setting, so check the diff and the variables.";
 
 /// Returns the title of a request, and its consequences.
@@ -41,7 +42,7 @@ pub(super) fn of(
     let mut all = Vec::new();
     let tapped = comparison.after.starts_samples(comparison.before);
     let kinds = [
-        (ConsequenceKind::Destination, label_hosts.iter().map(yielded_hosts).collect()),
+        (ConsequenceKind::Destination, label_hosts.iter().map(hosts_from_labels).collect()),
         (ConsequenceKind::Destination, tapped.iter().map(taps).collect()),
         (ConsequenceKind::Destination, destinations(effect, additions, routes, &tapped)),
         (
@@ -61,12 +62,12 @@ pub(super) fn of(
     }
     let title = match (&effect.destinations.added[..], all.first()) {
         ([], Some(first)) => first.text.trim_end_matches('.').to_owned(),
-        ([], None) => format!("The change edits {}", listed(comparison.groups.iter().map(|name| &**name))),
+        ([], None) => format!("The change edits {}", short_list(comparison.groups.iter().map(|name| &**name))),
         (hosts, _) => {
             let signals = additions.by_address.values().flat_map(|(_, signals)| signals).copied().collect();
             let place = pluralize(hosts.len(), "a new host", "new hosts");
-            let hosts = listed(hosts.iter().map(String::as_str));
-            format!("{} will send {} to {place}: {hosts}", senders(additions.agents), data(&signals))
+            let hosts = short_list(hosts.iter().map(String::as_str));
+            format!("{} will send {} to {place}: {hosts}", senders(additions.agents), signal_names(&signals))
         }
     };
     if effect.changed + effect.offline == 0 {
@@ -76,7 +77,7 @@ pub(super) fn of(
     (title, all)
 }
 
-/// Sentences without their final stop, each with a further sentence or an empty text.
+/// Pairs of a sentence without its full stop, and a detail that may be empty.
 type Sentences = Vec<(String, String)>;
 
 fn taps(group: &Arc<str>) -> (String, String) {
@@ -98,7 +99,8 @@ fn collector(comparison: &Comparison<'_>, group: &str) -> Option<(String, String
 fn destinations(effect: &Effect, additions: &Additions, routes: &NewRoutes, tapped: &[Arc<str>]) -> Sentences {
     let added = effect.destinations.added.iter().map(|address| {
         let (agents, signals) = additions.by_address.get(address).cloned().unwrap_or_default();
-        (format!("{} will send {} to {address}", senders(agents), data(&signals)), "The host is new to them.".into())
+        let text = format!("{} will send {} to {address}", senders(agents), signal_names(&signals));
+        (text, "The host is new to them.".into())
     });
     let unread = groups_with_cause(effect, &ApprovalCause::Destination).filter(|group| !routes.contains_key(*group));
     let unread = unread.filter(|group| {
@@ -113,8 +115,9 @@ fn destinations(effect: &Effect, additions: &Additions, routes: &NewRoutes, tapp
     unread.chain(rerouted).chain(added).chain(removed).collect()
 }
 
-/// Names the hosts that an address with a label yields. The rarest come first, because a stray one is what matters.
-fn yielded_hosts((address, hosts): (&String, &BTreeMap<String, usize>)) -> (String, String) {
+/// Names the hosts to which an address resolves once the agents' labels are filled in. The rarest come first, because
+/// an outlier is what an approver must notice.
+fn hosts_from_labels((address, hosts): (&String, &BTreeMap<String, usize>)) -> (String, String) {
     let mut hosts: Vec<_> = hosts.iter().collect();
     hosts.sort_by_key(|(_, agents)| **agents);
     let mut items: Vec<_> =
@@ -135,7 +138,8 @@ fn other_routes(group: &str, routes: &BTreeSet<Route>, added: &[String]) -> Sent
         added.iter().any(|known| known == address || known.rsplit_once(':').is_some_and(|(host, _)| host == address))
     };
     let mut settings = BTreeMap::<_, BTreeSet<_>>::new();
-    // A component is named by itself only if it has lost a setting, and a pipeline only if it alone has the address.
+    // Report only the most specific route. Skip a component if one of its settings is listed, and a pipeline if a route
+    // outside the pipelines has the same address.
     let is_pipeline = |route: &Route| route.setting.starts_with("service::pipelines");
     let is_explained = |route: &Route| {
         let inside = format!("{}::", route.setting);
@@ -153,7 +157,7 @@ fn other_routes(group: &str, routes: &BTreeSet<Route>, added: &[String]) -> Sent
         let detail = if settings.contains("") {
             READ_THE_DIFF.to_owned()
         } else {
-            format!("The change alters {}.", listed(settings.into_iter()))
+            format!("The change alters {}.", short_list(settings.into_iter()))
         };
         (format!("Agents of {group} may send data to {place}"), detail)
     };
@@ -220,7 +224,7 @@ fn secrets(comparison: &Comparison<'_>, routes: &NewRoutes) -> Sentences {
 }
 
 fn allowed_hosts(hosts: &[Arc<str>]) -> String {
-    let hosts = if hosts.is_empty() { "any host".to_owned() } else { listed(hosts.iter().map(|host| &**host)) };
+    let hosts = if hosts.is_empty() { "any host".to_owned() } else { short_list(hosts.iter().map(|host| &**host)) };
     format!("It may go to {hosts}.")
 }
 
@@ -239,7 +243,7 @@ fn restarts(effect: &Effect) -> Sentences {
         1 => "1 of them is offline, and follows when it returns.".to_owned(),
         _ => format!("{} of them are offline, and follow when they return.", number(offline)),
     };
-    let groups = listed(effect.starts.iter().map(|started| &*started.group));
+    let groups = short_list(effect.starts.iter().map(|started| &*started.group));
     let place = if groups.is_empty() { groups } else { format!(" of {groups}") };
     let text = format!("{}{place} will restart with another configuration", agents(changed + offline));
     let restarted = (changed + offline > 0).then_some((text, detail));
@@ -255,17 +259,18 @@ fn target(moved: &MovedAgents) -> &str {
     moved.to.as_deref().unwrap_or("no group")
 }
 
-/// Names the agents that get a new address. They are not counted for a temporary part, or if they have yet to come.
+/// Returns the subject of a sentence about the agents that get a new address. `count` is 0 for a temporary part, and
+/// for a group that has no such agents yet.
 fn senders(count: usize) -> String {
     if count == 0 { "Agents".to_owned() } else { agents(count) }
 }
 
-fn data(signals: &BTreeSet<&str>) -> String {
-    if signals.is_empty() || signals.contains("") { "data".to_owned() } else { listed(signals.iter().copied()) }
+fn signal_names(signals: &BTreeSet<&str>) -> String {
+    if signals.is_empty() || signals.contains("") { "data".to_owned() } else { short_list(signals.iter().copied()) }
 }
 
 /// Enumerates the first names, and counts the others.
-fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
+fn short_list<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
     let mut items: Vec<_> = names.by_ref().take(NAMES_MAX).map(str::to_owned).collect();
     items.extend(Some(names.count()).filter(|others| *others > 0).map(|others| format!("{others} more")));
     enumerated(&items)
@@ -278,7 +283,7 @@ mod tests {
     #[test]
     fn numbers_and_names_read_like_prose() {
         assert_eq!([1, 2200, 1_000_005].map(agents), ["1 agent", "2 200 agents", "1 000 005 agents"]);
-        let list = |count| listed(["a", "b", "c", "d", "e"].into_iter().take(count));
+        let list = |count| short_list(["a", "b", "c", "d", "e"].into_iter().take(count));
         assert_eq!([1, 2, 3, 5].map(list), ["a", "a and b", "a, b and c", "a, b, c and 2 more"]);
     }
 }

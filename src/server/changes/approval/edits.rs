@@ -17,7 +17,7 @@ use crate::effect::Comparison;
 use crate::groups::{group_version, plan_name};
 use crate::rollouts::preview::agents_by_stage;
 
-/// The maximum number of groups whose stages are counted. Each count visits the fleet.
+/// The maximum number of groups whose stages are counted. Each count scans the agents.
 const COUNTED_GROUPS_MAX: usize = 20;
 
 /// Describes the groups in which a rollout starts.

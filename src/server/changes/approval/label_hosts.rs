@@ -1,4 +1,5 @@
-//! Finds the hosts that the labels of agents yield in the addresses of a requested change.
+//! Resolves the new addresses of a requested change that contain `${ampora:label.KEY}`, by filling in the labels of
+//! each agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,16 +11,17 @@ use crate::content::Additions;
 use crate::effect::Comparison;
 use crate::scan::AgentScan;
 
-/// The maximum number of addresses with labels that are followed.
+/// The maximum number of addresses with labels that are resolved.
 const ADDRESSES_MAX: usize = 20;
 
 /// The maximum number of different hosts that are counted for one address.
 const HOSTS_MAX: usize = 10_000;
 
-/// For each new address that has a label: the hosts that it yields, each with its number of agents.
+/// For each new address that has a label: the hosts to which it resolves, each with its number of agents.
 pub(crate) type LabelHosts = BTreeMap<String, BTreeMap<String, usize>>;
 
-/// Fills the labels of the members of the changed groups into their new addresses, also of those that may return.
+/// Resolves the new addresses for each member of the changed groups, and for each agent that may return to one of these
+/// groups.
 pub(crate) async fn of(comparison: &Comparison<'_>, additions: &Additions, routes: &NewRoutes) -> LabelHosts {
     let routed = routes.values().flatten().flat_map(|route| &route.address);
     let with_label = additions.by_address.keys().chain(routed).filter(|address| address.contains("${ampora:label."));

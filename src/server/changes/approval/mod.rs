@@ -59,7 +59,9 @@ impl Draft {
 
 impl ChangeContext<'_> {
     /// Describes an open request to someone who may approve it: as it would turn out now, and with the values of
-    /// variables. The context must have the origin of the requester, and `stored` is the description that all readers get.
+    /// variables.
+    ///
+    /// The context must have the origin of the requester, and `stored` is the description that all readers get.
     ///
     /// # Errors
     /// Fails if the change is no longer possible.
@@ -147,8 +149,10 @@ fn encode(mut description: Description) -> String {
     text
 }
 
-/// Returns the switches to describe. An approver or a policy must also see the new revision of a group that gives it to
-/// no agent yet.
+/// Returns the switches to describe, each with its number of agents.
+///
+/// With `is_reviewed`, the result includes new revisions that no agent gets yet, because approvers and policies must
+/// see those too.
 pub(crate) fn switches(comparison: &Comparison<'_>, impact: &Impact, is_reviewed: bool) -> BTreeMap<Switch, usize> {
     let mut switches = impact.switches.clone();
     if !is_reviewed {
@@ -189,7 +193,7 @@ pub(crate) fn reason_body(ApprovalReason { group, cause }: &ApprovalReason) -> r
     rest::ApprovalReason { group: Arc::clone(group), cause, text }
 }
 
-/// Returns the name of a group's setting in the API.
+/// Converts a group's `approval` setting to its form in the API.
 pub fn approval_name(approval: Approval) -> rest::Approval {
     match approval {
         Approval::None => rest::Approval::None,

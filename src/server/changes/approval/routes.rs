@@ -1,7 +1,8 @@
-//! Reads the new files of the groups that demand approval, and finds the routes that they add.
+//! Reads the new files of the groups that demand approval, and finds the routes that they add. A *route* is a setting
+//! that affects where data goes, with its address if that is known.
 //!
 //! The comparison does not depend on the present members. It covers each combination of parts that an agent could have,
-//! and sets it against the files that the same agent has without the change.
+//! and compares it with the files that the same agent has without the change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +26,7 @@ pub(crate) async fn new_routes(renderer: &mut Renderer<'_>, comparison: &Compari
     let before = comparison.before;
     let after = comparison.after;
     let mut found = NewRoutes::new();
-    let mut reader = Reader { renderer, known: BTreeMap::new() };
+    let mut reader = Reader { renderer, cached: BTreeMap::new() };
     for name in &comparison.groups {
         if let Some((old, new)) = before.group(name).zip(after.group(name))
             && old.approval != Approval::None
@@ -38,10 +39,10 @@ pub(crate) async fn new_routes(renderer: &mut Renderer<'_>, comparison: &Compari
     found
 }
 
-/// Reads the routes of each list of layers once, because groups often share them.
+/// Reads routes, and caches them for each list of layers, because groups often have the same layers.
 struct Reader<'a, 'r> {
     renderer: &'a mut Renderer<'r>,
-    known: BTreeMap<Vec<(ConfigHash, bool, FileRules)>, Arc<Routes>>,
+    cached: BTreeMap<Vec<(ConfigHash, bool, FileRules)>, Arc<Routes>>,
 }
 
 impl Reader<'_, '_> {
@@ -67,8 +68,8 @@ impl Reader<'_, '_> {
 
     async fn routes(&mut self, layers: Vec<Layer>) -> Option<Arc<Routes>> {
         let key: Vec<_> = layers.iter().map(|layer| (layer.source.hash, layer.overrides, layer.source.rules)).collect();
-        if let Some(known) = self.known.get(&key) {
-            return Some(Arc::clone(known));
+        if let Some(cached) = self.cached.get(&key) {
+            return Some(Arc::clone(cached));
         }
         let layers = self.renderer.read_layers(layers).await.ok()?;
         let examine = move || match Composition::new(&layers) {
@@ -78,7 +79,7 @@ impl Reader<'_, '_> {
             Err(_) => None,
         };
         let found = Arc::new(heavy(examine).await.ok()??);
-        self.known.insert(key, Arc::clone(&found));
+        self.cached.insert(key, Arc::clone(&found));
         Some(found)
     }
 }

@@ -1,4 +1,5 @@
-//! Judges changes, groups and drafts by the policies. The crate `policy` evaluates them; this module chooses the files.
+//! Checks changes, groups and drafts against the policies. The crate `policy` evaluates them; this module chooses the
+//! files.
 
 mod of_change;
 mod reader;
@@ -23,8 +24,8 @@ use crate::in_use::{Members, layers_of, stored};
 use crate::possible::{self, LayerChange};
 use crate::{Bodies, ChangeError, hidden};
 
-/// Returns the violations of some policies by the revisions that some groups run or are rolling out. None of them denies
-/// anything. `new_files` holds the versions that are not stored yet.
+/// Returns the violations of `policies` by the revisions that `groups` run or are rolling out. All have `denies` unset.
+/// `new_files` holds the versions that are not stored yet.
 ///
 /// # Errors
 /// Fails if the files cannot be read.
@@ -108,7 +109,7 @@ fn facts(group: &Group) -> Facts {
 
 /// Returns the layers that members have of a revision, or will have.
 ///
-/// Without members, these are the layers of one with every part.
+/// For a group without members, returns the layers of an agent that gets every part.
 async fn in_use(fleet: &Fleet, group: &Group, spec: &RevisionSpec) -> Vec<Vec<Layer>> {
     let parts = spec.reference.parts();
     let temporary = &group.temporary;
@@ -122,11 +123,11 @@ async fn in_use(fleet: &Fleet, group: &Group, spec: &RevisionSpec) -> Vec<Vec<La
         let all = |count| std::iter::repeat_n(true, count).collect::<PartSet>();
         combinations.push((all(parts.len()), all(temporary.len())));
     }
-    // A temporary part ends without a change.
+    // A temporary part expires without a change that policies could check, so include the layers without it too.
     if !temporary.is_empty() {
         let none = || std::iter::repeat_n(false, temporary.len()).collect::<PartSet>();
-        let later: Vec<_> = combinations.iter().map(|(parts, _)| (*parts, none())).collect();
-        combinations.extend(later);
+        let after_expiry: Vec<_> = combinations.iter().map(|(parts, _)| (*parts, none())).collect();
+        combinations.extend(after_expiry);
     }
     combinations.into_iter().map(|combination| layers_of(spec, temporary, combination)).collect()
 }

@@ -1,4 +1,4 @@
-//! Judges a change by its outcome: the files that each group gives out, and the agents that move.
+//! Evaluates the policies on the outcome of a change: the files that each group offers, and the agents that move.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,8 +21,9 @@ use crate::in_use::stored;
 use crate::possible::{self, LayerChange};
 use crate::{ChangeContext, ChangeError};
 
-/// Returns the policies that the changed groups break, those that deny the change first. Nothing is judged that only
-/// returns to the revision just before, or only has new values of secrets.
+/// Returns the policies that the changed groups break, those that deny the change first.
+///
+/// Returning to the previous revision is exempt, and so are new values of secrets.
 pub(crate) async fn evaluate_change(
     context: &ChangeContext<'_>,
     comparison: &Comparison<'_>,
@@ -34,14 +35,14 @@ pub(crate) async fn evaluate_change(
         Reader::new(context.bodies, new_files, after.policies(None).cloned().collect(), context.hides_secrets);
     let entered: BTreeSet<_> = impact.moved.keys().filter_map(|(_, to)| to.as_ref()).collect();
     let labelled: Vec<_> = after.changed_agents(before).into_iter().filter_map(|uid| after.agent(uid)).collect();
-    let homes = labelled.iter().filter_map(|agent| Some(&after.group_of(agent)?.name));
-    let names: BTreeSet<_> = comparison.groups.iter().chain(entered.iter().copied()).chain(homes).collect();
+    let their_groups = labelled.iter().filter_map(|agent| Some(&after.group_of(agent)?.name));
+    let names: BTreeSet<_> = comparison.groups.iter().chain(entered.iter().copied()).chain(their_groups).collect();
     let mut found = Vec::new();
     for group in names.into_iter().filter_map(|name| after.followed_group(name)) {
         if !reader.reaches(group) {
             continue;
         }
-        // A group has no violation for the agents that move in.
+        // To agents that move in, all violations of the group are new, so compare with no earlier state.
         let old =
             if entered.contains(&group.name) { None } else { before.followed_group(&group.name).map(Arc::as_ref) };
         let change = Some(change(context, &group.name, impact, additions));
@@ -71,14 +72,16 @@ pub(crate) fn audit_edits(violations: &[Violation]) -> impl Iterator<Item = Edit
     violations.chunks(AUDITED_VIOLATIONS_MAX).map(move |chunk| Edit::NoteViolations(chunk.iter().map(names).collect()))
 }
 
-/// Returns the variable `group` against which a violation counts as an old one. The collector of the revision just
-/// before is never denied.
+/// Returns the policy variable `group` as it was before the change, to tell old violations from new ones.
+///
+/// A group that returns to its previous revision is treated as if it already had that collector, so that no policy
+/// denies the return.
 fn earlier_value(old: &Group, new: &Group) -> serde_json::Value {
     let goes_back = old.spec_before().zip(new.assigned.as_ref()).is_some_and(|(before, new)| before.id == new.id);
     group_value(old, if goes_back { new.collector() } else { old.collector() })
 }
 
-/// Returns the variable `change` for a group.
+/// Returns the policy variable `change` for a group.
 fn change(context: &ChangeContext<'_>, group: &Arc<str>, impact: &Impact, additions: &Additions) -> serde_json::Value {
     let [added, removed] = [0, 1].map(|side| {
         Vec::from_iter(additions.by_group.get(group).into_iter().flat_map(|sides| &sides[side]).map(String::as_str))
@@ -88,7 +91,7 @@ fn change(context: &ChangeContext<'_>, group: &Arc<str>, impact: &Impact, additi
     change_value(agents, (!additions.unread.contains(group)).then_some([added, removed, idle]))
 }
 
-/// Adds the combinations of each revision that a group gives out or can return to. Returns `true` if any has new files.
+/// Adds the combinations of each revision that a group offers or can return to. Returns `true` if any has new files.
 async fn add_steps_of_group(
     input: &mut PolicyInput,
     comparison: &Comparison<'_>,
@@ -97,7 +100,7 @@ async fn add_steps_of_group(
 ) -> bool {
     let Comparison { before, after, .. } = *comparison;
     let Some(target) = after.target_spec(new).and_then(|target| stored(after, target)) else { return false };
-    // The settled revision is the one just before a blocked one, and before one that is being rolled out.
+    // The revision before the latest is the settled one while the latest is blocked or being rolled out.
     let goes_back = old.and_then(Group::spec_before).is_some_and(|spec| spec.id == target.reference.id);
     let had = old.and_then(|old| stored(before, before.target_spec(old)?));
     let had = if goes_back { Some(&target) } else { had.as_ref() };
@@ -132,8 +135,13 @@ fn keeps_files(LayerChange { had, wanted }: &LayerChange) -> bool {
     had.as_ref().is_some_and(|had| had.iter().map(key).eq(wanted.iter().map(key)))
 }
 
-/// Returns the steps of an agent that gets other labels, for each revision that it may get in its group.
-fn steps_of_agent(comparison: &Comparison<'_>, group: &Group, agent: &AgentRecord, stays: bool) -> Vec<LayerChange> {
+/// Returns the layers of an agent before and after its labels change, for each revision that it may get in its group.
+fn steps_of_agent(
+    comparison: &Comparison<'_>,
+    group: &Group,
+    agent: &AgentRecord,
+    stays_in_group: bool,
+) -> Vec<LayerChange> {
     let Comparison { before, after, .. } = *comparison;
     let specs = after.target_spec(group).into_iter().chain(&group.settled).filter_map(|spec| stored(after, spec));
     let mut steps = Vec::new();
@@ -146,7 +154,7 @@ fn steps_of_agent(comparison: &Comparison<'_>, group: &Group, agent: &AgentRecor
             layers
         };
         steps.push(LayerChange {
-            had: if stays { before.agent(agent.uid).map(|earlier| layers(earlier)) } else { None },
+            had: if stays_in_group { before.agent(agent.uid).map(|earlier| layers(earlier)) } else { None },
             wanted: layers(agent),
         });
     }

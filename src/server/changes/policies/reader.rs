@@ -1,4 +1,4 @@
-//! Reads and merges the files that policies judge, away from the threads that serve agents.
+//! Reads and merges the files on which policies are evaluated. The work runs outside the threads that serve agents.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,15 +18,15 @@ use crate::possible::LayerChange;
 use crate::versions::read_files;
 use crate::{Bodies, ChangeError, hidden};
 
-/// The maximum total size of the combinations that one reader judges.
+/// The maximum total size of the combinations that one reader evaluates.
 const JUDGED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The input for evaluating policies on one group.
 pub(super) struct PolicyInput {
     pub(super) facts: Facts,
-    /// Each step with whether members make it.
+    /// The layers of each possible agent before and after the change, and whether a current member gets the new layers.
     steps: Vec<(LayerChange, bool)>,
-    /// The files that stand for all steps that are missing.
+    /// What is evaluated in place of the steps that were left out because of a limit.
     fallback: Judged,
 }
 
@@ -44,18 +44,18 @@ impl PolicyInput {
         let hashes = |layers: &[Layer]| Vec::from_iter(layers.iter().map(|layer| layer.source.hash));
         let in_use: BTreeSet<_> = in_use.iter().map(|layers| hashes(layers)).collect();
         self.steps.extend(steps.into_iter().map(|step| {
-            let is_made = in_use.contains(&hashes(&step.wanted));
-            (step, is_made)
+            let is_in_use = in_use.contains(&hashes(&step.wanted));
+            (step, is_in_use)
         }));
     }
 }
 
-/// Judges groups one after another, within one budget.
+/// Evaluates the policies on one group after another, within a shared size limit.
 pub(super) struct Reader<'a> {
     bodies: &'a dyn Bodies,
     new_files: &'a BTreeMap<ConfigHash, Files>,
     policies: Vec<Arc<Policy>>,
-    /// The evaluator is away while it works on another thread.
+    /// `None` before the first evaluation, and while the evaluator has been moved to a worker thread.
     evaluator: Option<PolicyEvaluator>,
     /// Whether the result must not depend on secrets or on the values of variables.
     hides_secrets: bool,
@@ -146,9 +146,9 @@ fn run(
     };
     let mut case = evaluator.case(&facts);
     case.evaluate(&fallback, || Judged::None, true);
-    for (LayerChange { had, wanted }, is_made) in steps {
+    for (LayerChange { had, wanted }, is_in_use) in steps {
         if !case.is_decided() {
-            case.evaluate(&merge(wanted), || had.map_or(Judged::None, merge), is_made);
+            case.evaluate(&merge(wanted), || had.map_or(Judged::None, merge), is_in_use);
         }
     }
     case.violations()

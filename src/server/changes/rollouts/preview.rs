@@ -80,7 +80,7 @@ fn stage_preview(fleet: &Fleet, stage: &Stage, mut added_agents: Vec<UncoveredAg
     }
 }
 
-/// Returns how a stage ends.
+/// Returns whether a stage advances automatically or waits for an operator, in the form of the API.
 pub fn stage_advance(stage: &Stage) -> StageAdvance {
     if stage.is_manual { StageAdvance::Manual } else { StageAdvance::Auto }
 }

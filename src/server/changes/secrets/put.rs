@@ -1,5 +1,5 @@
-//! Turns a request for secrets into one change: the encrypted values, and one new revision for each group that uses
-//! any.
+//! Turns a request for secrets into one change: the encrypted values, and one new revision for each group that uses any
+//! of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub struct SecretRequest {
     query: ChangeQuery,
     /// The source of the request, if `apply` makes it.
     pub source: Option<Arc<str>>,
-    /// Whether a value that was revoked is refused. A directory may still hold it.
+    /// Whether a value that was revoked is refused. The directory that `apply` reads may still contain such a value.
     pub refuses_revoked: bool,
     /// The groups that get no revision from this request. `apply` gives them the values together with their new files.
     pub left_out: BTreeSet<Arc<str>>,
@@ -98,7 +98,7 @@ impl SecretRequest {
                 }
                 return Ok(planned);
             }
-            // Only a dry run gets here. It must not create the cluster's key, so it takes one of its own.
+            // Only a dry run gets here. It must not create the cluster's key, so it uses a throwaway key.
             let vault = Vault::default();
             let keyring = vault.new_keyring(&view.fleet).map_err(ChangeError::unchecked)?;
             let (view, _) = context.apply_to_copy(view, &keyring.into())?;
@@ -111,7 +111,7 @@ impl SecretRequest {
     fn digest(&self, contents: &Contents, fleet: &Fleet) -> Result<Option<[u8; 32]>, ChangeError> {
         let values: Vec<_> =
             self.secrets.iter().map(|secret| secret.body.value.as_deref().unwrap_or_default().as_bytes()).collect();
-        // UTF-8 lacks the separator.
+        // The byte 0xff never occurs in UTF-8, so it separates the values unambiguously.
         let joined = values.iter().any(|value| !value.is_empty()).then(|| values.join(&0xff));
         Ok(joined.map(|joined| contents.digest(fleet.keyring(), &joined)).transpose()?)
     }
@@ -130,7 +130,8 @@ impl SecretRequest {
             self.secrets.iter().zip(&puts).filter(|(secret, put)| secret.body.value.is_some() || put.revokes_old);
         for put in given.map(|(_, put)| put) {
             for group in fleet.groups_using(put.team.as_ref(), &put.name) {
-                // The same value still reaches a group that a rollback has left with a revoked one.
+                // Even an unchanged value needs a new revision in a group that a rollback has left with a revoked
+                // value.
                 let used = fleet.target_spec(group).and_then(|spec| spec.secret(&put.name));
                 let (_, names, is_due) = users.entry(&group.name).or_insert((group, Vec::new(), false));
                 *is_due |= put.value.is_some() || put.revokes_old || used.is_some_and(|id| !fleet.may_offer_value(id));
@@ -151,8 +152,8 @@ impl SecretRequest {
     }
 }
 
-/// Returns `true` if a group has, or has gone back from, a revision with the current values of all these secrets.
-/// Values that have failed one by one may well work together.
+/// Returns `true` if the assigned, a blocked or the withdrawn revision of a group has the current values of all these
+/// secrets. Values that have failed one by one may well work together.
 fn has_tried_together(fleet: &Fleet, group: &Group, names: &[&Arc<str>]) -> bool {
     let has_all = |spec: &RevisionSpecRef| {
         let mut used = names.iter().filter(|name| spec.uses_secret(name)).peekable();
@@ -178,7 +179,8 @@ impl NamedSecret {
         Err(ChangeError::invalid(format!("{pointer}/value"), detail))
     }
 
-    /// Returns `true` if the value is a revoked one, and has not been stored again. A viewer's dry run must not tell.
+    /// Returns `true` if the value is a revoked one, and has not been stored again. In a viewer's dry run it returns
+    /// `false`, so that it confirms no guess.
     fn is_revoked(&self, context: &ChangeContext<'_>, fleet: &Fleet) -> bool {
         let team = self.body.team.as_ref().or(fleet.scope());
         let values = fleet.secret_values().filter(|value| !context.hides_secrets && value.is_of(team, &self.name));

@@ -62,7 +62,8 @@ fn at_line(line: usize, detail: &str) -> ProblemDetail {
 #[derive(Clone, Default)]
 pub(crate) struct Values(Vec<(Arc<SecretValue>, Option<Arc<str>>)>);
 
-/// The labels in the endpoints that get a secret, and the warnings of values that do not fit their settings.
+/// The labels in the endpoints that get a secret, and warnings about values that lack the form which their settings
+/// expect.
 type Findings = (Vec<(String, Origin)>, Vec<String>);
 
 impl Values {
@@ -72,7 +73,8 @@ impl Values {
         Self(values.map(|value| (Arc::clone(value), context.secrets.open(value))).collect())
     }
 
-    /// Checks that the values can stand where files have them. Unless the files are complete, they may lack an endpoint.
+    /// Checks that the files send each secret only to its allowed hosts, and that its value can be filled in. Unless
+    /// `is_complete` is set, a missing endpoint is accepted.
     pub(crate) fn check(&self, files: &Composition, is_complete: bool) -> Result<Findings, ChangeError> {
         let find = |name: &str| self.0.iter().find(|(value, _)| *value.secret == *name);
         let value = |name: &str| find(name).map(|(value, _)| value);
@@ -84,18 +86,18 @@ impl Values {
             }
             other => other.map_err(|error| ChangeError::invalid("", error))?,
         }
-        let stand_in =
+        let placeholder =
             |value: &Arc<SecretValue>| if value.has_brace { "{" } else { "x" }.repeat(value.sealed.bytes.len());
         let filled = files.fill(|kind, name| match kind {
-            ValueKind::Secret => value(name).map(stand_in),
+            ValueKind::Secret => value(name).map(placeholder),
             ValueKind::Label | ValueKind::Variable => Some(String::new()),
         });
         filled.map_err(|error| ChangeError::invalid("", error))?;
-        let misfits = files.secret_forms().filter_map(|(name, form, origin)| {
+        let form_warnings = files.secret_forms().filter_map(|(name, form, origin)| {
             let flaw = form.flaw(find(name)?.1.as_ref()?)?;
             Some(format!("the value of the secret {name} {flaw}, so collectors probably cannot use it on {origin}"))
         });
-        Ok((files.endpoint_labels().map(|(key, origin)| (key.to_owned(), origin)).collect(), misfits.collect()))
+        Ok((files.endpoint_labels().map(|(key, origin)| (key.to_owned(), origin)).collect(), form_warnings.collect()))
     }
 }
 
@@ -122,7 +124,7 @@ pub(crate) fn key_warning(context: &ChangeContext<'_>, fleet: &Fleet, impact: &I
 }
 
 /// Warns of the groups whose secrets an agent can get by claiming labels, if they get a rollout or another selector.
-/// Also warns of values that a group is given again.
+/// Also warns of rolled-back values that a group gets again.
 pub(crate) fn warnings(context: &ChangeContext<'_>, comparison: &Comparison<'_>) -> Vec<String> {
     let Comparison { before, after, .. } = *comparison;
     let groups = comparison.groups.iter().filter_map(|name| after.group(name)).filter(|group| {
@@ -130,7 +132,7 @@ pub(crate) fn warnings(context: &ChangeContext<'_>, comparison: &Comparison<'_>)
             before.group(&group.name).is_none_or(|old| (&old.selector, &old.teams) != (&group.selector, &group.teams));
         has_new_members || comparison.started.iter().any(|rollout| rollout.group == group.name)
     });
-    let warnings: BTreeSet<_> = groups.filter_map(|group| warning(context, after, group)).collect();
+    let warnings: BTreeSet<_> = groups.filter_map(|group| exposure_warning(context, after, group)).collect();
     retried_values(comparison).into_iter().chain(warnings).take(WARNINGS_MAX).collect()
 }
 
@@ -152,7 +154,7 @@ fn retried_values(comparison: &Comparison<'_>) -> Vec<String> {
     warnings
 }
 
-/// Iterates over the secrets of which a group stays on an earlier value that is not revoked.
+/// Iterates over the secrets for which a group does not use the current value. Revoked earlier values do not count.
 pub fn outdated_secrets<'a>(fleet: &'a Fleet, group: &'a Group) -> impl Iterator<Item = &'a Arc<Secret>> {
     let used: BTreeSet<_> = fleet.target_spec(group).into_iter().flat_map(RevisionSpecRef::secrets).collect();
     used.into_iter().filter_map(|(name, value)| {
@@ -161,7 +163,7 @@ pub fn outdated_secrets<'a>(fleet: &'a Fleet, group: &'a Group) -> impl Iterator
     })
 }
 
-fn warning(context: &ChangeContext<'_>, fleet: &Fleet, group: &Group) -> Option<String> {
+fn exposure_warning(context: &ChangeContext<'_>, fleet: &Fleet, group: &Group) -> Option<String> {
     let spec = fleet.target_spec(group)?;
     let name = &group.name;
     let (first, _) = spec.secrets().find(|(_, value)| value.is_some())?;

@@ -56,10 +56,9 @@ pub enum PeerCall {
     AnnounceAddress(Arc<str>),
     /// Requests the node's resource usage; answered by [`PeerAnswer::Usage`].
     Usage,
-    /// Asks whether an agent of the node is alive; answered by [`PeerAnswer::Probed`]. If the node has no proof, it
-    /// pings the agent, so that a later call can succeed.
+    /// Asks whether an agent of the node is alive; answered by [`PeerAnswer::Probed`]. If the node has no recent sign
+    /// of life, it pings the agent, so that a later call can succeed.
     Probe {
-        /// The agent.
         uid: InstanceUid,
         /// The maximum age of a ping whose answer counts as proof.
         within_ms: u64,
@@ -214,7 +213,6 @@ pub struct JoinAccepted {
 /// The information needed to connect to a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberAddress {
-    /// The node ID.
     pub node: NodeId,
     /// The hash of the node's public key.
     pub key: KeyHash,
@@ -227,7 +225,7 @@ pub struct MemberAddress {
 pub struct ForwardedPoll {
     /// The client address, as determined by the forwarding node.
     pub client: IpAddr,
-    /// The party as which the agent has authenticated; `None` if tokens are not required.
+    /// The identity with which the agent has authenticated; `None` if tokens are not required.
     pub principal: Option<ampora_fleet::records::Principal>,
     /// The headers that the owner needs: at most 16, and 16 KiB in total.
     pub headers: Vec<(Arc<str>, Bytes)>,

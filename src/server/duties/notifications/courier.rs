@@ -1,4 +1,5 @@
-//! Delivers the backlog of one notification: in order, one message at a time, and each until it is accepted.
+//! A *courier* delivers the backlog of one notification: in order, one message at a time, and retrying each until it is
+//! accepted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use ampora_notifications::{Message, SendError, Sender};
 use super::POLL_INTERVAL;
 use crate::leases::LeaseGuard;
 
-/// The longest pause between two attempts. It bounds the delay after a receiver has returned.
+/// The longest pause between two attempts. It bounds the delay after a receiver has recovered.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// The longest pause for which a receiver can ask.
@@ -21,7 +22,8 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 /// Delivers messages until the notification is deleted. Returns its name.
 pub(super) async fn run(lease: &LeaseGuard, sender: &Sender, name: Arc<str>) -> Arc<str> {
     let node = lease.node();
-    // The cursor moves only with a delivery. `searched` saves an idle courier from reading the backlogs of others again.
+    // The notification's cursor advances only with a delivery. `searched` lets an idle courier skip the notices for
+    // other notifications that it has already seen.
     let mut searched = 0;
     let mut failures = 0_u32;
     loop {
@@ -93,11 +95,11 @@ async fn attempt(
 
 /// Returns the pause after a number of failures in a row. It doubles from one second.
 fn pause(failures: u32, error: &SendError) -> Duration {
-    let own = Duration::from_secs(2_u64.saturating_pow(failures.saturating_sub(1))).min(PAUSE_MAX);
+    let backoff = Duration::from_secs(2_u64.saturating_pow(failures.saturating_sub(1))).min(PAUSE_MAX);
     if let SendError::Refused { retry_after: Some(asked), .. } = error {
-        own.max(RETRY_AFTER_MAX.min(*asked))
+        backoff.max(RETRY_AFTER_MAX.min(*asked))
     } else {
-        own
+        backoff
     }
 }
 

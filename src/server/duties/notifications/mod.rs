@@ -1,5 +1,7 @@
 //! The `notifications` task: delivers notices, removes the spent ones, and records incidents.
 //!
+//! A *notice* is an event that waits to be sent. It is *spent* once it is delivered to all receivers, or is too old.
+//!
 //! All progress is in the fleet, so the next holder of the lease continues with the first message whose delivery has
 //! not been recorded.
 
@@ -19,7 +21,7 @@ use futures_util::stream::FuturesUnordered;
 use crate::incidents;
 use crate::leases::LeaseGuard;
 
-/// The interval between two looks at the local copy of the fleet.
+/// The interval between checks of the local copy of the fleet.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The interval between two searches for spent notices.

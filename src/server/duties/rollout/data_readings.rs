@@ -1,4 +1,7 @@
-//! Takes the readings of the data gate beside the rounds of the task, so that a slow owner delays no step.
+//! Collects the measurements for the data gate, which stops a rollout that loses data.
+//!
+//! They come from the nodes that own the agents' sessions. This runs concurrently with the rounds of the rollout task,
+//! so that a slow node delays no rollout step. A *sample* here is the set of agents that the gate compares.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +11,7 @@ use ampora_rollouts::data_gate::{DataReading, DataSample, Readings, Subject};
 use futures_util::future::join_all;
 use tokio::sync::watch;
 
-/// The number of samples whose owners are asked at the same time.
+/// The number of samples that are measured at the same time.
 const CONCURRENT_MAX: usize = 16;
 
 /// Keeps `readings` current for the samples of the latest census. Returns when their sender is dropped.
@@ -48,7 +51,7 @@ pub(super) async fn keep_current(
 
 async fn take(flow: &Arc<Flow>, sample: &DataSample) -> (Subject, DataReading) {
     let difference = difference(flow, &sample.rollout, &sample.earlier_releases()).await;
-    // The time precedes the answers, so that no export is taken for later than it is.
+    // Take the time before asking the nodes, so that no metrics export counts as more recent than it is.
     let now = (flow.node.consensus.fleet_time(), flow.node.clock.wall_time());
     (sample.subject(), sample.judge(evidence(flow, &sample.agents()).await, difference, now))
 }

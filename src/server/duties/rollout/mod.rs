@@ -1,5 +1,7 @@
-//! The `rollout` task: takes the census of the open rollouts, and proposes the steps that the planner derives from it.
-//! It also moves temporary parts.
+//! The `rollout` task: counts the agents of each open rollout by their state (the *census*), and proposes the steps
+//! that the planner derives from the counts.
+//!
+//! It also gives agents their temporary parts and taps (their *overlay*), and takes them away.
 //!
 //! The task is level-triggered, and its proposals are compare-and-set operations. Extra or concurrent rounds are
 //! harmless, so the lease only avoids duplicate work.
@@ -48,7 +50,7 @@ const RECORDS_PER_YIELD: usize = 1024;
 struct RolloutTask {
     lease: LeaseGuard,
     started_at: FleetTime,
-    /// Fleet time before which no move without a step is proposed.
+    /// The earliest fleet time at which a move that only records progress is proposed.
     progress_due_at: FleetTime,
 }
 
@@ -85,10 +87,12 @@ async fn run_rounds(
         );
         let has_overlays = overlays::are_in_use(&view.fleet);
         let outdated = if has_overlays { temporary_parts::find_outdated(&view.fleet).await } else { Vec::new() };
-        // The wait for commits is not included: one that a leader failure delays would pause the task for minutes.
+        // Exclude the wait for commits. The pause is a multiple of this time, so one commit that a leader failure
+        // delays would pause the task for minutes.
         let census_time = Duration::from_millis(node.clock.boot_time().ms_since(began_at));
         let mut check_at = task.move_rollouts(&view.fleet, censuses, now).await;
-        // No change of the fleet tells that an owner has begun or ceased to withhold an offer.
+        // Poll while queues are stuck: the fleet does not record when a node starts or stops withholding an offer
+        // because of one.
         if view.fleet.open_rollouts().next().is_some() && !flow.cluster_flow().statuses.stuck.is_empty() {
             check_at = check_at.into_iter().chain([now + INTERVAL_MS]).min();
         }
@@ -145,7 +149,7 @@ impl RolloutTask {
                 self.progress_due_at = now + INTERVAL_MS;
             }
         }
-        // A move that takes effect wakes the task. This check is for one that does not.
+        // A move that takes effect wakes the task. Check again later in case none does.
         checks.extend((!moves.is_empty()).then_some(now + INTERVAL_MS));
         for moves in moves.chunks(ROLLOUT_MOVES_MAX) {
             match self.lease.propose(MoveRollouts { moves: moves.to_vec() }).await {

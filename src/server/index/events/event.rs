@@ -19,13 +19,11 @@ const AGENT_EVENT_BYTES: usize = 1536;
 /// An object that a log entry has changed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
-    /// An agent.
     Agent(InstanceUid),
     /// A configuration, by name.
     Configuration(Arc<str>),
     /// A group, by name.
     Group(Arc<str>),
-    /// A dispatch.
     Dispatch(DispatchId),
 }
 

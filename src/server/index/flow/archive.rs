@@ -1,4 +1,5 @@
-//! The rates of the last week.
+//! Stores a week of data rates, as one time series for the fleet, each group, each destination and each *edge*. An edge
+//! is the traffic from one group to one destination.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -11,8 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Tiers, Traffic};
 
-/// The maximum number of series of each [kind](Subject::kind). A full one takes about 40 kB. Agents name destinations,
-/// so these must not take the room of groups.
+/// The maximum number of series of each [kind](Subject::kind). A full series takes about 40 kB.
+///
+/// The limits are separate because agents can report any number of destinations, which must not displace groups.
 const SERIES_MAX: [usize; 4] = [1, 1024, MAX_DESTINATIONS + 1, 1024];
 
 /// A team's share of the series of destinations, and of those of edges.
@@ -21,7 +23,7 @@ const SHARE_PERCENT: usize = 75;
 /// A series that has had no rates for this time makes room for a new one of its kind.
 const UNUSED_MS: u64 = 10 * 60_000;
 
-/// The thing whose rates a series has.
+/// What a series measures.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Subject {
     /// The fleet, from end to end.
@@ -83,8 +85,9 @@ impl Archive {
         }
     }
 
-    /// Returns the new edges and destinations that exceed the share of their group's team. Such a team gives up an
-    /// unused series. A destination is charged to the group of its first edge.
+    /// Returns the new edges and destinations that exceed the share of their group's team.
+    ///
+    /// Also drops one unused series of each such team. A destination is charged to the group of its first edge.
     fn beyond_shares(&mut self, traffic: &Traffic, tiers: &Tiers, now: WallTime) -> BTreeSet<Subject> {
         let edges = traffic.edges.keys().map(|(from, to)| Subject::Edge(from.clone(), Arc::clone(to)));
         let new = Vec::from_iter(edges.filter(|edge| !self.series.contains_key(edge)));
@@ -135,15 +138,15 @@ impl Archive {
         };
         let oldest = oldest.clone();
         self.series.retain(|subject, _| {
-            let leads_to_it =
+            let leads_to_oldest =
                 matches!((subject, &oldest), (Subject::Edge(_, to), Subject::Destination(dropped)) if to == dropped);
-            let goes = *subject == oldest || leads_to_it;
-            self.counts[subject.kind()] -= usize::from(goes);
-            !goes
+            let is_dropped = *subject == oldest || leads_to_oldest;
+            self.counts[subject.kind()] -= usize::from(is_dropped);
+            !is_dropped
         });
     }
 
-    /// Takes over the minutes of another copy of a series that this one lacks.
+    /// Fills the gaps in a series from another copy of it.
     pub fn fill_from(&mut self, subject: Subject, other: &Series) {
         if let Some(series) = self.series_mut(subject) {
             series.fill_from(other);
@@ -152,10 +155,10 @@ impl Archive {
 
     fn series_mut(&mut self, subject: Subject) -> Option<&mut Series> {
         if !self.series.contains_key(&subject) {
-            let leads_nowhere = matches!(&subject, Subject::Edge(_, to)
+            let lacks_destination = matches!(&subject, Subject::Edge(_, to)
                 if !self.series.contains_key(&Subject::Destination(Arc::clone(to))));
             let kind = subject.kind();
-            if leads_nowhere || self.counts[kind] == SERIES_MAX[kind] {
+            if lacks_destination || self.counts[kind] == SERIES_MAX[kind] {
                 return None;
             }
             self.counts[kind] += 1;

@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Tiers;
 
-/// A group, a destination and a signal. Without a destination, it stands for receivers and for exporters that name none.
+/// A *place* in the flow of data: a group, a destination and a signal. Without a destination, it stands for receivers,
+/// and for exporters whose destination is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FlowKey {
     pub destination: Option<Arc<str>>,
@@ -25,7 +26,7 @@ pub struct FlowKey {
 /// The agents that lose data at one place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedLoss {
-    /// Their number.
+    /// The number of these agents.
     pub agents: usize,
     /// The time since which the first of them has been losing data.
     pub since: WallTime,
@@ -99,13 +100,15 @@ impl Figures {
         self.sums.groups().get(&group.cloned()).map(|sums| &sums.signals)
     }
 
-    /// Returns `true` if agents of a group report an exporter to a destination, and that it has no data for it.
+    /// Returns `true` if agents of a group report an exporter to a destination, and that exporter has neither traffic
+    /// nor queued data.
     pub fn is_idle(&self, group: &str, destination: &str) -> bool {
         let sums = self.sums.groups().get(&Some(Arc::from(group))).and_then(|sums| sums.destinations.get(destination));
         sums.is_some_and(|sums| sums.iter().all(|(_, sum)| sum.rates == Rates::default() && sum.queue_share <= 0.0))
     }
 
-    /// Returns whether no further destination gets a name.
+    /// Returns whether the limit of distinct destinations is reached. Further ones are summed under
+    /// `OTHER_DESTINATIONS`.
     pub fn is_out_of_names(&self) -> bool {
         self.sums.destinations().len() >= MAX_DESTINATIONS
     }
@@ -149,7 +152,8 @@ impl Figures {
         }
     }
 
-    /// Returns the rates of all groups, or of only one. Unconfirmed items count as sent if the next tier accepts them.
+    /// Returns the rates of all groups, or of only one. Items whose delivery an exporter does not confirm count as sent
+    /// if the receiving group accepts them.
     pub fn traffic(&self, tiers: &Tiers, only: Option<&str>) -> Traffic {
         let mut traffic = Traffic::default();
         for (name, group) in self.sums.groups() {
@@ -163,8 +167,8 @@ impl Figures {
         traffic
     }
 
-    /// Returns a place under the name that the sums have given its destination, so that their limit holds for the
-    /// places too.
+    /// Returns the key of a place. A destination that has no entry in the sums becomes `OTHER_DESTINATIONS`, so that
+    /// the number of places is limited too.
     fn place(&self, group: Option<&Arc<str>>, destination: Option<&Arc<str>>, signal: Signal) -> FlowKey {
         let named = |name: &Arc<str>| match self.sums.destinations().get_key_value(name) {
             Some((name, _)) => Arc::clone(name),

@@ -1,7 +1,8 @@
 //! The flow of data through the whole cluster, as each node knows it.
 //!
-//! The owner of an agent keeps its exports. Every node sends a [`Digest`] of its agents to all others, and each node
-//! merges the digests into its [`ClusterFlow`]. See `docs/adr/2026-12-26-flow-outside-the-log.md`.
+//! An *export* is one batch of a collector's own metrics. It is kept by the agent's *owner*, the node that has its
+//! session. Every node sends a [`Digest`] of its agents to all others, and each node merges the digests into its
+//! [`ClusterFlow`]. See `docs/adr/2026-12-26-flow-outside-the-log.md`.
 
 mod archive;
 mod figures;
@@ -42,7 +43,8 @@ pub struct ClusterFlow {
     pub statuses: FlowStatuses,
     /// The live nodes from which no recent digest has arrived.
     pub missing: Vec<NodeId>,
-    /// The sources and refusals that the nodes have seen; `None` while those of a live node are missing.
+    /// The rates of incoming data and the refused agents that the nodes have seen; `None` while those of a live node
+    /// are missing.
     pub observations: Option<Observations>,
     /// The rates of the last week. All cluster flows of a node share it.
     pub archive: Arc<RwLock<Archive>>,

@@ -1,4 +1,5 @@
-//! What only single nodes see, and incidents need: the rates of sources, and the refusals of hosts.
+//! The observations that incidents need from every node: the rates of *sources* (signals and their receivers), and the
+//! agents that were refused.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,20 +29,20 @@ pub struct Observations {
 pub struct SourceRate {
     /// The items per second that arrive, accepted or not.
     pub rate: f64,
-    /// The age of the newest export that had some.
+    /// The age of the newest export that had any items.
     pub age_ms: u64,
 }
 
 /// An unbroken series of refusals for one reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
-    /// Wall time of the first.
+    /// The time of the first refusal.
     pub since: WallTime,
-    /// The time from the first to the latest.
+    /// The time from the first refusal to the latest.
     pub lasted_ms: u64,
-    /// Their number.
+    /// The number of refusals.
     pub count: u32,
-    /// The uid of the latest, if it had one.
+    /// The agent that was refused last, if its uid is known.
     pub agent: Option<InstanceUid>,
 }
 

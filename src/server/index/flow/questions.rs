@@ -27,14 +27,13 @@ pub enum Question {
     },
     /// Asks for [`Answer::Log`].
     Log {
-        /// The agent.
         uid: InstanceUid,
         /// The number of the last line that the caller has.
         after: u64,
     },
-    /// Asks the node of samples for [`Answer::Samples`].
+    /// Asks a node that stores samples for [`Answer::Samples`].
     Samples,
-    /// Asks the node of a sample for [`Answer::Batches`].
+    /// Asks the node that stores the sample with this id for [`Answer::Batches`].
     Batches(Arc<str>),
     /// Asks for [`Answer::Volume`].
     Volume {
@@ -62,14 +61,12 @@ pub enum Answer {
     Volume(Tallies, bool),
 }
 
-/// The records of a sample from one point.
+/// Statistics of the records that a sample has from one point in the collector's pipelines.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct PointFigures {
-    /// Their number.
     pub records: u64,
-    /// Their size.
     pub bytes: u64,
-    /// At an exit, the number of records with each kind of personal data or secret.
+    /// Where records leave the collector, the number of records with each kind of personal data or secret.
     pub sensitive: BTreeMap<SensitiveKind, u64>,
 }
 
@@ -90,7 +87,7 @@ pub struct AgentFigures {
 pub struct LogPage {
     /// The redacted lines with their numbers, oldest first.
     pub lines: Vec<(u64, LogLine)>,
-    /// The number of lines that have made room for newer ones.
+    /// The number of lines that were dropped to make room for newer ones.
     pub dropped: u64,
 }
 
@@ -99,7 +96,7 @@ pub struct LogPage {
 pub struct HourSums(BTreeMap<WallTime, (u32, AgentPoint)>);
 
 impl HourSums {
-    /// Adds a minute of as many `agents` as `point` is the sum of.
+    /// Adds one minute. `point` is the sum over this number of `agents`.
     pub fn add(&mut self, agents: u32, point: &AgentPoint) {
         let (count, sum) = self.0.entry(point.at).or_default();
         *count += agents;

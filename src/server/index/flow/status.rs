@@ -27,7 +27,7 @@ pub enum FlowStatus {
     CannotBeJudged,
     /// The agent loses data, and a restart would also discard a stuck queue.
     Stuck,
-    /// The agent is stuck, and its owner therefore withholds the offer of a rollout.
+    /// The agent is stuck, and its node therefore withholds the offer of a rollout.
     Held,
 }
 
@@ -70,7 +70,7 @@ pub struct FlowStatuses {
 }
 
 impl FlowStatuses {
-    /// Returns the statuses in `reported`, which are the same as these if none has changed.
+    /// Returns the statuses in `reported`. If none has changed, the result is a clone of `self`.
     #[must_use]
     pub fn replaced_by(&self, mut reported: Vec<(InstanceUid, FlowStatus)>) -> Self {
         // Two nodes report an agent that has just moved.
@@ -88,7 +88,7 @@ impl FlowStatuses {
         self.stuck.iter().copied().filter(|uid| self.get(*uid) == Some(FlowStatus::Held)).collect()
     }
 
-    /// Returns `true` if no owner watches any agent.
+    /// Returns `true` if no node has reported the status of any agent.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
@@ -115,10 +115,10 @@ impl FlowStatuses {
 
     /// Returns the status of an agent that should run the revision `desired`.
     pub(crate) fn of(&self, record: &AgentRecord, desired: Option<&RevisionSpecRef>, state: AgentState) -> FlowStatus {
-        if let Some(unasked) = self.get(record.uid)
+        if let Some(reported_status) = self.get(record.uid)
             && !record.reports_own_metrics()
         {
-            unasked
+            reported_status
         } else if !record.sent_telemetry() && !desired.is_some_and(|spec| spec.flow) {
             FlowStatus::Off
         } else if !record.reports_own_metrics() {

@@ -1,4 +1,7 @@
 //! Links the groups that send to each other, by the `addresses` of groups.
+//!
+//! The *tier* of a group is its depth in such a chain: a gateway that receives from edge collectors has tier 1. Items
+//! are *unconfirmed* if their exporter does not report whether it has delivered them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +15,8 @@ use super::Traffic;
 /// The highest tier. Groups that send to each other in a circle all reach it.
 const TIER_MAX: u32 = 8;
 
-/// A tier that accepts this share of what is sent to it gets all of it. The two are measured at different moments.
+/// If a group accepts at least this share of what is sent to it, all of it counts as delivered. The margin is needed
+/// because the two rates are measured at different moments.
 const CONFIRMING_SHARE: f64 = 0.9;
 
 /// The name of a team, or `None` for no team.
@@ -53,7 +57,7 @@ impl Tiers {
         })
     }
 
-    /// Returns the party that is charged for the series of a group, or `None` if no group has a team. All groups
+    /// Returns the quota key that is charged for the series of a group, or `None` if no group has a team. All groups
     /// without a team count like one team, because the agents of any team may be in them.
     pub(super) fn quota_key(&self, group: Option<&Arc<str>>) -> Option<QuotaKey> {
         let team = group.and_then(|group| self.teams.get(group)).cloned().unwrap_or_default();

@@ -12,11 +12,12 @@ use futures_util::future::join_all;
 
 use super::{Answer, Question};
 
-/// The time within which the collectors of a rollout that goes to all at once have usually restarted.
+/// The time within which the collectors of an all-at-once rollout have usually restarted.
 const RESTART_MS: u64 = 10_000;
 
-/// Returns the latest window before `now` in which a whole group has counted, and no rollout has started. A collector that
-/// restarts sends its counts early and then late, which would distort the rate.
+/// Returns the latest window before `now` in which all members of a group counted their volume, and no rollout started.
+///
+/// A collector that restarts sends its counts early and then late, which would distort the rate.
 pub fn window(fleet: &Fleet, group: &Group, now: WallTime) -> Option<Window> {
     let mut to = now;
     for rollout in fleet.rollouts(None).filter(|rollout| rollout.group == group.name && rollout.started_at < now) {
@@ -30,7 +31,8 @@ pub fn window(fleet: &Fleet, group: &Group, now: WallTime) -> Option<Window> {
     if to == now { Window::between(group.created_at, to) } else { None }
 }
 
-/// Returns the time from which all members count under a rollout; `None` while it is still switching the counting on.
+/// Returns the time from which all members count their volume under a rollout; `None` while it is still switching the
+/// counting on.
 fn all_count_since(rollout: &Rollout) -> Option<WallTime> {
     if rollout.from.as_ref().is_some_and(|from| from.counts_volume()) {
         return Some(rollout.started_at);
@@ -62,7 +64,8 @@ pub async fn gather<F: Future<Output = Option<Answer>>>(
     (sum, missing)
 }
 
-/// Returns the volume of one group. With `needs_new_sizes`, sizes from before the window give no bytes.
+/// Returns the volume of one group. With `needs_new_sizes`, `bytes` is `None` if a record size was measured before the
+/// window.
 #[expect(clippy::cast_possible_truncation, reason = "the conversion saturates")]
 pub fn figure(tallies: &Tallies, window: Window, needs_new_sizes: bool) -> VolumeFigure {
     let rates: Vec<_> = tallies.values().flat_map(|services| volume::rates(services, window)).collect();

@@ -18,16 +18,17 @@ use crate::index::{IndexedAgent, error_filter, message_pattern};
 /// The maximum number of these alerts in one team. Further agents get one alert for each rule, whatever their errors.
 const TEAM_ALERTS_MAX: usize = 20;
 
-/// Only bad health comes and goes by itself. The alerts of the other rules are pending for this fraction of its time.
+/// The pending time is divided by this for all rules except bad health, which is the only problem that often clears up
+/// by itself.
 const LASTING_TROUBLE_DIVISOR: u64 = 6;
 
-/// A trouble that agents can have.
+/// A rule that raises an alert for the agents that have one kind of problem.
 struct AgentAlertRule {
     code: AlertCode,
     applies: fn(&IndexedAgent) -> bool,
-    /// A filter for the agents to which it applies, and no earlier one does.
+    /// A filter for the agents to which this rule applies, and no earlier rule does.
     filter: &'static str,
-    /// The end of a sentence about one agent, and about several.
+    /// The end of the alert's title, in the singular and in the plural.
     predicates: [&'static str; 2],
 }
 
@@ -106,7 +107,7 @@ impl AgentAlertRule {
         }
     }
 
-    /// Returns `true` if another alert tells of this agent's trouble.
+    /// Returns `true` if another alert already covers this agent's problem.
     fn is_explained(&self, fleet: &Fleet, agent: &IndexedAgent) -> bool {
         // A collector that cannot deliver says so in its health too.
         if self.code == AlertCode::Unhealthy && agent.flow.state() == FlowState::Losing {

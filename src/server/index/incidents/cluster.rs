@@ -9,7 +9,8 @@ use ampora_time::FleetTime;
 use super::wording::{describe_affected, sentences};
 use super::{ActiveAlert, AlertContext, sorted_groups};
 
-/// The fewest refusals that are an alert. A supervisor that restarts may meet its own old connection once or twice.
+/// The minimum number of refusals for an alert. A supervisor that restarts may be refused once or twice because its old
+/// connection is still open.
 const REFUSALS_MIN: u32 = 3;
 
 pub(super) fn nodes_down(context: &AlertContext<'_>, now: FleetTime) -> Vec<ActiveAlert> {

@@ -14,11 +14,12 @@ use super::wording::{self, NAMED_MAX, describe_affected, quoted, sentences};
 use super::{ActiveAlert, AlertContext, agent_count, rollouts, sorted_groups};
 use crate::flow::SharedLoss;
 
-/// The maximum number of these alerts in one team. The last one also has all further losses.
+/// The maximum number of these alerts in one team. The last alert also covers all further losses.
 const TEAM_ALERTS_MAX: usize = 10;
 
-/// The maximum number of destinations that are causes of one alert: all that the agents of a node can name. If the loss
-/// at a further one outlasts the others, it opens an incident of its own.
+/// The maximum number of destinations that are causes of one alert: all that the agents of a node can name.
+///
+/// If the loss at a further destination outlasts the others, it opens an incident of its own.
 const DESTINATIONS_MAX: usize = MAX_DESTINATIONS + 1;
 
 /// The place at which data is lost: on the way to a destination, or else inside the collectors of a group.
@@ -110,11 +111,11 @@ fn merge_by_cause<'a>(fleet: &Fleet, places: BTreeMap<LossPlace<'a>, Losses<'a>>
     let cannot_deliver: BTreeSet<_> = on_the_way.flat_map(|(_, losses)| losses.groups.iter().copied()).collect();
     let mut merged = BTreeMap::<_, Losses<'_>>::new();
     for (place, losses) in places {
-        // A full queue makes receivers refuse, which is the same cause.
+        // Skip losses inside a group that also cannot deliver: its full queue makes the receivers refuse data.
         if matches!(place, LossPlace::Group(group) if cannot_deliver.contains(&group)) {
             continue;
         }
-        // So is a revision that breaks several exporters.
+        // Losses at several destinations have one cause if a rollout may have broken their exporters.
         let cause = losses.suspected_group(fleet).map_or(place, |group| LossPlace::Group(Some(group)));
         merged.entry(cause).or_default().join(losses);
     }
@@ -166,7 +167,8 @@ fn alert_for(context: &AlertContext<'_>, losses: &Losses<'_>) -> Alert {
     }
 }
 
-/// Returns the share that some groups lose of the worst of these signals, and its rates. A stuck queue has none yet.
+/// Returns the share of data that `groups` lose, for the signal with the highest share. Returns `None` if nothing is
+/// lost yet, as while a queue is only stuck.
 pub(super) fn lost_share(
     context: &AlertContext<'_>,
     groups: &BTreeSet<Option<&Arc<str>>>,

@@ -13,13 +13,14 @@ use super::wording::{self, describe_affected, sentences};
 use super::{ActiveAlert, AlertContext, agent_count, sorted_groups};
 use crate::index::IndexedAgent;
 
-/// The time within which agents must vanish to have one cause, and by which a replacement may precede them.
+/// Agents that vanish within this time of each other are assumed to have one cause. A new agent that appeared up to
+/// this long before may count as a replacement.
 const TOGETHER_MS: u64 = 300_000;
 
 /// The longest time for which a host may be away, such as for a reboot.
 const AWAY_MS_MAX: u64 = 120_000;
 
-/// The smallest share of a group, in percent, whose loss is an alert.
+/// The smallest share of a group, in percent, whose loss raises an alert.
 const LOST_PERCENT_MIN: usize = 5;
 
 /// The agents that one team has lost from one group.
@@ -29,7 +30,7 @@ struct Loss<'a> {
     since: WallTime,
     /// The number of agents that are still connected.
     connected: usize,
-    /// Whether the group's watch has found it without agents.
+    /// Whether the silence detection (`Watches`) has found the group without connected agents.
     is_silent: bool,
     pending_ms: u64,
 }
@@ -38,7 +39,7 @@ struct Loss<'a> {
 struct Departure<'a> {
     /// The latest first.
     agents: Vec<MissingAgent<'a>>,
-    /// The number of those whose place no new agent has taken.
+    /// The number of these agents that no new agent has replaced.
     unreplaced: usize,
 }
 
@@ -70,7 +71,7 @@ pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
     losses.chunk_by(are_related).filter_map(|related| alert_for(context, related)).collect()
 }
 
-/// Returns the ages of the connected agents in the groups that miss some, in milliseconds and youngest first.
+/// Returns the ages of the connected agents in the groups that have missing agents, in milliseconds and youngest first.
 fn ages_of_connected_agents(context: &AlertContext<'_>) -> BTreeMap<TeamInGroup, Vec<u64>> {
     let mut ages = BTreeMap::<TeamInGroup, Vec<u64>>::new();
     let groups: BTreeSet<_> = context.survey.missing.keys().map(|place| place.group.as_deref()).collect();
@@ -146,12 +147,12 @@ fn alert_for(context: &AlertContext<'_>, losses: &[Loss<'_>]) -> Option<ActiveAl
     } else {
         AlertCode::AgentsLost
     };
-    let what = if losses.iter().all(is_empty) {
+    let title_end = if losses.iter().all(is_empty) {
         "no connected agent".to_owned()
     } else {
         format!("lost {}", agents(lost.len()))
     };
-    let how = match lost.len() {
+    let cause_text = match lost.len() {
         0 => "The last agent has shut down".to_owned(),
         count => format!("{} vanished without shutting down", agents(count)),
     };
@@ -166,8 +167,8 @@ fn alert_for(context: &AlertContext<'_>, losses: &[Loss<'_>]) -> Option<ActiveAl
         team: team.clone(),
         causes,
         groups: sorted_groups(groups.iter().copied().flatten()),
-        title: wording::about(&groups, ["has", "have"], &what),
-        detail: sentences([Some(how), describe_affected(context.index, &lost)]),
+        title: wording::about(&groups, ["has", "have"], &title_end),
+        detail: sentences([Some(cause_text), describe_affected(context.index, &lost)]),
         figure: agents(lost.len()).into(),
         baseline: baseline.into(),
         agents: agent_count(lost.len()),

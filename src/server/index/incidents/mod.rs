@@ -1,4 +1,5 @@
-//! Finds what needs a person, once for each cause. Every view of incidents and every notification of one starts here.
+//! Finds the problems that need a person, and raises one alert for each cause. All incidents and their notifications
+//! come from these alerts.
 //!
 //! Each node evaluates the alert rules on its index, the cluster's data flow and its [`Watches`], which gives [`Alerts`].
 //! One node lets a [`Recorder`] compare them with the incidents in the fleet. See `docs/adr/2026-12-29-incidents.md`.
@@ -28,7 +29,7 @@ use crate::flow::{ClusterFlow, Figures};
 use crate::index::AgentIndex;
 use crate::state::StateContext;
 
-/// All that is wrong at one moment, as one node sees it.
+/// All alerts at one moment, as one node sees them.
 #[derive(Clone, Debug, Default)]
 pub struct Alerts {
     /// The alerts. No two have the same team and first cause.
@@ -73,8 +74,8 @@ impl AlertContext<'_> {
 }
 
 impl Alerts {
-    /// Evaluates all rules, and lets `watches` observe the sources. Visits every agent of the index, which must have the
-    /// agents of all teams.
+    /// Evaluates all rules, and updates the silence detection in `watches`. Visits every agent of the index, which must
+    /// have the agents of all teams.
     pub fn find(index: &AgentIndex, cluster_flow: &ClusterFlow, watches: &mut Watches, state: StateContext) -> Self {
         let survey = AgentSurvey::of(index, state);
         watches.observe(&index.fleet, cluster_flow, &survey, state.wall_time);

@@ -11,27 +11,29 @@ use ampora_time::{FleetTime, WallTime};
 
 use super::{ActiveAlert, Alerts};
 
-/// The time after its end within which a cause that returns opens the same incident again.
+/// If a cause returns within this time after its incident was closed, the same incident is reopened (a *relapse*).
 const RELAPSE_MS: u64 = 30 * 60_000;
 
-/// The time by which each relapse prolongs the wait for the end.
+/// The time that each relapse adds to the wait before an incident is closed.
 const WAIT_PER_RELAPSE_MS: u64 = 5 * 60_000;
 
-/// The time for which a loss must be over. Exports come only once a minute.
+/// The time without loss after which its incident is closed. Collectors send their metrics only once a minute.
 const LOSS_OVER_MS: u64 = 120_000;
 
-/// The time for which the trouble of agents must be over. A collector that crashes is healthy in between.
+/// The time without an alert after which an incident about agents is closed. A collector in a crash loop is healthy
+/// between its crashes.
 const TROUBLE_OVER_MS: u64 = 10_000;
 
 /// A way in which an alert can belong to a recorded incident.
 #[derive(Clone, Copy)]
 struct Match {
     is_open: bool,
-    /// Otherwise any shared cause is enough.
+    /// Whether the first causes must be equal. Otherwise any shared cause is enough.
     has_same_first_cause: bool,
 }
 
-/// All alerts try the first way before any tries the second, and so on. An incident goes to one alert.
+/// The kinds of match, best first. Each is tried for all alerts before the next. An incident is matched with at most
+/// one alert.
 const MATCHES: [Match; 4] = [
     Match { is_open: true, has_same_first_cause: true },
     Match { is_open: true, has_same_first_cause: false },
@@ -54,7 +56,8 @@ struct Absence {
     wall_time: WallTime,
 }
 
-/// Remembers since when the alerts of open incidents have been absent. Its successor begins to wait anew.
+/// Remembers since when the alerts of open incidents have been absent. This is not replicated, so the waits restart
+/// when another node takes over.
 #[derive(Debug, Default)]
 pub struct Recorder {
     /// By the id of the incident.
@@ -62,7 +65,8 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Returns the steps that bring the incidents of `fleet` in line with the alerts. Figures alone cause none.
+    /// Returns the steps that bring the incidents of `fleet` in line with the alerts. A change of only the numbers in
+    /// an alert causes no step.
     pub fn plan(&mut self, fleet: &Fleet, alerts: &Alerts, now: FleetTime, wall_time: WallTime) -> Vec<IncidentStep> {
         let may_return =
             |incident: &Incident| incident.changed_at + RELAPSE_MS > now && incident.relapses < RELAPSES_MAX;
@@ -109,8 +113,10 @@ impl Recorder {
     }
 }
 
-/// Returns `true` if an alert may take the place of the recorded one. A lack of figures neither brings a silence back nor
-/// takes its text, which is the only record of it.
+/// Returns `true` if an alert may take the place of the recorded one.
+///
+/// A `MonitoringGap` must neither reopen an incident about silence nor overwrite its text, which is the only record of
+/// that silence.
 fn may_replace(active: &ActiveAlert, incident: &Incident) -> bool {
     let knows_less = active.alert.code == AlertCode::MonitoringGap && incident.alert.code != AlertCode::MonitoringGap;
     active.is_firing && !knows_less

@@ -21,20 +21,20 @@ pub(super) fn cause_of(rollout: &Rollout) -> Cause {
     Cause::RevisionSpec { group: Arc::clone(&rollout.group), spec: rollout.to.id }
 }
 
-fn latest<'a>(fleet: &'a Fleet, group: &str) -> Option<&'a Arc<Rollout>> {
+fn latest_rollout<'a>(fleet: &'a Fleet, group: &str) -> Option<&'a Arc<Rollout>> {
     fleet.rollout(fleet.group(group)?.rollout?)
 }
 
 /// Returns the latest rollout of a group, if a gate has paused it or has blocked its revision.
 pub(super) fn stopped_in<'a>(fleet: &'a Fleet, group: &str) -> Option<&'a Arc<Rollout>> {
     let is_blocked = fleet.group(group).is_some_and(|group| fleet.blocked_assignment(group).is_some());
-    latest(fleet, group)
+    latest_rollout(fleet, group)
         .filter(|rollout| rollout.gate.is_some() && (rollout.state == RolloutState::Paused || is_blocked))
 }
 
 /// Returns `true` if the alert of a stopped rollout covers a loss that began at `since`.
 pub(super) fn explains_loss(fleet: &Fleet, group: &str, since: WallTime, now: WallTime) -> bool {
-    latest(fleet, group).is_some_and(|rollout| {
+    latest_rollout(fleet, group).is_some_and(|rollout| {
         let is_recent = rollout.is_open() || since <= rollout.changed_at && now < rollout.changed_at + AFTERMATH_MS;
         rollout.gate.is_some() && verdict(rollout) == Some(Verdict::Losing) && is_recent
     })
@@ -48,12 +48,14 @@ pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
     let fleet = &context.index.fleet;
     let alerts = fleet.groups(None).filter_map(|group| {
         let alert = fleet.blocked_assignment(group).map(|blocked| blocked_alert(fleet, group, blocked));
-        alert.or_else(|| paused(context, stopped_in(fleet, &group.name)?)).or_else(|| left_out(fleet, group))
+        alert
+            .or_else(|| paused_alert(context, stopped_in(fleet, &group.name)?))
+            .or_else(|| teams_left_out_alert(fleet, group))
     });
     alerts.map(ActiveAlert::firing).collect()
 }
 
-/// Returns what the alerts about one revision have in common.
+/// Returns an alert with the fields that all alerts about one revision share.
 fn of_spec(group: &Arc<str>, spec: &RevisionSpecRef, code: AlertCode) -> Alert {
     Alert {
         team: spec.team.clone(),
@@ -73,7 +75,7 @@ fn blocked_alert(fleet: &Fleet, group: &Group, blocked: &BlockedRevision) -> Ale
     let spec = group.assigned.as_ref().unwrap_or(&blocked.spec);
     // A group can inherit a blocked revision, so the rollout that caused it may be that of another group.
     let is_cause = |rollout: &&Arc<Rollout>| rollout.to.id == blocked.spec.id && rollout.gate.is_some();
-    let cause = latest(fleet, name).filter(is_cause).or_else(|| fleet.rollouts(None).find(is_cause));
+    let cause = latest_rollout(fleet, name).filter(is_cause).or_else(|| fleet.rollouts(None).find(is_cause));
     let counts = cause.map(|rollout| rollout.progress.counts).unwrap_or_default();
     let settled = group.settled.as_ref().map(|settled| revision_name(fleet, name, settled));
     let aftermath = match (cause.map(|rollout| rollout.state), settled) {
@@ -102,7 +104,7 @@ fn blocked_alert(fleet: &Fleet, group: &Group, blocked: &BlockedRevision) -> Ale
 }
 
 /// Returns the alert of a pause, unless the pause only waits for the end of an outage that has an alert of its own.
-fn paused(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> {
+fn paused_alert(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> {
     let fleet = &context.index.fleet;
     let group = &rollout.group;
     let is_losing = context.figures.losses.keys().any(|place| place.group.as_ref() == Some(group));
@@ -147,8 +149,8 @@ fn paused(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> {
 }
 
 /// Returns an alert if a group of several teams has left some of them out of its revision.
-fn left_out(fleet: &Fleet, group: &Group) -> Option<Alert> {
-    let rollout = latest(fleet, &group.name)?;
+fn teams_left_out_alert(fleet: &Fleet, group: &Group) -> Option<Alert> {
+    let rollout = latest_rollout(fleet, &group.name)?;
     let first = fleet.teams_left_out(group).next()?;
     let name = revision_name(fleet, &group.name, &rollout.to);
     let teams = fleet.teams_left_out(group).count();

@@ -1,4 +1,4 @@
-//! The one pass over all agents, which counts them and gathers those that have some trouble.
+//! Scans all agents once for the alert rules: counts them, and collects those that have a problem.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use ampora_api_types::flow::FlowState;
 use crate::index::{AgentIndex, IndexedAgent};
 use crate::state::StateContext;
 
-/// The time after which nobody waits for a missing agent any more.
+/// The time after which a missing agent no longer counts toward an alert.
 const MISSING_MS_MAX: u64 = 86_400_000;
 
 /// The agents that one team has in one group.
@@ -25,7 +25,7 @@ impl TeamInGroup {
     }
 }
 
-/// An agent that has vanished without a goodbye.
+/// An agent that has vanished without a disconnect message.
 #[derive(Clone, Copy)]
 pub(super) struct MissingAgent<'a> {
     pub(super) agent: &'a IndexedAgent,
@@ -126,7 +126,8 @@ impl<'a> AgentSurvey<'a> {
         sum
     }
 
-    /// Counts the agents that one team has in a group, or in none. An alert of that team must not tell of others.
+    /// Counts the agents that one team has in a group, or in none. An alert of that team must not reveal the agents of
+    /// other teams.
     pub(super) fn of_team(&self, team: Option<&Arc<str>>, group: Option<&str>) -> AgentCounts {
         let team = team.map(|name| &**name);
         let mut teams = self.counts.get(&group).into_iter().flatten();

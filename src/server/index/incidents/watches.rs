@@ -1,4 +1,6 @@
-//! Watches the sources of every group for silence. Each node keeps its own watches, outside the log.
+//! Watches the sources of every group for silence. Each node keeps its own watches, outside the Raft log.
+//!
+//! A *source* here is something that can fall silent: a signal, a receiver, the group's agents, or their own metrics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +17,8 @@ use crate::flow::{ClusterFlow, SourceKey, SourceRate};
 /// The longest time between two observations. After a longer one, the node was not listening.
 const GAP_MS: u64 = 90_000;
 
-/// The activity of the two sources that have no items.
+/// The activity that stands for "present" for `WatchedSource::Agents` and `WatchedSource::OwnMetrics`, which have no
+/// real rate.
 const PRESENT: Activity = Activity::Active { rate: 1e9, age_ms: 0 };
 
 /// The watches of all groups. A group has at most about 40.
@@ -30,7 +33,7 @@ pub struct Watches {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct GroupWatch {
-    /// Tells the group from an earlier one of its name.
+    /// Distinguishes the group from a deleted one with the same name.
     created_at: WallTime,
     #[serde(with = "as_pairs")]
     sources: BTreeMap<WatchedSource, SourceWatch>,
@@ -69,7 +72,7 @@ fn silent_sources(alert: &Alert) -> impl Iterator<Item = (&Arc<str>, &WatchedSou
     })
 }
 
-/// Returns the time for which a source of a group may stop.
+/// Returns the time for which a source of a group may be silent without an alert.
 fn allowed_silence_ms(group: &Group) -> u64 {
     u64::from(group.silence_seconds()) * 1000
 }
@@ -118,7 +121,8 @@ impl Watches {
         for group in fleet.groups(None).filter(|group| group.silence_seconds() > 0) {
             let AgentCounts { members, connected } = survey.of_group(&group.name);
             let has_agents = connected > 0;
-            // Agents that go away stay members for a while, so these have moved to another group.
+            // Disconnected agents stay members for a while. If no member is left, the agents have moved to another
+            // group, which is not a silence.
             if members == 0 && self.groups.get(&group.name).is_some_and(GroupWatch::had_agents) {
                 self.groups.remove(&group.name);
             }
@@ -132,8 +136,8 @@ impl Watches {
 
             let unrequested = survey.unrequested_metrics.get(&*group.name).copied().unwrap_or_default();
             if !group.flow && unrequested != UnrequestedMetrics::Sent {
-                // After a move, an agent that sends unasked has no flow until its next export. The watches of its sources
-                // stay, so that they keep the pauses which they have learned.
+                // After moving to another node, an agent that sends its metrics unasked has no flow until its next
+                // export. Keep the watches of its sources, so that their usual pauses need not be learned again.
                 let keeps_data = unrequested == UnrequestedMetrics::Possible;
                 watch
                     .sources
@@ -206,7 +210,8 @@ impl GroupWatch {
         }
     }
 
-    /// Observes the signals and receivers. One that no reporting agent has any more has been removed, and is forgotten.
+    /// Observes the signals and receivers. A source that no reporting agent has any more was removed from the
+    /// configuration, so its watch is dropped.
     fn observe_data(&mut self, rates: Option<&BTreeMap<SourceKey, SourceRate>>, now: WallTime, allowed_ms: u64) {
         let Some(rates) = rates else {
             for (_, watch) in self.sources.iter_mut().filter(|(source, _)| source.signal().is_some()) {

@@ -29,7 +29,7 @@ const AFFECTED_MAX: usize = 20_000;
 /// The number of other agents that must lack that label. They are a sample of a larger group.
 const COMPARED_MAX: usize = 2000;
 
-/// Returns a sentence that begins with some groups. Its verb has a form for one and for several.
+/// Returns a sentence that begins with some groups. The verb is given in the singular and in the plural.
 pub(super) fn about(groups: &BTreeSet<Option<&Arc<str>>>, [singular, plural]: [&str; 2], rest: &str) -> Arc<str> {
     let names: Vec<_> = groups.iter().map(|group| group.map_or("agents without a group", |name| &**name)).collect();
     match names[..] {
@@ -76,7 +76,7 @@ pub(super) fn quoted(text: &str) -> String {
     line_of(text, QUOTED_BYTES_MAX)
 }
 
-/// Does the same with the reason of a gate, which ends with its advice.
+/// Like `quoted`, for the reason of a gate. The limit is higher, so that the advice at its end is not cut off.
 pub(super) fn quoted_reason(reason: &str) -> String {
     line_of(reason, REASON_BYTES_MAX)
 }
@@ -86,7 +86,7 @@ fn line_of(text: &str, bytes_max: usize) -> String {
     if line.len() > bytes_max { format!("{}…", truncate_bytes(&line, bytes_max)) } else { line }
 }
 
-/// Joins sentences, and ends each with a stop.
+/// Joins sentences, and ends each with a full stop.
 pub(super) fn sentences(all: impl IntoIterator<Item = Option<String>>) -> Arc<str> {
     let all = all.into_iter().flatten().filter(|text| !text.is_empty());
     all.map(|text| format!("{}.", text.trim_end_matches('.'))).collect::<Vec<_>>().join(" ").into()

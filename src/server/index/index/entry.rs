@@ -46,7 +46,8 @@ const _: () = assert!(size_of::<Option<IndexedAgent>>() <= 88);
 pub struct Assignment {
     /// The node that owns the agent's session.
     pub owner: Option<NodeId>,
-    /// The agent's team. Like the next two fields, it spares a pass over all agents the reading of their records.
+    /// The agent's team. This and the next two fields are copied from the record, so that a scan of all agents need not
+    /// read the records.
     pub team: Option<Arc<str>>,
     /// See [`AgentRecord::accepts_config`].
     pub accepts_config: bool,
@@ -186,17 +187,17 @@ impl IndexedAgent {
         self.redacted.as_ref().unwrap_or(&self.record)
     }
 
-    /// Returns `true` if the entries have the very same record, and equal values beside it.
+    /// Returns `true` if the entries share the same record allocation, and their other fields are equal.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.record, &other.record) && self == other
     }
 
-    /// Returns the state of its configuration.
+    /// Returns the state of the agent's configuration.
     pub fn config_state(&self) -> ConfigState {
         self.config.state(self.assignment.is_stranded || self.assignment.runs_expired_part)
     }
 
-    /// Returns how far it is with the collector of its group.
+    /// Returns the agent's progress in installing the collector of its group.
     pub fn collector_state(&self) -> CollectorState {
         self.assignment.collector.as_ref().map_or(CollectorState::Unmanaged, |collector| collector.state)
     }

@@ -36,8 +36,10 @@ use crate::state::StateContext;
 /// Elements per leaf of the persistent maps of counts. The first change to a shared leaf copies it.
 const LEAF_SIZE: usize = 64;
 
-/// The number of agents that a search visits in the order of their uids, for each agent that it should find. That order
-/// jumps through memory. The order of slots, in which it visits the rest, is ten times as fast, but cannot stop early.
+/// The number of agents that a search visits in uid order, for each result that it should return.
+///
+/// That order jumps through memory. The rest is visited in storage (slot) order, which is ten times as fast but cannot
+/// stop early.
 const VISITS_BY_UID: usize = 32;
 
 /// How often the index checks whether agents that lost their node have missed their deadline to reconnect.
@@ -58,7 +60,7 @@ pub struct AgentIndex {
     flow_statuses: FlowStatuses,
     /// The entries of the agents of all teams, by their slots in `fleet`.
     entries: Slots<IndexedAgent>,
-    /// The counts of the agents that `fleet` shows.
+    /// The counts of the visible agents: all of them, or those of one team if the index is narrowed.
     shown: Arc<Tally>,
     /// The counts of each team that has agents.
     teams: Map<Arc<str>, Arc<Tally>, LEAF_SIZE>,
@@ -227,8 +229,9 @@ impl AgentIndex {
         self.at(self.fleet.slot_of(uid)?)
     }
 
-    /// Returns, sorted by uid, the first `limit` agents after `after` that `accepts`. If it accepts only agents that
-    /// match a selector, that selector spares it most others.
+    /// Returns, sorted by uid, the first `limit` agents after `after` that `accepts`.
+    ///
+    /// `selector` only speeds up the search: every agent that `accepts` must match it.
     pub fn first(
         &self,
         selector: Option<&Selector>,
@@ -265,7 +268,7 @@ impl AgentIndex {
 
     /// Returns the old and the new entry of each agent that has changed since `old`, sorted by uid.
     pub(crate) fn changed_since<'a>(&'a self, old: &'a Self) -> Vec<[Option<&'a IndexedAgent>; 2]> {
-        // Any change of an entry replaces the counts of its team, so a quiet team does not pay for a busy one.
+        // Any change of an entry replaces the counts of its team, so a team without changes can skip the comparison.
         if Arc::ptr_eq(&self.shown, &old.shown) || self.total() + old.total() == 0 {
             return Vec::new();
         }

@@ -1,15 +1,15 @@
-//! Makes a scan wait for memory less often.
+//! Prefetches index entries, so that a scan stalls on cache misses less often.
 //!
-//! The entries of a large index are scattered over far more memory than the caches hold. A query does so much for each
-//! entry that the processor waits for them one after the other. In a short loop, it waits for many at once.
+//! The entries of a large index are scattered over far more memory than the CPU caches hold. A query does so much work
+//! per entry that its cache misses occur one after the other. In a short loop over a batch, they overlap.
 
 use std::hint::black_box;
 
 /// The number of items that are fetched together.
 const BATCH_ITEMS: usize = 64;
 
-/// Returns the same items, but first calls `touch` for a batch of them. It should only read the memory that the caller
-/// will need, and return a number that depends on it.
+/// Yields the same items, but calls `touch` for a whole batch before yielding that batch. `touch` should only read the
+/// memory that the caller will need, and return a number that depends on that memory.
 pub(crate) fn prefetched<T>(items: impl Iterator<Item = T>, touch: impl Fn(&T) -> usize) -> impl Iterator<Item = T> {
     let mut items = items.fuse();
     let batches = std::iter::repeat_with(move || {

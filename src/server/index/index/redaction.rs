@@ -16,7 +16,7 @@ pub fn redacted(record: &Arc<AgentRecord>) -> Arc<AgentRecord> {
 /// record, if its description and labels have not changed since.
 pub(super) fn redact_record(record: &AgentRecord, previous: Option<&AgentRecord>) -> Option<Arc<AgentRecord>> {
     let mut redacted = record.clone();
-    // The record is taken apart, so that a new field cannot be overlooked.
+    // Destructure the record, so that a new field cannot be overlooked.
     let AgentRecord {
         description,
         profile,
@@ -35,7 +35,7 @@ pub(super) fn redact_record(record: &AgentRecord, previous: Option<&AgentRecord>
     } = &mut redacted;
     *description =
         previous.map_or_else(|| redact_description(description), |previous| Arc::clone(&previous.description));
-    // A previous profile has no secrets, so neither has an equal one.
+    // The previous profile is already redacted, so an equal profile needs no redaction.
     if previous.is_none_or(|previous| previous.profile != *profile) {
         *profile = redact_profile(profile).into();
     }
@@ -82,7 +82,7 @@ fn redact_description(description: &Arc<Description>) -> Arc<Description> {
         labels: labels.collect(),
         truncated: description.is_truncated(),
     };
-    let of_labels = fields.labels.iter().flat_map(|label| [&label.key, &label.value]);
-    let mut texts = of_labels.chain([&fields.name, &fields.agent_type, &fields.agent_version]);
+    let label_texts = fields.labels.iter().flat_map(|label| [&label.key, &label.value]);
+    let mut texts = label_texts.chain([&fields.name, &fields.agent_type, &fields.agent_version]);
     if texts.any(|text| matches!(text, Cow::Owned(_))) { fields.pack().into() } else { Arc::clone(description) }
 }

@@ -33,9 +33,9 @@ impl Trigrams {
         }
     }
 
-    /// Returns `false` if `parts` has a trigram that `self` lacks. A search for the texts of `parts` then cannot match.
-    pub fn may_contain(&self, parts: &Self) -> bool {
-        let words = self.0.iter().zip(parts.0);
+    /// Returns `false` if `search` has a trigram that `self` lacks, in which case the search cannot match.
+    pub fn may_contain(&self, search: &Self) -> bool {
+        let words = self.0.iter().zip(search.0);
         words.fold(0, |missing, (own, wanted)| missing | wanted & !own) == 0
     }
 }

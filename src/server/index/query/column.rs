@@ -10,7 +10,7 @@ use crate::index::IndexedAgent;
 /// A key of the filter language. It is called a column because it selects one value of each agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Column {
-    /// A key that only filters have.
+    /// A key that exists in filters but not in selectors, such as `state`.
     Reserved(ReservedKey),
     /// A key of the selector language.
     Attribute(Key),

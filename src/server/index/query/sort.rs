@@ -46,7 +46,7 @@ impl SortKey {
         Some(Self { value: value.to_vec(), uid: InstanceUid::from_bytes(*uid) })
     }
 
-    /// Returns the first 16 bytes as a number. Keys whose abbreviations differ sort like these.
+    /// Returns the first 16 bytes as a number. Where these numbers differ, they sort like their keys.
     fn abbreviation(&self) -> u128 {
         u128::from_be_bytes(std::array::from_fn(|at| self.value.get(at).copied().unwrap_or(0)))
     }
@@ -132,12 +132,12 @@ impl Order {
         keys.filter_map(|key| index.agent(key.uid).cloned()).collect()
     }
 
-    /// Returns the [abbreviation](SortKey::abbreviation) of an agent's key, if the entry of the index suffices for that.
-    /// It rules out most agents, unless their names begin alike.
+    /// Returns the [abbreviation](SortKey::abbreviation) of an agent's key, or `None` if that would require reading the
+    /// agent's record. Comparing abbreviations rules out most agents, unless their names share a prefix.
     fn abbreviation(&self, agent: &IndexedAgent) -> Option<u128> {
         let SortBy::Column(column) = &self.by else { return None };
         let name = agent.name_prefix(self.role)?;
-        let before_name = |value: u8| {
+        let value_then_name = |value: u8| {
             if self.is_descending {
                 u128::from(!value) << 112 | 0xff << 104 | name >> 32
             } else {
@@ -145,8 +145,8 @@ impl Order {
             }
         };
         match column {
-            Column::Reserved(ReservedKey::State) => Some(before_name(agent.condition as u8)),
-            Column::Reserved(ReservedKey::Config) => Some(before_name(agent.config as u8)),
+            Column::Reserved(ReservedKey::State) => Some(value_then_name(agent.condition as u8)),
+            Column::Reserved(ReservedKey::Config) => Some(value_then_name(agent.config as u8)),
             Column::Attribute(Key::Field(Field::Name)) if self.is_descending => {
                 // The name and its terminator are inverted, but the padding is not.
                 let padding_bits = 8 * 14_usize.saturating_sub(agent.name(self.role).len());

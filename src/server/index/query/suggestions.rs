@@ -37,7 +37,7 @@ pub fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Sugg
         for value in agents.filter_map(|agent| column.value(agent, filter.role)) {
             count_value(&mut histogram, value);
         }
-        // A key that reached `VALUES_MAX` has incomplete counts, and the keys of filters have no versions.
+        // A key that reached `VALUES_MAX` has incomplete counts, and reserved keys never hold versions.
         let is_comparable = histogram.len() < VALUES_MAX && matches!(column, Column::Attribute(_));
         return if is_comparable { version_bounds(key, relation, &histogram, part) } else { Vec::new() };
     }

@@ -20,13 +20,13 @@ pub(super) const PATTERN_BYTES_MIN: usize = 6;
 /// The prime modulus of the hashes. Two different strings of 16 KiB have the same hash for one base in 10¹⁴.
 const MODULUS: u64 = (1 << 61) - 1;
 
-/// One form of a value.
+/// One encoding of a secret's value, or of one item of it.
 pub(super) struct Pattern {
     pub(super) bytes: Vec<u8>,
     pub(super) value: ValueId,
-    /// The length of the value itself; 0 for an item, which may well equal a label.
+    /// The length of the value itself; 0 for one item of a comma-separated value, which may well equal a label.
     pub(super) value_bytes: usize,
-    /// The text that replaces it.
+    /// The reference to the secret, which replaces a match.
     pub(super) reference: Arc<str>,
     /// The result of [`waypoints`].
     pub(super) waypoints: Vec<(usize, u64)>,
@@ -37,26 +37,28 @@ pub(super) struct Dictionary {
     base: u64,
     /// The powers of the base, up to the length of the longest pattern.
     powers: Vec<u64>,
+    /// Finds the first `PATTERN_BYTES_MIN` bytes of any pattern.
     beginnings: AhoCorasick,
     /// The patterns in the order of their bytes.
     pub(super) patterns: Vec<Arc<Pattern>>,
-    /// For each pattern, the longest earlier one with which it begins.
+    /// For each pattern, the index of the longest earlier pattern that is a prefix of it.
     pub(super) shorter: Vec<Option<usize>>,
-    /// For the hash of each waypoint, the longest pattern with which that waypoint begins.
-    waypoints: HashMap<u64, Option<usize>, BuildHasherDefault<Spread>>,
+    /// For the hash of each waypoint, the index of the longest pattern that is a prefix of that waypoint.
+    waypoints: HashMap<u64, Option<usize>, BuildHasherDefault<SpreadingHasher>>,
 }
 
-/// Returns the length and the hash of each prefix that a binary search passes on its way to the length of `bytes`.
+/// Returns the length and the hash of each *waypoint*: a prefix that a binary search passes on its way to the length of
+/// `bytes`.
 pub(super) fn waypoints(bytes: &[u8], base: u64) -> Vec<(usize, u64)> {
     let hashes = bytes.iter().scan(0, |hash, byte| {
-        *hash = extended(*hash, *byte, base);
+        *hash = extend_hash(*hash, *byte, base);
         Some(*hash)
     });
     (1_usize..).zip(hashes).filter(|(length, _)| (bytes.len() ^ length) >> length.trailing_zeros() == 0).collect()
 }
 
 impl Dictionary {
-    /// Prepares the search for patterns whose waypoints have this base. It is fastest if most of them are in order.
+    /// Prepares the search. The patterns' waypoints must be hashed with `base`. Nearly sorted patterns are fastest.
     pub(super) fn new(mut patterns: Vec<Arc<Pattern>>, base: u64) -> Self {
         patterns.sort_by(|a, b| (&a.bytes, &a.reference).cmp(&(&b.bytes, &b.reference)));
         let mut waypoints = HashMap::default();
@@ -75,7 +77,7 @@ impl Dictionary {
         beginnings.dedup();
         let beginnings = AhoCorasick::new(beginnings).expect("the fleet's limits keep the automaton small");
         let longest = patterns.iter().map(|pattern| pattern.bytes.len()).max().unwrap_or(0);
-        let powers = successors(Some(1), |power| Some(product(*power, base))).take(longest + 1).collect();
+        let powers = successors(Some(1), |power| Some(mul_mod(*power, base))).take(longest + 1).collect();
         Self { base, powers, beginnings, patterns, shorter, waypoints }
     }
 
@@ -95,14 +97,14 @@ impl Dictionary {
         let reach = text.len().min(self.powers.len() - 1);
         while hashes.len() <= reach {
             count_step();
-            hashes.push_back(hashes.back().map_or(0, |hash| extended(*hash, text[hashes.len() - 1], self.base)));
+            hashes.push_back(hashes.back().map_or(0, |hash| extend_hash(*hash, text[hashes.len() - 1], self.base)));
         }
         let mut length = 0;
         let mut longest = None;
         for step in (0..=reach.ilog2()).rev().map(|bit| 1 << bit) {
             count_step();
             let Some(end) = hashes.get(length + step) else { continue };
-            let hash = (end + MODULUS - product(hashes[0], self.powers[length + step])) % MODULUS;
+            let hash = (end + MODULUS - mul_mod(hashes[0], self.powers[length + step])) % MODULUS;
             if let Some(pattern) = self.waypoints.get(&hash) {
                 length += step;
                 longest = *pattern;
@@ -112,13 +114,13 @@ impl Dictionary {
     }
 }
 
-/// Returns the hash of a string with one more byte. No byte counts as 0, so the hash also depends on the length.
-fn extended(hash: u64, byte: u8, base: u64) -> u64 {
-    (product(hash, base) + u64::from(byte) + 1) % MODULUS
+/// Returns the hash of a string with one more byte. Each byte is increased by 1, so that leading zeros change the hash.
+fn extend_hash(hash: u64, byte: u8, base: u64) -> u64 {
+    (mul_mod(hash, base) + u64::from(byte) + 1) % MODULUS
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "the product is split into its low and its high bits")]
-fn product(a: u64, b: u64) -> u64 {
+fn mul_mod(a: u64, b: u64) -> u64 {
     let wide = u128::from(a) * u128::from(b % MODULUS);
     ((wide as u64 & MODULUS) + (wide >> 61) as u64) % MODULUS
 }
@@ -131,9 +133,9 @@ pub(super) fn count_step() {
 
 /// Spreads keys that are random already over all 64 bits.
 #[derive(Default)]
-struct Spread(u64);
+struct SpreadingHasher(u64);
 
-impl Hasher for Spread {
+impl Hasher for SpreadingHasher {
     fn write(&mut self, bytes: &[u8]) {
         bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
     }

@@ -1,4 +1,4 @@
-//! Finds the values of secrets in text that agents report, and puts their references in their place.
+//! Finds the values of secrets in text that agents report, and replaces each with a reference to its secret.
 //!
 //! Each form of a value is sought twice: as it is, and in the [`skeleton`] of the text, from which quoting, escaping and
 //! indentation have been removed. Time and memory are linear in the text, whatever the values are.
@@ -26,8 +26,8 @@ pub const REFERENCE_START: &str = "${ampora:secret.";
 const ITEM_BYTES_MIN: usize = 8;
 /// The maximum number of items of one value that are sought on their own.
 const ITEMS_MAX: usize = 16;
-/// The number of places that one search tells apart. Each further place reaches to the end of its text, because a
-/// reference can be ten times as long as the value.
+/// The number of matches that one search replaces individually. Each further match extends to the end of its text. This
+/// bounds the output, because a reference can be ten times as long as the value.
 const PLACES_MAX: usize = 16_384;
 
 /// Removes the values of secrets from texts.
@@ -38,13 +38,14 @@ pub struct Scrubber {
     skeletons: Dictionary,
 }
 
-/// The state of the search of one scrubber in all texts of one report. It keeps many short texts from repeating work.
+/// Caches the results of one scrubber across all texts of one report, so that many short texts do not repeat work.
 #[derive(Default)]
 pub struct Search {
-    /// Whether a value is sought, by the minimum length of values.
+    /// The results of `is_sought`, keyed by `value_bytes_min` and the value.
     verdicts: BTreeMap<(usize, ValueId), bool>,
-    /// The longest sought pattern with which a pattern begins, by the minimum length of values and the dictionary.
+    /// The results of `longest_sought`, keyed by `value_bytes_min`, the form and the index of the pattern.
     sought: BTreeMap<(usize, Form, usize), Option<usize>>,
+    /// The number of matches so far.
     places: usize,
 }
 
@@ -62,8 +63,8 @@ impl Scrubber {
         Self { base: random, exact: dictionary(), skeletons: dictionary() }
     }
 
-    /// Returns a scrubber for other values, each given after its id and the name of its secret. It shares the patterns
-    /// of the values that this one has too.
+    /// Returns a scrubber for `values`, which are `(id, name of the secret, value)`. It reuses this scrubber's patterns
+    /// for the values that both have.
     pub(crate) fn with_values<'a>(&self, values: impl Iterator<Item = (ValueId, &'a str, &'a str)>) -> Self {
         let mut added: BTreeMap<_, _> = values.map(|(id, name, value)| (id, (name, value))).collect();
         let [mut exact, mut skeletons] = [&self.exact, &self.skeletons].map(|dictionary| {
@@ -91,8 +92,8 @@ impl Scrubber {
         Self { base: self.base, exact, skeletons }
     }
 
-    /// Returns `text` without the values that have at least `value_bytes_min` bytes and are sought, or `None` if it
-    /// has none of them. A search calls `is_sought` once for each value that it meets and each minimum.
+    /// Replaces in `text` the values that have at least `value_bytes_min` bytes and that `is_sought` accepts. Returns
+    /// `None` if there are none. Within one `search`, `is_sought` is called once per value found and `value_bytes_min`.
     pub fn scrub(
         &self,
         search: &mut Search,
@@ -122,7 +123,7 @@ impl Scrubber {
         Some(scrubbed)
     }
 
-    /// Returns the places of the sought patterns in order. Places that overlap become one, which has the first pattern.
+    /// Returns the ranges of the sought patterns in order. Overlapping ranges are merged, and keep the first pattern.
     fn places(
         &self,
         search: &mut Search,
@@ -151,7 +152,8 @@ impl Scrubber {
 }
 
 impl Search {
-    /// Returns the longest sought pattern with which the pattern `longest` begins. A search passes each pattern once.
+    /// Returns the longest sought pattern that is a prefix of the pattern `longest`, or that pattern itself. The
+    /// results are cached, so a search visits each pattern once.
     fn longest_sought(
         &mut self,
         dictionary: &Dictionary,
@@ -195,10 +197,10 @@ fn encodings(value: &str) -> Vec<String> {
     forms.extend(["\n- ", " "].map(|separator| value.replace(',', separator)));
     for shift in 0..3_usize {
         let shifted = [&[0; 2][..shift], value.as_bytes()].concat();
-        // The other characters also depend on the bytes before and after the value.
-        let own = (shift * 8).div_ceil(6)..shifted.len() * 8 / 6;
+        // Keep only the characters that do not depend on the bytes before and after the value.
+        let stable = (shift * 8).div_ceil(6)..shifted.len() * 8 / 6;
         let encoded = [STANDARD_NO_PAD, URL_SAFE_NO_PAD].map(|engine| engine.encode(&shifted));
-        forms.extend(encoded.iter().filter_map(|text| text.get(own.clone())).map(str::to_owned));
+        forms.extend(encoded.iter().filter_map(|text| text.get(stable.clone())).map(str::to_owned));
     }
     forms
 }

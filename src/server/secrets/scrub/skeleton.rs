@@ -1,5 +1,5 @@
-//! Reduces a text to the bytes that survive any quoting, so that a value looks the same in YAML, JSON, Go's `%q` and a
-//! URL, however deeply these are nested.
+//! Reduces a text to its *skeleton*: the bytes that survive any quoting. A value then looks the same in YAML, JSON,
+//! Go's `%q` and a URL, however deeply these are nested.
 //!
 //! Numeric escapes are decoded. Whitespace, control characters, quotes, backslashes, `$` and `+` are dropped, because
 //! writers add, double or exchange them.

@@ -1,4 +1,4 @@
-//! Cursors: the sequence number of the last row exported from each stream.
+//! Export cursors: rows of `history_cursor` that hold the sequence number of the last row exported from each stream.
 //!
 //! One transaction both inserts the rows and advances the cursor, so each row is written exactly once.
 

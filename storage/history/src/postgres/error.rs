@@ -16,7 +16,6 @@ pub enum Error {
     Authorities {
         /// The file.
         path: PathBuf,
-        /// The cause.
         source: io::Error,
     },
     /// TLS cannot be configured.
@@ -24,11 +23,7 @@ pub enum Error {
     TlsSettings(#[source] rustls::Error),
     /// The server does not respond, or the connection was lost.
     #[error("Postgres at {server} is unavailable")]
-    Unavailable {
-        server: String,
-        /// The cause.
-        source: tokio_postgres::Error,
-    },
+    Unavailable { server: String, source: tokio_postgres::Error },
     /// The server refuses the connection because of the user, the password, the database, or its own rules.
     #[error("Postgres at {server} refuses the connection: {server_error}")]
     Refused {
@@ -38,11 +33,7 @@ pub enum Error {
     },
     /// The client or the server rejected the TLS connection.
     #[error("TLS to Postgres at {server} failed")]
-    Tls {
-        server: String,
-        /// The cause.
-        source: tokio_postgres::Error,
-    },
+    Tls { server: String, source: tokio_postgres::Error },
     /// The server did not respond in time.
     #[error("Postgres at {server} did not respond within {seconds} s ({what})")]
     Timeout {
@@ -62,7 +53,6 @@ pub enum Error {
     /// The server rejected a query.
     #[error("the query {name} was rejected: {server_error}")]
     Query {
-        /// The name of the query.
         name: &'static str,
         /// The message of the server.
         server_error: String,
@@ -71,18 +61,10 @@ pub enum Error {
     },
     /// A result or a parameter had an unexpected type.
     #[error("the query {name} does not fit the schema")]
-    TypeMismatch {
-        /// The name of the query.
-        name: &'static str,
-        /// The cause.
-        source: tokio_postgres::Error,
-    },
+    TypeMismatch { name: &'static str, source: tokio_postgres::Error },
     /// A query that should always return a row returned none.
     #[error("the query {name} returned no row")]
-    Empty {
-        /// The name of the query.
-        name: &'static str,
-    },
+    Empty { name: &'static str },
     /// A newer program has migrated the schema.
     #[error(
         "the schema in Postgres has version {found}, this binary knows up to {known}: a newer Ampora has migrated it"

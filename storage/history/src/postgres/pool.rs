@@ -78,7 +78,7 @@ pub struct PoolStatus {
 pub(super) struct Server {
     pub(super) connector: Connector,
     pool: Pool,
-    target: ServerRole,
+    role: ServerRole,
     observer: Arc<dyn Observer>,
 }
 
@@ -106,7 +106,7 @@ impl Postgres {
     /// Fails with [`Error::Url`], [`Error::Authorities`] or [`Error::TlsSettings`] if a URL or the TLS settings
     /// cannot be used.
     pub fn new(options: &Options) -> Result<Self, Error> {
-        let server = |url: &str, target| Server::new(url, target, options);
+        let server = |url: &str, role| Server::new(url, role, options);
         let replica = options.read_url.as_deref();
         Ok(Self {
             primary: server(&options.url, ServerRole::Primary)?,
@@ -115,12 +115,12 @@ impl Postgres {
         })
     }
 
-    /// Returns the address of the server to which history is written, as errors name it.
+    /// Returns the primary's address in the form used in error messages.
     pub fn primary_address(&self) -> &Arc<str> {
         &self.primary.connector.display_name
     }
 
-    /// Returns a connection to the server to which history is written.
+    /// Returns a connection to the primary, the server to which the agents' event history is written.
     ///
     /// # Errors
     /// Fails after at most 15 s if the server is unavailable, refuses the connection, or if the pool is exhausted.
@@ -163,10 +163,10 @@ impl Postgres {
 }
 
 impl Server {
-    fn new(url: &str, target: ServerRole, options: &Options) -> Result<Self, Error> {
+    fn new(url: &str, role: ServerRole, options: &Options) -> Result<Self, Error> {
         let connector = Connector::new(url, options.tls)?;
         let pool = build_pool(&connector, options.max_pool_size);
-        Ok(Self { connector, pool, target, observer: Arc::clone(&options.observer) })
+        Ok(Self { connector, pool, role, observer: Arc::clone(&options.observer) })
     }
 
     /// Returns the current time on the observer's monotonic clock.
@@ -186,7 +186,7 @@ impl Server {
             object: Some(object),
             usage: ConnectionUsage {
                 server: Arc::clone(&self.connector.display_name),
-                target: self.target,
+                role: self.role,
                 observer: Arc::clone(&self.observer),
                 running_queries: AtomicUsize::new(0),
                 is_broken: AtomicBool::new(false),
@@ -226,7 +226,7 @@ fn build_pool(connector: &Connector, size: u32) -> Pool {
 /// The state of a connection while it is in use.
 struct ConnectionUsage {
     server: Arc<str>,
-    target: ServerRole,
+    role: ServerRole,
     observer: Arc<dyn Observer>,
     /// Number of queries that have not ended. If it is not zero when the connection is dropped, a query was cancelled
     /// or timed out.
@@ -246,7 +246,7 @@ impl ConnectionUsage {
         let started = self.observer.now();
         let result = tokio::time::timeout(limit + CLIENT_TIMEOUT_MARGIN, query).await;
         let elapsed = self.observer.now().saturating_sub(started);
-        self.observer.query(name, self.target, elapsed.as_secs_f64());
+        self.observer.query(name, self.role, elapsed.as_secs_f64());
         let result = match result {
             Ok(result) => {
                 self.running_queries.fetch_sub(1, Ordering::Relaxed);
@@ -272,9 +272,9 @@ pub struct PooledConnection {
 }
 
 impl PooledConnection {
-    /// Returns the server to which it is connected.
+    /// Returns whether the connection is to the primary or the replica.
     pub fn target(&self) -> ServerRole {
-        self.usage.target
+        self.usage.role
     }
 
     /// Starts a transaction, with transaction-local timeouts.
@@ -286,7 +286,7 @@ impl PooledConnection {
         let client: &mut tokio_postgres::Client = object.as_mut().expect("the connection should exist until drop");
         let limit = purpose.statement_limit();
         let is_read = purpose == Purpose::Read;
-        // override the default isolation level: a transaction that waited for a cursor's lock must see its new value
+        // Use READ COMMITTED: after waiting for the lock on a `history_cursor` row, we must read its updated value.
         let start =
             client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).read_only(is_read).start();
         let inner = usage.timed("begin", limit, start).await?;
@@ -343,9 +343,9 @@ pub struct Transaction<'a> {
 }
 
 impl Transaction<'_> {
-    /// Returns the server on which it runs.
+    /// Returns whether the transaction runs on the primary or the replica.
     pub fn target(&self) -> ServerRole {
-        self.usage.target
+        self.usage.role
     }
 
     /// Runs a query and returns its rows. `name` labels the metric.

@@ -23,8 +23,14 @@ pub(super) struct Search {
     latest: Option<Found>,
 }
 
-/// An event, the index of its source, and its row.
-type Found = (Entry, usize, u32);
+/// An event, with its place in the search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Found {
+    entry: Entry,
+    /// An index into `Search::sources`.
+    source: usize,
+    row: u32,
+}
 
 /// A segment that is being searched.
 #[derive(Debug)]
@@ -86,20 +92,20 @@ impl Search {
                 self.started - 1
             } else if let Some(Reverse(found)) = self.heads.pop() {
                 self.compare(found);
-                found.1
+                found.source
             } else {
                 return Ok(true);
             };
             if let Some((row, entry)) = self.sources[source].next(spool)? {
-                self.heads.push(Reverse((entry, source, row)));
+                self.heads.push(Reverse(Found { entry, source, row }));
             }
         }
         Ok(false)
     }
 
     fn compare(&mut self, found: Found) {
-        let key = |(entry, ..): &Found| (entry.agent, entry.kind);
-        let rank = |(entry, source, _): &Found| (entry.fence, entry.at, *source, entry.seq);
+        let key = |found: &Found| (found.entry.agent, found.entry.kind);
+        let rank = |found: &Found| (found.entry.fence, found.entry.at, found.source, found.entry.seq);
         let Some(mut older) = self.latest.replace(found).filter(|older| key(older) == key(&found)) else {
             return;
         };
@@ -107,6 +113,6 @@ impl Search {
             self.latest = Some(older);
             older = found;
         }
-        self.sources[older.1].supersede(older.2);
+        self.sources[older.source].supersede(older.row);
     }
 }

@@ -205,7 +205,7 @@ impl Record {
     }
 }
 
-/// Describes all records of a segment, including those of hidden events.
+/// Describes all records of a segment, including those of hidden (logically deleted) events.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Summary {
     pub(super) record_bytes: u32,

@@ -1,4 +1,5 @@
-//! Stores the *marks* of a spool: how far each stream is exported, and which events are hidden.
+//! Stores the *marks* of a spool: how far each stream is exported, and which events are *hidden* (logically deleted,
+//! but still in their segment's file).
 //!
 //! There are two files, each with a length and an encoded [`Marks`]. A save overwrites the file that was not synced
 //! last, so a crash leaves at least one of them intact. Overwriting needs no free space on most file systems.
@@ -61,7 +62,7 @@ impl MarkFiles {
     pub(super) fn open(directory: &dyn Directory) -> io::Result<(Self, Marks)> {
         let open = |name| directory.open(name, true);
         let mut files = [open("marks.0")?, open("marks.1")?];
-        // Lost marks cost no event: hidden events come back, and the exporter reads its cursors from the sink.
+        // Losing the marks loses no event: hidden events reappear, and the exporter reads its cursors from the sink.
         let [mut marks, other] = files.each_ref().map(|file| {
             read(&**file).unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot read the marks of the history spool");

@@ -32,7 +32,8 @@ pub struct SpoolLimits {
     pub segment_bytes: u64,
     /// The number of segments above which [`Spool::shrink_to`] removes the oldest ones, however small they are.
     pub segments_max: usize,
-    /// Maximum number of events that one call of [`Spool::shrink_to`] compares while it collapses the spool.
+    /// Maximum number of events that one call of [`Spool::shrink_to`] compares while it *collapses* the spool, that is,
+    /// keeps only the newest event per agent and kind.
     pub step_events: usize,
     /// How long an expired event may stay in a segment that also has newer events, in milliseconds.
     pub expired_ms_max: u64,
@@ -64,9 +65,7 @@ impl Default for SpoolLimits {
 /// A stream and the node that wrote it. This type is stored, so no field may be added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Stream {
-    /// The ID of the stream.
     pub id: StreamId,
-    /// The node that wrote it.
     pub node: NodeId,
 }
 
@@ -76,6 +75,7 @@ pub struct Spool {
     pub(super) directory: Arc<dyn Directory>,
     pub(super) limits: SpoolLimits,
     pub(super) current: Stream,
+    /// The number of the current stream within this spool.
     pub(super) current_ordinal: u64,
     /// The number of the last event of the current stream that survives a crash.
     pub(super) flushed: AtomicU64,
@@ -87,7 +87,7 @@ pub struct Spool {
     pub(super) segments: RwLock<Vec<Segment>>,
 }
 
-/// The state that only changes need.
+/// The state that only write operations use.
 #[derive(Debug)]
 pub(super) struct WriteState {
     /// The number of the last event appended to the current stream.
@@ -103,6 +103,7 @@ pub(super) struct WriteState {
     pub(super) unreported: ShrinkResult,
     /// The export position of each stream that has one.
     pub(super) sent: Vec<(StreamId, SentCursor)>,
+    /// The files that store the *marks*: the export positions, and which events are logically deleted.
     mark_files: MarkFiles,
 }
 
@@ -169,8 +170,8 @@ impl Spool {
             let next = names.get(at + 1).filter(|next| next.stream == name.stream);
             let last_seq_max = next.map_or(u64::MAX, |next| next.first_seq.saturating_sub(1));
             let key = (name.stream.id, name.first_seq);
-            let mark = marks.hidden.iter().find(|mark| (mark.0, mark.1) == key);
-            let hidden = mark.map(|mark| mark.2).unwrap_or_default();
+            let mark = marks.hidden.iter().find(|(id, first_seq, _)| (*id, *first_seq) == key);
+            let hidden = mark.map(|(_, _, hidden)| *hidden).unwrap_or_default();
             let segment = Segment::unloaded(name, hidden, last_seq_max);
             spool.segments.write().push(segment);
         }
@@ -240,7 +241,7 @@ impl Spool {
         self.sum(|segment| segment.summary.file_bytes())
     }
 
-    /// Returns the approximate part of [`Spool::disk_bytes`] that is not taken by trimmed or expired events.
+    /// Returns the approximate part of [`Spool::disk_bytes`] that is not taken by exported or expired events.
     pub fn bytes(&self) -> u64 {
         self.sum(|segment| {
             let events = u64::from(segment.summary.events.max(1));
@@ -253,8 +254,8 @@ impl Spool {
         self.sum(|segment| segment.live_events.into())
     }
 
-    fn sum(&self, figure: fn(&Segment) -> u64) -> u64 {
-        self.segments.read().iter().map(figure).sum()
+    fn sum(&self, measure: fn(&Segment) -> u64) -> u64 {
+        self.segments.read().iter().map(measure).sum()
     }
 
     /// Returns the wall time of the oldest event.
@@ -320,7 +321,8 @@ impl Spool {
 
     /// Writes the marks of all segments and streams. With `sync`, also waits until they are on the disk.
     pub(super) fn save_marks(&self, writer: &mut WriteState, sync: bool) -> io::Result<()> {
-        // a deleted segment must not come back without its marks
+        // Sync deletions first. Otherwise a crash could restore a segment whose marks are gone, and its removed events
+        // would reappear.
         self.sync_directory(writer)?;
         let streams = self.streams(usize::MAX);
         let exists = |id: StreamId| streams.iter().any(|stream| stream.id == id);

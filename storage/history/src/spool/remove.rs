@@ -41,7 +41,7 @@ pub(super) struct Removed {
 
 impl Spool {
     /// Removes the events of a stream up to `upto`, because they are stored elsewhere. A crash may bring them back.
-    /// One call examines up to eight segments. A stream other than the current one ends with its last event.
+    /// One call examines up to eight segments. A stream other than the current one disappears with its last event.
     ///
     /// # Errors
     /// Fails if the disk fails.
@@ -56,13 +56,13 @@ impl Spool {
         }
         let mut writer = self.writer.lock();
         for &name in names.iter().take(TRIM_SEGMENTS_MAX) {
-            let mut before = 0;
+            let mut previous_upto = 0;
             self.update(name, |segment| {
-                before = segment.hidden.upto_seq;
-                segment.hidden.upto_seq = before.max(upto);
+                previous_upto = segment.hidden.upto_seq;
+                segment.hidden.upto_seq = previous_upto.max(upto);
             });
             // after an error, the next call must select the segment again
-            let undo = |_: &io::Error| self.update(name, |segment| segment.hidden.upto_seq = before);
+            let undo = |_: &io::Error| self.update(name, |segment| segment.hidden.upto_seq = previous_upto);
             removed.events += self.recount(&mut writer, name).inspect_err(undo)?;
         }
         removed.more = names.len() > TRIM_SEGMENTS_MAX;
@@ -72,14 +72,16 @@ impl Spool {
 
     /// Removes the events that are older than `before`, regardless of their sequence numbers.
     ///
-    /// The first call hides them all. Each call then counts the events of one segment, or rewrites one that has had
-    /// expired events for [`expired_ms_max`](super::SpoolLimits::expired_ms_max), if the disk has room for that.
+    /// The first call hides (logically deletes) them all. Each call then recounts the events of one segment, or
+    /// rewrites one that has had expired events for [`expired_ms_max`](super::SpoolLimits::expired_ms_max), if the disk
+    /// has room.
     ///
     /// # Errors
     /// Fails if the disk fails.
     pub fn expire(&self, before: WallTime) -> io::Result<RemovalResult> {
         let mut writer = self.writer.lock();
-        // The limit must not apply to later events, which may be older if the clock is set back.
+        // Seal the draft first, so that the cutoff does not hide later events, which may be older if the clock is set
+        // back.
         let draft = self.current_draft();
         let sealed = match draft.filter(|(_, draft)| draft.summary().oldest_at < before) {
             Some(_) => self.seal(&mut writer),
@@ -192,7 +194,7 @@ impl Spool {
         let mut segments = self.segments.write();
         self.directory.rename(REWRITE_FILE, &name.file_name())?;
         if let Some(at) = position(&segments, name) {
-            // The marks stay, because a crash may still bring the old file back.
+            // Keep the cutoffs of hidden events, because a crash may still bring the old file back.
             segments[at] = Segment { hidden: reader.segment.hidden, ..Segment::new(name, summary, None) };
         }
         self.removals.fetch_add(1, Ordering::AcqRel);

@@ -16,10 +16,10 @@ use crate::event::{Document, Event, EventKind};
 /// Number of rows that are read at a time. They fit into 4 KiB.
 pub(super) const ROWS_PER_READ: u32 = 64;
 
-/// Selects the events of a segment that are removed but still in its file. This type is stored.
+/// The cutoffs below which events of a segment are logically deleted, but still in its file. This type is stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hidden {
-    /// The events up to this number are trimmed.
+    /// The events up to this number are deleted because they were exported.
     pub(super) upto_seq: u64,
     /// The events before this time are expired.
     pub(super) before: WallTime,

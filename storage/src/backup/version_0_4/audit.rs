@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::layouts::Input;
 use crate::codec::CodecError;
 
-/// The old and the present names of fields in the state of a group.
+/// The old and the current names of fields in the state of a group.
 const RENAMED_GROUP_FIELDS: [(&str, &str); 2] = [("revision", "resource_version"), ("telemetry", "flow")];
 
 pub(super) fn record(input: &mut Input<'_>) -> Result<AuditRecord, CodecError> {
@@ -100,7 +100,7 @@ fn version_name(text: &str) -> Option<(Arc<str>, u32)> {
     Some((name.into(), number.parse().ok()?))
 }
 
-/// Gives the records of one log entry the comment that one of them holds.
+/// Copies the comment from a log entry's `change.comment` record to all audit records of that entry.
 pub(super) fn attach_comment(records: &mut [AuditRecord]) {
     let Some(holder) = records.iter().find(|record| &*record.action == "change.comment") else { return };
     let team = holder.team.clone();

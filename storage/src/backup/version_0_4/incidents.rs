@@ -1,4 +1,5 @@
-//! Converts incidents, whose codes and causes were texts. An open one continues under its id if its cause lasts.
+//! Converts incidents, whose codes and causes were stored as strings. An open incident keeps its id while its cause
+//! lasts.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::codec::CodecError;
 pub(super) fn incident(input: &mut Input<'_>) -> Result<Incident, CodecError> {
     let id = input.read()?;
     let mut alert = alert(input)?;
-    // The kind of the other notice that told of the same cause.
+    // The kind of the notice that announced the same cause, if there was one.
     let equivalent_notice: Option<NoticeKind> = input.read()?;
     let until: Option<WallTime> = input.read()?;
     let changed_at = input.read()?;
@@ -26,7 +27,7 @@ pub(super) fn incident(input: &mut Input<'_>) -> Result<Incident, CodecError> {
         Some(NoticeKind::DataLoss) => AlertCode::DataLoss,
         Some(NoticeKind::RolloutPaused) => AlertCode::RolloutPaused,
         Some(NoticeKind::RolloutRollingBack) => AlertCode::RevisionBlocked,
-        // It has taken this code after it opened without such a notice, so it must also close without one.
+        // The incident opened without such a notice and got this code later, so it must also close without one.
         None if [AlertCode::DataLoss, AlertCode::RolloutPaused, AlertCode::RevisionBlocked].contains(&alert.code) => {
             AlertCode::ConfigFailed
         }

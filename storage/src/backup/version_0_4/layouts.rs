@@ -70,7 +70,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
     None
 }
 
-/// A `bool` to which 2 was added if the record ends with the fields that version 0.4.0 introduced.
+/// A byte whose bit 0 is a `bool`. Bit 1 says that the record ends with the fields that version 0.4.0 added.
 #[derive(Clone, Copy)]
 struct GrowthFlag {
     value: bool,
@@ -83,13 +83,13 @@ impl GrowthFlag {
         Ok(Self { value: byte & 1 != 0, has_grown: byte & 2 != 0 })
     }
 
-    /// Reads one of those fields.
+    /// Reads one of the added fields, or returns its default if the record lacks them.
     fn added<T: DeserializeOwned + Default>(self, input: &mut Input<'_>) -> Result<T, CodecError> {
         if self.has_grown { input.read() } else { Ok(T::default()) }
     }
 }
 
-/// The fields of the profile stood between the others.
+/// The fields that are now in `Profile` were interleaved with the others.
 fn agent(input: &mut Input<'_>) -> Result<AgentRecord, CodecError> {
     let uid = input.read()?;
     let description = input.read()?;
@@ -196,7 +196,7 @@ fn failure(input: &mut Input<'_>) -> Result<Failure, CodecError> {
     Ok(Failure { gate, hash, at, error_class: ErrorClass::of(&message), message })
 }
 
-/// An error of `ampora-supervisor` begins with its kind, and one kind had another name.
+/// Updates an error of `ampora-supervisor`. Such an error begins with its kind, and one kind has been renamed.
 pub(super) fn with_present_fault(error: Arc<str>) -> Arc<str> {
     match error.strip_prefix("way_back_failed: ") {
         Some(detail) => format!("rollback_failed: {detail}").into(),
@@ -392,7 +392,7 @@ fn agent_packages(input: &mut Input<'_>) -> Result<AgentPackages, CodecError> {
     Ok(AgentPackages { offered_hash, installed, pending, failed, states })
 }
 
-/// The rules, volume and the collector were stored as a last label, whose flag was above 1.
+/// The merge rules, the volume flag and the collector were stored as an extra last label, whose flag byte was above 1.
 fn source(input: &mut Input<'_>) -> Result<LayerSource, CodecError> {
     const HAS_COLLECTOR: u8 = 32;
     const COUNTS_VOLUME: u8 = 64;
@@ -418,8 +418,8 @@ fn source(input: &mut Input<'_>) -> Result<LayerSource, CodecError> {
     })
 }
 
-/// Only an open request has a change, whose edits had another layout. The backup is then refused for that request, so the
-/// rest of its row is not read.
+/// Only an open request holds a change, whose edits had another layout. A backup with an open request is refused, so
+/// the rest of such a row is not read.
 fn change_request(input: &mut Input<'_>) -> Result<ChangeRequest, CodecError> {
     let mut request = ChangeRequest {
         id: input.read()?,

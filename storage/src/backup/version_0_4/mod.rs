@@ -3,8 +3,8 @@
 //! - `layouts` reads the old encoding of records.
 //! - `audit` and `incidents` recover the facts that version 0.4.0 kept inside texts.
 //!
-//! Three kinds of rows are left out, because they matter for a day at most: idempotency keys, messages that have not been
-//! delivered, and the parts of changes that were never made. The module can be deleted with the support for these backups.
+//! Three kinds of rows are left out, because they matter for a day at most: idempotency keys, undelivered notices, and
+//! the staged edits of changes that were never applied. Delete this module when support for these backups ends.
 
 mod audit;
 mod incidents;
@@ -53,7 +53,7 @@ fn decode_body<T: DeserializeOwned>(body: &[u8]) -> io::Result<T> {
 /// Converts the rows of one backup, in their order.
 #[derive(Debug, Default)]
 pub(super) struct Converter {
-    /// The audit records of one log entry. They wait for the comment on their change, which follows them.
+    /// The audit records of one log entry. They are held back because the record with their comment follows them.
     records_of_entry: Vec<AuditRecord>,
     /// What an operator must do in the old cluster before its backup can be converted.
     obstacles: BTreeSet<String>,
@@ -90,7 +90,7 @@ impl Converter {
             self.records_of_entry.push(Arc::unwrap_or_clone(record));
             return Ok(());
         }
-        // The rows in memory follow all audit records, and there is at least one.
+        // In-memory rows follow all audit records, and every backup has one, so this also flushes the last entry.
         self.finish_entry(converted);
         if let Row::Meta(meta) = &mut row {
             Arc::make_mut(meta).feature_level = Feature::Base.level();
@@ -147,7 +147,7 @@ impl Converter {
     }
 }
 
-/// Adds to a converted row what only the fleet of the whole backup can tell.
+/// Fills in the fields of a converted row that must be looked up in the fleet of the whole backup.
 pub(super) fn complete(row: &mut Row, fleet: &Fleet) {
     if let Row::Audit(record) = row {
         audit::complete(Arc::make_mut(record), fleet);

@@ -24,7 +24,7 @@ use crate::tree::{YamlNode, YamlValue};
 const UNKNOWN_SETTING: &str = "unknown_setting";
 const INVALID_SETTING: &str = "invalid_setting";
 const REMOVED_COMPONENT: &str = "removed_component";
-/// The rules whose findings hold for the release of the table, and perhaps not for other collectors.
+/// The rules whose findings are certain only for the collector release that the table of settings describes.
 pub const SETTING_RULES: [&str; 3] = [UNKNOWN_SETTING, INVALID_SETTING, REMOVED_COMPONENT];
 
 /// The types that earlier collectors had, and what replaces them.
@@ -40,11 +40,11 @@ const REMOVED: [(ComponentKind, &str, &str); 9] = [
     (Receiver, "opencensus", "the receiver otlp"),
 ];
 
-/// The types that a collector decodes by hand, so that the table lacks them.
+/// The types that a collector decodes with custom code. The generated table lacks them, so they are described by hand.
 static BY_HAND: LazyLock<BTreeMap<String, SettingType>> =
     LazyLock::new(|| serde_json::from_str(include_str!("by_hand.json")).expect("tests parse the file"));
 
-/// The settings without a type in the table that hold texts by name, either as a map or as a list of pairs.
+/// The settings that have no type in the table and hold named strings, either as a map or as a list of pairs.
 const HEADER_KEYS: [&str; 3] = ["const_labels", "headers", "response_headers"];
 
 /// Checks every component that is defined. Collectors read the settings of unused components too.
@@ -73,7 +73,7 @@ pub(super) fn check(
             if !settings.entries().is_empty() {
                 checker.check(settings, type_name);
             }
-            // Files without pipelines only add to others.
+            // Files without pipelines are merged with others, which may supply the required settings.
             if !outline.has_no_pipelines {
                 checker.check_required(outline, (kind, &id), settings, type_name);
             }
@@ -96,7 +96,7 @@ impl<'a> Checker<'a> {
             let name = shorten(key.text().unwrap_or_default());
             self.path = vec!["service", "telemetry", name];
             if name == "resource" {
-                // Its lists and maps are settings of their own, and all single values are attributes.
+                // Under `resource`, lists and maps are separate settings, and every scalar is an attribute.
                 let attributes = settings.entries().iter().filter(|(_, value)| value.text().is_some());
                 attributes.for_each(|(key, value)| self.check_entry(key, value, "string"));
             } else if !settings.entries().is_empty() {
@@ -121,7 +121,7 @@ impl<'a> Checker<'a> {
             (SettingKind::Object | SettingKind::ObjectOrString, YamlValue::Map(entries)) => {
                 for (key, value) in entries {
                     match expected.settings.get(key.text().unwrap_or_default()) {
-                        Some(type_name) => self.check_entry(key, value, refined(key, value, type_name)),
+                        Some(type_name) => self.check_entry(key, value, refined_type(key, value, type_name)),
                         None => self.report_unknown(key, expected),
                     }
                 }
@@ -158,14 +158,14 @@ impl<'a> Checker<'a> {
         self.findings.warning(UNKNOWN_SETTING, key.location, &[&self.path[..], &[name]].concat(), message);
     }
 
-    /// Names the current value, and the collector for which a finding about it holds.
+    /// Returns the start of a message: the collector release of the table, and the path of the current value.
     fn place(&self) -> String {
         format!("in collector {}, {}", TABLE.release, self.path.join("::"))
     }
 }
 
-/// Returns the type of a setting that has the type `listed` in the table.
-fn refined<'t>(key: &YamlNode, value: &YamlNode, listed: &'t str) -> &'t str {
+/// Returns the type to check a setting against: the type `listed` in the table, or a more specific one for headers.
+fn refined_type<'t>(key: &YamlNode, value: &YamlNode, listed: &'t str) -> &'t str {
     match &value.value {
         _ if listed != "any" || !HEADER_KEYS.contains(&key.text().unwrap_or_default()) => listed,
         YamlValue::List(_) => "list of header",
@@ -173,12 +173,12 @@ fn refined<'t>(key: &YamlNode, value: &YamlNode, listed: &'t str) -> &'t str {
     }
 }
 
-/// Returns whether a value can be judged: it is not null, has no reference, and is not hidden from a viewer.
+/// Returns whether a value can be checked: it is not null, has no reference, and is not redacted.
 fn is_known(node: &YamlNode) -> bool {
-    // Without quotes, the replacement of a secret reads as a list.
-    let is_replacement = matches!(node.items(), [item] if item.text() == Some(REPLACEMENT.trim_matches(['[', ']'])));
-    let has_gap = node.text().is_some_and(|text| text.contains("${") || text.contains(REPLACEMENT));
-    !(node.is_null() || is_replacement || has_gap)
+    // Without quotes, `[REDACTED]` is parsed as a list.
+    let is_redacted = matches!(node.items(), [item] if item.text() == Some(REPLACEMENT.trim_matches(['[', ']'])));
+    let has_hidden_part = node.text().is_some_and(|text| text.contains("${") || text.contains(REPLACEMENT));
+    !(node.is_null() || is_redacted || has_hidden_part)
 }
 
 /// Returns whether a key is one name, rather than a variable or a path that was not expanded.
@@ -186,7 +186,8 @@ fn is_literal_key(key: &str) -> bool {
     !key.contains("${") && !key.contains("::")
 }
 
-/// Says what a value must be, unless it is that. The caller has dealt with lists and maps that are expected.
+/// Returns the requirement that a value fails, or `None` if the value is valid. The caller has already handled lists
+/// and maps of the expected kind.
 fn unmet_requirement(node: &YamlNode, expected: &SettingType) -> Option<String> {
     let scalar = Scalar::of(node);
     let text = node.text().unwrap_or_default();
@@ -206,7 +207,7 @@ fn unmet_requirement(node: &YamlNode, expected: &SettingType) -> Option<String> 
             scalar == Some(Scalar::Number) || (is_string && scalar::is_duration(text)),
             "a duration such as 500ms, 30s or 1h30m",
         ),
-        SettingKind::List => (is_string && has_single_values(expected), "a list"),
+        SettingKind::List => (is_string && has_scalar_items(expected), "a list"),
         SettingKind::Map | SettingKind::Object => (false, "a map"),
         SettingKind::Number => (scalar == Some(Scalar::Number), "a number, without quotes"),
         SettingKind::ObjectOrString => (is_string, "a string or a map"),
@@ -218,7 +219,7 @@ fn unmet_requirement(node: &YamlNode, expected: &SettingType) -> Option<String> 
 }
 
 /// Returns whether a list has items that are neither lists nor maps. Collectors split a string into such a list.
-fn has_single_values(list: &SettingType) -> bool {
+fn has_scalar_items(list: &SettingType) -> bool {
     let item = list.of.as_ref().and_then(|name| TABLE.types.get(name));
     item.is_some_and(|item| matches!(item.kind, SettingKind::String | SettingKind::Scalar))
 }

@@ -8,14 +8,15 @@ use crate::check::signals::SIGNALS;
 use crate::components::ComponentKind;
 use crate::tree::{YamlNode, YamlValue};
 
-/// A rule for settings that are all written. Each name is a path within the settings, such as `batch::min_size`.
+/// A rule that applies only if all settings that it names are present. Each name is a path within the settings, such as
+/// `batch::min_size`.
 #[derive(Clone, Copy)]
 enum Relation {
     Positive(&'static str),
     Percentage(&'static str),
-    /// The first is less than the second, unless that is 0.
+    /// The first is less than the second, unless the second is 0.
     Below(&'static str, &'static str),
-    /// The first is at most the second, unless that is 0.
+    /// The first is at most the second, unless the second is 0.
     AtMost(&'static str, &'static str),
     /// The target of a gRPC client has a port.
     HasPort(&'static str),
@@ -82,13 +83,13 @@ const BATCH_SIZE: f64 = 8192.0;
 impl Checker<'_> {
     /// Checks the rules of a type.
     pub(super) fn check_relations(&mut self, settings: &YamlNode, type_name: &str) {
-        // A component that embeds an exporter, as `load_balancing` does, gives it its endpoints.
+        // A component that embeds an exporter, as `load_balancing` does, supplies the exporter's endpoints itself.
         let is_embedded = type_name == "otlpexporter.Config" && self.path.len() > 2;
         let relations = RELATIONS.iter().filter(|(name, _)| *name == type_name && !is_embedded);
         for (name, requirement) in
             relations.flat_map(|(_, all)| *all).filter_map(|relation| relation.violation(settings))
         {
-            let at = value(settings, name).unwrap_or(settings).location;
+            let at = checkable_value(settings, name).unwrap_or(settings).location;
             let message = format!("{}::{name} must {requirement}", self.place());
             self.findings.warning(INVALID_SETTING, at, &[&self.path[..], &[name]].concat(), message);
         }
@@ -132,7 +133,9 @@ impl Checker<'_> {
 
     /// Reports a URL without a scheme. A collector refuses some of these, and starts with others but cannot send.
     fn check_url(&mut self, settings: &YamlNode, name: &str) {
-        if let Some(url) = value(settings, name).filter(|url| url.text().is_some_and(|text| !text.contains("://"))) {
+        if let Some(url) =
+            checkable_value(settings, name).filter(|url| url.text().is_some_and(|text| !text.contains("://")))
+        {
             let path = [&self.path[..], &[name]].concat();
             let message = format!("{} must start with http:// or https://", path.join("::"));
             self.findings.warning(INVALID_ADDRESS, url.location, &path, message);
@@ -151,7 +154,7 @@ impl Relation {
             Below(name, of) => (number(name)? >= limit(of)?).then(|| (name, format!("be less than {of}"))),
             AtMost(name, of) => (number(name)? > limit(of)?).then(|| (name, format!("not exceed {of}"))),
             HasPort(name) => {
-                let target = value(settings, name)?.text().filter(|text| !text.is_empty())?.trim();
+                let target = checkable_value(settings, name)?.text().filter(|text| !text.is_empty())?.trim();
                 let has_port = target.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
                 let is_socket =
                     ["unix", "npipe"].iter().any(|scheme| target.contains(':') && target.starts_with(scheme));
@@ -161,8 +164,8 @@ impl Relation {
     }
 }
 
-/// Returns a setting if it can be judged, and no map above it may be switched off.
-fn value<'a>(settings: &'a YamlNode, name: &str) -> Option<&'a YamlNode> {
+/// Returns the value of a setting, unless it cannot be checked (see `is_known`) or an enclosing map may be disabled.
+fn checkable_value<'a>(settings: &'a YamlNode, name: &str) -> Option<&'a YamlNode> {
     let is_on =
         |map: &YamlNode| map.get("enabled").is_none_or(|enabled| enabled.text().is_some_and(|text| text == "true"));
     name.split("::")
@@ -171,16 +174,16 @@ fn value<'a>(settings: &'a YamlNode, name: &str) -> Option<&'a YamlNode> {
 }
 
 fn number(settings: &YamlNode, name: &str) -> Option<f64> {
-    scalar::quantity(value(settings, name)?)
+    scalar::quantity(checkable_value(settings, name)?)
 }
 
 /// Returns whether a setting is not written, is empty or is switched off, and no reference can supply it.
 fn is_absent(settings: &YamlNode, name: &str) -> bool {
     let mut node = settings;
     for key in name.split("::") {
-        let has_open_key = node.entries().iter().any(|(key, _)| !is_literal_key(key.text().unwrap_or_default()));
+        let has_unknown_key = node.entries().iter().any(|(key, _)| !is_literal_key(key.text().unwrap_or_default()));
         match node.get(key) {
-            _ if has_open_key || !node.is_null() && !matches!(node.value, YamlValue::Map(_)) => return false,
+            _ if has_unknown_key || !node.is_null() && !matches!(node.value, YamlValue::Map(_)) => return false,
             Some(inner) => node = inner,
             None => return true,
         }

@@ -1,7 +1,8 @@
 //! Records each agent's offers and their results.
 //!
-//! The functions here only record facts about one agent. The planner counts them, and `desired` sends an agent that has
-//! failed back at once.
+//! An *offer* is a message that gives an agent a configuration, and an *attempt* is the offer of one revision to one
+//! agent, with its result. The functions here only record facts about one agent. The rollout planner counts them, and
+//! `desired` at once returns an agent that has failed to its earlier revision.
 
 use std::sync::Arc;
 
@@ -21,7 +22,8 @@ use crate::state::context::Context;
 use crate::state::limits::{GROUPS_MAX, ROLLBACK_TARGETS_MAX, TEXT_BYTES_MAX, UNRENDERABLE_MAX};
 
 impl Fleet {
-    /// Notes that an agent has entered a group by itself, if its labels differ from those in `before` in such a way.
+    /// Records that a change of the agent's own labels, compared with `before`, has moved it into another group or
+    /// team.
     pub fn note_own_move(&self, before: &AgentRecord, agent: &mut AgentRecord) {
         if before.has_labels_of(agent) {
             return;
@@ -33,10 +35,10 @@ impl Fleet {
             name(agent).filter(|entered| Some(*entered) != name(before) || before.team() != agent.team())
         {
             let settled = self.groups.get(entered).and_then(|group| group.settled.as_ref());
-            let meets_first_revision = self.open_rollout(entered).is_some_and(|rollout| rollout.is_active());
+            let has_active_rollout = self.open_rollout(entered).is_some_and(|rollout| rollout.is_active());
             let rollout_history = Arc::make_mut(&mut agent.rollout_history);
             rollout_history.is_native =
-                settled.map_or(meets_first_revision, |settled| rollout_history.spec != Some(settled.id));
+                settled.map_or(has_active_rollout, |settled| rollout_history.spec != Some(settled.id));
             rollout_history.group = Some(Arc::clone(entered));
         }
     }
@@ -63,7 +65,7 @@ impl Fleet {
             self.verify_after_restore(now, before, agent);
         }
         self.follow_unknown_files(before, update, agent);
-        // A node may die before it records an offer. The agent's answer then stands for the offer.
+        // A node may die before it records an offer. The offer is then inferred from the agent's answer.
         let answered = if update.config.is_some() { agent.config.reported() } else { None };
         let offer = match update.sent_hash {
             Some(hash) => self.find_offer(before, agent, hash, true),
@@ -71,7 +73,8 @@ impl Fleet {
         };
         if let Some((spec, basis)) = offer {
             let is_new = self.note_offer(now, agent, spec, basis, before);
-            // An earlier failure of the same files must neither count against this offer nor keep it from being repeated.
+            // An earlier failure of the same files must neither count against this offer nor keep it from being
+            // repeated.
             let fails_again = update.config.as_ref().is_some_and(|report| report.status == ConfigStatus::Failed);
             if is_new && !fails_again && update.sent_hash.is_some() && agent.config.failed_hash == update.sent_hash {
                 Arc::make_mut(&mut agent.config).clear_failure();
@@ -95,7 +98,7 @@ impl Fleet {
             self.follow_overlay(agent);
         }
         self.follow_foreign_files(agent);
-        if let Some(attempt) = self.judge(now, update, before, agent) {
+        if let Some(attempt) = self.updated_attempt(now, update, before, agent) {
             Arc::make_mut(&mut agent.rollout_history).attempt = Some(attempt);
         }
     }
@@ -111,7 +114,7 @@ impl Fleet {
         }
     }
 
-    /// Notes in the copy of a preview that the node of an agent will be unable to render an offer.
+    /// Records, in a copy of the fleet that is used for a preview, that an offer cannot be rendered for an agent.
     pub fn foresee_unrenderable(&mut self, uid: InstanceUid, offer: Unrenderable) {
         if let Some(mut agent) = self.agents.get(&uid).map(|agent| AgentRecord::clone(agent)) {
             let known = &mut Arc::make_mut(&mut agent.rollout_history).unrenderable;
@@ -120,8 +123,8 @@ impl Fleet {
         }
     }
 
-    /// Compares the first report after a restore with the backup. An agent that has moved on since is held, unless the
-    /// backup knows its revision as that of the group or of the group's unfinished rollout.
+    /// Compares the first report after a restore with the backup. An agent that now runs other files keeps them until a
+    /// rollout reaches it, unless they are those of its group's settled revision or unfinished rollout.
     fn verify_after_restore(&self, now: FleetTime, before: &AgentRecord, agent: &mut AgentRecord) {
         let entered = || if before.is_described() { None } else { self.group_of(agent) };
         if !agent.rollout_history.is_unverified && entered().is_none_or(|group| group.admission != Admission::Restored)
@@ -156,8 +159,9 @@ impl Fleet {
         }
     }
 
-    /// Finds the revision whose files have this hash, and why the agent has it. An offer that `was_sent` may have been
-    /// overtaken by any change on its way to the log.
+    /// Finds the revision whose files have this hash, and why the agent has it. `was_sent` is `true` if the hash is
+    /// that of a sent offer, and `false` if it comes from the agent's answer. Any change may have been applied between
+    /// the sending of an offer and its log entry.
     fn find_offer(
         &self,
         before: &AgentRecord,
@@ -169,14 +173,14 @@ impl Fleet {
         if !was_sent && current.is_some_and(|current| agent.hash_of(&current.reference) == hash) {
             return None;
         }
-        // The offer was made before the agent answered it.
+        // Use the configuration status from before the report, because the offer was chosen with that status.
         let unanswered = AgentRecord { config: before.config.clone(), ..agent.clone() };
         let desired = self.desired(&unanswered);
-        // An answer names only the files.
-        let is_meant = |spec: &RevisionSpecRef| {
+        // An answer contains only the hash of the files, so the rest of the offer cannot be compared.
+        let matches_hash = |spec: &RevisionSpecRef| {
             if was_sent { agent.offer_of(spec) == agent.offered_with(hash) } else { agent.hash_of(spec) == hash }
         };
-        if let Some(spec) = desired.version.filter(is_meant) {
+        if let Some(spec) = desired.version.filter(matches_hash) {
             return Some((spec.id, desired.basis));
         }
         if !was_sent {
@@ -185,18 +189,20 @@ impl Fleet {
         // The agent may have left the group that made the offer, and that group may have been deleted.
         let groups = [desired.group.as_ref().map(|group| &group.name), before.rollout_history.group.as_ref()];
         let recent = || {
-            self.rollouts(None).take(GROUPS_MAX).filter(|rollout| rollout.to.may_reach(agent) && is_meant(&rollout.to))
+            self.rollouts(None)
+                .take(GROUPS_MAX)
+                .filter(|rollout| rollout.to.may_reach(agent) && matches_hash(&rollout.to))
         };
         // If several groups share the revision spec, the offer belongs to the rollout that can take it back.
         let can_take_back = |rollout: &Rollout| match &desired.group {
             Some(group) => group.rollout == Some(rollout.id) && rollout.settled_at.is_none(),
             None => rollout.is_rolling_back(),
         };
-        let maker = recent()
+        let offering_rollout = recent()
             .find(|rollout| can_take_back(rollout))
             .or_else(|| recent().find(|rollout| groups.contains(&Some(&rollout.group))))
             .or_else(|| recent().next())?;
-        Some((maker.to.id, Basis::Rollout(maker.id)))
+        Some((offering_rollout.to.id, Basis::Rollout(offering_rollout.id)))
     }
 
     /// Records that the agent was given a revision. Returns `true` if that begins an attempt.
@@ -209,7 +215,7 @@ impl Fleet {
         before: &AgentRecord,
     ) -> bool {
         let rollout = if let Basis::Rollout(id) = basis { Some(id) } else { None };
-        let has_it = agent.rollout_history.spec == Some(spec);
+        let has_spec = agent.rollout_history.spec == Some(spec);
         let attempt = agent.attempt();
         let is_made_by =
             |id: RolloutId| self.rollout(id).zip(attempt).is_some_and(|(rollout, attempt)| rollout.has_made(attempt));
@@ -219,20 +225,22 @@ impl Fleet {
         let is_retry = attempt.is_some_and(|attempt| attempt.spec == spec && self.is_given_up(agent, attempt));
         let is_new = match basis {
             Basis::Kept => false,
-            Basis::Settled => !has_it && !is_return,
-            Basis::Rollout(id) => !has_it || is_retry && !is_made_by(id),
+            Basis::Settled => !has_spec && !is_return,
+            Basis::Rollout(id) => !has_spec || is_retry && !is_made_by(id),
         };
-        // The agent was not offered the revisions that changed nothing for it, but it has run them.
+        // A revision that leaves an agent's files unchanged is never offered to it, but can still be its rollback
+        // target.
         let from = rollout.and_then(|id| self.rollout(id)?.from.as_ref());
-        // One of them may have been withdrawn from it, and settled since.
-        let works = attempt.is_some_and(|attempt| attempt.failure.is_none());
-        let skipped =
-            from.filter(|from| agent.rollout_history.spec.is_some_and(|id| id != from.id || works) && agent.runs(from));
+        // Such a revision may also have been withdrawn from the agent earlier, and have settled since.
+        let has_not_failed = attempt.is_some_and(|attempt| attempt.failure.is_none());
+        let skipped = from.filter(|from| {
+            agent.rollout_history.spec.is_some_and(|id| id != from.id || has_not_failed) && agent.runs(from)
+        });
         let rollback_target = skipped.filter(|from| from.id != spec).map(|from| from.id);
         let rollback_target = rollback_target
             .or_else(|| self.rollback_target_of(agent))
             .filter(|rollback_target| *rollback_target != spec);
-        let earlier_target = if has_it { attempt.and_then(|attempt| attempt.rollback_target) } else { None };
+        let earlier_target = if has_spec { attempt.and_then(|attempt| attempt.rollback_target) } else { None };
         let rollback_target = rollback_target.or(earlier_target);
         let group = if basis == Basis::Kept { None } else { self.group_of(agent).map(|group| Arc::clone(&group.name)) };
         let rollout_history = Arc::make_mut(&mut agent.rollout_history);
@@ -298,8 +306,8 @@ impl Fleet {
         Some(agent.offer_of(&self.revision_specs.get(&spec?)?.reference))
     }
 
-    /// Returns the attempt as the update leaves it, or `None` if it does not change.
-    fn judge(
+    /// Returns the agent's attempt with the update applied, or `None` if the attempt does not change.
+    fn updated_attempt(
         &self,
         now: FleetTime,
         update: &AgentUpdate,
@@ -342,7 +350,8 @@ impl Fleet {
         self.rollout_of(agent.attempt()?).filter(|rollout| rollout.is_active()).map(|rollout| rollout.id)
     }
 
-    /// Stores a changed agent. If it has a new attempt or has just failed, the rollout learns of that.
+    /// Stores a changed agent. A new failure or a new rollback target is also recorded in the rollout that counts the
+    /// agent.
     pub(in crate::state) fn put_followed_agent(
         &mut self,
         cx: &mut Context<'_>,
@@ -405,8 +414,8 @@ impl Fleet {
         }
     }
 
-    /// Lets an agent that has failed with a revision be offered it again, because an operator pushes the configuration.
-    /// That changes the row of the agent.
+    /// Clears an agent's failed attempt and its rendering errors, so that the revision is offered again when an
+    /// operator pushes the configuration. This may change the agent's row.
     pub(in crate::state) fn forgive(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
         // The files may have been refused for the hosts of a secret, which can change without a new revision.
         if let Some(before) =

@@ -1,7 +1,8 @@
-//! Times the bad health of an agent since an offer, and notes its departures.
+//! Measures for how long an agent has been unhealthy since an offer, and records when it disconnects.
 //!
-//! Each condition has its own limit. Reported errors add up to 30 s. Starting may take the confirmation timeout each
-//! time. A bridge may take that timeout twice, and once more for each pod that is ready.
+//! Each condition has its own limit. Periods with reported errors may add up to 30 s. Each start may take as long as
+//! the confirmation timeout. The update of an operator bridge may take twice that timeout, plus one more timeout for
+//! each pod that is ready.
 
 use std::sync::Arc;
 
@@ -15,11 +16,11 @@ use crate::records::{
 use crate::state::Fleet;
 use crate::state::limits::DEPARTURES_MAX;
 
-/// The period of bad health that is a failure however short it is. The two before it may be the restart that applies the
-/// revision, and a reboot.
+/// The number of unhealthy periods at which an attempt fails, however short they are. The first two may be harmless:
+/// the restart that applies the revision, and a reboot.
 const EPISODES_MAX: u8 = 3;
 
-/// The most confirmation timeouts that the update of a bridge may take, however many pods it claims.
+/// The longest time that the update of a bridge may take, in confirmation timeouts, however many pods it reports.
 const UPDATE_TIMEOUTS_MAX: u64 = 60;
 
 /// The explanation of [`ErrorFact::KilledBySignal`].
@@ -76,8 +77,8 @@ impl Fleet {
         timeout.or(since.map(|since| (since + left_ms, Gate::Unhealthy)))
     }
 
-    /// Returns `true` if bad health has begun too often. The planner decides that for failing components, because the
-    /// control may have them too.
+    /// Returns `true` if the agent has become unhealthy too often. Failing components are left to the planner, because
+    /// agents on the previous revision may have the same failures.
     pub(super) fn keeps_exiting(attempt: &Attempt, agent: &AgentRecord) -> bool {
         let has_failing_components = agent.health.as_ref().is_some_and(|health| health.components.names_components());
         attempt.bad_health.episodes >= EPISODES_MAX && agent.is_unhealthy() && !has_failing_components
@@ -102,7 +103,7 @@ impl Fleet {
     ) {
         let previous = self.counted_condition(before, bad_health);
         let current = self.counted_condition(agent, bad_health);
-        // The first message of a process has its description.
+        // A description in the first report after a lost session shows that the process has restarted.
         let is_first_health = update.health.is_some() && std::mem::take(&mut bad_health.was_lost);
         let was_killed = is_first_health && update.description.is_some() && current == Some(Condition::Starting);
         let begins_episode = match (previous, current) {
@@ -133,7 +134,7 @@ impl Fleet {
             Some(Condition::Failing | Condition::Updating) if !bad_health.expects_restart => {
                 bad_health.past_ms = bad_health.past_ms.saturating_add(passed_ms);
             }
-            // The update of a bridge was complete, so the next one has its own time.
+            // The bridge has finished its update, so the next update gets the full time again.
             Some(Condition::Healthy) if passed_ms >= self.rollout_rules().ready_ms() => bad_health.past_ms = 0,
             Some(_) | None => {}
         }
@@ -188,7 +189,7 @@ impl Fleet {
         (is_lost || released.reason == ReleaseReason::Goodbye).then_some(released.at)
     }
 
-    /// Keeps the departure of an agent that is about to get a session, as the next pod of a DaemonSet does.
+    /// Records when an agent last left, just before it gets a new session. The next pod of a DaemonSet is such a case.
     pub(in crate::state) fn note_return(&self, now: FleetTime, agent: &mut AgentRecord) {
         if let Some(at) = self.departed_at(agent, now)
             && agent.rollout_history.spec.is_some()
@@ -203,14 +204,14 @@ impl Fleet {
         let unclassified = |message: Arc<str>| (message, ErrorClass::default());
         let config = &agent.config;
         let reported = if gate == Gate::Failed { Some((&config.error, config.error_class)) } else { None };
-        let of_health = agent.health.iter().filter(|health| !health.healthy).flat_map(|health| {
+        let health_texts = agent.health.iter().filter(|health| !health.healthy).flat_map(|health| {
             [(&health.last_error, health.error_class().unwrap_or_default()), (&health.status, ErrorClass::default())]
         });
-        let own = reported.into_iter().chain(of_health).find(|(text, _)| !text.is_empty());
+        let agent_text = reported.into_iter().chain(health_texts).find(|(text, _)| !text.is_empty());
         let explained = if gate == Gate::Unhealthy { agent.health.as_ref() } else { None };
-        let (message, error_class) = (explained.and_then(|health| explain(health, attempt.bad_health)))
+        let (message, error_class) = (explained.and_then(|health| explain_bad_health(health, attempt.bad_health)))
             .map(unclassified)
-            .or_else(|| own.map(|(text, class)| (Arc::clone(text), class)))
+            .or_else(|| agent_text.map(|(text, class)| (Arc::clone(text), class)))
             .unwrap_or_else(|| unclassified(NO_REASON.into()));
         attempt.failure.get_or_insert_with(|| Box::new(Failure { gate, hash, at: now, message, error_class }));
     }
@@ -218,8 +219,8 @@ impl Fleet {
 
 const HEALTHY: Option<Condition> = Some(Condition::Healthy);
 
-/// Returns the reason for bad health whose own text would mislead.
-fn explain(health: &Health, bad_health: BadHealth) -> Option<Arc<str>> {
+/// Returns a better explanation of the bad health if the agent's own error text would mislead.
+fn explain_bad_health(health: &Health, bad_health: BadHealth) -> Option<Arc<str>> {
     let is_killed = health.error_class().is_some_and(|class| class.has(ErrorFact::KilledBySignal));
     match health.condition() {
         Condition::Starting if bad_health.episodes >= EPISODES_MAX => Some(KILLED_TEXT.into()),

@@ -89,9 +89,9 @@ type Given<'a> = Result<(&'a RevisionSpecRef, Basis), Reason>;
 impl Fleet {
     /// Returns the group of an agent, the revision that it should run, and the reason.
     ///
-    /// The agent belongs to the group that [selects](Group::selects) it with the highest priority. In a tie, a group with conditions
-    /// wins over one with the selector `*`, and after that the smallest name wins. If the winning group has no
-    /// assignment, the agent gets nothing from other groups. The revision is always one that the agent
+    /// The agent belongs to the group that [selects](Group::selects) it with the highest priority. In a tie, a group
+    /// with conditions wins over one with the selector `*`, and after that the smallest name wins. If the winning group
+    /// has no assignment, the agent gets nothing from other groups. The revision is always one that the agent
     /// [can run](AgentRecord::can_run).
     pub fn desired(&self, agent: &AgentRecord) -> Desired {
         self.desired_in(self.group_of(agent).cloned(), agent)
@@ -138,7 +138,8 @@ impl Fleet {
         let coming = if is_coming { under_way.map(|open| open.id) } else { None };
         let given = match of_rollout {
             Some(Ok(given)) => Ok(given),
-            // 4. A restarted bridge waits for it. The settled revision would delete the collectors that it has added.
+            // 4. A restarted bridge waits for the rollout. The settled revision would delete the collectors that the
+            // rollout has added.
             Some(Err(reason)) if is_coming && is_restarted_bridge(agent) => Err(reason),
             // 5. Other agents get the settled revision, if the group admits them.
             Some(Err(_)) | None => self.settled_spec(group, open.map(Arc::as_ref), agent),
@@ -190,9 +191,9 @@ impl Fleet {
         self.check_may_give(agent, &open.to)?;
         let is_paused = open.state == RolloutState::Paused;
         let may_offer = open.may_offer() || is_paused && mutants::is_active(Mutant::PauseIgnored);
-        // Two kinds of agents do not wait for a group's first revision: one without a configuration has nothing to
-        // lose, and a new one may end before any stage reaches it.
-        // The two times may come from different clocks, so the log must also show that it came during a rollout.
+        // Two kinds of agents do not wait for a group's first revision: an agent without a configuration has nothing to
+        // lose, and a new agent may terminate before any stage reaches it. `first_seen` and `started_at` may come from
+        // different clocks, so `is_native` must also show that the agent arrived during a rollout.
         let is_new = || {
             let has_arrived = agent.rollout_history.is_native && agent.first_seen > open.started_at;
             has_arrived && agent.attempt().is_none()
@@ -212,21 +213,21 @@ impl Fleet {
         Err(if is_paused && is_unknown_to_backup && !agent.is_unconfigured() { Reason::Held } else { Reason::Waiting })
     }
 
-    /// Returns the revision that a rollout replaces, if a gate has paused its watch and the agent is new or still runs
-    /// it.
+    /// Returns the revision that a rollout replaces, if a gate has paused the rollout after its revision had settled,
+    /// and the agent is new or still runs the replaced revision.
     fn spec_during_pause<'a>(&self, open: &'a Rollout, agent: &AgentRecord) -> Option<&'a RevisionSpecRef> {
         let from = open.from.as_ref()?;
         if open.settled_at.is_none() || open.gate.is_none() {
             return None;
         }
-        let lacks_it = agent.rollout_history.spec.map_or_else(|| !agent.runs(&open.to), |id| id == from.id);
+        let lacks_new_spec = agent.rollout_history.spec.map_or_else(|| !agent.runs(&open.to), |id| id == from.id);
         let has_tried = agent.attempt().is_some_and(|attempt| open.has_made(attempt));
-        let is_due = from.id != open.to.id && lacks_it && !has_tried;
+        let is_due = from.id != open.to.id && lacks_new_spec && !has_tried;
         (is_due && !is_restarted_bridge(agent) && self.check_may_give(agent, from).is_ok()).then_some(from)
     }
 
-    /// Returns the revision for a member whose team does not get the settled one. A new member gets the team's last
-    /// one.
+    /// Returns the revision for a member whose team was stopped from getting the settled revision. A new member gets
+    /// the revision that the team runs instead.
     fn spec_for_stopped_team<'a>(&'a self, group: &'a Group, agent: &AgentRecord) -> Option<&'a RevisionSpecRef> {
         let is_allowed = |candidate: &&RevisionSpecRef| {
             self.stop_for(group, agent, candidate.id).is_none() && self.check_may_give(agent, candidate).is_ok()
@@ -235,7 +236,8 @@ impl Fleet {
         self.kept_spec(agent).or_else(|| of_team().into_iter().chain(&group.previous).find(is_allowed))
     }
 
-    /// Returns the settled revision of a group for a member. `open` is the group's active rollout, which may watch it.
+    /// Returns the settled revision of a group for a member. `open` is the group's active rollout, whose gates may
+    /// still be checking that revision.
     fn settled_spec<'a>(&'a self, group: &'a Group, open: Option<&Rollout>, agent: &AgentRecord) -> Given<'a> {
         if mutants::is_active(Mutant::RollbackKeepsSent)
             && let Some(blocked) = self.blocked_assignment(group)
@@ -259,7 +261,8 @@ impl Fleet {
             return Err(Reason::Held);
         }
         let rollout_history = &agent.rollout_history;
-        // An agent that got its first revision from a rollout has no other rollback target than that of the group.
+        // An agent that got its first revision from a rollout has no rollback target of its own, so it uses the
+        // group's.
         let is_rollback_target = |attempt: &Attempt| {
             let from = || self.rollout_of(attempt).filter(|rollout| rollout.group == group.name)?.from.as_ref();
             let is_stranded =
@@ -304,16 +307,16 @@ impl Fleet {
         let spec =
             self.revision_spec(given_up.map_or(agent.rollout_history.spec, |attempt| attempt.rollback_target)?)?;
         let may_give = |candidate: &&RevisionSpecRef| {
-            self.check_may_give(agent, candidate).is_ok() && self.is_vouched_for(agent, candidate)
+            self.check_may_give(agent, candidate).is_ok() && self.is_trusted_revision(agent, candidate)
         };
         Some(&spec.reference).filter(may_give)
     }
 
-    /// Returns `false` for a revision that a stand-in may have fetched elsewhere, so that a protected agent goes back
-    /// to it.
-    fn is_vouched_for(&self, agent: &AgentRecord, spec: &RevisionSpecRef) -> bool {
+    /// Returns `false` if an impostor with the agent's uid may have obtained the revision in another group. An agent in
+    /// a group that demands approval must not return to such a revision.
+    fn is_trusted_revision(&self, agent: &AgentRecord, spec: &RevisionSpecRef) -> bool {
         let is_foreign =
-            |owner: &Arc<Group>| owner.approval != Approval::None && self.revision_of(&owner.name, spec.id).is_none();
+            |group: &Arc<Group>| group.approval != Approval::None && self.revision_of(&group.name, spec.id).is_none();
         !(agent.rollout_history.has_strayed && self.group_of(agent).is_some_and(is_foreign))
     }
 
@@ -322,18 +325,19 @@ impl Fleet {
         if spec.may_reach(agent) && !self.is_revoked_for(agent, spec) { Ok(()) } else { Err(Reason::Forbidden) }
     }
 
-    /// Returns the rollout whose offer an agent must wait for while a restart would discard a stuck queue. Nothing waits
-    /// that takes a revision or a revoked secret away. Temporary parts come and go regardless.
+    /// Returns the rollout whose offer is delayed for as long as restarting the agent would discard a stuck exporter
+    /// queue. An offer that rolls a revision back or replaces a revoked secret is never delayed, nor is a change of
+    /// temporary parts.
     pub fn rollout_sparing_queues(&self, agent: &AgentRecord) -> Option<&Arc<Rollout>> {
         let group = self.group_of(agent)?;
         let open = self.open_rollout(&group.name).filter(|open| open.is_active() && open.spares_queues())?;
         let current = &self.revision_spec(agent.rollout_history.spec?)?.reference;
         let goes_back = group.previous.as_ref().is_some_and(|previous| previous.id == open.to.id);
-        let has_it = current.id == open.to.id || agent.offer_of(current) == agent.offer_of(&open.to);
+        let has_new_spec = current.id == open.to.id || agent.offer_of(current) == agent.offer_of(&open.to);
         let is_given_up =
             agent.attempt().is_some_and(|attempt| attempt.spec == current.id && self.is_given_up(agent, attempt));
         let may_keep = !is_given_up && !self.is_revoked(current) && current.may_reach(agent);
-        (may_keep && !goes_back && !has_it).then_some(open)
+        (may_keep && !goes_back && !has_new_spec).then_some(open)
     }
 
     /// Returns `true` if an agent's attempt has failed, or its rollout was withdrawn from the agent's team.

@@ -1,4 +1,5 @@
-//! Keeps the labels that people gave an agent, and its protection by approval, while the fleet has no record of it.
+//! Keeps two things of a *forgotten* (removed) agent until it returns: the labels that operators gave it, and whether
+//! changes to it need approval.
 
 use std::sync::Arc;
 
@@ -12,11 +13,11 @@ use crate::state::context::Context;
 use crate::state::eviction::EvictionKey;
 use crate::state::limits::VACANT_ENROLLMENTS_MAX;
 
-/// The number of rows that [`Fleet::remember_agent`] may change: the agent's, and one that makes room.
+/// The number of rows that [`Fleet::remember_agent`] may change: the agent's, and an older one that is evicted.
 pub(super) const REMEMBER_ROWS: usize = 2;
 
 impl Fleet {
-    /// Returns what a forgotten agent has left behind, unless its team has been deleted since.
+    /// Returns the row of a forgotten agent, unless its team has been deleted since.
     fn forgotten_agent(&self, uid: InstanceUid) -> Option<&Arc<ForgottenAgent>> {
         let row = self.forgotten.follow(&uid)?;
         let has_team = |name| self.teams.follow(name).is_some_and(|team| team.created <= row.removed);
@@ -25,7 +26,7 @@ impl Fleet {
 
     /// Stores what must outlast the record of an agent. Call this while the agent still has its enrollment.
     pub(super) fn remember_agent(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
-        // A record without a description has not been labelled, so an earlier row still holds.
+        // Operators cannot have labelled a record without a description, so an earlier row is still valid.
         let Some(agent) = self.agent(uid) else { return };
         let row = ForgottenAgent {
             agent: uid,
@@ -50,7 +51,8 @@ impl Fleet {
         self.forgotten.put(cx, uid, row);
     }
 
-    /// Returns the record of an agent that has just appeared, with what an earlier one of its uid has left behind.
+    /// Returns the record of a new agent. It inherits the labels and the protection of a forgotten agent with the same
+    /// uid.
     pub(super) fn new_record(&self, uid: InstanceUid, node: NodeId, wall_time: WallTime) -> AgentRecord {
         let mut record = AgentRecord {
             uid,
@@ -76,7 +78,8 @@ impl Fleet {
         record
     }
 
-    /// Returns a record without a description that stands for a forgotten agent, and the labels in it that are granted.
+    /// Returns a placeholder record for a forgotten agent, and those of its labels that come from its token or rule.
+    /// Returns `None` if the agent has a description again.
     pub(in crate::state) fn recall(&self, uid: InstanceUid) -> Option<(AgentRecord, &Labels)> {
         let row = self.forgotten_agent(uid)?;
         if self.agent(uid).is_some() {
@@ -90,7 +93,7 @@ impl Fleet {
         Some((record, granted))
     }
 
-    /// Iterates over records without a description that stand for the forgotten agents.
+    /// Iterates over placeholder records, without a description, of the forgotten agents.
     pub fn forgotten_agents(&self) -> impl Iterator<Item = AgentRecord> {
         self.forgotten.values().filter_map(|row| Some(self.recall(row.agent)?.0))
     }
@@ -107,8 +110,8 @@ impl Fleet {
     }
 }
 
-/// Ranks a row by age, and those with labels from people after all others.
+/// Returns the key by which rows are evicted: oldest first, and rows with labels from operators last.
 fn eviction_key_of(row: &ForgottenAgent) -> EvictionKey {
-    let worth = u64::from(row.labels_of_people().next().is_some()) << 63;
-    (Arc::clone(&row.account), worth | row.removed, row.agent)
+    let keep_longer_bit = u64::from(row.labels_of_people().next().is_some()) << 63;
+    (Arc::clone(&row.account), keep_longer_bit | row.removed, row.agent)
 }

@@ -14,11 +14,12 @@ use crate::state::tables::Agents;
 use crate::state::tables::postings::{Postings, TermHash, Word, field_hash, label_hash, slots_in, word_of};
 use crate::state::{Derived, Fleet, Slot};
 
-/// The number of candidates up to which they are sorted. More are picked from a pass over the sorted uids of the fleet,
+/// Up to this many candidates are sorted by uid. For more, the search instead filters the sorted uids of all agents,
 /// which takes a few milliseconds for a million.
 const SORTED_MAX: u32 = if cfg!(test) { 4 } else { 1024 };
 
-/// The number of candidates among which [`Search::enrolled_with`] looks. Agents can cause such a search.
+/// The maximum number of candidates that [`Search::enrolled_with`] checks. It is bounded because agents can trigger
+/// that search.
 const ENROLLMENT_CHECKS_MAX: usize = 4096;
 
 /// A search over the agents, sorted by uid.
@@ -73,8 +74,8 @@ impl Fleet {
         Search { fleet: self, selectors: Some(selectors), candidates }
     }
 
-    /// Iterates over the slots of the agents that may match a selector, sorted by uid and starting after the uid `after`.
-    /// It reads few records or none, so the caller must check each agent, and also its team.
+    /// Iterates over the slots of the agents that may match a selector, sorted by uid and starting after the uid
+    /// `after`. It reads few records or none, so the caller must check each agent, and also its team.
     pub fn candidate_slots(
         &self,
         selector: Option<&Selector>,
@@ -84,7 +85,7 @@ impl Fleet {
         candidates.after(&self.agents, after).map(|(_, slot)| slot)
     }
 
-    /// Returns the candidates of a plan. A narrowed fleet skips the agents of other teams.
+    /// Returns the candidates of a plan. If the fleet has a team filter, the agents of other teams are skipped.
     fn candidates(&self, plan: Option<SearchPlan>) -> Candidates {
         let of_team = self.scope().map(|team| SearchPlan::One(label_hash(TEAM_LABEL, team)));
         if plan.is_none() && of_team.is_none() {
@@ -106,7 +107,8 @@ impl Fleet {
         Candidates::Sorted(sorted.into())
     }
 
-    /// Iterates over the slots of a team's agents, and rarely of others, in no particular order.
+    /// Iterates over the slots of a team's agents, in no particular order. A hash collision can add agents of other
+    /// teams.
     pub fn slots_of_team(&self, team: &str) -> impl Iterator<Item = Slot> + use<'_> {
         self.agents.postings().words(label_hash(TEAM_LABEL, team)).flat_map(slots_in)
     }
@@ -152,8 +154,8 @@ impl<'a> Search<'a> {
         !matches!(self.candidates, Candidates::All)
     }
 
-    /// Narrows the search to the agents that are enrolled with a token. It looks only among the first few thousand
-    /// candidates, in the order in which they came.
+    /// Narrows the search to the agents that are enrolled with a token. It checks only the first few thousand
+    /// candidates, which are not necessarily those with the lowest uids.
     #[must_use]
     pub fn enrolled_with(self, token: &Arc<str>) -> Self {
         let slots: Box<dyn Iterator<Item = Slot>> = match &self.candidates {
@@ -252,7 +254,7 @@ impl SearchPlan {
         }
     }
 
-    /// Returns an upper bound for the number of words, or a high number if they are many.
+    /// Estimates the number of words in the plan's bitmap. It counts at most `SORTED_MAX` words for each term.
     fn estimate(&self, postings: &Postings) -> usize {
         match self {
             Self::One(term) => postings.words(*term).take(SORTED_MAX as usize).count(),

@@ -1,6 +1,6 @@
 //! Finds the agents whose files come from a later state of the fleet, and so may hold secrets that this state lacks.
 //!
-//! A restore loses such later states for good. A node that lags behind has yet to apply them.
+//! This happens after a restore, which discards everything since the backup, and on a node that lags behind the log.
 
 use std::sync::Arc;
 
@@ -17,12 +17,12 @@ impl Fleet {
             return false;
         };
         agent.is_none_or(|agent| {
-            let had_them = agent.rollout_history.has_unknown_files;
+            let had_unknown_files = agent.rollout_history.has_unknown_files;
             if self.knows_files(agent, hash) {
                 // The agent keeps its earlier files until it has applied the new ones.
-                had_them && report.status != ConfigStatus::Applied
+                had_unknown_files && report.status != ConfigStatus::Applied
             } else {
-                had_them || agent.config.reported() != Some(hash)
+                had_unknown_files || agent.config.reported() != Some(hash)
             }
         })
     }
@@ -39,7 +39,7 @@ impl Fleet {
 
     /// Notes whether `agent`, which is the record `before` with `update` merged into it, has unknown files.
     pub(super) fn follow_unknown_files(&self, before: &AgentRecord, update: &AgentUpdate, agent: &mut AgentRecord) {
-        let has_them = match &update.config {
+        let has_unknown_files = match &update.config {
             Some(report) if self.is_restored() => {
                 let mut unreported = agent.clone();
                 Arc::make_mut(&mut unreported.config).reported_hash.clone_from(&before.config.reported_hash);
@@ -49,8 +49,8 @@ impl Fleet {
             None if update.sent_hash.is_some() && !agent.reports_status() => false,
             Some(_) | None => return,
         };
-        if has_them != agent.rollout_history.has_unknown_files {
-            Arc::make_mut(&mut agent.rollout_history).has_unknown_files = has_them;
+        if has_unknown_files != agent.rollout_history.has_unknown_files {
+            Arc::make_mut(&mut agent.rollout_history).has_unknown_files = has_unknown_files;
         }
     }
 }

@@ -12,15 +12,15 @@ use crate::state::audit::{Json, runs_of_groups};
 use crate::state::context::Context;
 use crate::state::limits::NOTICE_GROUPS_MAX;
 
-/// The readers of an audit record and a notice, and the groups that these name.
-struct Share<'a> {
+/// The team that sees one copy of an audit record or a notice, and the groups that this copy names.
+struct Recipient<'a> {
     team: Option<&'a Arc<str>>,
     groups: &'a [Arc<str>],
     is_excerpt: bool,
 }
 
-impl<'a> Share<'a> {
-    /// Iterates over the whole of a change, and then over its excerpts.
+impl<'a> Recipient<'a> {
+    /// Iterates over the recipient of the full record, and then over the other teams, which get excerpts.
     fn all(
         team: Option<&'a Arc<str>>,
         groups: &'a [Arc<str>],
@@ -61,15 +61,16 @@ impl Fleet {
         groups: &[Arc<str>],
         other_teams: &GroupsByTeam,
     ) {
-        for share in Share::all(team, groups, other_teams) {
+        for recipient in Recipient::all(team, groups, other_teams) {
             let after = Json::object([("reason", Json::from(reason))]);
-            self.audit_groups(cx, share.team, AuditAction::ChangeSkipApproval, share.groups, &after);
+            self.audit_groups(cx, recipient.team, AuditAction::ChangeSkipApproval, recipient.groups, &after);
             let actor = Some(Arc::clone(cx.actor));
             let comment = Arc::clone(reason);
-            let (groups, omitted) = self.groups_to_name(share.groups);
+            let (groups, omitted) = self.groups_to_name(recipient.groups);
             let subject =
-                Subject::Approval { request: None, groups, omitted, actor, comment, is_excerpt: share.is_excerpt };
-            self.announce(cx, NoticeKind::SkipApproval, share.team.cloned(), share.groups.first().cloned(), subject);
+                Subject::Approval { request: None, groups, omitted, actor, comment, is_excerpt: recipient.is_excerpt };
+            let first_group = recipient.groups.first().cloned();
+            self.announce(cx, NoticeKind::SkipApproval, recipient.team.cloned(), first_group, subject);
         }
     }
 
@@ -81,17 +82,17 @@ impl Fleet {
         actor: Option<&Arc<str>>,
         comment: &Arc<str>,
     ) {
-        for share in Share::of_request(request) {
-            let (groups, omitted) = self.groups_to_name(share.groups);
+        for recipient in Recipient::of_request(request) {
+            let (groups, omitted) = self.groups_to_name(recipient.groups);
             let subject = Subject::Approval {
-                request: Some((request.id, share.text(&request.summary.title))),
+                request: Some((request.id, recipient.text(&request.summary.title))),
                 groups,
                 omitted,
                 actor: actor.cloned(),
-                comment: share.text(comment),
-                is_excerpt: share.is_excerpt,
+                comment: recipient.text(comment),
+                is_excerpt: recipient.is_excerpt,
             };
-            self.announce(cx, kind, share.team.cloned(), share.groups.first().cloned(), subject);
+            self.announce(cx, kind, recipient.team.cloned(), recipient.groups.first().cloned(), subject);
         }
     }
 
@@ -103,17 +104,17 @@ impl Fleet {
         request: &ChangeRequest,
         comment: &Arc<str>,
     ) {
-        for share in Share::of_request(request) {
-            for run in runs_of_groups(share.groups) {
+        for recipient in Recipient::of_request(request) {
+            for chunk in runs_of_groups(recipient.groups) {
                 let after = Json::object([
-                    ("comment", Json::from(&share.text(comment))),
-                    ("groups", Json::text(run.join(", "))),
+                    ("comment", Json::from(&recipient.text(comment))),
+                    ("groups", Json::text(chunk.join(", "))),
                     ("requested_by", Json::from(&request.requester.actor)),
-                    ("title", Json::from(&share.text(&request.summary.title))),
+                    ("title", Json::from(&recipient.text(&request.summary.title))),
                 ]);
-                cx.audit_in(share.team, action, &request.id, Json::Null, after);
+                cx.audit_in(recipient.team, action, &request.id, Json::Null, after);
                 cx.audit_subject(AuditSubject {
-                    groups: run.to_vec(),
+                    groups: chunk.to_vec(),
                     change_request: Some(request.id),
                     ..AuditSubject::default()
                 });
@@ -122,13 +123,13 @@ impl Fleet {
         }
     }
 
-    /// Returns the groups that a notice names, and the number of the others.
+    /// Returns the groups that a notice names, and the number of groups that it omits.
     fn groups_to_name(&self, groups: &[Arc<str>]) -> (Vec<Arc<str>>, u32) {
         let (first, further) = groups.split_at(groups.len().min(NOTICE_GROUPS_MAX));
-        let is_asked_for = |group: &&Arc<str>| {
+        let has_notification = |group: &&Arc<str>| {
             self.notifications.values().any(|notification| notification.settings.group.as_ref() == Some(group))
         };
-        let named: Vec<_> = first.iter().chain(further.iter().filter(is_asked_for)).cloned().collect();
+        let named: Vec<_> = first.iter().chain(further.iter().filter(has_notification)).cloned().collect();
         let omitted = u32::try_from(groups.len() - named.len()).unwrap_or(u32::MAX);
         (named, omitted)
     }

@@ -13,10 +13,10 @@ use crate::state::Fleet;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::DETAIL_BYTES_MAX;
 
-/// Ends a change request. A request that turns out to be outdated or expired ends as such instead; the output tells.
+/// Ends a change request. If the request turns out to be outdated or expired, it gets that ending instead. The output
+/// is the ending that was recorded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DecideRequest {
-    /// The request.
     pub id: ChangeRequestId,
     /// The answer. The proposer checks the role that it needs.
     pub answer: Answer,
@@ -36,7 +36,7 @@ pub enum Answer {
 }
 
 impl Answer {
-    /// Returns the end that the answer gives a request.
+    /// Returns the ending that this answer gives a request.
     pub fn ending(&self) -> Ending {
         match self {
             Self::Approve(_) => Ending::Applied,
@@ -81,7 +81,7 @@ impl Command for DecideRequest {
         let by = Some(Arc::clone(cx.actor));
         let comment = Arc::clone(comment);
         let decision = RequestDecision { ending: answer.ending(), by, at: cx.wall_time, comment, rollouts: Vec::new() };
-        // People hear of the approval before they hear of the rollouts that it starts.
+        // Announce the approval first, so that its notice precedes those of the rollouts that it starts.
         copy.announce_decision(&mut copy_cx, &request, &decision);
         let started = change.map(|change| copy.make_requested_change(&mut copy_cx, &request, change));
         let rollouts = match started.transpose() {
@@ -113,7 +113,8 @@ impl Fleet {
         }
         let mut acting = cx.on_behalf_of(&request.requester.actor, team);
         let (after, _) = self.try_change(&mut acting, change)?;
-        // A group that demands approval since, or that an agent has entered since, was not shown to the approver.
+        // The approver has not seen a group that has begun to demand approval, or that an agent has entered, since the
+        // request was made.
         if let Some(unseen) =
             after.approval_reasons(self, change).into_iter().find(|reason| !request.groups.contains(&reason.group))
         {

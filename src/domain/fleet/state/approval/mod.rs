@@ -52,7 +52,6 @@ pub enum ApprovalRejection {
 }
 
 impl Fleet {
-    /// Returns a change request.
     pub fn change_request(&self, id: ChangeRequestId) -> Option<&Arc<ChangeRequest>> {
         self.change_requests.get(&id)
     }
@@ -67,7 +66,7 @@ impl Fleet {
         self.change_requests.values().filter(move |request| request.ending(now).is_none())
     }
 
-    /// Returns the open or rejected request that a caller with this team would repeat.
+    /// Returns the open or rejected request for the same change (`fingerprint`) from a caller of the same team.
     pub fn repeated_request(
         &self,
         fingerprint: [u8; 32],
@@ -81,7 +80,7 @@ impl Fleet {
         })
     }
 
-    /// Checks that a person of this team, or without a team, may change every group that objects to a request.
+    /// Checks that a person of this team, or without a team, may change every group that demands approval of a request.
     ///
     /// # Errors
     /// Fails if one of these groups does not belong to the team.
@@ -96,10 +95,10 @@ impl Fleet {
 
     /// Returns `true` if a sweep at the time `now` would end or remove a request.
     pub fn has_requests_to_sweep(&self, now: DeadlineTime) -> bool {
-        self.lapsed_requests(now).next().is_some() || self.old_request(now).is_some()
+        self.lapsed_requests(now).next().is_some() || self.request_past_retention(now).is_some()
     }
 
-    /// Rejects a change that has made this fleet from `before`, if it needs approval and does not skip it.
+    /// Rejects a change that needs approval and does not skip it. `self` is the fleet after the change.
     pub(super) fn enforce_approval(
         &mut self,
         cx: &mut Context<'_>,
@@ -144,11 +143,11 @@ impl Fleet {
         u32::try_from(lapsed.len()).unwrap_or(u32::MAX)
     }
 
-    /// Ends lapsed requests, and removes those at the end of their retention.
+    /// Ends expired and outdated requests, and removes a request that has reached the end of its retention.
     pub(super) fn sweep_requests(&mut self, cx: &mut Context<'_>) -> Removal {
         let mut count = self.close_lapsed_requests(cx);
         // A row can be large, and the store removes the rows of an entry in one batch.
-        if let Some(old) = self.old_request(cx.deadline_time)
+        if let Some(old) = self.request_past_retention(cx.deadline_time)
             && cx.rows_left() > 0
         {
             self.change_requests.remove(cx, &old);
@@ -157,7 +156,7 @@ impl Fleet {
         Removal { count, more: self.has_requests_to_sweep(cx.deadline_time) }
     }
 
-    fn old_request(&self, now: DeadlineTime) -> Option<ChangeRequestId> {
+    fn request_past_retention(&self, now: DeadlineTime) -> Option<ChangeRequestId> {
         self.change_requests
             .values()
             .next()

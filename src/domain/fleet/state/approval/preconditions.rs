@@ -11,14 +11,15 @@ use crate::state::serializer::Digester;
 use crate::state::sizes::encoded_bytes;
 
 impl Change {
-    /// Returns a digest that is the same for every repetition of the change. Encryption is random, so `secret` must be a
-    /// keyed digest of the value that the change sets, if it sets one.
+    /// Returns a digest that is the same for every repetition of the change. Encryption is random, so `secret` must be
+    /// a keyed digest of the value that the change sets, if it sets one.
     pub fn fingerprint(&self, secret: Option<[u8; 32]>) -> [u8; 32] {
         let mut digest = Digester::default();
         digest.add(&(secret, self.now.is_some(), &self.replaces, self.expected_drop));
         for edit in &self.edits {
             match edit {
-                // Agents come and go, and a comment may name the commit from which `apply` runs.
+                // These differ between repetitions: agents come and go, and a comment may name the commit from which
+                // `ampora apply` runs.
                 Edit::Arrive(_) | Edit::Explain(_) | Edit::NoteViolations(_) => {}
                 Edit::Declare(declare) => digest.add(&declare.source),
                 Edit::CreateVersion(create) => digest.add(&CreateVersion { comment: "".into(), ..create.clone() }),
@@ -39,14 +40,14 @@ impl Change {
 }
 
 impl Fleet {
-    /// Returns the preconditions of the change that has made this fleet from `before`, without their digest.
+    /// Returns the preconditions of a change, without their digest. `self` is the fleet after the change, and
     /// `protected` are the groups that demand approval.
     pub(super) fn preconditions(&self, before: &Self, change: &Change, protected: &[Arc<str>]) -> Preconditions {
         let mut groups: BTreeSet<_> = self.changed_groups(before).into_iter().chain(protected.to_vec()).collect();
         let mut agents = Vec::new();
         for uid in self.changed_agents(before) {
-            let homes = [before, self].map(|fleet| fleet.group_of(fleet.agent(uid)?));
-            groups.extend(homes.into_iter().flatten().map(|group| Arc::clone(&group.name)));
+            let agent_groups = [before, self].map(|fleet| fleet.group_of(fleet.agent(uid)?));
+            groups.extend(agent_groups.into_iter().flatten().map(|group| Arc::clone(&group.name)));
             agents.extend(
                 self.agent(uid).map(|agent| SetLabels { agent: uid, labels: agent.profile.server_labels.clone() }),
             );
@@ -58,18 +59,19 @@ impl Fleet {
                 groups.insert(Arc::clone(&arrival.group));
             }
         }
-        let set = self.secrets.changed_since(&before.secrets);
-        let set = set.iter().filter_map(|key| self.secrets.get(key).or(before.secrets.get(key)));
-        let mut secrets: BTreeSet<_> = set.map(|secret| (secret.team.clone(), Arc::clone(&secret.name))).collect();
+        let changed_keys = self.secrets.changed_since(&before.secrets);
+        let changed = changed_keys.iter().filter_map(|key| self.secrets.get(key).or(before.secrets.get(key)));
+        let mut secrets: BTreeSet<_> = changed.map(|secret| (secret.team.clone(), Arc::clone(&secret.name))).collect();
         for group in groups.iter().filter_map(|name| self.group(name)) {
             let used = group.assigned.iter().flat_map(RevisionSpecRef::secrets);
             secrets.extend(used.map(|(name, _)| (group.team.clone(), Arc::clone(name))));
         }
         let mut memberships = Vec::new();
         for name in self.changed_groups(before) {
-            let forms = [before, self].map(|fleet| fleet.group(&name));
-            if forms[0].map(|group| group.membership()) != forms[1].map(|group| group.membership()) {
-                memberships.extend(forms.into_iter().flatten().map(|group| Membership::of(group)));
+            let old = before.group(&name);
+            let new = self.group(&name);
+            if old.map(|group| group.membership()) != new.map(|group| group.membership()) {
+                memberships.extend([old, new].into_iter().flatten().map(|group| Membership::of(group)));
             }
         }
         memberships.dedup();
@@ -113,8 +115,8 @@ impl Fleet {
         if owners.len() == 1 { owners.pop_first().flatten().cloned() } else { None }
     }
 
-    /// Returns the digest of the objects that `preconditions` name, for a request of `team`. The fleet must not be
-    /// narrowed.
+    /// Returns the digest of the objects that `preconditions` name, for a request of `team`. The fleet must not have a
+    /// team filter.
     pub(super) fn digest_of(&self, preconditions: &Preconditions, team: Option<&Arc<str>>) -> [u8; 32] {
         let mut digest = Digester::default();
         digest.add(&self.meta.lineage);

@@ -1,6 +1,7 @@
 //! Finds the reasons why a change needs approval, by comparing the fleet before and after it.
 //!
-//! No rule visits the members of a group. A rule therefore also protects future members, and `apply` can enforce it.
+//! No rule iterates over the members of a group. The rules therefore also protect future members, and are cheap enough
+//! for `Fleet::apply` to enforce.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::records::{
 use crate::state::Fleet;
 
 impl Fleet {
-    /// Returns the reasons why the change that has made this fleet from `before` needs approval, sorted.
+    /// Returns the sorted reasons why a change needs approval. `self` is the fleet after the change.
     pub fn approval_reasons(&self, before: &Self, change: &Change) -> Vec<ApprovalReason> {
         let before = before.whole();
         let after = self.whole();
@@ -49,7 +50,7 @@ impl Fleet {
                     let users = protected.iter().filter(|group| widened.is_some_and(|id| group.may_give_value(id)));
                     found.extend(users.filter_map(|group| approval_reason(group, ApprovalCause::Secret)));
                 }
-                // A version reaches a group only by an edit of that group. Steering adds no revision.
+                // A version reaches a group only by an edit of that group. A command to a rollout adds no revision.
                 Edit::CreateVersion(_) | Edit::DeleteSecret { .. } | Edit::Steer { .. } | Edit::PauseAll => {}
                 Edit::Explain(_) | Edit::Declare(_) | Edit::NoteViolations(_) => {}
             }
@@ -91,10 +92,11 @@ impl Fleet {
             (ApprovalCause::Collector, new.assigned.is_some() && new.collector() != old.collector()),
         ];
         let mut causes: Vec<_> = all.into_iter().filter(|(_, applies)| *applies).map(|(cause, _)| cause).collect();
-        // Without a revision, nothing could take an ended part from a host that was forgotten meanwhile.
-        let abandons = old.assigned.is_some() && new.assigned.is_none();
-        let is_edited = old.approval == Approval::Always && (is_retried || !at_most_ends_parts(old, new));
-        if causes.is_empty() && (abandons || is_edited) {
+        // Without a revision there are no further offers, so an expired temporary part would stay on a host that was
+        // forgotten meanwhile.
+        let removes_assignment = old.assigned.is_some() && new.assigned.is_none();
+        let is_edited = old.approval == Approval::Always && (is_retried || !only_ends_parts_or_taps(old, new));
+        if causes.is_empty() && (removes_assignment || is_edited) {
             causes.push(ApprovalCause::Edit);
         }
         causes
@@ -128,7 +130,7 @@ fn goes_back_one_revision(before: &Fleet, after: &Fleet, name: &str) -> bool {
 }
 
 /// Returns `true` if two states of a group differ at most in temporary parts that end earlier, and in taps that end.
-fn at_most_ends_parts(old: &Group, new: &Group) -> bool {
+fn only_ends_parts_or_taps(old: &Group, new: &Group) -> bool {
     let Group { resource_version, changed_at, .. } = *new;
     let temporary = new.temporary.clone();
     let changed_by = Arc::clone(&new.changed_by);
@@ -145,8 +147,8 @@ fn at_most_ends_parts(old: &Group, new: &Group) -> bool {
 }
 
 impl TemporaryPart {
-    /// Returns `true` if two parts differ at most in their ends.
-    fn is_like(&self, other: &Self) -> bool {
+    /// Returns `true` if two parts differ at most in their end times.
+    fn equals_except_end(&self, other: &Self) -> bool {
         (&self.part, &self.variables) == (&other.part, &other.variables)
     }
 }
@@ -173,8 +175,8 @@ impl Group {
         self.assigned.iter().chain(&self.settled).chain(&self.previous)
     }
 
-    /// Returns `true` if the group has this temporary part, with the same end or a later one.
+    /// Returns `true` if the group has this temporary part, with the same end time or a later one.
     pub fn has_granted(&self, part: &TemporaryPart) -> bool {
-        self.temporary.iter().any(|own| own.is_like(part) && part.until <= own.until)
+        self.temporary.iter().any(|own| own.equals_except_end(part) && part.until <= own.until)
     }
 }

@@ -91,7 +91,8 @@ impl RequestChange {
         let (after, _) = fleet.try_change(&mut cx.clone(), &self.change)?;
         let groups = groups_of(after.approval_reasons(fleet, &change));
         let first = groups.first().ok_or(Rejection::ChangeOutdated)?;
-        // Nothing tells whether the operator of another cluster is also a person of this one.
+        // Another cluster cannot open a request: its operator might also have an account here, and approve their own
+        // change.
         if change.cluster.is_some() {
             return Err(ApprovalRejection::Needed(Arc::clone(first)).into());
         }

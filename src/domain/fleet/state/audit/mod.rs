@@ -56,7 +56,8 @@ pub(super) struct ChangeComment {
     pub(super) team: Option<Arc<str>>,
 }
 
-/// Splits groups into runs whose names, joined by commas, fit into the target of one record. No groups are one run.
+/// Splits groups into chunks whose names, joined by commas, fit into the target of one record. An empty list gives one
+/// empty chunk.
 pub(super) fn runs_of_groups(groups: &[Arc<str>]) -> Vec<&[Arc<str>]> {
     let mut runs = Vec::new();
     let mut start = 0;
@@ -119,7 +120,7 @@ impl Fleet {
         if let Some((from, mut change)) = cx.take_change() {
             change.subject.comment = cx.comment.as_ref().map(|comment| AuditComment {
                 text: Arc::clone(&comment.text),
-                // The team reads the comment on its new revision in the revision's record anyway.
+                // If the change has created a revision, the team can read the comment in that revision anyway.
                 is_for_team: change.team == comment.team || change.subject.revision_created_by.is_some(),
             });
             let actor = cx.recorded_actor();

@@ -43,7 +43,7 @@ impl From<&Group> for Json {
     }
 }
 
-/// Returns a part as `NAME@VERSION`. The hash of its revision stands for the rest.
+/// Returns a part as `NAME@VERSION`. Its other settings are covered by the hash of the revision.
 fn part_name(part: &Part) -> Json {
     Json::text(format_args!("{}@{}", part.configuration, part.version))
 }

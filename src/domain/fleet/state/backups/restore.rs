@@ -66,9 +66,9 @@ impl Fleet {
                 fleet.retire_node(cx, node);
             }
             fleet.member_notes.remove(cx, &restore.node);
-            let kept = (fleet.peers.clone(), fleet.member_notes.clone());
+            let kept_tables = (fleet.peers.clone(), fleet.member_notes.clone());
             fleet.reset_tables(cx);
-            (fleet.peers, fleet.member_notes) = kept;
+            (fleet.peers, fleet.member_notes) = kept_tables;
         })
     }
 

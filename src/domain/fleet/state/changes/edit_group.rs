@@ -18,11 +18,16 @@ use crate::state::limits::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, KEY_BYTES_MAX, SILE
 use crate::state::teams::check_same_team;
 use crate::state::{Fleet, check_variables_size, limit_reached};
 
-/// Whether a revision has flow on, and whether it has volume on.
-type Switches = (bool, bool);
+/// The measurements that a revision switches on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Switches {
+    flow: bool,
+    volume: bool,
+}
 
 impl Fleet {
-    /// Finds the groups that may be renamed ones: all their agents come from one group, which the change deletes.
+    /// Detects renames. A new group counts as renamed if all its agents come from one group that the same change
+    /// deletes.
     pub(super) fn note_renames(&self, session: &mut Session<'_>, edits: &[&Edit]) {
         for arrival in session.arrivals.values().filter(|arrival| self.groups.get(&arrival.group).is_none()) {
             let source = arrival.only_source.as_ref().filter(|source| {
@@ -45,7 +50,8 @@ impl Fleet {
         let intent = session.intents.entry(Arc::clone(&put.name)).or_default();
         let mut group = match (&stored, &put.selector) {
             (Some(stored), _) => {
-                // The start of a rollout cannot create a group, and gives it only a version that its team can read.
+                // An edit that starts a rollout need not name the team: it cannot create a group, and it assigns only a
+                // version that the group's team can read.
                 if put.start.is_none() {
                     check_same_team(cx, &put.name, stored.team.as_ref(), put.team.as_ref())?;
                 }
@@ -79,7 +85,7 @@ impl Fleet {
             group.own_silence_seconds = (seconds != Group::SILENCE_SECONDS).then_some(seconds);
         }
         intent.has_new_plan = stored.as_ref().is_some_and(|old| (old.pace, &old.plan) != (group.pace, &group.plan));
-        let switches = (group.flow, group.volume);
+        let switches = Switches { flow: group.flow, volume: group.volume };
         let collector = put.collector.clone();
         let differs = |spec: &RevisionSpecRef| {
             switches_of(spec) != switches || collector.as_ref().is_some_and(|new| new.as_ref() != spec.collector())
@@ -120,7 +126,7 @@ impl Fleet {
         cx: &mut Context<'_>,
         group: &Group,
         assign: &Assign,
-        (flow, volume): Switches,
+        Switches { flow, volume }: Switches,
         collector: Option<Option<Arc<Collector>>>,
     ) -> Result<Option<RevisionSpecRef>, Rejection> {
         let (reference, variables) = match assign {
@@ -190,11 +196,13 @@ impl Fleet {
         let named = to.map(|to| {
             let earlier = self.earlier_spec(&group, to);
             let (switches, collector) = earlier.map(|spec| (switches_of(spec), spec.collector().cloned())).unzip();
-            self.store_spec(cx, &group, to, switches.unwrap_or((group.flow, group.volume)), collector)
+            let switches = switches.unwrap_or(Switches { flow: group.flow, volume: group.volume });
+            self.store_spec(cx, &group, to, switches, collector)
         });
         let named = named.map(|stored| stored?.ok_or_else(nothing_to_roll_back)).transpose()?;
-        let leads_to =
-            |spec: Option<&RevisionSpecRef>| named.as_ref().is_none_or(|named| spec.is_some_and(|r| r.id == named.id));
+        let leads_to = |spec: Option<&RevisionSpecRef>| {
+            named.as_ref().is_none_or(|named| spec.is_some_and(|spec| spec.id == named.id))
+        };
         let open = self.open_rollout(name).filter(|open| open.is_active() && !open.is_group_rollback).cloned();
         if let Some(open) = open.filter(|open| leads_to(open.from.as_ref())) {
             self.check_not_revoked(name, open.from.as_ref())?;
@@ -246,10 +254,14 @@ impl Fleet {
                 group.variables = variables;
             }
         }
-        // After several steps back, the files of `apply` still declare the revision that was withdrawn first.
+        // After several rollbacks, the directory of `ampora apply` still declares the revision that was withdrawn
+        // first.
         let first = group.withdrawn.filter(|first| target.as_ref().is_none_or(|target| target.id != *first));
         group.withdrawn = first.or(group.assigned.as_ref().map(|assigned| assigned.id));
-        (group.flow, group.volume) = target.as_ref().map_or((group.flow, group.volume), switches_of);
+        if let Some(switches) = target.as_ref().map(switches_of) {
+            group.flow = switches.flow;
+            group.volume = switches.volume;
+        }
         assign(group, target);
         group.previous = None;
     }
@@ -349,7 +361,7 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
 }
 
 fn switches_of(spec: &RevisionSpecRef) -> Switches {
-    (spec.flow, spec.counts_volume())
+    Switches { flow: spec.flow, volume: spec.counts_volume() }
 }
 
 /// Sets the assigned revision. A group without one has no settled revision either.

@@ -21,7 +21,6 @@ const TAG_BYTES: usize = 16;
 /// Creates or changes a secret. Omitted fields keep their values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutSecret {
-    /// The secret.
     pub name: Arc<str>,
     /// Its team; `None` for that of the proposer.
     pub team: Option<Arc<str>>,

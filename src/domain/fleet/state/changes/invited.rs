@@ -67,8 +67,8 @@ impl Fleet {
         Ok(())
     }
 
-    /// Takes the control of a rollout away from an invited cluster. The audit record remains only if the edit that
-    /// follows changes nothing.
+    /// Takes the control of a rollout away from an invited cluster. If the rest of the edit reports an audit record,
+    /// that record replaces this function's.
     pub(super) fn take_over(&mut self, cx: &mut Context<'_>, id: RolloutId) {
         let mut regions = Regions::clone(&self.regions);
         if regions.invitations.values_mut().any(|invitation| invitation.rollouts.remove(&id)) {

@@ -34,7 +34,7 @@ use crate::outcome::{Changed, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{AuditAction, Explanation, Group, Variables};
 
-/// A change while it is applied.
+/// The working state while one change is applied.
 struct Session<'a> {
     change: &'a Change,
     /// The fleet before the change.
@@ -50,7 +50,7 @@ struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    /// Gathers the edits that only add something to others.
+    /// Collects the edits that only annotate other edits, such as arrivals and the comment.
     fn new(change: &'a Change, before: &'a Fleet, edits: &[&'a Edit]) -> Result<Self, Rejection> {
         let mut arrivals = BTreeMap::new();
         let mut explanation = Explanation::default();
@@ -62,12 +62,12 @@ impl<'a> Session<'a> {
                 check_length(&given.comment, DETAIL_BYTES_MAX, "comment")?;
                 check_length(given.commit.as_deref().unwrap_or_default(), KEY_BYTES_MAX, "commit")?;
                 explanation = given.clone();
-            } else if let Edit::NoteViolations(given) = edit {
-                if given.len() > AUDITED_VIOLATIONS_MAX {
+            } else if let Edit::NoteViolations(broken_policies) = edit {
+                if broken_policies.len() > AUDITED_VIOLATIONS_MAX {
                     return Err(limit_reached("violations in one edit", AUDITED_VIOLATIONS_MAX));
                 }
-                violations.push(given.as_slice());
-                let mut names = given.iter().flat_map(|(group, policy)| [group, policy]);
+                violations.push(broken_policies.as_slice());
+                let mut names = broken_policies.iter().flat_map(|(group, policy)| [group, policy]);
                 names.try_for_each(|name| check_length(name, KEY_BYTES_MAX, "name"))?;
             }
         }
@@ -213,7 +213,8 @@ impl Fleet {
         Ok(())
     }
 
-    /// Appends the audit record of an edit. A group appears as the whole change leaves it, with the rollout that it got.
+    /// Appends the audit record of an edit. It shows a group in its state after the whole change, with any rollout that
+    /// the change has started.
     fn audit_edit(&mut self, cx: &mut Context<'_>, before: &Self, change: AuditedChange) {
         let AuditedChange { team, action, target, before: old, mut after, mut subject } = change;
         if let (Some(group), Json::Object(fields)) = (self.groups.get(&target), &mut after)
@@ -224,8 +225,8 @@ impl Fleet {
             let started = group.rollout.filter(|id| before.rollout(*id).is_none());
             fields.extend(started.map(|id| ("rollout", Json::text(id))));
             subject.rollout = started;
-            let had = before.group(&target).and_then(|old| old.assigned.as_ref()).map(|spec| spec.id);
-            let assigned = group.assigned.as_ref().filter(|spec| Some(spec.id) != had || started.is_some());
+            let old_spec = before.group(&target).and_then(|old| old.assigned.as_ref()).map(|spec| spec.id);
+            let assigned = group.assigned.as_ref().filter(|spec| Some(spec.id) != old_spec || started.is_some());
             if let Some(revision) = assigned.and_then(|spec| self.revision_of(&target, spec.id)) {
                 fields.insert("revision_name", Json::text(revision));
                 subject.revision = Some(revision.name());
@@ -274,9 +275,9 @@ impl Fleet {
                 let group = self.groups.get(name)?;
                 // The variables, also those of temporary parts, may be secret, and an outcome outlives its group under
                 // an idempotency key.
-                let public = Group { variables: Variables::new(), temporary: Vec::new(), ..(**group).clone() };
+                let redacted = Group { variables: Variables::new(), temporary: Vec::new(), ..(**group).clone() };
                 let created = before.groups.get(name).is_none();
-                Some(Changed { group: Some(Arc::new(public)), created, rollout: group.rollout })
+                Some(Changed { group: Some(Arc::new(redacted)), created, rollout: group.rollout })
             }
             Edit::Steer { rollout, .. } => Some(Changed { group: None, created: false, rollout: Some(*rollout) }),
             Edit::CreateVersion(_)

@@ -1,6 +1,6 @@
 //! Gives a group the current values of secrets. The group keeps its versions, variables and parts.
 //!
-//! A secret's change neither resumes nor hurries the rollout of something else, unless the operator names that rollout.
+//! Changing a secret neither resumes an unrelated rollout nor skips its plan, unless the operator names that rollout.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,8 +58,8 @@ impl Fleet {
             current.iter().fold(spec.clone(), |spec, (secret, value)| spec.with_secret(secret, *value, key))
         };
         let uses_any = |spec: &&RevisionSpecRef| secrets.iter().any(|secret| spec.uses_secret(secret));
-        // If the assigned revision is blocked, the value goes into the one that agents run, unless that has no use for
-        // it.
+        // If the assigned revision is blocked, the value goes into the revision that agents run, provided that it uses
+        // the secret.
         let kept = self.target_spec(&group).into_iter().chain(&group.assigned).find(uses_any);
         let Some((kept, stored)) = kept.and_then(|kept| Some((kept.clone(), self.revision_specs.get(&kept.id)?)))
         else {
@@ -67,7 +67,8 @@ impl Fleet {
         };
         let renewed = RevisionSpec { reference: renew(&kept), variables: stored.variables.clone() };
         if self.blocked_revision(name, renewed.reference.id).is_some() && self.revokes(session, &kept, secrets) {
-            // The current value has failed here, so the group would be left without one.
+            // The revision with the current value is blocked and the old value is being revoked, so the group would
+            // have no usable value.
             return Err(Rejection::RevisionBlocked(Arc::clone(name)));
         }
         if renewed.reference.id == kept.id
@@ -82,8 +83,9 @@ impl Fleet {
             return Err(blocked_by(open));
         }
 
-        // A revision that was stopped while it had the working value is at fault itself. `apply` must not bring it back
-        // with the new one. If it only had another value of a further secret, the two values may belong together.
+        // If a revision was stopped although it had the value that agents run, the secret was not the cause. It must
+        // stay stopped with the new value, or `ampora apply` would bring it back. The exception is a revision that
+        // differed only in the value of another secret: the two new values may work together.
         let is_at_fault = |spec: &RevisionSpecRef| {
             let mut used = secrets.iter().filter(|secret| spec.uses_secret(secret));
             let differs = !spec.has_inputs_of(&kept) || spec.collector() != kept.collector();
@@ -114,8 +116,8 @@ impl Fleet {
     }
 
     /// Handles a group that needs no new revision. If its settled revision has a revoked value, only the open rollout
-    /// takes that value from the agents. The operator may hurry that rollout, and must name it if it changes anything
-    /// else.
+    /// removes that value from the agents. The operator may skip that rollout's plan, but must name the rollout if it
+    /// also changes anything else.
     fn rely_on_open_rollout(
         &self,
         session: &mut Session<'_>,

@@ -16,8 +16,9 @@ use crate::selector::Selector;
 /// Edits that take effect together or not at all.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// The log index of the state from which the proposer rendered the files and found the arrivals. The change is
-    /// rejected if an operator has changed a group since. `None` for edits that depend on neither.
+    /// The log index of the state from which the proposer rendered the files and found the agents that move between
+    /// groups. The change is rejected if an operator has changed a group since. `None` for edits that depend on
+    /// neither.
     pub basis: Option<u64>,
     /// The id and the number of the [`crate::proposal::StageEdits`] whose edits come before `edits`.
     pub staged: Option<(u128, u16)>,
@@ -39,7 +40,7 @@ pub struct Change {
     pub skip_approval: Option<Arc<str>>,
 }
 
-/// One part of a change. New variants must be added at the end.
+/// One step of a change. New variants must be added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Edit {
     /// Creates a version, which later edits can assign.
@@ -48,14 +49,12 @@ pub enum Edit {
     PutGroup(PutGroup),
     /// Removes a group. Its agents move to the next group that matches them.
     DeleteGroup {
-        /// The group.
         name: Arc<str>,
         /// The resource version from `If-Match`.
         resource_version: Option<ExpectedResourceVersion>,
     },
     /// Rolls the open rollout of a group back, or returns all members to an earlier revision at once.
     RollBackGroup {
-        /// The group.
         name: Arc<str>,
         /// The resource version from `If-Match`.
         resource_version: Option<ExpectedResourceVersion>,
@@ -64,7 +63,6 @@ pub enum Edit {
     },
     /// Unblocks the revisions of a group, and ends its withdrawal of a revision.
     RetryGroup {
-        /// The group.
         name: Arc<str>,
         /// The resource version from `If-Match`.
         resource_version: Option<ExpectedResourceVersion>,
@@ -72,11 +70,7 @@ pub enum Edit {
     /// Replaces the labels that operators gave an agent.
     SetLabels(SetLabels),
     /// Pauses, resumes, advances, rolls back or cancels a rollout.
-    Steer {
-        rollout: RolloutId,
-        /// The action.
-        command: RolloutCommand,
-    },
+    Steer { rollout: RolloutId, command: RolloutCommand },
     /// Pauses every rollout that can be paused, or only those of the proposer's team.
     PauseAll,
     /// States that the other edits move agents into a group.
@@ -85,7 +79,6 @@ pub enum Edit {
     PutSecret(PutSecret),
     /// Removes a secret that no group uses, and revokes its values.
     DeleteSecret {
-        /// The secret.
         name: Arc<str>,
         /// Its team; `None` for that of the proposer.
         team: Option<Arc<str>>,
@@ -95,7 +88,7 @@ pub enum Edit {
     RenewSecret { group: Arc<str>, secret: Arc<str> },
     /// Says why the other edits are made.
     Explain(Explanation),
-    /// Says from which source the other edits come.
+    /// Names the source (the directory of `ampora apply`) from which the other edits come.
     Declare(Declaration),
     /// Names the groups that break policies after the change, each with such a policy, for the audit. One edit names at
     /// most [`crate::state::limits::AUDITED_VIOLATIONS_MAX`], and a change has as many of these edits as it needs.
@@ -135,7 +128,6 @@ impl ExpectedResourceVersion {
 /// same.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutGroup {
-    /// The group.
     pub name: Arc<str>,
     /// The resource version that the group must have.
     pub resource_version: Option<ExpectedResourceVersion>,
@@ -149,7 +141,7 @@ pub struct PutGroup {
     pub priority: Option<i32>,
     /// The pace; slow start for a new group.
     pub pace: Option<Pace>,
-    /// The standing plan, or `Some(None)` to remove it.
+    /// The plan for all rollouts of the group, or `Some(None)` to remove it.
     pub plan: Option<Option<Arc<StagedPlan>>>,
     /// The changes that need approval; none in a new group.
     pub approval: Option<Approval>,
@@ -215,7 +207,8 @@ pub struct Rendered {
 }
 
 impl Rendered {
-    /// Describes a version that uses only variables, and whose stored files `template` are rendered to the files `hash`.
+    /// Describes a version that uses only variables, and whose stored files `template` are rendered to the files
+    /// `hash`.
     pub fn with_variables(template: ConfigHash, variables: Variables, hash: ConfigHash) -> Self {
         Self { base: LayerSource::fixed(template, hash), parts: Vec::new(), variables }
     }
@@ -232,12 +225,13 @@ pub struct Start {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Arrival {
     pub group: Arc<str>,
-    /// The groups from which they come, or which last gave them a revision. `group` inherits their blocked revisions.
+    /// The groups from which the agents come, or which last gave them a revision. `group` inherits the blocked
+    /// revisions of these groups.
     pub sources: Vec<Arc<str>>,
-    /// The group from which all of them come, if there is one.
+    /// The group from which all the agents come, if there is one.
     pub only_source: Option<Arc<str>>,
-    /// The revisions that they have, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`]. `None` stands for a
-    /// configuration that is no revision. Agents that have nothing to lose, or take no configuration, are left out.
+    /// The revisions that the agents have, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`]. `None` stands for a
+    /// configuration that is not a known revision. Agents that have no configuration, or accept none, are left out.
     pub specs: Vec<Option<RevisionSpecId>>,
 }
 

@@ -57,8 +57,8 @@ impl Situation<'_> {
         self.open.as_ref().filter(|open| open.is_under_way())
     }
 
-    /// Returns `true` if agents arrive, other than by a rename, that have something else than this revision.
-    fn brings_other_than(&self, spec: Option<&RevisionSpecRef>) -> bool {
+    /// Returns `true` if the change moves agents into the group, other than by a rename, that do not run `spec`.
+    fn has_arrivals_without(&self, spec: Option<&RevisionSpecRef>) -> bool {
         let mut brought = self.arrival.iter().flat_map(|arrival| &arrival.specs);
         self.intent.renames.is_none() && brought.any(|id| id.is_none() || *id != spec.map(|spec| spec.id))
     }
@@ -116,12 +116,13 @@ impl Fleet {
             // Agents arrive for which the revision of the open rollout is blocked.
             return Err(Rejection::RevisionBlocked(group.name));
         }
-        // The teams that get another chance follow the plan, as newcomers do.
+        // Stopped teams that are retried go through the plan, like agents that are moved into the group.
         let retries_teams = situation.intent.cause == Cause::Retried && self.teams_left_out(&group).next().is_some();
-        let has_newcomers = situation.brings_other_than(target.as_ref()) || retries_teams && group.next().is_none();
-        // An agent that brings the new revision along must not be sent the settled one first.
-        let restricts = has_newcomers || group.settled.is_some() && situation.brings_other_than(group.settled.as_ref());
-        if restricts && group.admission == Admission::All && !mutants::is_active(Mutant::NewcomersAdmitted) {
+        let has_newcomers = situation.has_arrivals_without(target.as_ref()) || retries_teams && group.next().is_none();
+        // An arriving agent that already runs the new revision must not be sent the settled one first.
+        let restricts_admission =
+            has_newcomers || group.settled.is_some() && situation.has_arrivals_without(group.settled.as_ref());
+        if restricts_admission && group.admission == Admission::All && !mutants::is_active(Mutant::NewcomersAdmitted) {
             group.admission = Admission::Natives;
             self.put_group_record(cx, group.clone());
         }
@@ -137,7 +138,7 @@ impl Fleet {
         let starts = match situation.intent.cause {
             Cause::Started(_) => true,
             _ if has_newcomers || retries_teams => true,
-            _ if is_open => situation.under_way().map_or(!is_settled, |open| restarts(situation, open, &group)),
+            _ if is_open => situation.under_way().map_or(!is_settled, |open| must_restart(situation, open, &group)),
             Cause::Assigned | Cause::RolledBack if is_settled => group.admission == Admission::Natives,
             Cause::Assigned | Cause::RolledBack | Cause::Retried => has_work,
             Cause::None => false,
@@ -263,7 +264,7 @@ impl Fleet {
             if open.is_under_way() && open.to.id == rollout.to.id {
                 take_over_from(situation, open, &mut rollout);
             }
-            // A revision from which an operator goes back has not proved itself.
+            // A rollout that an operator rolls back does not count as succeeded, even if all agents have confirmed it.
             let is_rejected = situation.intent.cause == Cause::RolledBack;
             let state = if is_confirmed_by_all(open) && !is_rejected {
                 RolloutState::Succeeded
@@ -301,7 +302,8 @@ fn bypasses_data_gate(situation: &Situation<'_>, open: &Rollout, new: &Rollout) 
 /// Lets a new rollout continue the open one, which has the same revision.
 fn take_over_from(situation: &Situation<'_>, open: &Rollout, new: &mut Rollout) {
     new.continues = if open.may_have_offered() { open.continues } else { new.id };
-    // Another declared drop voids the verdict of the data gate, and the pause that it has caused.
+    // If the expected drop of data changes, the data gate's verdict no longer applies, nor does a pause that it has
+    // caused.
     let keeps_verdict = new.expected_drop == open.expected_drop;
     if keeps_verdict {
         new.accepted_loss = open.accepted_loss;
@@ -322,16 +324,17 @@ fn take_over_from(situation: &Situation<'_>, open: &Rollout, new: &mut Rollout) 
     }
 }
 
-/// Returns `true` if a rollout must start again although its revision stays: its group is a new one, the operator
-/// leaves its plan or declares another drop of data, or it follows a pace that the group no longer has.
-fn restarts(situation: &Situation<'_>, open: &Rollout, group: &Group) -> bool {
-    let is_hurried = situation.change.skip_plan.is_some() && open.plan != RolloutPlan::SlowStart;
+/// Returns `true` if a rollout must start again although its revision is unchanged: the group was renamed or created
+/// anew, the operator skips or replaces the plan or expects another drop of data, or the group's pace or plan has
+/// changed.
+fn must_restart(situation: &Situation<'_>, open: &Rollout, group: &Group) -> bool {
+    let skips_plan = situation.change.skip_plan.is_some() && open.plan != RolloutPlan::SlowStart;
     let has_new_plan =
         situation.intent.has_new_plan && open.staged_plan().is_none() && open.plan != standing_plan(group);
     let has_new_drop = situation.change.expected_drop.is_some_and(|drop| drop != open.expected_drop);
     group.rollout != Some(open.id)
         || situation.change.replaces.contains(&open.id)
-        || is_hurried
+        || skips_plan
         || has_new_plan
         || has_new_drop
 }
@@ -347,9 +350,9 @@ fn standing_plan(group: &Group) -> RolloutPlan {
 /// Returns `true` if the revision has settled and all agents have confirmed it. Only late failures are still awaited.
 fn is_confirmed_by_all(open: &Rollout) -> bool {
     let counts = open.progress.counts;
-    let is_unopposed =
+    let has_no_objection =
         open.state == RolloutState::Running && open.progress.data.as_ref().is_none_or(|data| !data.indicates_loss());
-    is_unopposed && open.settled_at.is_some() && counts.confirmed >= counts.agents.max(1)
+    has_no_objection && open.settled_at.is_some() && counts.confirmed >= counts.agents.max(1)
 }
 
 fn new_rollout(

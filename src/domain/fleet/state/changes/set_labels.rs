@@ -57,7 +57,7 @@ impl SetLabels {
         if record_bytes(&agent) > AgentRecord::BYTES_MAX {
             return Err(Rejection::TooLarge("record".into()));
         }
-        // The record of a move names both teams, so neither sees it.
+        // If the agent changes its team, the audit record names both teams, so neither team may see it.
         let [before, after] =
             [&stored.profile.server_labels, &agent.profile.server_labels].map(|labels| Json::labels(labels));
         cx.audit_in(

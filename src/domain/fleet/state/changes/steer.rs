@@ -66,7 +66,7 @@ impl Fleet {
                 } else {
                     rollout.accepted_loss
                 };
-                // Another cluster must not get around the gates by a pause of its own.
+                // Another cluster must not be able to reset the gates' counts by pausing and resuming.
                 let keeps_evidence = change.cluster.is_some() && rollout.gate.is_none();
                 let counted_since = if keeps_evidence { rollout.counted_since } else { cx.fleet_time };
                 let mut resumed = Rollout { gate: None, counted_since, accepted_loss, offering_since, ..rollout };
@@ -130,7 +130,7 @@ impl Fleet {
             let mut group = (*stored).clone();
             self.withdraw(&mut group, rollout.from.clone());
             group.previous.clone_from(&stored.previous);
-            // The variables return only if they were all that the rollout was about.
+            // The variables get their earlier values only if the rollout changed nothing but variables.
             if rollout.from.as_ref().is_none_or(|from| !from.has_files_of(&rollout.to)) {
                 group.variables.clone_from(&stored.variables);
             }
@@ -142,12 +142,17 @@ impl Fleet {
     }
 
     /// Closes the current stage. The planner opens the next one, because that requires a scan of the group.
-    fn advance(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, seen: Option<i8>) -> Result<(), Rejection> {
+    fn advance(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut rollout: Rollout,
+        expected_stage: Option<i8>,
+    ) -> Result<(), Rejection> {
         if rollout.gate.is_some() {
             return Err(Rejection::GateExceeded(rollout.id));
         } else if rollout.state == RolloutState::Paused {
             return Err(Rejection::RolloutPaused(rollout.id));
-        } else if seen.is_some_and(|stage| stage != rollout.current_stage) {
+        } else if expected_stage.is_some_and(|stage| stage != rollout.current_stage) {
             return Ok(());
         } else if rollout.settled_at.is_some() {
             return Err(Rejection::RolloutSettled(rollout.id));

@@ -1,4 +1,4 @@
-//! Keeps a group, and everything that its revisions are made of, inside its team, whoever makes the change.
+//! Ensures that a group uses only configurations, parts and secrets that its team may use, whoever makes the change.
 
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ use crate::state::limits::GROUP_TEAMS_MAX;
 use crate::state::{Fleet, limit_reached};
 
 impl Fleet {
-    /// Keeps a new group from inheriting the rollout or the blocked revisions that another team has left under its name.
+    /// Keeps a new group from inheriting the rollout or the blocked revisions that another team has left under its
+    /// name.
     pub(super) fn claim_name(
         &mut self,
         cx: &mut Context<'_>,

@@ -22,7 +22,7 @@ pub struct Initialize {
 }
 
 impl Default for Initialize {
-    /// Has the newest feature level, as a new cluster does.
+    /// Uses the newest feature level, as a new cluster does.
     fn default() -> Self {
         Self { lineage: 0, hash_key: HashKey::default(), feature_level: Feature::newest_level() }
     }

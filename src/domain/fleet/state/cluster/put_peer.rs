@@ -13,7 +13,6 @@ use crate::state::limits::TEXT_BYTES_MAX;
 /// Sets the address and key of a known node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutPeer {
-    /// The node.
     pub peer: Peer,
 }
 

@@ -75,7 +75,7 @@ impl Command for RedeemJoinToken {
         head.next_node = fleet.next_node_id();
         fleet.cluster_head.set(cx, head);
         fleet.append_audit_record(cx);
-        Ok(fleet.admission(node))
+        Ok(fleet.join_grant(node))
     }
 }
 
@@ -92,10 +92,10 @@ impl Fleet {
         }
         let peer = Peer { id: node, ..joiner.clone() };
         self.put_peer_record(cx, peer);
-        Ok(self.admission(node))
+        Ok(self.join_grant(node))
     }
 
-    fn admission(&self, node: NodeId) -> JoinGrant {
+    fn join_grant(&self, node: NodeId) -> JoinGrant {
         JoinGrant { node, lineage: self.meta.lineage }
     }
 }

@@ -16,7 +16,6 @@ use crate::state::context::Context;
 /// Sets the desired role of a member. The leader carries it out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetMemberRole {
-    /// The member.
     pub node: NodeId,
     /// The role that the proposer read, for the audit record.
     pub before: MemberRole,

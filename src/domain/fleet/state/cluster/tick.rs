@@ -17,8 +17,8 @@ use crate::state::audit::{AuditedChange, Json};
 use crate::state::context::Context;
 use crate::state::limits::{AUDIT_ROWS, NOTICE_ROWS, RENEWALS_MAX};
 
-/// The number of rows that change when a node is marked dead: the node, its liveness, an audit record and a notice. Each
-/// named lease of the node adds one more.
+/// The number of rows that change when a node is marked dead: the node, its liveness, an audit record and a notice.
+/// Each named lease of the node adds one more.
 const ROWS_PER_DEAD_NODE: usize = 2 + AUDIT_ROWS + NOTICE_ROWS;
 
 /// Renews liveness leases, then marks the nodes whose lease has expired as dead.

@@ -34,11 +34,11 @@ pub struct CreateVersion {
     pub hash: ConfigHash,
     /// The files, sorted by name.
     pub files: Vec<FileMeta>,
-    /// A summary of their content.
+    /// The kind of agent for which the files are written, and their pipelines.
     pub synopsis: Synopsis,
     /// The operator's comment, at most 512 bytes.
     pub comment: Arc<str>,
-    /// The newest version that the proposer expects.
+    /// The proposal is rejected unless this is the configuration's newest version.
     pub after: Option<ExpectedResourceVersion>,
 }
 
@@ -63,7 +63,7 @@ impl CreateVersion {
             check_same_team(cx, &stored.name, stored.team.as_ref(), self.team.as_ref())?;
         }
         if let Some(stored) = &stored
-            && let Some(version) = newest_version(stored).filter(|v| v.hash == self.hash)
+            && let Some(version) = newest_version(stored).filter(|newest| newest.hash == self.hash)
         {
             return Ok(StoredVersion { version: Arc::clone(version), created: false });
         }
@@ -119,7 +119,7 @@ impl CreateVersion {
     }
 }
 
-/// Returns `true` if a name is that of the debug part of another team, or of the groups without a team.
+/// Returns `true` if a name is reserved for the debug logs of another team, or of the groups without a team.
 fn is_reserved_for_others(name: &str, team: &str) -> bool {
     name.split('.').next() == Some(DEBUG_PART) && name != debug_part(Some(team))
 }

@@ -1,4 +1,4 @@
-//! The *accounts* of agents: the enrollment tokens and rules that admit them, and that vouch for their labels.
+//! The *accounts* of agents: the enrollment tokens and rules that admit agents and give them server labels.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -51,8 +51,8 @@ impl Fleet {
         })
     }
 
-    /// Iterates over the tokens, the rules, and the revoked tokens whose credentials are in use. The last part visits
-    /// the credentials.
+    /// Iterates over the tokens, the rules, and the revoked tokens whose credentials are in use. Finding the revoked
+    /// tokens scans the credentials.
     pub fn accounts(&self) -> impl Iterator<Item = Account<'_>> {
         let tokens = self.enrollment_tokens(None).map(|token| Account {
             name: &token.name,

@@ -51,7 +51,7 @@ impl Fleet {
         }
     }
 
-    /// Returns `true` if a proof is one of those with which an agent is enrolled, and is valid.
+    /// Returns `true` if the proof (a token, secret or key) is valid and authenticates this agent.
     pub fn opens(&self, agent: InstanceUid, proof: &Proof) -> bool {
         match (self.credentials.get(&agent), proof) {
             (Some(credential), _) => self.check_proof(credential, proof).is_ok(),
@@ -67,7 +67,8 @@ impl Fleet {
         self.credential(agent).is_some_and(|credential| credential.revoked_at.is_some() || !self.is_backed(credential))
     }
 
-    /// Returns `true` unless a credential has ended with its rule or its team. A later one of the same name is another.
+    /// Returns `true` unless the rule or the team of a credential has been deleted. A new rule or team with the same
+    /// name does not make the credential valid again.
     pub fn is_backed(&self, credential: &Credential) -> bool {
         let has_source = match &credential.source {
             CredentialSource::Token(_) | CredentialSource::Unknown => true,
@@ -109,12 +110,12 @@ impl Fleet {
         if is_foreign || self.would_change_team(agent, team_in(&grant.labels)) {
             return Err(EnrollmentRefusal::Foreign);
         }
-        let is_held = self.would_need_approval(agent, self.labels_from(agent, grant));
-        if is_held { Err(EnrollmentRefusal::NeedsApproval) } else { Ok(()) }
+        let needs_approval = self.would_need_approval(agent, self.labels_from(agent, grant));
+        if needs_approval { Err(EnrollmentRefusal::NeedsApproval) } else { Ok(()) }
     }
 
-    /// Returns the labels that an agent gets from a rule. It keeps those that it has if the change would need approval,
-    /// because a refusal would lock out every host of an edited rule.
+    /// Returns the labels that an agent gets from a rule. If changing its labels would need approval, the agent keeps
+    /// its present ones, because a refusal would lock out every host of an edited rule.
     pub(in crate::state) fn labels_from<'a>(
         &'a self,
         agent: InstanceUid,
@@ -152,7 +153,7 @@ impl Fleet {
 
 /// The state of an agent whose proof is valid.
 enum CredentialStatus {
-    /// The fleet has everything that follows from the proof.
+    /// The agent's record and labels are stored, and nothing has to be written.
     Recorded,
     /// The agent must enroll, because its record, its labels or the use of its newest proof has to be stored.
     Unrecorded,

@@ -18,13 +18,14 @@ use crate::state::tokens::create_enrollment_token::labels_fit;
 /// [`crate::records::Authority::needed_until`] grows in steps of a day, so that few certificates change its row.
 const DAY_MS: u64 = 86_400_000;
 
-/// Makes a proof the newest one of an agent. Repeating it changes nothing, and takes no further use of a token.
+/// Stores a new proof (a secret or a key) with which an agent authenticates. Repeating the proposal changes nothing,
+/// and does not count as another use of a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IssueCredential {
     pub agent: InstanceUid,
     /// The secret or key that the host has created.
     pub proof: Proof,
-    /// For a key, the number of the authority that signs its certificate, and the end of that certificate.
+    /// For a key, the number of the authority that signs its certificate, and the expiry time of that certificate.
     pub certificate: Option<(u64, WallTime)>,
     /// The token or rule that admits the agent. Without one, the agent keeps its source and labels.
     pub grant: Option<EnrollmentGrant>,
@@ -44,7 +45,7 @@ pub enum EnrollmentGrant {
 /// The result of an [`IssueCredential`] that is not refused.
 struct Plan {
     credential: Credential,
-    /// The token of which the agent takes a use.
+    /// The token whose count of uses increases.
     charged_token: Option<Arc<str>>,
 }
 
@@ -102,7 +103,7 @@ impl IssueCredential {
         Ok(!is_stored || self.outlasts_authority(fleet).is_some())
     }
 
-    /// Returns the certificate if it lasts longer than all others of its authority.
+    /// Returns the certificate if it expires after the authority's `needed_until`, which must then be extended.
     fn outlasts_authority(&self, fleet: &Fleet) -> Option<(u64, WallTime)> {
         self.certificate.filter(|(number, until)| {
             fleet.authorities.get(number).is_none_or(|authority| authority.needed_until < *until)
@@ -132,9 +133,9 @@ impl IssueCredential {
 
         let token_proof =
             if let Some(EnrollmentGrant::Token(id)) = &self.grant { Some(Proof::Token(id.clone())) } else { None };
-        let held = self.presented.iter().chain(&token_proof).find(|proof| fleet.opens(agent, proof));
+        let valid_proof = self.presented.iter().chain(&token_proof).find(|proof| fleet.opens(agent, proof));
         let mut charged_token = None;
-        let (source, labels) = match (&self.grant, held) {
+        let (source, labels) = match (&self.grant, valid_proof) {
             (Some(EnrollmentGrant::Rule(grant)), _) => {
                 (CredentialSource::Rule(Arc::clone(&grant.rule)), fleet.labels_from(agent, grant).to_vec())
             }
@@ -143,7 +144,7 @@ impl IssueCredential {
             {
                 let token = fleet.enrollment_token(id).ok_or(EnrollmentRefusal::Revoked)?;
                 let is_bound = stored.is_some() || fleet.live_enrollment(agent).is_some();
-                if is_bound && held.is_none() || fleet.would_change_team(agent, token.team()) {
+                if is_bound && valid_proof.is_none() || fleet.would_change_team(agent, token.team()) {
                     return Err(EnrollmentRefusal::Foreign);
                 }
                 if fleet.would_need_approval(agent, &token.labels) {
@@ -160,7 +161,7 @@ impl IssueCredential {
             },
             (_, None) => return Err(EnrollmentRefusal::Ended),
         };
-        let previous = held.or(stored.map(|stored| &stored.proof)).filter(|previous| **previous != self.proof);
+        let previous = valid_proof.or(stored.map(|stored| &stored.proof)).filter(|previous| **previous != self.proof);
         let credential = Credential {
             agent,
             source,

@@ -25,7 +25,8 @@ use crate::effect::Effect;
 use crate::records::{Authority, Credential, CredentialSource, Enrollment, EnrollmentRule, Proof};
 
 impl Fleet {
-    /// Returns the credential of an agent. In a team's fleet, the uid must come from a record that the team sees.
+    /// Returns the credential of an agent. If the fleet has a team filter, the uid must come from a record that the
+    /// team sees.
     pub fn credential(&self, agent: InstanceUid) -> Option<&Arc<Credential>> {
         self.credentials.follow(&agent)
     }
@@ -35,7 +36,6 @@ impl Fleet {
         self.credentials.values()
     }
 
-    /// Returns an enrollment rule.
     pub fn enrollment_rule(&self, name: &str) -> Option<&Arc<EnrollmentRule>> {
         self.enrollment_rules.get(name)
     }
@@ -64,9 +64,10 @@ impl Fleet {
         Some(enrollment)
     }
 
-    /// Removes what a forgotten agent would get again by enrolling: its place under a token without limits, or its
-    /// credential from a rule for pods. Otherwise every pod that has ever run would keep a row. The agents of other
-    /// rules return under their uids, which nobody else may take meanwhile.
+    /// Removes the access of a forgotten agent if the agent can simply enroll again: its enrollment with a token that
+    /// has no limits, or its credential from a rule for pods. Otherwise every pod that has ever run would keep a row.
+    /// Credentials from other rules are kept, because those agents return with the same uid, which nobody else may take
+    /// meanwhile.
     pub(super) fn drop_renewable_access(&mut self, cx: &mut Context<'_>, agent: InstanceUid) {
         let token = self.enrollments.get(&agent).and_then(|enrollment| self.token_of_enrollment(enrollment));
         if token.is_some_and(|token| token.uses.is_none() && token.expires_at.is_none()) {
@@ -80,14 +81,14 @@ impl Fleet {
         }
     }
 
-    /// Takes a use of a token that no enrollment stands for.
+    /// Counts one use of a token for which no enrollment is stored.
     fn charge_token(&mut self, cx: &mut Context<'_>, id: &Arc<str>) {
         if let Some(token) = self.enrollment_tokens.get_mut(cx, id) {
             token.exchanges = token.exchanges.saturating_add(1);
         }
     }
 
-    /// Stores a credential. A new one displaces an absent one if there are too many of those.
+    /// Stores a credential. If too many credentials have no agent record, a new credential evicts one of them.
     pub(super) fn put_credential(&mut self, cx: &mut Context<'_>, credential: Credential) {
         match self.take_credential(cx, credential.agent) {
             Some(old) if old.proofs().any(|proof| credential.proofs().all(|kept| kept != proof)) => {
@@ -132,8 +133,8 @@ impl Derived {
     fn index_credential(&mut self, credential: &Credential, has_record: bool) {
         if has_record {
             self.count_credential(credential, 1);
-        } else if credential.revoked_at.is_none() || !can_return(credential) {
-            self.absent_credentials.insert(absence_of(credential));
+        } else if credential.revoked_at.is_none() || !can_reenroll(credential) {
+            self.absent_credentials.insert(eviction_key_of(credential));
         }
     }
 
@@ -141,7 +142,7 @@ impl Derived {
         if has_record {
             self.count_credential(credential, -1);
         } else {
-            self.absent_credentials.remove(&absence_of(credential));
+            self.absent_credentials.remove(&eviction_key_of(credential));
         }
     }
 
@@ -154,12 +155,13 @@ impl Derived {
     }
 }
 
-fn absence_of(credential: &Credential) -> EvictionKey {
+fn eviction_key_of(credential: &Credential) -> EvictionKey {
     (credential.source.account().cloned().unwrap_or_default(), credential.granted, credential.agent)
 }
 
-/// Returns `true` if the host could use the uid again once the fleet has lost the credential.
-fn can_return(credential: &Credential) -> bool {
+/// Returns `true` if the host could enroll with the same uid again if this credential were evicted. The revocation of
+/// such a credential must be kept.
+fn can_reenroll(credential: &Credential) -> bool {
     matches!(credential.source, CredentialSource::Rule(_))
         || credential.proofs().any(|proof| matches!(proof, Proof::Token(_) | Proof::Absent))
 }

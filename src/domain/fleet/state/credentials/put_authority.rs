@@ -22,9 +22,9 @@ pub struct PutAuthority {
     pub certificate: Vec<u8>,
     /// The private key in PEM, encrypted with the newest data key.
     pub key: Sealed,
-    /// Whether an administrator has supplied both.
+    /// Whether an administrator has supplied the certificate and the key.
     pub is_imported: bool,
-    /// The end of the certificate.
+    /// The expiry time of the certificate.
     pub expires_at: WallTime,
 }
 

@@ -29,7 +29,8 @@ impl Fleet {
         QuotaKey::of(account, client).in_team(team.cloned())
     }
 
-    /// Returns whether another agent fits into a team's share of `agents_max`. A team that is alone has all of it.
+    /// Returns whether another agent fits into a team's share of `agents_max`. A team may use all of `agents_max` if it
+    /// is the only team and no other agents exist.
     pub fn has_room_in(&self, team: &Arc<str>, agents_max: u32) -> bool {
         let own = self.derived.team_sizes.get(team).map_or(0, |size| *size as usize);
         let others = self.agent_records_len().saturating_sub(own);
@@ -38,8 +39,8 @@ impl Fleet {
         own < shares.share_of(team) || others == 0 && self.teams.len() == 1
     }
 
-    /// Returns the oldest absent credential of the team and account that have the most, so that a flood displaces only
-    /// itself.
+    /// Returns the credential to evict among those without an agent record: the oldest of the team and account that
+    /// have the most. A flood of agents from one account thus evicts only that account's credentials.
     pub(in crate::state) fn most_dispensable_credential(&self) -> Option<InstanceUid> {
         let team_of = |uid| team_in(&self.credentials.get(&uid)?.labels).cloned();
         self.derived.absent_credentials.most_dispensable(team_of)

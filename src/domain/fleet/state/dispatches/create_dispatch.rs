@@ -22,7 +22,7 @@ use crate::state::limits::{
 };
 use crate::state::{Fleet, limit_reached};
 
-/// Creates a dispatch.
+/// Starts a restart, a push of the configuration or a custom message for one or more agents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateDispatch {
     /// The action to perform.

@@ -41,7 +41,7 @@ impl Command for ExpandDispatch {
             capacity = capacity.min(cx.rows_left().saturating_sub(1) / 2);
         }
         let step = fleet.find_matching_agents(&dispatch, expected_cursor, capacity);
-        for (uid, is_capable) in &step.matching {
+        for MatchingAgent { uid, is_capable } in &step.matching {
             let state = if !is_capable {
                 DeliveryState::Failed(DeliveryError::LacksCapability)
             } else if dispatch.target.bulk().is_some() {
@@ -60,10 +60,15 @@ impl Command for ExpandDispatch {
     }
 }
 
+struct MatchingAgent {
+    uid: InstanceUid,
+    /// Whether the agent has the capability that the dispatch needs.
+    is_capable: bool,
+}
+
 /// The result of one step.
 struct ExpansionStep {
-    /// Matching agents, and whether each has the capability.
-    matching: Vec<(InstanceUid, bool)>,
+    matching: Vec<MatchingAgent>,
     /// The last agent that was examined.
     cursor: Option<InstanceUid>,
     /// Whether there are more agents after the cursor.
@@ -94,7 +99,7 @@ impl Fleet {
             // An agent that changed its uid may already have a delivery after the cursor.
             if is_selected && self.delivery(dispatch.id, agent.uid).is_none() {
                 let is_capable = supports_action(agent, &dispatch.action, dispatch.requires);
-                step.matching.push((agent.uid, is_capable));
+                step.matching.push(MatchingAgent { uid: agent.uid, is_capable });
             }
         }
         step

@@ -25,7 +25,6 @@ use crate::state::limits::{DELIVERIES_STEP, FAILURES_MAX};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveDispatch {
     pub dispatch: DispatchId,
-    /// The step.
     pub to: DispatchMove,
 }
 

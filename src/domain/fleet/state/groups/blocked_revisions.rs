@@ -59,7 +59,8 @@ impl Fleet {
         }
     }
 
-    /// Gives a group the blocked revisions of another one of its team, whose agents it takes.
+    /// Copies the blocked revisions of the group `source` to `group`, which takes agents from it. Only revisions of the
+    /// same team are copied.
     pub(in crate::state) fn inherit_blocked_revisions(&mut self, cx: &mut Context<'_>, group: &Arc<str>, source: &str) {
         if mutants::is_active(Mutant::BlockLeftBehind) {
             return;

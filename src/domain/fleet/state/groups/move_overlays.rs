@@ -1,4 +1,5 @@
-//! `MoveOverlays`: ends the temporary parts of groups, and brings the overlays of agents in line with their groups.
+//! `MoveOverlays`: ends the temporary parts of groups, and updates the *overlays* of agents to match their groups. An
+//! overlay is the temporary parts and the tap that one agent has on top of its revision.
 //!
 //! The planner in the crate `rollouts` chooses the agents and the time. See `docs/adr/2026-12-27-temporary-parts.md`.
 
@@ -16,7 +17,8 @@ use crate::state::context::Context;
 use crate::state::limits::{AGENTS_STEP, AUDIT_ROWS, DETAIL_BYTES_MAX, OVERLAY_PARTS_MAX, PARTS_MAX};
 use crate::state::rollouts::ROLLOUT_ACTOR;
 
-/// Moves temporary parts. An item that is outdated or does not fit into the entry is ignored; the planner repeats it.
+/// Ends temporary parts and updates overlays. An item that is outdated or does not fit into the entry is ignored; the
+/// planner repeats it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveOverlays {
     /// The parts to remove from their groups, at most [`PARTS_MAX`].
@@ -80,12 +82,12 @@ impl Fleet {
 
     /// Returns `true` if the overlay of an agent has just the parts that are [due](Self::due_parts), and its due tap.
     pub fn has_due_parts(&self, agent: &AgentRecord) -> bool {
-        let held = agent.rollout_history.overlay.as_ref().map_or(&[][..], |overlay| &overlay.parts);
+        let present = agent.rollout_history.overlay.as_ref().map_or(&[][..], |overlay| &overlay.parts);
         let due = self.due_parts(agent);
         let tap = agent.rollout_history.overlay.as_ref().and_then(|overlay| overlay.tap);
         tap == self.due_tap(agent)
-            && held.len() == due.len()
-            && held.iter().zip(due).all(|(held, due)| held.part.adds_same_as(&due.part))
+            && present.len() == due.len()
+            && present.iter().zip(due).all(|(present, due)| present.part.adds_same_as(&due.part))
     }
 
     /// Returns `true` if an agent has refused the files that it should run, and its temporary parts are not the cause.
@@ -142,8 +144,8 @@ impl Fleet {
         self.put_followed_agent(cx, &before, agent);
     }
 
-    /// Withdraws the temporary parts from an agent that has failed with `error`. They take the blame before the
-    /// revision does: if the revision is at fault, it fails again without them. Returns `false` if the agent has none.
+    /// Withdraws the temporary parts from an agent that has failed with `error`. The parts are suspected first: if the
+    /// revision is at fault, it fails again without them. Returns `false` if the agent has no such parts.
     pub(in crate::state) fn blame_overlay(agent: &mut AgentRecord, error: Arc<str>) -> bool {
         let has_parts = agent.has_active_overlay();
         if has_parts && let Some(overlay) = &mut Arc::make_mut(&mut agent.rollout_history).overlay {

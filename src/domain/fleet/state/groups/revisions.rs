@@ -31,8 +31,8 @@ impl Fleet {
     /// Checks that a group could return to a revision.
     ///
     /// # Errors
-    /// If one of its versions or its package has been removed, or the value of one of its secrets is revoked, is gone or allows a host
-    /// that the secret has lost.
+    /// If one of its versions or its package has been removed, or if the value of one of its secrets is revoked, is
+    /// gone, or allows a host that the secret no longer allows.
     pub fn check_available(&self, revision: &Revision) -> Result<(), Rejection> {
         let spec = &revision.spec.reference;
         for (name, version, template) in spec.versions() {
@@ -48,7 +48,8 @@ impl Fleet {
         }
     }
 
-    /// Brings the revisions of a group in line with its record after a change. `renamed` is the group whose place it takes.
+    /// Gives the group's assigned spec a revision number after a change, and removes old revisions. `renamed` is the
+    /// deleted group whose place this group takes, and whose revisions it inherits.
     pub(in crate::state) fn number_spec(
         &mut self,
         cx: &mut Context<'_>,
@@ -68,7 +69,8 @@ impl Fleet {
             } else if let Some(known) = self.revision_of(name, assigned.id)
                 && known.spec.reference != *assigned
             {
-                // Equal files have come under another name, which may outlast the old one.
+                // The same files were assigned under another configuration name. Store that name, because the old one
+                // may be deleted.
                 let spec = RevisionSpec { reference: assigned.clone(), variables: known.spec.variables.clone() };
                 self.put_revision(cx, Revision { spec, ..Revision::clone(known) });
             }

@@ -13,7 +13,6 @@ use crate::state::context::Context;
 /// Releases a named lease that is still held under this fence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReleaseLease {
-    /// The lease.
     pub name: Arc<str>,
     pub fence: Fence,
 }

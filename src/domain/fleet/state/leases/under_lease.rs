@@ -14,7 +14,6 @@ use crate::state::context::Context;
 /// A proposal that is rejected unless the proposer holds a lease under this fence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnderLease {
-    /// The lease.
     pub name: Arc<str>,
     pub fence: Fence,
     /// The proposal. It must belong to [`ProposerKind::System`] and must not be wrapped itself.

@@ -11,7 +11,7 @@ use crate::state::limits::NOTICES_STEP;
 /// Removes notices. A notice that is not [spent](Fleet::is_spent) stays.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DropNotices {
-    /// Their positions, at most [`NOTICES_STEP`].
+    /// The sequence numbers of the notices, at most [`NOTICES_STEP`].
     pub notices: Vec<u64>,
 }
 

@@ -1,5 +1,5 @@
-//! Reads notifications, and records notices in the log entry that causes them. See
-//! `docs/adr/2026-12-27-notifications.md`.
+//! A *notification* is a URL that receives events, and a *notice* is an event that waits to be sent. This module reads
+//! notifications, and records each notice in the log entry that causes it. See `docs/adr/2026-12-27-notifications.md`.
 //!
 //! To announce a new kind of event, append it to [`NoticeKind`], call [`Fleet::announce`] where it happens, and give
 //! it a sentence in `src/server/notifications/message.rs`.
@@ -20,7 +20,6 @@ use super::limits::{NOTICE_KEPT_MS, NOTICES_MAX};
 use crate::records::{Notice, NoticeKind, Notification, Outbox, Subject};
 
 impl Fleet {
-    /// Returns a notification.
     pub fn notification(&self, name: &str) -> Option<&Arc<Notification>> {
         self.notifications.get(name)
     }
@@ -113,7 +112,7 @@ impl Fleet {
         }
     }
 
-    /// Removes a notice, and counts it for the notifications that still wait for it.
+    /// Removes a notice, and counts it as dropped for each notification that has not delivered it.
     fn drop_notice(&mut self, cx: &mut Context<'_>, seq: u64) {
         let Some(notice) = self.notices.remove(cx, &seq) else {
             return;

@@ -21,7 +21,7 @@ pub struct NoteAttempt {
     pub notification: Arc<str>,
     /// The [resource version](crate::records::Notification::resource_version) of the settings that were used.
     pub resource_version: u64,
-    /// The position of the notice.
+    /// The sequence number of the notice.
     pub seq: u64,
     /// The error, which is cut to [`TEXT_BYTES_MAX`] bytes; `None` if the receiver has accepted the message.
     pub error: Option<Arc<str>>,

@@ -56,7 +56,8 @@ impl Command for PutNotification {
         } else if before == Some(settings) {
             return Ok(());
         }
-        // Without a backlog, wider settings must not pick up the notices that wait for other notifications.
+        // If nothing is waiting, the cursor moves to the end. Otherwise wider settings would pick up old notices that
+        // are only stored for other notifications.
         let oldest_waiting = stored.as_ref().and_then(|stored| fleet.backlog(stored).next());
         let notification = Notification {
             name: Arc::clone(name),

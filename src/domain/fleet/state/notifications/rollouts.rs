@@ -9,7 +9,7 @@ use crate::state::context::Context;
 impl Fleet {
     /// Announces how a rollout differs from its stored record, which it is about to replace.
     pub(in crate::state) fn announce_rollout(&mut self, cx: &mut Context<'_>, rollout: &Rollout) {
-        let Some(kind) = kind_of(self.rollout(rollout.id).map(|before| &**before), rollout) else {
+        let Some(kind) = notice_kind(self.rollout(rollout.id).map(|before| &**before), rollout) else {
             return;
         };
         let revision = self.revision_of(&rollout.group, rollout.to.id);
@@ -27,7 +27,7 @@ impl Fleet {
     }
 }
 
-fn kind_of(before: Option<&Rollout>, after: &Rollout) -> Option<NoticeKind> {
+fn notice_kind(before: Option<&Rollout>, after: &Rollout) -> Option<NoticeKind> {
     let is_waiting = |rollout: &Rollout| rollout.stages.last().is_some_and(|stage| stage.state == StageState::Waiting);
     if let Some(before) = before.filter(|before| (before.state, before.gate) == (after.state, after.gate)) {
         return (is_waiting(after) && !is_waiting(before)).then_some(NoticeKind::RolloutWaiting);

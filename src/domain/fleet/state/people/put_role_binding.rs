@@ -33,7 +33,7 @@ impl Command for PutRoleBinding {
         if stored.is_none() && fleet.role_bindings.len() >= ROLE_BINDINGS_MAX {
             return Err(limit_reached("role bindings", ROLE_BINDINGS_MAX));
         }
-        // The record of a move shows the binding in both teams, so neither may see it.
+        // If the binding changes its team, the audit record names both teams, so neither team may see it.
         let is_move = stored.is_some_and(|stored| stored.team != binding.team);
         let team = if is_move { None } else { binding.team.as_ref() };
         cx.audit_in(team, AuditAction::RoleBindingPut, &binding.name, Json::or_null(stored), Json::from(binding));

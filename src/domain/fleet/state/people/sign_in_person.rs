@@ -57,8 +57,8 @@ impl Command for SignInPerson {
 }
 
 impl Fleet {
-    /// Returns the id of the person who has to make room for a new one. That is the person who had the same name at an
-    /// earlier provider, so that a cluster can change its provider.
+    /// Returns the id of the person whom a new one replaces. That is the person who had the same name at an earlier
+    /// identity provider, so that a cluster can change its provider.
     fn displaced_by(&self, new: &Person) -> Result<Option<Arc<str>>, Rejection> {
         match self.people.values().find(|other| other.name == new.name) {
             Some(other) if other.issuer == new.issuer => Err(Rejection::PersonNameTaken(Arc::clone(new.name.text()))),

@@ -18,7 +18,6 @@ pub struct ChangeRegion {
     pub name: Arc<str>,
     /// The name that this cluster must have. If this cluster has no name yet, it adopts this one.
     pub own_name: Option<Arc<str>>,
-    /// The change.
     pub step: RegionStep,
 }
 

@@ -18,7 +18,8 @@ impl Fleet {
     pub fn retention_ms(&self, agent: &AgentRecord, after_ms: u64, bare_after_ms: u64) -> u64 {
         let own_ms = if after_ms == Retention::MAKE_ROOM { None } else { self.own_retention_ms(agent) };
         let Some(own_ms) = own_ms else { return if is_bare(agent) { bare_after_ms } else { after_ms } };
-        // A gate compares with the past that was known at the start of its rollout, so that past must not shrink.
+        // The gates compare with the agents that left shortly before the rollout, so those agents must be kept while it
+        // runs.
         if self.rollout_counting(agent, own_ms).is_some() { own_ms.max(after_ms) } else { own_ms }
     }
 
@@ -69,8 +70,9 @@ impl Fleet {
                 return Ok(Removal { count, more: true });
             }
             let has_own_retention = after_ms != Retention::MAKE_ROOM && self.own_retention_ms(&agent).is_some();
-            // An agent that was only lost may still run, and would be locked out. Labels from people and protection
-            // would go to whoever takes the uid next.
+            // Keep the access of an agent that left without a goodbye: it may still run, and would be locked out. Also
+            // keep it if labels from operators or protection are stored for the uid: they would go to whoever takes the
+            // uid next.
             if has_own_retention && agent.has_left() && self.forgotten.get(uid).is_none() && cx.rows_left() > 0 {
                 self.drop_renewable_access(cx, *uid);
             }

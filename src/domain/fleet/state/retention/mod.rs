@@ -102,7 +102,7 @@ impl Fleet {
     /// was uploaded but no version uses it.
     fn drop_staged_bodies(&mut self, cx: &mut Context<'_>, until_index: u64) -> Removal {
         let mut count = 0;
-        let due: Vec<_> = self.unwanted_uploads().take_while(|(index, _)| *index <= until_index).collect();
+        let due: Vec<_> = self.unused_uploads().take_while(|(index, _)| *index <= until_index).collect();
         for (_, hash) in due {
             if cx.rows_left() < BODY_ROWS {
                 return Removal { count, more: true };
@@ -121,11 +121,12 @@ impl Fleet {
 
     /// The log index of the oldest uploaded body that no version uses, and no change request waits to use.
     pub fn oldest_staged_index(&self) -> Option<u64> {
-        self.unwanted_uploads().next().map(|(index, _)| index)
+        self.unused_uploads().next().map(|(index, _)| index)
     }
 
-    /// Iterates over such bodies with their log indices, oldest first.
-    fn unwanted_uploads(&self) -> impl Iterator<Item = (u64, ConfigHash)> {
+    /// Iterates over the uploaded bodies that neither a version nor a change request uses, with their log indices,
+    /// oldest first.
+    fn unused_uploads(&self) -> impl Iterator<Item = (u64, ConfigHash)> {
         let requested = self.requested_bodies();
         (&self.derived.staged).into_iter().copied().filter(move |(_, hash)| !requested.contains(hash))
     }

@@ -61,12 +61,13 @@ impl Fleet {
     /// Returns the rollout that is responsible for an attempt: the one that made the offer, or the latest that
     /// continues it.
     pub fn rollout_of(&self, attempt: &Attempt) -> Option<&Arc<Rollout>> {
-        let maker = self.rollouts.follow(&attempt.rollout?)?;
-        if maker.state != RolloutState::Replaced {
-            return Some(maker);
+        let offering_rollout = self.rollouts.follow(&attempt.rollout?)?;
+        if offering_rollout.state != RolloutState::Replaced {
+            return Some(offering_rollout);
         }
-        let latest = self.rollouts.follow(&maker.continues)?.continued_by.and_then(|id| self.rollouts.follow(&id));
-        latest.filter(|latest| latest.has_made(attempt)).or(Some(maker))
+        let latest =
+            self.rollouts.follow(&offering_rollout.continues)?.continued_by.and_then(|id| self.rollouts.follow(&id));
+        latest.filter(|latest| latest.has_made(attempt)).or(Some(offering_rollout))
     }
 
     /// Returns the open rollout of a group.
@@ -147,7 +148,8 @@ impl Fleet {
         }
     }
 
-    /// Pauses the open rollouts after a restore, and holds the agents that run something which the backup does not know.
+    /// Pauses the running rollouts after a restore. Agents that run a configuration which the backup does not know keep
+    /// it until a rollout reaches them.
     pub(super) fn hold_after_restore(&mut self, cx: &mut Context<'_>) {
         let running = self.open_rollouts().filter(|open| open.state == RolloutState::Running);
         for rollout in running.cloned().collect::<Vec<_>>() {
@@ -167,7 +169,7 @@ impl Fleet {
         rollout: &Rollout,
         detail: (&'static str, Json),
     ) {
-        let target = format!("{} to {}", subject(rollout), rollout.group);
+        let target = format!("{} to {}", describe_change(rollout), rollout.group);
         let revision =
             self.revision_of(&rollout.group, rollout.to.id).map(|revision| ("revision_name", Json::text(revision)));
         let after = Json::Object([detail, ("rollout", Json::text(rollout.id))].into_iter().chain(revision).collect());
@@ -196,7 +198,7 @@ impl super::Derived {
 }
 
 /// Names the configuration of a rollout, with the first parts and secrets that the rollout changes.
-fn subject(rollout: &Rollout) -> String {
+fn describe_change(rollout: &Rollout) -> String {
     const NAMED_MAX: usize = 3;
     let Rollout { from, to, .. } = rollout;
     let parts = to.parts().iter().filter(|part| from.as_ref().is_none_or(|from| !from.parts().contains(part)));

@@ -1,4 +1,6 @@
-//! `MoveRollouts`: records the census of rollouts, and carries out the steps that the planner derived from it.
+//! `MoveRollouts`: records the progress of rollouts, and carries out the steps that the planner derived from it.
+//!
+//! The *census* of a rollout is the planner's count of its agents by state.
 
 use std::sync::Arc;
 
@@ -23,11 +25,11 @@ use crate::state::limits::{
 };
 use crate::state::sizes::encoded_bytes;
 
-/// The rows that a step may change besides those of agents: the rollout, its group, two rows of blocked revisions, an audit
-/// record and a notice.
+/// The rows that a step may change besides those of agents: the rollout, its group, two rows of blocked revisions, an
+/// audit record and a notice.
 const ROWS_PER_STEP: usize = 4 + AUDIT_ROWS + NOTICE_ROWS;
 
-/// Moves rollouts. A move that is outdated or does not fit into the entry is ignored; the planner repeats it.
+/// Advances rollouts. A move that is outdated or does not fit into the entry is ignored; the planner repeats it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveRollouts {
     /// At most [`ROLLOUT_MOVES_MAX`].
@@ -83,12 +85,12 @@ pub enum Step {
     },
     /// Ends a rollout whose revision has settled, or a rollback.
     End,
-    /// Like [`Self::Stop`], for a sign that the planner has compared with a control.
+    /// Like [`Self::Stop`], for evidence that the planner has compared with the agents on the previous revision.
     Halt {
         gate: Gate,
         /// The number of agents that are blamed on the revision.
         agents: u32,
-        /// The sign in words.
+        /// The evidence as text.
         reason: Arc<str>,
         /// Whether the revision is proven to be worse. Otherwise the rollout only pauses.
         may_roll_back: bool,
@@ -152,6 +154,17 @@ impl Command for MoveRollouts {
     }
 }
 
+/// The reason why a gate stops a rollout, and how.
+#[derive(Clone, Copy)]
+struct GateStop<'a> {
+    gate: Gate,
+    /// The number of agents that are blamed on the revision.
+    failures: u32,
+    message: &'a str,
+    /// Whether the revision is blocked and rolled back. Otherwise the rollout pauses.
+    rolls_back: bool,
+}
+
 impl Fleet {
     /// Takes a step, unless the state of the rollout forbids it.
     #[expect(clippy::wildcard_enum_match_arm, reason = "a step that fits no rule is dropped")]
@@ -163,12 +176,13 @@ impl Fleet {
             Step::Stop { gate, agents } if may_stop(&rollout, gate) => {
                 let message = explain_stop(&rollout.progress, gate);
                 let rolls_back = rolls_back(&rollout, gate);
-                return self.stop_at_gate(cx, rollout, (gate, agents, &message), rolls_back);
+                let stop = GateStop { gate, failures: agents, message: &message, rolls_back };
+                return self.stop_at_gate(cx, rollout, stop);
             }
             Step::Halt { gate, agents, ref reason, may_roll_back } => {
                 let rolls_back = may_roll_back && rollout.on_gate() == GateAction::RollBack;
                 if rolls_back || rollout.gate.is_none() {
-                    self.stop_at_gate(cx, rollout, (gate, agents, reason), rolls_back);
+                    self.stop_at_gate(cx, rollout, GateStop { gate, failures: agents, message: reason, rolls_back });
                 }
                 return;
             }
@@ -241,8 +255,7 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         mut rollout: Rollout,
-        (gate, failures, message): (Gate, u32, &str),
-        rolls_back: bool,
+        GateStop { gate, failures, message, rolls_back }: GateStop<'_>,
     ) {
         let message = truncate_bytes(message, DETAIL_BYTES_MAX).into();
         let twin = Some(rollout.to.twin()).filter(|twin| rollout.from.as_ref().is_none_or(|from| from.id != *twin));
@@ -306,8 +319,8 @@ fn may_settle(rollout: &Rollout) -> bool {
 }
 
 fn open_stage(cx: &Context<'_>, rollout: &mut Rollout, stage: OpenedStage) {
-    // Slow start has any number of batches, so the closed ones are merged. Agents that lose their place in the list
-    // keep the revision, because they were sent it.
+    // Slow start has any number of batches, so the closed ones are merged. Agents that no longer fit into `named` keep
+    // the revision, because it was already sent to them.
     if rollout.plan == RolloutPlan::SlowStart
         && let [first, second] = &mut rollout.stages[..]
     {

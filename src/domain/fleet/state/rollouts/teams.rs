@@ -1,4 +1,4 @@
-//! Keeps a revision from the teams for which a rollout has stopped it, in a group of several teams.
+//! Withholds a revision from the teams for which a rollout has stopped it, in a group with agents of several teams.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::state::context::Context;
 use crate::state::limits::{STOP_REASON_BYTES_MAX, STOPPED_TEAMS_MAX};
 
 impl Fleet {
-    /// Returns the record that keeps a revision of a group from a member, because of the member's team.
+    /// Returns the record that withholds a revision of a group from a member, because of the member's team.
     pub fn stop_for(&self, group: &Group, agent: &AgentRecord, spec: RevisionSpecId) -> Option<&StoppedTeam> {
         self.rollouts.follow(&group.rollout?)?.stop_of(agent.team(), spec)
     }
@@ -46,7 +46,8 @@ impl Fleet {
         !rollout.stopped_teams.is_empty() && self.groups.values().any(|group| group.rollout == Some(rollout.id))
     }
 
-    /// Ends the offers to a team. A team whose offers have ended can still be returned.
+    /// Ends the offers to a team. If the team is stopped already but not rolled back, the new stop replaces the old
+    /// one.
     pub(super) fn stop_team(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, stop: &StoppedTeam) {
         let spec = rollout.to.id;
         rollout
@@ -64,14 +65,14 @@ impl Fleet {
         let detail = ("reason", Json::Text(stop.sentence()));
         self.record_rollout_event(cx, AuditAction::RolloutTeamStopped, &rollout, detail);
         rollout.stopped_teams.push(stop);
-        // The verdict may be that of this team.
+        // The data gate's verdict may be based on this team's agents, which no longer count.
         rollout.progress.data = None;
         self.put_rollout(cx, rollout);
     }
 }
 
-/// Returns the stops that the new rollout of a group takes over from the `latest` one. The teams get another chance
-/// with its revision if that `is_retried`, or if the group returns to it.
+/// Returns the stopped teams that the new rollout of a group inherits from the `latest` one. Stops of the new revision
+/// `to` are dropped if it `is_retried`, or if the group returns to it from another revision.
 pub(in crate::state) fn inherited_stops(
     latest: &Rollout,
     group: &Group,

@@ -108,7 +108,7 @@ impl Fleet {
             .filter(|group| group.assigned.iter().chain(&group.settled).any(|spec| spec.uses_secret(secret)))
     }
 
-    /// Returns `true` if a value may be offered, and allows no host that its secret has lost since.
+    /// Returns `true` if a value may be offered, and allows no host that the secret's current value forbids.
     pub fn may_keep_value(&self, id: ValueId) -> bool {
         let is_within = |kept: &Arc<SecretValue>| {
             let current =
@@ -141,31 +141,32 @@ impl Fleet {
         self.secret_values().map(|value| value.id).filter(|id| !used.contains(id)).collect()
     }
 
-    /// Removes some unused values, more than the entry has added to the fleet `before`.
+    /// Removes a limited number of unused values. The limit exceeds the number of values that were added since
+    /// `before`.
     ///
-    /// The fleet does not know all files that hosts still have, and nodes can only remove from reports the values that
-    /// they know. A value is therefore kept until it is lost or its room is needed.
+    /// Hosts may still have files with an old value, and nodes can redact from reports only the values that they know.
+    /// A value is therefore kept until its key is lost or the table is too full.
     pub(in crate::state) fn drop_unused_values(&mut self, cx: &mut Context<'_>, before: &Self) {
         if self.secret_values.len() == self.secrets.len() {
             return;
         }
         let unused = self.unused_values();
         let added = self.secret_values.len().saturating_sub(before.secret_values.len());
-        let dropped: Vec<_> = self.spare_values(&unused).into_iter().take(REVISION_SPECS_STEP + added).collect();
+        let dropped: Vec<_> = self.removable_values(&unused).into_iter().take(REVISION_SPECS_STEP + added).collect();
         for id in dropped {
             self.secret_values.remove(cx, &id);
             self.store_keyring(cx, Keyring::clone(&self.keyring));
         }
     }
 
-    /// Returns the unused values that are lost, and then those beyond [`SECRET_VALUES_KEPT`]. The team that has most
-    /// gives up its oldest, so that no team can push out those of others.
-    fn spare_values(&self, unused: &BTreeSet<ValueId>) -> Vec<ValueId> {
+    /// Returns the unused values to remove: first those whose key is lost, then those beyond [`SECRET_VALUES_KEPT`].
+    /// The team with the most values loses its oldest first, so that no team can push out the values of others.
+    fn removable_values(&self, unused: &BTreeSet<ValueId>) -> Vec<ValueId> {
         let unused = unused.iter().filter_map(|id| self.secret_value(*id));
         let (lost, mut kept): (Vec<_>, Vec<_>) = unused.partition(|value| self.keyring.has_lost(&value.sealed));
         kept.sort_by_key(|value| Reverse(value.version));
-        sort_in_turns(&mut kept, |value| (&value.team, &value.secret));
-        sort_in_turns(&mut kept, |value| &value.team);
+        sort_round_robin(&mut kept, |value| (&value.team, &value.secret));
+        sort_round_robin(&mut kept, |value| &value.team);
         let excess = self.secret_values.len().saturating_sub(SECRET_VALUES_KEPT + lost.len());
         lost.into_iter().chain(kept.into_iter().rev().take(excess)).map(|value| value.id).collect()
     }
@@ -178,7 +179,7 @@ impl Fleet {
 }
 
 /// Puts the first item of each owner first, then the second of each, and so on.
-fn sort_in_turns<T: Copy, K: Ord>(items: &mut Vec<T>, owner: impl Fn(T) -> K) {
+fn sort_round_robin<T: Copy, K: Ord>(items: &mut Vec<T>, owner: impl Fn(T) -> K) {
     let mut counts = BTreeMap::new();
     let mut turns = BTreeMap::<usize, Vec<T>>::new();
     for item in items.drain(..) {

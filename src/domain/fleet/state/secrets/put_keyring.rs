@@ -41,7 +41,7 @@ impl Command for PutKeyring {
         };
         let mut data_keys = keys_without(BTreeSet::new());
         if data_keys.len() > DATA_KEYS_MAX {
-            // Values that are only kept for the search in reports must not prevent a rotation.
+            // Values that are kept only to redact them from reports must not prevent a rotation.
             data_keys = keys_without(fleet.unused_values());
         }
         if data_keys.len() > DATA_KEYS_MAX {

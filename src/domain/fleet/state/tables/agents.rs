@@ -1,7 +1,7 @@
 //! The container of the agents' records, of which there may be millions.
 //!
-//! A sorted map gives each uid a [`Slot`], and changes only when an agent comes or goes. The records and the search index
-//! are kept by slot.
+//! A sorted map gives each uid a [`Slot`], and changes only when an agent comes or goes. The records and the search
+//! index are kept by slot.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -24,6 +24,7 @@ pub(in crate::state) struct Agents<R = AgentRecord> {
     records: Slots<Arc<R>>,
     /// The empty slots below the highest one that was ever used.
     vacant: Index<Slot>,
+    /// The inverted index for searches by label.
     postings: Postings,
     /// All copies of a fleet share this cache. It has no influence on any record's content.
     interner: Arc<Mutex<Interner>>,
@@ -44,25 +45,25 @@ impl Default for Agents {
 }
 
 impl Agents {
-    fn shows(&self, record: &AgentRecord) -> bool {
+    fn is_visible(&self, record: &AgentRecord) -> bool {
         self.filter.as_ref().is_none_or(|filter| record.audience().includes(&filter.team))
     }
 
-    /// Returns the slot of an agent, even of a hidden one.
+    /// Returns the slot of an agent, ignoring the team filter.
     pub(in crate::state) fn slot(&self, uid: InstanceUid) -> Option<Slot> {
         self.slots.get(&uid).copied()
     }
 
     /// Returns the record in a slot.
     pub(in crate::state) fn at(&self, slot: Slot) -> Option<&Arc<AgentRecord>> {
-        self.records.get(slot).filter(|record| self.shows(record))
+        self.records.get(slot).filter(|record| self.is_visible(record))
     }
 
     pub(in crate::state) fn get(&self, uid: &InstanceUid) -> Option<&Arc<AgentRecord>> {
         self.at(self.slot(*uid)?)
     }
 
-    /// Returns the number of all records, also of hidden ones, because limits apply to the whole cluster.
+    /// Returns the number of all records, ignoring the team filter, because limits apply to the whole cluster.
     pub(in crate::state) fn len(&self) -> usize {
         self.slots.len()
     }
@@ -71,7 +72,8 @@ impl Agents {
         &self.postings
     }
 
-    /// Iterates over the slots of the agents whose uids are greater than `uid`, sorted by uid, even of hidden ones.
+    /// Iterates over the slots of the agents whose uids are greater than `uid`, sorted by uid and ignoring the team
+    /// filter.
     pub(in crate::state) fn slots_after(&self, uid: Option<InstanceUid>) -> impl Iterator<Item = (InstanceUid, Slot)> {
         pairs_in(&self.slots, (uid.map_or(Unbounded, Excluded), Unbounded)).map(|(uid, slot)| (*uid, *slot))
     }
@@ -104,13 +106,14 @@ impl Agents {
         self.suppose(record)
     }
 
-    /// Like [`Self::put`], in a copy of the fleet that is never stored.
+    /// Like [`Self::put`], but does not mark the row for writing. Call it directly only on a copy of the fleet that is
+    /// never stored.
     pub(in crate::state) fn suppose(
         &mut self,
         mut record: AgentRecord,
     ) -> (Option<Arc<AgentRecord>>, Arc<AgentRecord>) {
-        let slot = self.slot(record.uid).unwrap_or_else(|| self.allot(record.uid));
-        // If a dry run has the cache at this moment, the record merely shares less.
+        let slot = self.slot(record.uid).unwrap_or_else(|| self.allocate_slot(record.uid));
+        // If a dry run holds the lock, skip interning. That only costs memory.
         if let Ok(mut interner) = self.interner.try_lock() {
             interner.intern_record(&mut record, self.records.get(slot).map(Arc::as_ref));
         }
@@ -121,8 +124,8 @@ impl Agents {
     }
 
     /// Gives a new agent the lowest slot that is free.
-    fn allot(&mut self, uid: InstanceUid) -> Slot {
-        // `agents.max` is a `u32` too.
+    fn allocate_slot(&mut self, uid: InstanceUid) -> Slot {
+        // Cannot overflow: the setting `agents.max`, a `u32`, limits the number of agents.
         let slot = first(&self.vacant).unwrap_or(Slot(u32::try_from(self.len()).unwrap_or(u32::MAX)));
         self.vacant.remove_cow(&slot);
         self.slots.insert_cow(uid, slot);
@@ -164,10 +167,11 @@ impl Container<AgentRecord> for Agents {
     }
 
     fn load(&mut self, uid: InstanceUid, record: Arc<AgentRecord>) -> bool {
-        let before = self.len();
-        let slot = self.allot(uid);
+        let len_before = self.len();
+        let slot = self.allocate_slot(uid);
         self.records.replace(slot, Some(record));
-        self.len() == before
+        // The length is unchanged only if the uid was a duplicate.
+        self.len() == len_before
     }
 
     fn set_team_filter(&mut self, filter: Option<&Arc<TeamFilter>>) {

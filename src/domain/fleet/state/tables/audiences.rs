@@ -66,7 +66,8 @@ audiences! {
     Secret: secret => Audience::private(secret.team.as_ref()),
     Token: token => Audience::private(token.team.as_ref()),
 
-    // A team uses configurations and obeys policies without a team, and its agents may be members of a group without one.
+    // A team uses configurations and obeys policies without a team, and its agents may be members of a group without
+    // one.
     Configuration: configuration => Audience::shared(configuration.team.as_ref()),
     Policy: policy => Audience::shared(policy.team.as_ref()),
     BlockedRevisions: blocked_revisions => Audience::shared(blocked_revisions.team()),
@@ -78,7 +79,8 @@ audiences! {
     },
 
     Package: _ => Audience::AllTeams,
-    // Callers reach these only by a key that they have found in another record. A node decrypts all values together.
+    // Callers reach these records only by a key from another record, which is filtered by team. Secret values are not
+    // filtered because a node decrypts all of them together.
     BodyMeta: _ => Audience::AllTeams,
     BrowserSessions: _ => Audience::AllTeams,
     Delivery: _ => Audience::AllTeams,

@@ -44,7 +44,7 @@ pub(super) trait Container<R: Record> {
     fn set_team_filter(&mut self, _filter: Option<&Arc<TeamFilter>>) {}
 }
 
-/// The team to which the tables of a fleet are narrowed.
+/// Restricts the tables of a fleet to the records that one team sees.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct TeamFilter {
     pub(super) team: Arc<str>,
@@ -71,7 +71,7 @@ impl<R: Record + HasAudience> Table<R> {
         self.1.as_ref().map(|filter| &filter.team)
     }
 
-    fn shows(&self, record: &R) -> bool {
+    fn is_visible(&self, record: &R) -> bool {
         self.scope().is_none_or(|team| record.audience().includes(team))
     }
 
@@ -79,21 +79,21 @@ impl<R: Record + HasAudience> Table<R> {
     where
         R::Key: Borrow<Q>,
     {
-        self.0.get(key).filter(|record| self.shows(record))
+        self.0.get(key).filter(|record| self.is_visible(record))
     }
 
-    /// Like [`Self::get`], but also finds a record without a team. The key must come from a record that is shown.
+    /// Like [`Self::get`], but also finds a record without a team. The key must come from a record that the team sees.
     pub(in crate::state) fn follow(&self, key: &R::Key) -> Option<&Arc<R>> {
-        self.0.get(key).filter(|record| self.shows(record) || record.audience() == Audience::NoTeam)
+        self.0.get(key).filter(|record| self.is_visible(record) || record.audience() == Audience::NoTeam)
     }
 
-    /// Returns the number of all records, also of hidden ones, because limits apply to the whole cluster.
+    /// Returns the number of all records, ignoring the team filter, because limits apply to the whole cluster.
     pub(in crate::state) fn len(&self) -> usize {
         self.0.len()
     }
 
     pub(in crate::state) fn iter(&self) -> impl DoubleEndedIterator<Item = (&R::Key, &Arc<R>)> {
-        (&self.0).into_iter().filter(|(_, record)| self.shows(record))
+        (&self.0).into_iter().filter(|(_, record)| self.is_visible(record))
     }
 
     pub(in crate::state) fn values(&self) -> impl DoubleEndedIterator<Item = &Arc<R>> {
@@ -102,7 +102,7 @@ impl<R: Record + HasAudience> Table<R> {
 
     /// Iterates over the records whose keys lie between two bounds.
     pub(in crate::state) fn range(&self, from: Bound<R::Key>, to: Bound<R::Key>) -> impl Iterator<Item = &Arc<R>> {
-        pairs_in(&self.0, (from, to)).map(|(_, record)| record).filter(|record| self.shows(record))
+        pairs_in(&self.0, (from, to)).map(|(_, record)| record).filter(|record| self.is_visible(record))
     }
 
     /// Iterates over the records whose keys are greater than `key`, or over all records.

@@ -5,7 +5,7 @@
 /// - The number and the position in the list are stored, so a new table goes at the end, with a higher number.
 /// - The containers are in [`super::containers`]. A container for one record has no key.
 /// - Each field of the key implements [`super::key::Key`].
-/// - `parts` is [`super::RowKind::parts_max`].
+/// - `parts` is the size of the largest row, in chunks of 4 KiB; see [`super::RowKind::parts_max`].
 /// - `on_restore: clear` may follow. A cluster that starts from a backup then starts without these rows.
 /// - `user_data: "plural noun"` may follow. A node that has such rows then joins another cluster only if an operator
 ///   agrees to discard them.

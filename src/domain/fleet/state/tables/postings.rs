@@ -30,15 +30,16 @@ impl Postings {
     /// Builds the index of many agents. This is several times faster than adding them one by one.
     pub(super) fn of<'a>(agents: impl Iterator<Item = (Slot, &'a AgentRecord)>) -> Self {
         let mut words = Vec::<((TermHash, u32), u32)>::new();
-        // The words from this index on have the position of the last agent. Common terms are merged there at once.
-        let mut open = 0;
+        // The words from this index on belong to the current bitmap position. Agents with the same term share one of
+        // them.
+        let mut current_start = 0;
         for (slot, agent) in agents {
             let (position, bit) = word_of(slot);
             if words.last().is_some_and(|((_, last), _)| *last != position) {
-                open = words.len();
+                current_start = words.len();
             }
             for term in terms_of(agent) {
-                match words[open..].iter_mut().find(|(key, _)| key.0 == term) {
+                match words[current_start..].iter_mut().find(|(key, _)| key.0 == term) {
                     Some((_, bits)) => *bits |= bit,
                     None => words.push(((term, position), bit)),
                 }

@@ -11,10 +11,12 @@ use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
 
-/// Removes a team that has nothing left.
+/// The rows that must be left for the removal of one incident. Removing an open incident also queues notices.
+const INCIDENT_REMOVAL_ROWS: usize = 9;
+
+/// Removes a team that owns nothing any more.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteTeam {
-    /// The team.
     pub name: Arc<str>,
 }
 
@@ -25,7 +27,7 @@ impl Command for DeleteTeam {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let name = &self.name;
         let team = fleet.team(name).ok_or_else(|| Rejection::UnknownTeam(Arc::clone(name)))?;
-        if let Some(what) = first_possession(fleet, name) {
+        if let Some(what) = first_owned_kind(fleet, name) {
             return Err(Rejection::TeamInUse(Arc::clone(name), what.into()));
         }
         cx.audit(AuditAction::TeamDelete, name, Json::from(&**team), Json::Null);
@@ -36,8 +38,7 @@ impl Command for DeleteTeam {
         }
         let incidents = fleet.incidents().filter(|incident| incident.alert.team.as_ref() == Some(name));
         for id in incidents.map(|incident| incident.id).collect::<Vec<_>>() {
-            // The notices of an end take rows too.
-            if cx.rows_left() > 8 {
+            if cx.rows_left() >= INCIDENT_REMOVAL_ROWS {
                 fleet.remove_incident(cx, id);
             }
         }
@@ -45,8 +46,8 @@ impl Command for DeleteTeam {
     }
 }
 
-/// Names the first kind of object that a later team of the same name would inherit.
-fn first_possession(fleet: &Fleet, team: &Arc<str>) -> Option<&'static str> {
+/// Names the first kind of object that the team still owns, and that a later team of the same name would inherit.
+fn first_owned_kind(fleet: &Fleet, team: &Arc<str>) -> Option<&'static str> {
     let own = fleet.narrowed(team);
     let kinds = [
         ("agents", fleet.has_agents_in(team)),

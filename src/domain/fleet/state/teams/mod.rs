@@ -13,8 +13,9 @@ use crate::outcome::Rejection;
 use crate::records::{AgentRecord, DeliveryState, Group, RolloutHistory, Team};
 
 impl Fleet {
-    /// Returns the fleet as a team sees it, in constant time. Every method of the result ignores the other records, and
-    /// an entry that is applied to it counts as one of that team. A fleet that is narrowed already keeps its team.
+    /// Returns a view of the fleet with a team filter, in constant time. Every method of the view ignores the records
+    /// that the team does not see, and an entry that is applied to it counts as made by that team. If this fleet
+    /// already has a team filter, the view keeps that filter.
     #[must_use]
     pub fn narrowed(&self, team: &Arc<str>) -> Self {
         let mut fleet = self.clone();
@@ -39,7 +40,6 @@ impl Fleet {
         self.teams.scope()
     }
 
-    /// Returns a team.
     pub fn team(&self, name: &str) -> Option<&Arc<Team>> {
         self.teams.get(name)
     }
@@ -70,7 +70,8 @@ impl Fleet {
         }
     }
 
-    /// Notes that an agent which has changed its team runs a revision that it got since.
+    /// Clears `has_foreign_files` once an agent that has changed its team runs a revision that it got after that
+    /// change.
     pub(super) fn follow_foreign_files(&self, agent: &mut AgentRecord) {
         if agent.rollout_history.has_foreign_files
             && let Some(given) = agent.rollout_history.spec.and_then(|id| self.revision_specs.get(&id))
@@ -90,7 +91,7 @@ impl Fleet {
             .queued_dispatches(agent.uid)
             .filter(|id| self.dispatch(*id).is_some_and(|dispatch| !dispatch.may_reach(agent)));
         let foreign: Vec<_> = queued.filter_map(|id| self.delivery(id, agent.uid)).cloned().collect();
-        // Each changes its own row and that of its dispatch, and the agent needs one too.
+        // Each cancellation changes the rows of the delivery and of its dispatch. One more row is needed for the agent.
         let max = cx.rows_left().saturating_sub(1) / 2;
         if foreign.len() > max {
             return Err(limit_reached("queued deliveries of an agent that changes its team", max));
@@ -103,8 +104,9 @@ impl Fleet {
     }
 }
 
-/// Rejects a put of the existing object `name`, unless the proposal or its proposer has the team of that object. Teams
-/// share their names, so a proposer without a team may mean a new object, and must not write into that of a team.
+/// Rejects a write to the existing object `name`, unless the proposal or its proposer names that object's team. All
+/// teams share one namespace, so a proposer without a team may intend a new object, and must not overwrite a team's
+/// object by accident.
 pub(super) fn check_same_team(
     cx: &Context<'_>,
     name: &Arc<str>,
@@ -118,8 +120,8 @@ pub(super) fn check_same_team(
     }
 }
 
-/// Lets an agent whose team differs from that in `before` start afresh, so that no rollback target leads out of its
-/// team.
+/// Resets the rollout history of an agent whose team differs from that in `before`, so that it cannot be rolled back to
+/// a revision of its former team.
 pub(super) fn note_team(cx: &Context<'_>, before: &AgentRecord, agent: &mut AgentRecord) {
     if before.team() != agent.team() {
         agent.rollout_history = Arc::new(RolloutHistory {

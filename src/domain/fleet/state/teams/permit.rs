@@ -11,8 +11,8 @@ use crate::proposal::{Change, Edit, Proposal};
 use crate::records::Target;
 use crate::state::Fleet;
 
-/// The fleet with and without the filter of the proposer's team.
-struct Permit<'a> {
+/// Checks what one team may access. It holds the fleet without (`whole`) and with (`own`) the team's filter.
+struct TeamAccess<'a> {
     whole: &'a Fleet,
     own: Fleet,
 }
@@ -22,11 +22,11 @@ impl Fleet {
     pub(in crate::state) fn permit(&self, team: &Arc<str>, proposal: &Proposal) -> Result<(), Rejection> {
         require(self.team(team).is_some(), || Rejection::UnknownTeam(Arc::clone(team)))?;
         let proposal = if let Proposal::ByOperator(wrapper) = proposal { &wrapper.proposal } else { proposal };
-        Permit { whole: self, own: self.narrowed(team) }.proposal(proposal)
+        TeamAccess { whole: self, own: self.narrowed(team) }.proposal(proposal)
     }
 }
 
-impl Permit<'_> {
+impl TeamAccess<'_> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "teams cannot make a proposal until it is listed here")]
     fn proposal(&self, proposal: &Proposal) -> Result<(), Rejection> {
         let own = &self.own;
@@ -120,8 +120,9 @@ impl Permit<'_> {
 
     /// Accepts an agent of the team, also one of which the fleet has only the credential.
     fn agent_or_credential(&self, uid: InstanceUid) -> Result<(), Rejection> {
-        let is_absent = self.whole.agent_record(uid).is_none() && self.own.credentials.get(&uid).is_some();
-        if is_absent { Ok(()) } else { self.agent(uid) }
+        let has_only_own_credential =
+            self.whole.agent_record(uid).is_none() && self.own.credentials.get(&uid).is_some();
+        if has_only_own_credential { Ok(()) } else { self.agent(uid) }
     }
 
     fn group(&self, name: &Arc<str>) -> Result<(), Rejection> {

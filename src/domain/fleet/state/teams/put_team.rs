@@ -15,7 +15,6 @@ use crate::state::{Fleet, limit_reached};
 /// Creates a team, or changes its description.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutTeam {
-    /// The team.
     pub name: Arc<str>,
     /// The description, at most 512 bytes; `None` keeps it.
     pub description: Option<Arc<str>>,
@@ -31,7 +30,9 @@ impl Command for PutTeam {
         let mut team = match stored {
             Some(stored) => stored.clone(),
             None if fleet.teams.len() >= TEAMS_MAX => return Err(limit_reached("teams", TEAMS_MAX)),
-            None if has_remains(fleet, &self.name) => return Err(Rejection::TeamRemains(Arc::clone(&self.name))),
+            None if has_leftover_records(fleet, &self.name) => {
+                return Err(Rejection::TeamRemains(Arc::clone(&self.name)));
+            }
             None => Team {
                 name: Arc::clone(&self.name),
                 description: Arc::default(),
@@ -52,7 +53,7 @@ impl Command for PutTeam {
 }
 
 /// Returns `true` if a deleted team with this name has left records that a new team would see.
-fn has_remains(fleet: &Fleet, name: &Arc<str>) -> bool {
+fn has_leftover_records(fleet: &Fleet, name: &Arc<str>) -> bool {
     let own = fleet.narrowed(name);
     own.rollouts.values().next().is_some()
         || own.change_requests(None).next().is_some()

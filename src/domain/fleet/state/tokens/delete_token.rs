@@ -34,9 +34,9 @@ impl Command for DeleteToken {
             (Some(_), None) => false,
             (Some(other), Some(own)) => other >= own && cx.deadline_time < other,
         };
-        let rules_cluster = |token: &Token| token.role == Role::Admin && token.team.is_none();
-        let is_replacement = |other: &Token| rules_cluster(other) && other.id != *id && outlasts(other);
-        if rules_cluster(&token) && !fleet.tokens().any(|other| is_replacement(other)) {
+        let is_cluster_admin = |token: &Token| token.role == Role::Admin && token.team.is_none();
+        let is_replacement = |other: &Token| is_cluster_admin(other) && other.id != *id && outlasts(other);
+        if is_cluster_admin(&token) && !fleet.tokens().any(|other| is_replacement(other)) {
             return Err(Rejection::LastAdminToken);
         }
         cx.audit_in(token.team.as_ref(), AuditAction::TokenDelete, id, Json::from(&*token), Json::Null);

@@ -91,10 +91,10 @@ impl Fleet {
         EnrollmentCheck::Eligible
     }
 
-    /// Checks that a token takes another agent at the time `now`.
+    /// Checks that one more agent may use a token at the time `now`.
     ///
     /// # Errors
-    /// Fails if the token has expired or is spent.
+    /// Fails if the token has expired or has no uses left.
     pub fn check_use(&self, token: &EnrollmentToken, now: DeadlineTime) -> Result<(), EnrollmentRefusal> {
         if token.expires_at.is_some_and(|at| at <= now) {
             return Err(EnrollmentRefusal::Expired);
@@ -103,29 +103,30 @@ impl Fleet {
         if is_spent { Err(EnrollmentRefusal::Spent) } else { Ok(()) }
     }
 
-    /// The number of uses that agents have taken of a token, by enrolling with it or by exchanging it.
+    /// How often agents have used a token, by enrolling with it or by exchanging it for a credential.
     pub fn used_count(&self, token: &EnrollmentToken) -> u32 {
         self.enrolled_agent_count(&token.id).saturating_add(token.exchanges)
     }
 
-    /// Returns `true` if enrolling would move a known agent into or out of a team. A team could otherwise take any agent
-    /// without a valid token, and read its reports, by claiming its uid.
+    /// Returns `true` if enrolling would move a known agent into or out of a team. A team could otherwise take any
+    /// agent without a valid token, and read its reports, by claiming its uid.
     pub(in crate::state) fn would_change_team(&self, uid: InstanceUid, team: Option<&Arc<str>>) -> bool {
         let granted = team_in(self.granted_labels(uid));
-        let alters = |own: Option<&Arc<str>>, granted| team.or(own.filter(|own| Some(*own) != granted)) != own;
+        let changes_team = |own: Option<&Arc<str>>, granted| team.or(own.filter(|own| Some(*own) != granted)) != own;
         if let Some(agent) = self.agent(uid) {
-            return alters(agent.team(), granted);
+            return changes_team(agent.team(), granted);
         }
         // The history of a forgotten agent remains.
         let has_credential = self.credentials.get(&uid).is_some_and(|credential| self.is_backed(credential));
         (has_credential || self.live_enrollment(uid).is_some()) && team != granted
-            || self.recall(uid).is_some_and(|(agent, granted)| alters(agent.team(), team_in(granted)))
+            || self.recall(uid).is_some_and(|(agent, granted)| changes_team(agent.team(), team_in(granted)))
     }
 
     /// Returns `true` if an operator would need approval to give a known agent the labels that it gets by enrolling.
     pub(in crate::state) fn would_need_approval(&self, uid: InstanceUid, labels: &[(Arc<str>, Arc<str>)]) -> bool {
-        let would_object = |agent: &AgentRecord, granted: &[_]| {
-            // Each poll with a foreign certificate comes here.
+        let needs_approval = |agent: &AgentRecord, granted: &[_]| {
+            // Return early if nothing changes, because this runs for every HTTP poll with a certificate from another
+            // CA.
             if granted == labels && labels.iter().all(|label| agent.profile.server_labels.contains(label)) {
                 return false;
             }
@@ -133,8 +134,8 @@ impl Fleet {
             replace_token_labels(&mut Arc::make_mut(&mut enrolled.profile).server_labels, granted, labels);
             !self.approval_reasons_for_labels(agent, &enrolled).is_empty()
         };
-        self.agent(uid).is_some_and(|agent| would_object(agent, self.granted_labels(uid)))
-            || self.recall(uid).is_some_and(|(agent, granted)| would_object(&agent, granted))
+        self.agent(uid).is_some_and(|agent| needs_approval(agent, self.granted_labels(uid)))
+            || self.recall(uid).is_some_and(|(agent, granted)| needs_approval(&agent, granted))
     }
 
     /// The number of agents that came with a token and were not removed. `agents.max_per_token` limits it.
@@ -256,8 +257,8 @@ impl Fleet {
             if cx.rows_left() == 0 || self.is_unmanaged(agent) && !self.evict_agent(cx, agent) {
                 return;
             }
-            if let Some(binding) = self.take_enrollment(cx, agent) {
-                self.remember_labels(cx, agent, &binding.labels, binding.enrolled_at);
+            if let Some(enrollment) = self.take_enrollment(cx, agent) {
+                self.remember_labels(cx, agent, &enrollment.labels, enrollment.enrolled_at);
             }
         }
     }
@@ -265,9 +266,9 @@ impl Fleet {
     /// Returns `true` if the agent never had a configuration, and all its server labels come from its enrollment token.
     fn is_unmanaged(&self, agent: InstanceUid) -> bool {
         let Some(record) = self.agent_record(agent) else { return false };
-        let Some(binding) = self.enrollments.get(&agent) else { return false };
+        let Some(enrollment) = self.enrollments.get(&agent) else { return false };
         let mut labels = record.profile.server_labels.iter();
-        labels.all(|label| binding.labels.contains(label)) && never_configured(record)
+        labels.all(|label| enrollment.labels.contains(label)) && never_configured(record)
     }
 
     /// Removes an agent, whether it is connected or not. Returns `false` if that would exceed the entry's row limit.
@@ -344,8 +345,8 @@ impl Fleet {
         });
         let token = largest_holder(tokens)?;
         let from = Included((Arc::clone(token), InstanceUid::nil()));
-        let mut bindings = keys_in(&self.derived.vacant, (from, Unbounded));
-        bindings.next().map(|(_, agent)| *agent)
+        let mut vacant_keys = keys_in(&self.derived.vacant, (from, Unbounded));
+        vacant_keys.next().map(|(_, agent)| *agent)
     }
 
     fn mark_vacant(&mut self, enrollment: &Enrollment) {

@@ -1,4 +1,5 @@
-//! A queue in which teams take turns, and within a team its quota keys, so that no backlog delays the others.
+//! A round-robin queue, so that one backlog does not delay the others. Teams take turns, and so do the quota keys
+//! within each team.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -42,7 +43,7 @@ impl<K: Ord + Clone, V> FairQueue<K, V> {
         }
     }
 
-    /// Removes an item.
+    /// Removes the item with this key from the queue of `quota_key`, and returns its value.
     pub fn remove(&mut self, quota_key: &QuotaKey, key: &K) -> Option<V> {
         let queue = self.queues.get_mut(quota_key)?;
         let value = queue.remove(key)?;
@@ -50,7 +51,7 @@ impl<K: Ord + Clone, V> FairQueue<K, V> {
             self.queues.remove(quota_key);
         }
         self.len -= 1;
-        uncount(&mut self.teams, quota_key, 1);
+        subtract_from_team(&mut self.teams, quota_key, 1);
         Some(value)
     }
 
@@ -59,7 +60,7 @@ impl<K: Ord + Clone, V> FairQueue<K, V> {
         self.queues.retain(|quota_key, queue| {
             let before = queue.len();
             queue.retain(|_, value| keep(value));
-            uncount(&mut self.teams, quota_key, before - queue.len());
+            subtract_from_team(&mut self.teams, quota_key, before - queue.len());
             !queue.is_empty()
         });
         self.len = self.queues.values().map(BTreeMap::len).sum();
@@ -93,7 +94,8 @@ impl<K: Ord + Clone, V> FairQueue<K, V> {
         self.queues.get(quota_key).map_or(0, BTreeMap::len)
     }
 
-    /// Returns the number of the items of the quota key's [party](QuotaKey::party).
+    /// Returns the number of items of the quota key's [party](QuotaKey::party): its whole team, or itself if it has
+    /// none.
     pub fn len_of_party(&self, quota_key: &QuotaKey) -> usize {
         let of_team = |team| self.teams.get::<Arc<str>>(team).map_or(0, |team| team.len);
         quota_key.team().map_or_else(|| self.len_of(quota_key), of_team)
@@ -115,7 +117,7 @@ impl<K: Ord + Clone, V> FairQueue<K, V> {
     }
 }
 
-fn uncount(teams: &mut BTreeMap<Arc<str>, TeamQueue>, quota_key: &QuotaKey, items: usize) {
+fn subtract_from_team(teams: &mut BTreeMap<Arc<str>, TeamQueue>, quota_key: &QuotaKey, items: usize) {
     if let Some(name) = quota_key.team()
         && let Some(team) = teams.get_mut(name)
     {

@@ -1,4 +1,6 @@
-//! Limits shared by all listeners: shares and turns for each quota key, slots with eviction, and a write timeout.
+//! Limits shared by all listeners: fair shares of capacity, fair queues, connection slots, and a write timeout.
+//!
+//! A *quota key* identifies who is charged for the use of a limit, such as a token or a client network, and its team.
 
 mod fair_queue;
 mod rate;

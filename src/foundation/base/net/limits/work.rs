@@ -14,10 +14,10 @@ use super::{ActiveTeams, QuotaKey};
 /// The input that one processor handles in a microsecond.
 const BYTES_PER_MICROSECOND: usize = 32;
 
-/// A team gets at least one of so many parts of the processors.
+/// A team's share of the processors is at least one divided by this number, however many teams are active.
 const PARTS_MAX: usize = 8;
 
-/// A team may do the work of this time at once.
+/// A team may use its share of this much time in a burst, without being delayed.
 const BURST_US: u64 = 2_000_000;
 
 /// The longest pause. It is well below the time after which an agent or the node gives a connection up.
@@ -33,27 +33,28 @@ pub struct SharedWork {
 }
 
 impl SharedWork {
-    /// Divides so many processors.
+    /// Divides the time of `processors` CPUs equally between the active teams.
     pub fn new(teams: &ActiveTeams, processors: usize) -> Self {
         Self { teams: teams.clone(), processors: processors.max(1), busy_until: Mutex::default() }
     }
 
-    /// Returns whether any work is limited.
+    /// Returns whether several teams are active. Only then is work limited.
     pub fn is_contested(&self) -> bool {
         self.teams.count() > 1
     }
 
-    /// Charges work that can wait, and returns the time for which it has to.
+    /// Charges work that can be delayed, and returns how long the caller must wait before doing it.
     pub fn charge(&self, quota_key: &QuotaKey, bytes: usize, now: BootTime) -> Duration {
         Duration::from_micros(self.add(quota_key, bytes, now, true))
     }
 
-    /// Charges work that cannot wait if it may be done now, and returns whether it may.
+    /// Returns whether work that cannot be delayed may be done now. The work is charged only if it may.
     pub fn admits(&self, quota_key: &QuotaKey, bytes: usize, now: BootTime) -> bool {
         self.add(quota_key, bytes, now, false) == 0
     }
 
-    /// Returns the microseconds by which the team exceeds its burst. An excess above the longest pause is forgiven.
+    /// Charges work, and returns the microseconds by which the team exceeds its burst, at most `PAUSE_US_MAX`. Unless
+    /// `can_wait` is set, work that exceeds the burst is not charged.
     fn add(&self, quota_key: &QuotaKey, bytes: usize, now: BootTime, can_wait: bool) -> u64 {
         let Some(team) = quota_key.team() else { return 0 };
         if !self.is_contested() {

@@ -1,4 +1,4 @@
-//! Holders: the API tokens and the people in whose name sessions exist.
+//! A *holder* is the API token or the person to which a session belongs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

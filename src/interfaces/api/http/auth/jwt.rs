@@ -17,7 +17,7 @@ use crate::Api;
 use crate::http::extract::ClientAddr;
 use crate::http::problem::{Code, Problem};
 
-/// The maximum length of a subject as an actor.
+/// The maximum length of the claim `sub` when it names the caller in audit records.
 const ACTOR_BYTES_MAX: usize = 200;
 
 /// The claims of a request's JWT. As an extension of the request, they let a stream check its caller again.
@@ -92,10 +92,12 @@ pub(crate) fn moment(api: &Api) -> Moment {
     Moment { boot_time: now.boot_time, wall_time: now.wall_time }
 }
 
-/// Runs a step that may call an issuer for a client that is not authenticated yet. The inner result is its verdict.
+/// Runs a step that may call an issuer for a client that is not authenticated yet. The inner result says whether the
+/// step accepted or refused the client.
 ///
 /// # Errors
-/// 502 if the issuer does not answer, and 503 if the request had to give way to newer ones.
+/// 502 if the issuer does not answer, and 503 if the request was evicted by newer ones that also wait for
+/// authentication.
 pub(crate) async fn ask_issuer<T>(
     api: &Api,
     client: ClientAddr,
@@ -115,7 +117,8 @@ pub(crate) async fn ask_issuer<T>(
     }
 }
 
-/// Describes claims that no binding matches. Their names help to write a binding; their values may be private.
+/// Describes claims that no role binding matches. Lists the names of the claims, which help to write a binding, but not
+/// their values, which may be private.
 pub(crate) fn unbound(claims: &Claims) -> String {
     let names = claims.names().collect::<Vec<_>>().join(", ");
     let dropped = claims.unverified_email().map_or("", |_| "; `email` does not count without `email_verified`");

@@ -48,10 +48,11 @@ pub struct Caller {
     pub actor: Arc<str>,
     /// The person as whom the caller counts, whichever credential is used; `None` for a program or another cluster.
     pub person: Option<PersonName>,
-    /// That person, or else the one who is known to be behind the program: the creator of its token, or the person whom
-    /// its JWT names. This person cannot approve the caller's requests.
+    /// The same as `person`, or else the person who is known to be behind the program: the creator of its token, or the
+    /// person whom its JWT names. This person cannot approve the caller's change requests.
     pub responsible: Option<PersonName>,
-    /// All the names of a person in the caller's JWT, verified or not. None of them can approve its requests.
+    /// All the names of a person in the caller's JWT, verified or not. Nobody with one of these names can approve the
+    /// caller's change requests.
     pub(crate) named: Vec<PersonName>,
     /// The ID of the token, or of the person, binding or cluster that takes its place. Names are not unique.
     pub token: Arc<str>,

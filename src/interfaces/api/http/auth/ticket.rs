@@ -76,8 +76,8 @@ impl Ticket {
         if self.log_index == 0 { SessionScope::Node } else { SessionScope::Cluster }
     }
 
-    /// Returns the holder of the ticket, unless it has lost access. No other team takes the place of a chosen one, in
-    /// which the next change would then be made.
+    /// Returns the holder of the ticket, unless it has lost access. A person who has lost access to the chosen team
+    /// does not fall back to another team, because the next change would then be made in the wrong team.
     pub(crate) fn holder(&self, api: &Api) -> Option<Holder> {
         match self.team.as_deref() {
             Some(team) => Holder::in_team(api, &self.holder_id, Some(team).filter(|team| !team.is_empty())),
@@ -128,8 +128,8 @@ impl fmt::Display for Ticket {
     }
 }
 
-/// Runs a wait that precedes the authentication of a request. Returns `None` if the request had to give way to newer
-/// ones. A request that need not wait always completes, so strangers cannot lock anyone out.
+/// Runs a wait that precedes the authentication of a request. Returns `None` if the request was evicted because too
+/// many requests are waiting. A request that need not wait always completes, so strangers cannot lock anyone out.
 pub(crate) async fn wait_anonymously<T>(api: &Api, client: ClientAddr, wait: impl Future<Output = T>) -> Option<T> {
     let slot = api.anonymous_slots.take(client.0)?;
     slot.evicted().run_until_cancelled(wait).await

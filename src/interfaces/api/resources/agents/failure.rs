@@ -17,7 +17,7 @@ const COLLECTOR_LOG_HINT: &str = "the reason is in the collector's log on the ag
 
 /// Returns a hint for an agent's last health error, or an empty string if none is needed.
 pub(super) fn health_hint(uid: InstanceUid, health: &Health) -> String {
-    // A record has no room for the class of an error beside a number of pods.
+    // The record stores no error class for an agent that starts, stops or counts pods, so derive it from the text.
     let class = health.error_class().unwrap_or_else(|| ErrorClass::of(&health.last_error));
     if class.has(ErrorFact::KilledBySignal) {
         SIGNAL_TEXT.to_owned()
@@ -62,8 +62,8 @@ fn config_error_class(record: &AgentRecord, desired: &Desired) -> ErrorClass {
     if let Some(failure) = attempt.and_then(|attempt| attempt.failure.as_ref()) {
         return failure.error_class;
     }
-    let is_of_download = desired.version.as_ref().is_some_and(|version| record.download_error(version).is_some());
-    if is_of_download { ErrorClass::default() } else { record.config.error_class }
+    let is_download_error = desired.version.as_ref().is_some_and(|version| record.download_error(version).is_some());
+    if is_download_error { ErrorClass::default() } else { record.config.error_class }
 }
 
 /// Explains the error of an agent that reported a configuration as failed.

@@ -32,7 +32,7 @@ pub(super) async fn forget(
         // Only the first step creates an audit record.
         removal = match write.propose_step(&api, forget_proposal(&api, uid)?).await? {
             Err(Rejection::UnknownAgent(_)) => return Ok(StatusCode::NO_CONTENT),
-            verdict => verdict?,
+            result => result?,
         };
     }
     Err(Rejection::AgentConnected(uid).into())
@@ -40,15 +40,15 @@ pub(super) async fn forget(
 
 /// Builds the proposal that forgets an agent, based on the state that the API shows for it.
 ///
-/// A stale agent is rejected because it may reconnect, and so is one whose departure is evidence for a gate. An agent
-/// that has been silent for too long counts as disconnected even if its socket is open, so the proposal also ends its
-/// session. Unknown and connected agents are not rejected here but when the proposal is applied, so that a repeated
-/// request with the same idempotency key still gets its original response.
+/// A stale agent is rejected because it may reconnect, and so is an agent whose disconnect still counts in the gates
+/// (health checks) of an active rollout. An agent that has been silent for too long counts as disconnected even if its
+/// socket is open, so the proposal also ends its session. Unknown and connected agents are not rejected here but when
+/// the proposal is applied, so that a repeated request with the same idempotency key still gets its original response.
 fn forget_proposal(api: &Api, uid: InstanceUid) -> Result<ForgetAgent, Problem> {
     let view = api.backend.view();
     let presenter = AgentPresenter::new(api, &view);
     let record = view.fleet.agent(uid);
-    let fence = match record.map(|record| (record, presenter.state(record))) {
+    let session_to_end = match record.map(|record| (record, presenter.state(record))) {
         Some((_, AgentState::Stale)) => {
             return Err(Problem::new(
                 Code::AgentConnected,
@@ -66,5 +66,5 @@ fn forget_proposal(api: &Api, uid: InstanceUid) -> Result<ForgetAgent, Problem> 
         }
         Some((_, AgentState::Connected)) | None => None,
     };
-    Ok(ForgetAgent { agent: uid, fence })
+    Ok(ForgetAgent { agent: uid, fence: session_to_end })
 }

@@ -28,7 +28,7 @@ use crate::http::reject::read_error;
 const POSITION_BYTES: usize = 8 + 16 + 8;
 
 /// The revisions that an agent may have been offered, by the hash of its offer, each with the start of its rollout.
-/// Versions with equal files share a hash, so the rollouts of the agent's group come first, and of those the newest.
+/// Versions with equal files share a hash, so each list begins with the rollouts of the agent's group, newest first.
 #[derive(Default)]
 pub(crate) struct Offers(BTreeMap<String, Vec<(WallTime, DesiredVersion)>>);
 

@@ -78,7 +78,8 @@ async fn set_labels(
     }))
 }
 
-/// Refuses another team than the agent has. The same one is left out, so that the request cannot undo a concurrent move.
+/// Refuses a team label that differs from the agent's team. A label with the same team is removed from `labels`, so
+/// that the request cannot undo a concurrent move to another team.
 fn keep_team(view: &View, uid: InstanceUid, labels: &mut BTreeMap<Arc<str>, Arc<str>>) -> Result<(), Problem> {
     match labels.remove(TEAM_LABEL).zip(view.fleet.agent(uid)) {
         Some((team, agent)) if agent.team() != Some(&team) => {
@@ -89,7 +90,7 @@ fn keep_team(view: &View, uid: InstanceUid, labels: &mut BTreeMap<Arc<str>, Arc<
     }
 }
 
-/// Refuses another retention than the agent has.
+/// Refuses a change of the label that says after how long the agent is forgotten.
 fn keep_retention(view: &View, uid: InstanceUid, labels: &BTreeMap<Arc<str>, Arc<str>>) -> Result<(), Problem> {
     match labels.get_key_value(FORGET_AFTER_LABEL).zip(view.fleet.agent(uid)) {
         Some(((key, value), agent)) if !agent.profile.server_labels.contains(&(Arc::clone(key), Arc::clone(value))) => {

@@ -70,7 +70,7 @@ impl RawAccess {
     }
 }
 
-/// Applies the current redaction rules to a copy that an older release may have stored.
+/// Applies the current redaction rules to a copy that an older version of Ampora may have stored.
 pub(super) fn redacted_again(mut config: EffectiveConfig) -> EffectiveConfig {
     for file in &mut config.files {
         file.name = ampora_redact::shared(&file.name);

@@ -1,9 +1,9 @@
 //! `POST /apply`: makes the cluster match a declared state.
 //!
-//! All new versions and all edits of groups are one change, and all new values of secrets another before it. A group
-//! that gets both has one new revision, so that its old files never hold the new values. The objects of
-//! administrators and pruned configurations take entries of their own. The whole request gets a dry run before the
-//! first.
+//! All new versions and all edits of groups form one atomic change. All new values of secrets form another change,
+//! which is made first. A group that is affected by both gets only one new revision, so that its old files are never
+//! combined with the new values. Objects that only administrators may change, and pruned configurations, each take a
+//! separate log entry. The whole request gets a dry run before the first write.
 
 mod objects;
 mod run;
@@ -94,7 +94,7 @@ async fn apply(
     let bytes_max = BODY_LIMIT_FACTOR * api.settings.limits.body_bytes;
     let mut write = WriteRequest::receive(request, &api, bytes_max).await?;
     let state: ApplyRequest = write.json()?;
-    if state.prune && state.configurations.is_empty() && state.groups.is_empty() && !has_other_objects(&state) {
+    if state.prune && state.configurations.is_empty() && state.groups.is_empty() && !has_admin_objects(&state) {
         let detail = "nothing is listed, so pruning would delete everything";
         return Err(Problem::at(Code::ValidationFailed, "/prune", detail).into());
     }
@@ -120,7 +120,7 @@ async fn apply(
 }
 
 /// Returns `true` if a request lists objects that only an administrator may change.
-fn has_other_objects(state: &ApplyRequest) -> bool {
+fn has_admin_objects(state: &ApplyRequest) -> bool {
     let ApplyRequest { teams, policies, role_bindings, enrollment_rules, notifications, .. } = state;
     teams.len() + policies.len() + role_bindings.len() + enrollment_rules.len() + notifications.len() > 0
 }
@@ -132,7 +132,8 @@ struct Declared {
     source: Option<NamedSource>,
     secrets: Option<SecretRequest>,
     role: Role,
-    /// Whether the cluster has no groups. It is then rebuilt with the violations that the exported one had.
+    /// Whether the cluster has no groups, as when it is rebuilt from an export. Policies are then written last, so that
+    /// they do not refuse groups that already violated them in the exported cluster.
     is_rebuild: bool,
 }
 
@@ -152,7 +153,8 @@ impl Declared {
         Ok(Self { source: name.map(|name| NamedSource { name, commit }), state, query, secrets, role, is_rebuild })
     }
 
-    /// Keeps the change of the secrets away from the groups that get their values with the change of the groups, or later.
+    /// Excludes some groups from the change of the secrets: those that get the new values together with their new
+    /// files, or later.
     async fn leave_out_groups(&mut self, api: &Api, write: &WriteRequest) -> Result<(), Problem> {
         let Some(secrets) = &mut self.secrets else { return Ok(()) };
         secrets.left_out = self.state.groups.keys().map(|name| name.as_str().into()).collect();
@@ -165,7 +167,7 @@ impl Declared {
     fn has_several_steps(&self, fleet: &Fleet) -> bool {
         let mut owned = self.source.iter().flat_map(|source| source.objects(fleet));
         self.secrets.is_some()
-            || has_other_objects(&self.state)
+            || has_admin_objects(&self.state)
             || owned.any(|(object, _)| !matches!(object.kind, ObjectKind::Configuration | ObjectKind::Group))
     }
 
@@ -190,8 +192,8 @@ impl Declared {
         Err(Problem::new(Code::PreconditionFailed, detail))
     }
 
-    /// Returns the deletions that an interrupted request with the same idempotency key has left undone. Without a
-    /// list of planned changes, they cannot be told from configurations that were created since, so there are none.
+    /// Returns the deletions that an interrupted request with the same idempotency key has left undone. Returns none if
+    /// the request has no list of planned changes, because configurations that were created since would look the same.
     fn left_to_prune(&self, api: &Api) -> ApplyResult {
         let mut result = ApplyResult::default();
         if self.state.prune && self.state.planned.is_some() {
@@ -209,7 +211,7 @@ impl Declared {
     /// Plans the change of the configurations and groups.
     async fn plan_groups(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, ApplyResult), Problem> {
         let (planned, mut result) = plan(context, view, self.state.clone(), &self.query, self.source.as_ref()).await?;
-        // A configuration that was still needed in the dry run may be free by now. The next request deletes it.
+        // A configuration that was still needed in the dry run may be unused by now. The next request deletes it.
         result.changes.retain(|change| {
             let was_needed = is_pruned_configuration(change) && !self.allows(change);
             let name = &change.name;

@@ -1,5 +1,5 @@
-//! Plans the teams, policies, role bindings, enrollment rules and notifications of a declared state. Each is a proposal of
-//! its own, which is tried on a copy of the fleet first.
+//! Plans the teams, policies, role bindings, enrollment rules and notifications of a declared state. Each object is a
+//! separate proposal, which is tried on a copy of the fleet first.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub(super) enum Phase {
     After,
 }
 
-/// The proposals of one phase while they are tried.
+/// Collects the proposals of one phase, and tries each on a copy of the fleet.
 pub(super) struct Steps<'a> {
     pub(super) api: &'a Api,
     pub(super) declared: &'a Declared,
@@ -70,7 +70,7 @@ impl Steps<'_> {
             && let Some(source) = source
         {
             for object in source.unlisted(&fleet, is_listed) {
-                // A team can go only after all that it owns.
+                // A team can be deleted only after everything that it owns.
                 if (object.kind == ObjectKind::Team) == (phase == Phase::After) {
                     self.delete(object)?;
                 }
@@ -94,7 +94,7 @@ impl Steps<'_> {
 
     /// Applies a proposal to the copy, and keeps it if it changes anything. Returns whether it does.
     fn try_proposal(&mut self, proposal: Proposal) -> Result<bool, Problem> {
-        // Whatever an operator's proposal changes is audited.
+        // Every change by an operator adds an audit record, so a new record shows that the proposal had an effect.
         let (after, _) = self.context.apply_to_copy(&self.view, &proposal.clone().by_operator("".into()))?;
         let is_effective = after.fleet.audit() != self.view.fleet.audit();
         if is_effective {
@@ -131,7 +131,7 @@ impl Steps<'_> {
         } else {
             let mut body = state.notifications.get(key).cloned().unwrap_or_default();
             if exists && self.declared.role < Role::Admin {
-                // The answer must not confirm a guess.
+                // Otherwise, `unchanged` in the answer would confirm a guess of the URL or the signing secret.
                 body.url = None;
                 body.signing_secret = None;
             } else if !exists && body.url.is_none() {

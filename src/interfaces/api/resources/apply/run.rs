@@ -27,7 +27,7 @@ use crate::resources::configurations::delete_configuration;
 /// The comment on a request that is withdrawn.
 const NO_LONGER_ASKED: &str = "the directory no longer asks for this change";
 
-/// One request of `apply` while it is answered.
+/// The context for executing one request of `apply`.
 pub(super) struct Run<'a> {
     pub(super) api: &'a Api,
     pub(super) write: &'a WriteRequest,
@@ -40,22 +40,22 @@ impl Run<'_> {
         let context = self.api.change_context_for(self.write.step_origin(), self.write.caller.role);
         let start = self.api.backend.view();
         let mut others = ApplyResult::default();
-        let mut wanted = Vec::new();
-        let mut next = |planned: &Planned| {
-            wanted.extend(planned.request_fingerprint());
+        let mut wanted_fingerprints = Vec::new();
+        let mut advance_view = |planned: &Planned| {
+            wanted_fingerprints.extend(planned.request_fingerprint());
             View { applied_index: planned.after.applied_index + 1, fleet: planned.after.fleet.clone() }
         };
         let (mut view, before) = self.plan_objects(&context, start.clone(), Phase::Before, &mut others).await?;
         if let Some(secrets) = &self.declared.secrets {
             let planned = secrets.plan(&context, &view).await.map_err(Problem::from)?;
             note_secrets(&view.fleet, &planned, secrets.names(), &mut others);
-            view = next(&planned);
+            view = advance_view(&planned);
         }
         let (mut planned, result) = self.declared.plan_groups(&context, &view).await?;
         if with_replays {
             planned.effect.replays = replay_change(self.api, self.write, &view.fleet, &planned).await;
         }
-        view = next(&planned);
+        view = advance_view(&planned);
         for pruned in result.changes.iter().filter(|change| is_pruned_configuration(change)) {
             let deletion = DeleteConfiguration { name: Arc::clone(&pruned.name) };
             view = context.apply_to_copy(&view, &deletion.into())?.0;
@@ -73,8 +73,8 @@ impl Run<'_> {
         others.warnings.extend(violations.iter().map(ToString::to_string));
         let mut result = join(others, ApplyResult { effect: planned.effect, ..result });
         if !context.hides_secrets {
-            let has_marks = !(before.is_empty() && after.is_empty() && planned.change.edits.is_empty());
-            if has_marks
+            let has_writes = !(before.is_empty() && after.is_empty() && planned.change.edits.is_empty());
+            if has_writes
                 && result.changes.is_empty()
                 && let Some(source) = &self.declared.source
             {
@@ -84,7 +84,8 @@ impl Run<'_> {
                     .changes
                     .push(PlannedChange { details, ..planned_put(PlannedKind::Source, &source.name, exists.into()) });
             }
-            self.note_requests(&start.fleet, |request| wanted.contains(&request.summary.fingerprint), &mut result);
+            let is_wanted = |request: &ChangeRequest| wanted_fingerprints.contains(&request.summary.fingerprint);
+            self.note_requests(&start.fleet, is_wanted, &mut result);
         }
         self.note_groups(&view.fleet, &mut result);
         if !result.changes.is_empty() {
@@ -93,7 +94,7 @@ impl Run<'_> {
         Ok(result)
     }
 
-    /// Finds the groups that must not get the new values of the secrets by themselves.
+    /// Finds the groups that must not get the new values of the secrets in a separate revision.
     pub(super) async fn groups_to_leave_out(&self) -> Result<BTreeSet<Arc<str>>, Problem> {
         let Declared { secrets: Some(secrets), state, query, .. } = self.declared else { return Ok(BTreeSet::new()) };
         let context = self.api.change_context_for(self.write.step_origin(), self.write.caller.role);
@@ -105,7 +106,8 @@ impl Run<'_> {
         Ok(groups_to_leave_out(&context, &view, state, query).await?)
     }
 
-    /// Makes the changes. If some need approval, the others are still made, and the error has the first request.
+    /// Makes the changes. If some need approval, the others are still made, and the error holds the first change
+    /// request.
     pub(super) async fn perform(&self) -> Result<ApplyResult, NotApplied> {
         let mut others = ApplyResult::default();
         let mut requests = Vec::new();
@@ -126,16 +128,17 @@ impl Run<'_> {
                 match run_change(self.api, &self.step("secrets"), secrets, false).await {
                     Ok(ChangeOutcome::Applied(applied)) => others.secrets_effect = Some(applied.effect),
                     Ok(ChangeOutcome::DryRun(..)) => {}
-                    // Without the values, new files would hold those of the old ones.
+                    // Continue only if no group needs the new values with its new files, which would get the old
+                    // values.
                     Err(NotApplied::Requested(request)) if secrets.left_out.is_empty() => requests.push(request),
                     Err(failed) => return Err(failed),
                 }
             }
             let secrets = dry_run.changes.into_iter().filter(|change| change.kind == PlannedKind::Secret);
             let listed = self.declared.state.secrets.len();
-            let count = others.changes.len();
+            let changes_before = others.changes.len();
             others.changes.extend(secrets);
-            others.unchanged += listed - (others.changes.len() - count);
+            others.unchanged += listed - (others.changes.len() - changes_before);
         }
         let mut result = ApplyResult::default();
         match run_change(self.api, self.write, self.declared, false).await {
@@ -181,7 +184,7 @@ impl Run<'_> {
     async fn write_objects(&self, phase: Phase, result: &mut ApplyResult) -> Result<(), Problem> {
         let context = self.api.change_context(self.write.step_origin());
         let (_, proposals) = self.plan_objects(&context, self.api.backend.view(), phase, result).await?;
-        // Someone may have changed an object since the dry run found it as declared.
+        // Someone may have changed an object since the dry run found that it already had the declared state.
         if self.declared.role < Role::Admin && result.changes.iter().any(objects::needs_admin) {
             return Err(Problem::new(Code::Forbidden, "only an administrator can change these objects"));
         }
@@ -226,7 +229,8 @@ impl Run<'_> {
         Ok(result)
     }
 
-    /// Lists the source's open requests that are not wanted. Without a source, warns of the caller's own for listed groups.
+    /// Adds the source's open change requests that `is_wanted` rejects to `result.withdrawn`. Without a source, only
+    /// warns about such requests, if the caller made them and they concern a declared group.
     fn note_requests(&self, fleet: &Fleet, is_wanted: impl Fn(&ChangeRequest) -> bool, result: &mut ApplyResult) {
         let source = self.declared.source.as_ref().map(|source| &source.name);
         for request in fleet.open_requests(self.api.deadline_time()).filter(|request| !is_wanted(request)) {
@@ -247,7 +251,8 @@ impl Run<'_> {
         }
     }
 
-    /// Lists the rollouts of the groups that the request concerns, and skips those that have gone back from a secret's value.
+    /// Adds the rollouts of the groups that the request concerns to `result`. A group that was rolled back from the
+    /// current value of a declared secret is reported as skipped.
     fn note_groups(&self, fleet: &Fleet, result: &mut ApplyResult) {
         let secrets = Vec::from_iter(self.declared.secrets.iter().flat_map(|secrets| secrets.names()));
         let users = secrets.iter().flat_map(|(team, name)| fleet.groups_using(team.or(fleet.scope()), name));
@@ -294,7 +299,8 @@ fn note_secrets<'a>(
     result.secrets_effect = (renews || result.changes.len() > count).then(|| planned.effect.clone());
 }
 
-/// Adds the outcome for other objects to that for configurations and groups.
+/// Merges the result for secrets and administrators' objects (`others`) with that for configurations and groups
+/// (`own`).
 fn join(mut others: ApplyResult, mut own: ApplyResult) -> ApplyResult {
     others.changes.append(&mut own.changes);
     others.warnings.append(&mut own.warnings);

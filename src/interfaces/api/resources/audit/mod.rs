@@ -81,7 +81,7 @@ impl AuditFilter {
     }
 
     fn matches(&self, record: &AuditRecord) -> bool {
-        let accepts = |wanted: &Option<String>, text: &str| wanted.as_deref().is_none_or(|w| w == text);
+        let accepts = |wanted: &Option<String>, text: &str| wanted.as_deref().is_none_or(|wanted| wanted == text);
         accepts(&self.actor, &record.actor)
             && (accepts(&self.action, &record.action) || accepts(&self.action, record.current_action()))
             && accepts(&self.target, &record.target)
@@ -120,7 +120,7 @@ async fn list(State(api): State<Api>, QueryParams(query): QueryParams<AuditQuery
         items.push(match row {
             Ok(Some(record)) if filter.matches(&record) => record::describe(&view.fleet, &record),
             Ok(Some(_)) => return ScanStep::Skip,
-            // The record belongs to others.
+            // The record does not belong to the caller's team.
             Ok(None) if api.team().is_some() => return ScanStep::Skip,
             // Retention removed the record during the scan.
             Ok(None) if seq < api.backend.view().fleet.audit().first => return ScanStep::Skip,

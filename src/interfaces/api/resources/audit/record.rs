@@ -32,7 +32,8 @@ pub(super) fn describe(fleet: &Fleet, record: &AuditRecord) -> AuditItem {
     }))
 }
 
-/// Returns the agent that a record concerns. A record that is read from Postgres has no subject, but its target may be a uid.
+/// Returns the agent that a record concerns. A record that is read from Postgres has no subject, but its `target` may
+/// be a uid.
 fn concerned_agent(record: &AuditRecord) -> Option<InstanceUid> {
     record.subject.agent.or_else(|| InstanceUid::parse_str(&record.target).ok())
 }

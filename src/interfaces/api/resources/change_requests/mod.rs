@@ -109,9 +109,10 @@ async fn reject(State(api): State<Api>, PathParams(id): PathParams<String>, writ
 }
 
 async fn withdraw(State(api): State<Api>, PathParams(id): PathParams<String>, write: WriteRequest) -> Answered {
-    let foreign = || Problem::new(Code::Forbidden, "only the requester or an administrator can withdraw a request");
+    let forbidden_error =
+        || Problem::new(Code::Forbidden, "only the requester or an administrator can withdraw a request");
     let answer = |request: &ChangeRequest, _: &str| {
-        may_withdraw(request, &write.caller).then_some(Answer::Withdraw).ok_or_else(foreign)
+        may_withdraw(request, &write.caller).then_some(Answer::Withdraw).ok_or_else(forbidden_error)
     };
     decide(&api, &write, &id, answer).await
 }

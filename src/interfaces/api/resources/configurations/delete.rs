@@ -40,7 +40,7 @@ pub(crate) async fn delete_configuration(api: &Api, write: &WriteRequest, name: 
         // Only the first step creates an audit record.
         removal = match write.propose_step(api, proposal()).await? {
             Err(Rejection::UnknownConfiguration(_)) => return Ok(()),
-            verdict => verdict?,
+            result => result?,
         };
     }
     let detail = "versions of the configuration are left: delete it again";

@@ -98,7 +98,8 @@ pub(super) async fn check_draft(
     }))
 }
 
-/// Checks the files, merged with the other files of the group if the scope says whose place they take.
+/// Checks the files. If `scope` names a group and the configuration that the files replace, they are first merged with
+/// the group's other files.
 async fn check(
     api: &Api,
     fleet: &Fleet,

@@ -47,7 +47,8 @@ pub(super) fn route() -> Route {
         ])
 }
 
-/// A request without edits, and the configuration whose groups it gets.
+/// A request to move all groups that use the configuration `name` to its newest version. `request` has no edits yet:
+/// planning adds them.
 struct ToNewest {
     name: String,
     request: RequestedChange,

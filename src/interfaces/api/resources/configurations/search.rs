@@ -1,6 +1,6 @@
 //! Searches the files of configurations for a text.
 //!
-//! Only redacted files are searched and counted, so neither a result nor the length of a page tells of a secret.
+//! Only redacted files are searched and counted, so neither a result nor the length of a page reveals a secret.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -13,7 +13,8 @@ use crate::http::problem::{Code, Problem};
 /// Accepted media types of raw YAML. All are stored and offered to agents as `text/yaml`.
 const YAML_MEDIA_TYPES: [&str; 4] = ["text/yaml", "application/yaml", "application/x-yaml", "text/x-yaml"];
 
-/// Parses the content of a new version, and the team that the request names. Query parameters take precedence over the body.
+/// Parses the content of a new version, and the team that the request names. Query parameters take precedence over the
+/// body.
 ///
 /// # Errors
 ///

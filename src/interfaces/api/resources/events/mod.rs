@@ -108,7 +108,7 @@ async fn subscribe(
     let bus = api.state::<EventBus>();
     // A team's events are published only while its ring has a receiver.
     let receiver = bus.ring.subscribe();
-    let place = api.caller_limits.streams.take(reader.caller.quota_key()).ok_or_else(|| {
+    let stream_permit = api.caller_limits.streams.take(reader.caller.quota_key()).ok_or_else(|| {
         Problem::new(Code::Overloaded, "this node's limit of event streams, or this token's share of it, is reached")
     })?;
     // Event IDs contain the lineage, which identifies the cluster's log. A new node publishes its first state before
@@ -129,7 +129,8 @@ async fn subscribe(
         selection.kinds.contains(&LiveKind::RegionChanged).then(|| RegionWatch::new(&api, after.is_some()));
     let subscription = Subscription::new(receiver, selection);
     let last_write_at = api.backend.now().boot_time;
-    let state = OpenStream { api, request, role, subscription, region_watch, after, last_write_at, _place: place };
+    let state =
+        OpenStream { api, request, role, subscription, region_watch, after, last_write_at, _permit: stream_permit };
     let chunks = stream::unfold(state, |mut state| async move { Some((state.next().await?, state)) });
     let chunks = stream::iter([first_chunk]).chain(chunks);
     let headers = [("content-type", MEDIA_TYPE), ("x-accel-buffering", "no")];
@@ -150,7 +151,7 @@ struct OpenStream {
     /// The time at which the last chunk was sent.
     last_write_at: BootTime,
     /// Counts this stream toward the limit of open streams until it is dropped.
-    _place: SharePermit,
+    _permit: SharePermit,
 }
 
 impl OpenStream {

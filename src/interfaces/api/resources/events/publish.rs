@@ -39,9 +39,10 @@ impl EventBus {
     }
 
     /// Frees the batches and the last state unless a stream is open. Returns `true` if it did.
-    async fn rest_if_unwatched(&self) -> bool {
+    async fn clear_if_unwatched(&self) -> bool {
         let mut last_published = self.last_published.lock().await;
-        // The lock of the ring makes a new stream either count here, or find no head and publish a first state.
+        // The ring is locked here, so a new stream is either counted below, or finds the ring empty and publishes a
+        // first state.
         let is_unwatched = self.ring.send_if_modified(|ring| {
             let is_unwatched = self.ring.receiver_count() == 0;
             if is_unwatched {
@@ -98,7 +99,7 @@ impl Api {
             if let Some(team) = api.team() {
                 api.record_health(&index.narrowed(team));
             }
-            if !api.state::<EventBus>().rest_if_unwatched().await {
+            if !api.state::<EventBus>().clear_if_unwatched().await {
                 watched.push(api);
             }
         }

@@ -34,10 +34,10 @@ pub(super) async fn flow(
     PathParams(uid): PathParams<String>,
 ) -> Result<Json<AgentFlow>, Problem> {
     let (fleet, agent) = find(&api, &uid).await?;
-    let is_asked =
+    let may_have_figures =
         !matches!(agent.flow, FlowStatus::Off | FlowStatus::Silent(SilenceCause::Offline | SilenceCause::NoCapability));
     let figures = match agent.owner() {
-        Some(owner) if is_asked => {
+        Some(owner) if may_have_figures => {
             let Answer::Agent(figures) = ask(&api, owner, Question::Agent(agent.uid())).await? else {
                 return Err(owner_unavailable());
             };
@@ -45,7 +45,7 @@ pub(super) async fn flow(
         }
         _ => None,
     };
-    let status = if is_asked { FlowStatus::Silent(SilenceCause::Starting) } else { agent.flow };
+    let status = if may_have_figures { FlowStatus::Silent(SilenceCause::Starting) } else { agent.flow };
     let figures =
         figures.map_or(AgentFigures { status, report: None, losing_since: None, hour: Vec::new() }, |boxed| *boxed);
     Ok(Json(body(&figures, markers(&fleet, &agent, api.backend.now()))))

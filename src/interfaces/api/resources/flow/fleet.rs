@@ -1,5 +1,5 @@
-//! `GET /flow`: gathers the figures of the fleet or of one group from this node's cluster flow, and those of any other
-//! filter from the owners of its agents.
+//! `GET /flow`: for the whole fleet or one group, reads the cluster-wide sums that this node keeps (`ClusterFlow`). For
+//! any other filter, asks the nodes that own the matching agents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

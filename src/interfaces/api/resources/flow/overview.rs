@@ -1,4 +1,7 @@
 //! Builds the answer of `GET /flow` from the figures of some agents.
+//!
+//! An *edge* is the traffic from one group to one destination. `Tiers` knows which destinations are other groups, such
+//! as gateways.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -116,13 +119,13 @@ impl Overview {
 
     fn groups(&self, fleet: &Fleet, tiers: &Tiers) -> Vec<GroupFlow> {
         let depths = tiers.depths(&self.traffic);
-        // Means also include groups that have lost their members since.
+        // Averages over a past period also include groups that have no members any more.
         let names: BTreeSet<_> = self.agent_counts.groups.keys().chain(self.traffic.groups.keys().flatten()).collect();
         let groups = names.into_iter().map(|name| {
             let key = Some(Arc::clone(name));
             let sums = self.traffic.groups.get(&key).copied().unwrap_or_default();
             let agents = self.agent_counts.groups.get(name).copied().unwrap_or_default();
-            // A team does not see the group without a team that its agents are in.
+            // A team's agents may be in a group without a team, which the team cannot see. Then use their status.
             let has_flow = fleet.group(name).map_or(agents.off < agents.total, |group| group.flow);
             let signals = values::signal_rates(&sums.rates(), |signal| queue_share(&sums[signal]));
             let edges = self

@@ -14,7 +14,7 @@ use ampora_time::timestamp::rfc3339;
 pub(super) const HOUR_MS: u64 = 3_600_000;
 pub(crate) use ampora_samples::signal_name;
 
-/// The step of series that come from the tracks of agents.
+/// The step of the series that are built from the last hour of individual agents.
 pub(super) const MINUTE_SECONDS: u32 = 60;
 
 /// Keeps four significant digits, so that a small loss is never rounded to zero and a long series stays short.

@@ -104,25 +104,25 @@ fn table(rows: Rows<'_>) -> Vec<VolumeRow> {
         share: 0.0,
     });
     let mut items: Vec<_> = rows.collect();
-    let is_same_whole = |a: &VolumeRow, b: &VolumeRow| {
+    let share_same_total = |a: &VolumeRow, b: &VolumeRow| {
         a.service.is_none() || (&a.signal, &a.destination) == (&b.signal, &b.destination)
     };
-    for whole in items.chunk_by_mut(is_same_whole) {
-        let has_bytes = whole.iter().all(|row| row.bytes_per_second.is_some());
+    for related_rows in items.chunk_by_mut(share_same_total) {
+        let has_bytes = related_rows.iter().all(|row| row.bytes_per_second.is_some());
         let amount = |row: &VolumeRow| match row.bytes_per_second {
             Some(bytes) if has_bytes => bytes,
             _ => row.records_per_second,
         };
-        let total: f64 = whole.iter().map(amount).sum();
-        whole.iter_mut().for_each(|row| row.share = rounded(amount(row) / total));
+        let total: f64 = related_rows.iter().map(amount).sum();
+        related_rows.iter_mut().for_each(|row| row.share = rounded(amount(row) / total));
     }
     let size = |row: &VolumeRow| (row.bytes_per_second, row.records_per_second);
     items.sort_by(|a, b| size(b).partial_cmp(&size(a)).unwrap_or(std::cmp::Ordering::Equal));
     items
 }
 
-/// Returns the volume around a revision's rollout, once both sides are known. A rollout that was stopped has none,
-/// because a loss is no saving.
+/// Returns the volume before and after a revision's rollout, once both are known. Returns `None` for a rollout that was
+/// paused or rolled back, because lost data must not be shown as a saving.
 pub(crate) fn of_revision(fleet: &Fleet, noted: records::RevisionVolume) -> Option<RevisionVolume> {
     use records::RolloutState::{Paused, RolledBack, RollingBack};
     if fleet.rollout(noted.rollout).is_some_and(|rollout| matches!(rollout.state, Paused | RollingBack | RolledBack)) {

@@ -167,7 +167,7 @@ async fn group_response(
         }
         ChangeOutcome::Applied(applied) => {
             let view = api.backend.view();
-            // An outcome has no variables and no temporary parts, because it is stored.
+            // The outcome is stored for repeated requests without variables and temporary parts, so read them here.
             let variables = view.fleet.variables(name).clone();
             let temporary = view.fleet.group(name).map(|group| group.temporary.clone()).unwrap_or_default();
             let group =

@@ -19,11 +19,11 @@ const NAME_BYTES_MAX: usize = 64;
 
 /// Returns a warning if members may ignore an unnamed file in the group's version.
 pub(super) async fn warning(api: &Api, fleet: &Fleet, group: &Group) -> Option<String> {
-    let version = target_with_unnamed_file(fleet, group)?;
-    let lookup = tokio::time::timeout(READ_TIMEOUT, reported_file_name(api, fleet, group, version)).await;
+    let spec = target_with_unnamed_file(fleet, group)?;
+    let lookup = tokio::time::timeout(READ_TIMEOUT, reported_file_name(api, fleet, group, spec)).await;
     let name = lookup.ok().flatten()?;
-    let configuration = &version.configuration;
-    let number = version.version;
+    let configuration = &spec.configuration;
+    let number = spec.version;
     let name = if is_suggestible(&name) { &name } else { "NAME" };
     Some(format!(
         "agents of this group use named files, and may ignore the file without a name in {configuration}@{number}: \
@@ -42,25 +42,25 @@ fn is_suggestible(name: &str) -> bool {
         && name.rsplit_once('.').is_some_and(|(_, extension)| matches!(extension, "yaml" | "yml" | "json"))
 }
 
-/// Returns the group's target version if it contains an unnamed file.
+/// Returns the group's target revision if it contains an unnamed file.
 fn target_with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a RevisionSpecRef> {
-    let version = fleet.target_spec(group)?;
-    let configuration = fleet.configuration(&version.configuration)?;
+    let spec = fleet.target_spec(group)?;
+    let configuration = fleet.configuration(&spec.configuration)?;
     let mut versions = configuration.versions.iter();
-    let stored = versions.find(|stored| stored.number == version.version)?;
+    let stored = versions.find(|stored| stored.number == spec.version)?;
     let mut files = stored.files.iter();
-    files.any(|file| file.name.is_empty()).then_some(version)
+    files.any(|file| file.name.is_empty()).then_some(spec)
 }
 
 /// Looks among a few members for an effective configuration with only named files, and returns its first file name.
-async fn reported_file_name(api: &Api, fleet: &Fleet, group: &Group, version: &RevisionSpecRef) -> Option<String> {
+async fn reported_file_name(api: &Api, fleet: &Fleet, group: &Group, spec: &RevisionSpecRef) -> Option<String> {
     let step = fleet.search(Some(&group.selector)).step(None, STRIDE);
     let mut read_hashes = Vec::new();
     for record in step.agents {
         let Some(hash) = record.effective.filter(|hash| !read_hashes.contains(hash)) else {
             continue;
         };
-        if fleet.group_of(record).is_none_or(|actual| actual.name != group.name) || !record.can_run(version) {
+        if fleet.group_of(record).is_none_or(|actual| actual.name != group.name) || !record.can_run(spec) {
             continue;
         }
         if read_hashes.len() == SAMPLE_SIZE {

@@ -52,7 +52,7 @@ async fn flow_warning(api: &Api, group: &Group) -> Option<String> {
     Some(format!("in service::telemetry::metrics of {}, {}", group_version(spec), conflict.await.ok()??))
 }
 
-/// Returns a warning if the group has values that no rollout brings to the agents which use them.
+/// Returns a warning if agents run with older values of variables than those that are stored in the group.
 fn older_values_warning(fleet: &Fleet, group: &Group) -> Option<String> {
     let assigned = fleet.revision_spec(group.assigned.as_ref()?.id)?;
     let name = |spec: &RevisionSpecRef| format!("{}@{}", spec.configuration, spec.version);
@@ -72,7 +72,7 @@ fn older_values_warning(fleet: &Fleet, group: &Group) -> Option<String> {
 }
 
 /// Returns a warning if agents can join the group through labels that they report themselves, instead of labels from
-/// their enrollment token or rule. Viewers do not get the names of those.
+/// their enrollment token or rule. Viewers do not get the names of the tokens and rules.
 fn reported_labels_warning(fleet: &Fleet, group: &Group, role: Role) -> Option<String> {
     let mut tokens = fleet.accounts().peekable();
     if tokens.peek().is_none() && group.selector.depends_on_reports(&[]) {

@@ -1,4 +1,4 @@
-//! `GET /incidents`: the recorded incidents, the open ones with the figures that this node sees now.
+//! `GET /incidents`: lists the recorded incidents. Open incidents show the figures that this node sees now.
 
 #[cfg(test)]
 mod tests;
@@ -116,7 +116,8 @@ fn code_of(code: AlertCode) -> IncidentCode {
     }
 }
 
-/// The place of an incident in a list: open ones first, of those the errors, and then the newest.
+/// Returns the sort key of an incident: open errors first, then other open incidents, then closed ones. Within each
+/// class, the newest comes first.
 fn rank(Incident { id, alert, until, .. }: &Incident) -> [u8; 9] {
     rank_of(if until.is_some() { 2 } else { u8::from(!alert.is_error) }, u64::MAX - id)
 }
@@ -179,7 +180,7 @@ async fn list(
     let after = query.r#continue.as_deref().map(|token| page.key_in(token)).transpose()?;
     let concerns = |alert: &Alert| group.is_none_or(|group| alert.affects(group));
     let local = no_quorum(&api, &api.backend.status()).filter(|incident| concerns(&incident.alert));
-    // It comes before all recorded ones, whose ranks count down from the highest number.
+    // The lack of a quorum sorts before all recorded incidents, whose ranks count down from `u64::MAX`.
     let local = local.into_iter().map(|incident| (rank_of(0, 0), incident));
     let is_later = |rank: &[u8; 9]| after.as_deref().is_none_or(|after| rank[..] > *after);
     let wanted = view

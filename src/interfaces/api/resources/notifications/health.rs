@@ -5,15 +5,15 @@ use ampora_fleet::records::Notification;
 use ampora_fleet::state::Fleet;
 use ampora_time::{FleetTime, WallTime};
 
-/// How long attempts must have failed before operators are asked to look. Shorter outages mend themselves.
-const PATIENCE_MS: u64 = 60_000;
+/// How long attempts must have failed before operators get a warning. Shorter outages are left to the retries.
+const WARN_AFTER_MS: u64 = 60_000;
 
 /// Iterates over the notifications that cannot deliver their messages, each with the time since which that is so.
 pub(crate) fn failing(fleet: &Fleet, now: WallTime) -> impl Iterator<Item = (&Notification, WallTime)> {
     fleet.notifications(None).filter_map(move |notification| {
         let has_backlog = || fleet.backlog(notification).next().is_some();
         let failed_since = notification.failure.as_ref().map(|failure| failure.since);
-        let failed_since = failed_since.filter(|since| *since + PATIENCE_MS <= now && has_backlog());
+        let failed_since = failed_since.filter(|since| *since + WARN_AFTER_MS <= now && has_backlog());
         let lost_since = fleet.is_notification_lost(notification).then(|| fleet.keyring().since);
         Some((&**notification, lost_since.or(failed_since)?))
     })

@@ -1,4 +1,4 @@
-//! `/notifications`: manages the receivers of messages, and tries them.
+//! `/notifications`: manages the receivers of messages, and sends test messages.
 
 pub(super) mod health;
 #[cfg(test)]
@@ -163,7 +163,7 @@ async fn test(
 }
 
 /// Validates a notification of `apply`, whose omitted fields have their defaults. Returns `None` if the cluster has no
-/// secrets key yet, which only a dry run finds.
+/// secrets key yet, which happens only in a dry run.
 pub(crate) fn declare(
     api: &Api,
     fleet: &Fleet,

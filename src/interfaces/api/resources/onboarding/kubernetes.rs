@@ -1,4 +1,5 @@
-//! The recipes for Kubernetes, and the enrollment rules for their pods.
+//! The Kubernetes manifests for collectors, and the enrollment rules for their pods. There is one set of manifests, a
+//! *recipe*, for each role: node and gateway.
 //!
 //! `kubernetes.yaml` has both recipes. A line that ends with `#node` or `#gateway` belongs to that one only, and a line
 //! with `#token` is left out if agents need no credential. The values for Helm are read from the finished manifests.
@@ -177,7 +178,8 @@ fn rule(
     }
 }
 
-/// Returns the manifests of a recipe. Pods that report their labels have no rule, and need no token.
+/// Returns the manifests of a recipe. `reported` is set if agents do not enroll. The pods then report these labels
+/// themselves, and need neither a rule nor a token.
 fn manifests(role: CollectorRole, endpoint: &str, image: &str, reported: Option<&BTreeMap<String, String>>) -> String {
     let lines = include_str!("kubernetes.yaml").lines().filter_map(|line| match line.rsplit_once(" #") {
         Some((text, "token")) => reported.is_none().then_some(text),

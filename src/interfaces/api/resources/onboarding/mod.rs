@@ -106,7 +106,7 @@ fn option(name: &str, value: &str) -> String {
     format!(" --{name}='{}'", value.replace('\'', r"'\''"))
 }
 
-/// Returns whether a URL leads each machine to itself.
+/// Returns whether the host of a URL is `localhost`, a loopback address or a wildcard address.
 fn is_loopback(url: &str) -> bool {
     Url::parse(url).is_ok_and(|url| match url.host() {
         Some(Host::Ipv4(address)) => address.is_loopback() || address.is_unspecified(),

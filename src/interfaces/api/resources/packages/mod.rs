@@ -1,4 +1,4 @@
-//! `/packages`: takes the files of collectors, and lists them. Every team can use every package.
+//! `/packages`: uploads, lists and deletes collector binaries. Every team can use every package.
 
 #[cfg(test)]
 mod tests;
@@ -111,7 +111,7 @@ async fn put(
     let (parts, body) = request.into_parts();
     let id = format!("{name}@{version}");
     let signature = read_signature(&parts.headers, &id, &platform)?;
-    // The signature stands for the file in the key of the request.
+    // The file is streamed, so its signature replaces it in the digest that is stored with the idempotency key.
     let without_file = Request::from_parts(parts, Body::from(signature.to_string()));
     let write = WriteRequest::receive(without_file, &api, usize::MAX).await?;
     let before = api.backend.view().fleet;
@@ -135,7 +135,7 @@ async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Reads the signature of an upload, which must be one of this package and platform.
+/// Reads the signature of an upload, which must be for this package and platform.
 fn read_signature(headers: &HeaderMap, id: &str, platform: &str) -> Result<Signature, Problem> {
     let invalid = |detail: String| Problem::at(Code::PackageInvalid, "/headers/ampora-signature", detail);
     let text = headers.get(SIGNATURE_HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default();

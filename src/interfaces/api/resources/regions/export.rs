@@ -58,7 +58,7 @@ async fn post_to_region(
     write: &WriteRequest,
     request: endpoint::Request,
 ) -> Result<Map<String, Value>, Problem> {
-    // The region takes the caller for an operator, even in a dry run.
+    // The region treats the caller as an operator, even in a dry run.
     auth::authorize(&write.caller, Role::Operator)?;
     let region = &remote.link.name;
     if remote.grant == Grant::Read {

@@ -1,4 +1,5 @@
-//! The API representation of the data gate's verdict, and of a declared drop.
+//! The API representation of the verdict of the *data gate*, the rollout check that detects lost data, and of a
+//! *declared drop*, the percentage of the data that a change is meant to remove.
 
 use std::sync::Arc;
 

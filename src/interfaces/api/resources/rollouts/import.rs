@@ -154,7 +154,7 @@ impl Plannable for Import {
         let assign = Assign::version(Arc::clone(&self.configuration), number);
         request.change.edits.push(Edit::PutGroup(PutGroup { assign, ..self.start.clone() }));
         let planned = context.plan(view, request).await?;
-        // Nothing tells whether the operator of another cluster is also a person of this one, who could then approve.
+        // The remote operator may also have an account in this cluster, and could then approve their own change.
         if let Some(reason) = planned.effect.approval.first() {
             let detail = format!("{}, and only a local operator can request approval", reason.text);
             return Err(Problem::at(Code::RegionForbidden, "/group", detail));

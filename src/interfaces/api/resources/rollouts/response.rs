@@ -23,7 +23,7 @@ use crate::http::backend::Now;
 /// A rollout stores a limited number of distinct error messages. All other failures are listed under this text.
 const OTHER_MESSAGES: &str = "other messages";
 
-/// The reason of a rollout whose confirmations are no evidence.
+/// The `reason` of a rollout whose revision changes nothing for any connected agent, so that no agent has tested it.
 const UNTRIED: &str = "no agent has tried the version, because it changes nothing for the connected members";
 
 /// Builds the representation of a rollout at the time `now`.
@@ -81,7 +81,8 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
     }
 }
 
-/// Evaluates the schedule of a rollout that has not begun. Its record is held until the planner has done so.
+/// Recomputes `held_until` for a rollout that has not begun. The stored value stays set until the rollout task has
+/// evaluated the schedule, so it may be outdated.
 fn with_current_schedule(record: &Rollout, now: Now) -> Cow<'_, Rollout> {
     match record.staged_plan() {
         Some(plan) if record.stages.is_empty() && record.held_until.is_some() => {
@@ -91,7 +92,8 @@ fn with_current_schedule(record: &Rollout, now: Now) -> Cow<'_, Rollout> {
     }
 }
 
-/// Returns a standing plan as an operator would write it, without defaults. Its selectors are not redacted.
+/// Returns the plan that is stored in a group as an operator would write it, without defaults. Its selectors are not
+/// redacted.
 pub(crate) fn plan_body(plan: &StagedPlan) -> GroupPlan {
     let stages = plan.stages.iter().map(|stage| NewStage {
         name: stage.name.clone(),

@@ -1,5 +1,8 @@
-//! `/samples`: real records from taps. Viewers see counts. Only operators of the group's team read records, and each such
-//! read is audited first. No route is open to other regions.
+//! `/samples`: real records from taps. Viewers see counts. Only operators of the group's team read records, and each
+//! such read is audited first. No route is open to other regions.
+//!
+//! A *tap* is a set of components that is added to an agent's files, so that the agent sends some of its records to
+//! Ampora. A *standing* tap stays installed and sends little. A *temporary* tap is installed for one sample.
 
 mod records;
 mod replays;

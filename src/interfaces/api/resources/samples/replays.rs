@@ -32,7 +32,7 @@ pub(super) async fn replay(
 ) -> Result<Json<Replay>, Problem> {
     let NewReplay { config, against, focus } = write.json()?;
     let sample = find(&api, &id).await?;
-    // The audit comes first, so that this node has every version that was acknowledged before.
+    // Commit the audit record first: this node has then also applied every version that was acknowledged earlier.
     write.submit_audited_step(&api, UseSample { id: Arc::clone(&sample.id), purpose: SampleUse::Read }.into()).await?;
     let running = running(&api, &sample).await?;
     let fleet = api.backend.view().fleet;
@@ -58,7 +58,7 @@ pub(super) async fn savings(
     read.audit(&api, UseSample { id: Arc::clone(&sample.id), purpose: SampleUse::Read }).await?;
     let stack = running(&api, &sample).await?;
     let files = subject(&stack).await?;
-    let (_turn, collector, input) = api.begin_replay(&sample, &stack).await?;
+    let (_replay_permit, collector, input) = api.begin_replay(&sample, &stack).await?;
     let with_part = |name: String, part: String| {
         let file = File { name: String::new(), content_type: "text/yaml".to_owned(), body: part.into() };
         let stack = Files::new(vec![file]).map(|files| stack.with(name, files, None));

@@ -79,7 +79,7 @@ pub(super) async fn take(
     Ok((StatusCode::CREATED, Json(describe_one(&api, &id).await?)))
 }
 
-/// Names the cost of the temporary ones among some taps.
+/// Describes the restarts and the CPU time that the temporary taps among `taps` cost; `None` if there are none.
 pub(super) fn describe_cost(taps: &[Tap]) -> Option<String> {
     let count = taps.iter().filter(|tap| tap.shape != TapShape::Standing).count();
     let get = pluralize(count, "gets", "get");
@@ -100,7 +100,7 @@ async fn choose_signal(api: &Api, fleet: &Fleet, group: &Group, named: Option<Si
         let files = Stack::of((api, &BTreeMap::new()), fleet, (group, None), taps).await?.merge().await?;
         known = run(move || tapped_signals(&files)).await?;
     }
-    // A part for some members may add the pipeline.
+    // A part with a selector applies only to some agents, and may add a pipeline that `known` lacks.
     let has_selectors = group.specs().flat_map(|spec| spec.parts()).any(|part| part.selector.is_some());
     let chosen = if named.is_some() {
         named.filter(|signal| has_selectors || known.contains(signal))
@@ -128,10 +128,10 @@ async fn choose_taps(
     let is_wanted = |uid| named.is_empty() || named.contains(&uid);
     let mut taps = search.standing(api.backend.now().fleet_time).await.taps;
     taps.retain(|tap| is_wanted(tap.agent) && fleet.agent(tap.agent).is_some_and(|agent| fleet.session_valid(agent)));
-    let has_none = |uid: &InstanceUid| taps.iter().all(|tap| tap.agent != *uid);
+    let lacks_tap = |uid: &InstanceUid| taps.iter().all(|tap| tap.agent != *uid);
     let lacking =
-        if taps.is_empty() && named.is_empty() { TAPS_MAX } else { named.iter().filter(|uid| has_none(uid)).count() };
-    let temporary = search.find(Some(signal), lacking, |uid| is_wanted(uid) && has_none(&uid)).await;
+        if taps.is_empty() && named.is_empty() { TAPS_MAX } else { named.iter().filter(|uid| lacks_tap(uid)).count() };
+    let temporary = search.find(Some(signal), lacking, |uid| is_wanted(uid) && lacks_tap(&uid)).await;
     taps.extend(temporary);
     let needs = "is connected and healthy, runs its revision, and reports the components `batch` and `otlp_http`";
     match named.iter().find(|uid| taps.iter().all(|tap| tap.agent != **uid)) {

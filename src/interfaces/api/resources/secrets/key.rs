@@ -76,7 +76,8 @@ async fn rotate(State(api): State<Api>, write: WriteRequest) -> Result<Json<Secr
     Ok(show(State(api)).await)
 }
 
-/// Prepares a request whose body holds a value to encrypt. Returns a current view in which the cluster has a secrets key.
+/// Prepares a request whose body holds a value to encrypt. Returns a current view in which the cluster has a secrets
+/// key.
 pub(crate) async fn prepare_to_encrypt(api: &Api, write: &mut WriteRequest) -> Result<View, Problem> {
     let view = create_if_absent(api, write).await?;
     // The digest of the request enters the log and backups, where it would confirm a guess of the value.

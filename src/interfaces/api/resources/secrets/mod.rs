@@ -136,7 +136,8 @@ async fn put_several(
     Ok(Json(store(&api, write, &request, is_dry_run).await?.0))
 }
 
-/// Parses a body with values. The parser's message may quote one, so the problem says what `subject` can have instead.
+/// Parses a body that holds secret values. The parser's message may quote a value, so it is replaced with a list of the
+/// allowed fields. `subject` begins that sentence.
 fn parse<T: DeserializeOwned>(write: &WriteRequest, subject: &str) -> Result<T, Problem> {
     write.json().map_err(|problem| {
         let detail = format!("{subject} can have the texts value and team, the list hosts and the flag revoke_old");

@@ -1,7 +1,8 @@
 //! Passes a session on: to another browser by a login link, and to a command line by a login code.
 //!
 //! Both are stored as links. A code is a link that works only together with the verifier of its command line, so a
-//! program that sees the code on its way cannot use it.
+//! program that sees the code in transit cannot use it. As in PKCE, the *verifier* is a secret of the command line, and
+//! the *challenge* is its hash.
 
 use ampora_api_types::session::{
     self as rest, Authentication, CREATE_LOGIN_CODE, CREATE_LOGIN_LINK, LoginCode, NewLoginCode, REDEEM_LOGIN_CODE,

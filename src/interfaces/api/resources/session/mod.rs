@@ -37,7 +37,8 @@ use crate::http::route::{Route, VIEWER};
 const SESSION_LIFETIME_MS: u64 = 12 * 3_600_000;
 const LINK_LIFETIME_MS: u64 = 60_000;
 
-/// Limits for a request body that is read before authentication. The codes of some providers have several KiB.
+/// Limits for a request body that is read before authentication. The authorization codes of some identity providers
+/// have several KiB.
 const BODY_BYTES_MAX: usize = 8 * 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 

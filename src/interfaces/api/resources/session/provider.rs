@@ -29,7 +29,7 @@ use crate::http::extract::{ClientAddr, RequestId};
 use crate::http::problem::{Code, Problem};
 use crate::http::route::Route;
 
-/// The only detail of a refused answer.
+/// The error text for every refused answer of the provider. The actual reason is only logged.
 pub(super) const REFUSED: &str =
     "the sign-in at the provider was cancelled or is not valid; try again. The node's log states the reason";
 
@@ -115,7 +115,7 @@ pub(super) async fn finish(
     start_session(api, &author, person, earlier.is_some()).await
 }
 
-/// Stores the person with a new session. Without a quorum, a known person gets a session on this node that can only read.
+/// Stores the person with a new session. Without a quorum, a known person gets a read-only session on this node.
 async fn start_session(api: &Api, author: &Author, person: Person, is_known: bool) -> Result<Ticket, Problem> {
     let session = |hash, now| BrowserSession { hash, expires_at: now + SESSION_LIFETIME_MS, parent: None };
     let mut ticket = Ticket::new(api, &author.holder);

@@ -37,7 +37,8 @@ pub(super) fn warnings(fleet: &Fleet, vault: &Vault) -> Vec<Warning> {
     lost.into_iter().chain(of_revoked_values(fleet)).chain(of_outdated_values(fleet)).chain(unexported).collect()
 }
 
-/// Returns a warning if groups or stopped teams keep a revoked value. It is severe unless rollouts replace them all.
+/// Returns a warning if a revoked value is still used by a group, or by a team that a rollout has left out. The
+/// severity is `error` unless running rollouts will replace all such values.
 fn of_revoked_values(fleet: &Fleet) -> Option<Warning> {
     let revoked = |spec: Option<&RevisionSpecRef>| -> Vec<_> {
         let values = spec.into_iter().flat_map(RevisionSpecRef::secret_values).filter_map(|id| fleet.secret_value(id));
@@ -68,7 +69,7 @@ fn of_revoked_values(fleet: &Fleet) -> Option<Warning> {
     Some(Warning { severity, message, groups, ..warning(WarningCode::SecretsRevoked, text, since) })
 }
 
-/// Returns a warning if a rollback has left groups with an earlier value, which its issuer may soon end.
+/// Returns a warning if a rollback has left groups with an earlier value, which its issuer may soon invalidate.
 fn of_outdated_values(fleet: &Fleet) -> Option<Warning> {
     let uses = fleet.groups(None).flat_map(|group| outdated_secrets(fleet, group).map(|secret| (&group.name, secret)));
     let (groups, secrets): (BTreeSet<_>, Vec<_>) = uses.unzip();

@@ -20,7 +20,7 @@ struct Wording {
     detail: Option<String>,
 }
 
-/// Returns an event that has only what every event has.
+/// Returns an event in which only the mandatory fields are set.
 fn new_event(id: String, at: String, kind: EventKind, action: Arc<str>, wording: Wording) -> TimelineEvent {
     let Wording { title, detail } = wording;
     TimelineEvent {
@@ -76,7 +76,7 @@ fn severity_of(action: AuditAction) -> Option<EventSeverity> {
     }
 }
 
-/// Words a record that names a revision, such as `Created prod revision 7: added part cut`.
+/// Builds the text for a record that names a revision, such as `Created prod revision 7: added part cut`.
 #[expect(clippy::wildcard_enum_match_arm, reason = "any other record has its usual sentence")]
 fn about_revision(action: AuditAction, record: &AuditRecord, reason: Option<&str>) -> Option<Wording> {
     let RevisionName { number, summary } = record.subject.revision.as_ref()?;
@@ -109,7 +109,7 @@ fn about_revision(action: AuditAction, record: &AuditRecord, reason: Option<&str
     Some(Wording { title: format!("{verb} {revision}"), detail: Some(detail) })
 }
 
-/// Words any record. `after` is its redacted state after the change.
+/// Builds the generic text for a record. `after` is its redacted state after the change.
 fn about_record(record: &AuditRecord, after: &Value, reason: Option<&str>, has_actor: bool) -> Wording {
     let agent_name = record.subject.agent_name.as_deref().filter(|name| !name.is_empty()).map(ampora_redact::text);
     let mut title = sentence::of(&RecordFacts {
@@ -144,7 +144,8 @@ fn redacted_state(record: &AuditRecord, json: &str) -> Value {
     state
 }
 
-/// Returns the event of a record, unless the record only holds the comment that the others of its change carry too.
+/// Returns the event of an audit record. Returns `None` for a record that only holds the comment on a change, because
+/// the other records of that change carry the comment too.
 pub(super) fn of_record(record: &AuditRecord, is_for_team: bool) -> Option<TimelineEvent> {
     let action = AuditAction::named(record.current_action());
     if action == Some(AuditAction::ChangeComment) {
@@ -159,8 +160,8 @@ pub(super) fn of_record(record: &AuditRecord, is_for_team: bool) -> Option<Timel
     let wording = action.and_then(|action| about_revision(action, record, gate_reason));
     let wording = wording.unwrap_or_else(|| about_record(record, &after, gate_reason, has_actor));
 
-    let on_change = subject.comment.as_ref().filter(|comment| comment.is_for_team || !is_for_team);
-    let comments = [after["comment"].as_str(), operator_reason, on_change.map(|comment| &*comment.text)];
+    let change_comment = subject.comment.as_ref().filter(|comment| comment.is_for_team || !is_for_team);
+    let comments = [after["comment"].as_str(), operator_reason, change_comment.map(|comment| &*comment.text)];
     let comment = comments.into_iter().flatten().find(|text| !text.is_empty());
     let kind = action.map_or(EventKind::Change, kind_of);
     Some(TimelineEvent {
@@ -211,8 +212,8 @@ pub(super) fn of_incident(incident: &Incident, position: usize, event: &Incident
 
 /// Describes an event of an agent's history. Its body is a stored document, whose fields depend on its kind.
 ///
-/// History does not record the agent's group, so the event has none. Of a configuration it records only the hash, so the
-/// version has a name only as long as the fleet knows that hash.
+/// History does not record the agent's group, so the event has no group. It records only the hash of a configuration,
+/// so the version can be named only as long as the fleet knows that hash.
 pub(super) fn of_report(item: &HistoryItem) -> TimelineEvent {
     let field = |name: &str| item.body[name].as_str().filter(|text| !text.is_empty());
     let version = item.version.as_ref().map_or("a configuration".to_owned(), ToString::to_string);

@@ -10,7 +10,7 @@ use ampora_time::WallTime;
 use crate::http::extract::{invalid_parameter, parse_time_parameter};
 use crate::http::problem::{Code, Problem};
 
-/// The end of a range without `until`. Times can still be added to it.
+/// The end of a range without `until`. It is far below the maximum, so that durations can still be added to it.
 pub(super) const END_OF_TIME: WallTime = WallTime::from_ms(u64::MAX / 2);
 
 /// The validated parameters of a request.

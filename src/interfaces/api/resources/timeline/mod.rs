@@ -1,6 +1,6 @@
 //! `GET /timeline`: merges the audit records, the incidents and the history of one agent by the clock.
 //!
-//! All three are there without Postgres. A team sees its own part of each, because its backend narrows them.
+//! All three are available without Postgres. A team sees only its own part of each, because its backend filters them.
 
 #[cfg(test)]
 mod audit_tests;
@@ -35,16 +35,18 @@ use crate::resources::groups::require_known_group;
 /// The most events that one incident has.
 const INCIDENT_EVENTS_MAX: u64 = 2 * (RELAPSES_MAX as u64 + 1);
 
-/// The bit of [`Position::tie`] that all reports of an agent have, and no event of an incident.
+/// This bit of [`Position::tie`] is set for the reports of an agent, so that they never collide with events of
+/// incidents.
 const REPORT_BIT: u64 = 1 << 63;
 
-/// The number of reports that are read beyond the limit of a page, because those at its start may have been listed.
+/// The number of reports that are read beyond the limit of a page, because the previous page may already have listed
+/// the newest of them.
 const REPORTS_SPARE: usize = 32;
 
 /// The most reports that history returns at once.
 const REPORTS_MAX: u16 = 1000;
 
-/// The time by which the records of two leaders are assumed to be out of order at most.
+/// The assumed maximum clock skew between two leaders, by which the times of audit records can be out of order.
 const SKEW_MS: u64 = 60_000;
 
 pub(super) const RESOURCE: Resource =

@@ -10,7 +10,8 @@ use super::SKEW_MS;
 use crate::Api;
 use crate::resources::audit::{RECORDS_PER_READ, SCANNED_MAX, read_rows};
 
-/// Returns the number of the last audit record before a time, by bisection. A team searches all records.
+/// Returns the sequence number of the last audit record before `time`, by binary search. The search covers the records
+/// of all teams, even if the caller has a team.
 pub(super) async fn last_before(api: &Api, fleet: &Fleet, time: WallTime) -> u64 {
     let mut low = fleet.audit().first.saturating_sub(1);
     let mut high = fleet.audit().last;
@@ -28,7 +29,8 @@ pub(super) async fn last_before(api: &Api, fleet: &Fleet, time: WallTime) -> u64
     high
 }
 
-/// Returns `true` if a record that the caller may read names a group, or if there are too many to rule that out.
+/// Returns `true` if a record that the caller may read mentions the group `name`, or if the scan limit is reached
+/// before that can be ruled out.
 pub(super) async fn may_name_group(api: &Api, fleet: &Fleet, name: &str) -> bool {
     let mut reader = AuditReader::new(api, fleet, WallTime::ZERO);
     let mut seq = fleet.audit().last;
@@ -47,14 +49,14 @@ pub(super) enum Next {
     Record(Arc<AuditRecord>),
     /// No older record is in the range of time.
     End,
-    /// The request has read all records that it may.
+    /// The request has reached its limit of scanned records.
     ScanLimitReached,
 }
 
 /// Reads the audit records backwards, in batches.
 pub(super) struct AuditReader<'a> {
     api: &'a Api,
-    /// The number of the oldest record.
+    /// The sequence number of the oldest stored record.
     first: u64,
     since: WallTime,
     /// The readable records of the last batch, oldest first.

@@ -1,11 +1,12 @@
-//! Puts an audit record into words. No sentence has an address or a selector, which only administrators may read.
+//! Describes an audit record in a sentence. Sentences never contain addresses or selectors, because only administrators
+//! may read those in the audit log.
 
 use ampora_api_types::audit_summary::assigned_version;
 use ampora_api_types::sentences::agents;
 use ampora_fleet::records::AuditAction;
 use serde_json::Value;
 
-/// The settings of a group, in the order in which a change of them is worth telling.
+/// The fields of a group, each with the phrase for a change to it. If several have changed, the first one is reported.
 const GROUP_SETTINGS: [(&str, &str); 10] = [
     ("selector", "changed who belongs to"),
     ("temporary_parts", "changed the temporary parts of"),
@@ -45,7 +46,7 @@ pub(super) fn of(facts: &RecordFacts<'_>) -> String {
         Some(AuditAction::RolloutStart) => {
             assigned_version(after).map(|version| format!("started the rollout of {version} to {target}"))
         }
-        Some(AuditAction::DispatchCreate) => Some(dispatched(after, agent_name)),
+        Some(AuditAction::DispatchCreate) => Some(dispatch_sentence(after, agent_name)),
         Some(AuditAction::PersonDelete) => name.map(|name| format!("removed {name}")),
         Some(_) => None,
     };
@@ -69,7 +70,7 @@ fn group_change(before: &Value, after: &Value, group: &str) -> Option<String> {
     }
 }
 
-fn dispatched(dispatch: &Value, agent_name: Option<&str>) -> String {
+fn dispatch_sentence(dispatch: &Value, agent_name: Option<&str>) -> String {
     let what = match dispatch["action"].as_str() {
         Some("push_config") => "pushed the configuration",
         Some("restart") => "sent a restart",

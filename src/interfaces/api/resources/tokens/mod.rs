@@ -58,14 +58,15 @@ async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<TokenLi
 }
 
 async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response, Problem> {
-    let form: NewToken = write.json()?;
+    let requested: NewToken = write.json()?;
     let now = api.backend.now();
-    let expiry = TokenExpiry::of(form.ttl_seconds, &api.backend.view(), now)?;
-    let owner = match form.owner {
+    let expiry = TokenExpiry::of(requested.ttl_seconds, &api.backend.view(), now)?;
+    let owner = match requested.owner {
         None => write.caller.person.clone(),
         Some(owner) => owner.as_deref().map(validate_owner).transpose()?,
     };
-    // People are not confined to a team, so the token would approve and be audited in anybody's name.
+    // People do not belong to a team. A team's administrator could otherwise create a token that approves changes, and
+    // appears in audit records, under anybody's name.
     if write.caller.team.is_some() && owner.is_some() && owner != write.caller.person {
         return Err(Problem::at(
             Code::Forbidden,
@@ -76,9 +77,9 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response,
     let (secret, id) = generate_secret(&api);
     let token = Token {
         id: id.clone(),
-        name: validate_token_name(&form.name)?,
-        role: requested_role(&form.role)?,
-        team: form.team,
+        name: validate_token_name(&requested.name)?,
+        role: requested_role(&requested.role)?,
+        team: requested.team,
         hash: secrets::hash(&secret),
         created_at: now.wall_time,
         expires_at: expiry.deadline_time,

@@ -69,7 +69,7 @@ pub fn document() -> Value {
     })
 }
 
-/// Registers the schema of a struct or union, with those to which it refers, and returns a reference to it. Other
+/// Registers the schema of a struct or union, and the schemas that it refers to, and returns a reference to it. Other
 /// schemas are returned inline. In responses, nullable fields are always present, so they are marked as required.
 fn register_schema(schemas: &mut Schemas, describe: DescribeType, is_response: bool) -> Value {
     let mut named = Vec::new();

@@ -9,7 +9,7 @@ use crate::http::paging::{LIMIT_DEFAULT, LIMIT_MAX};
 use crate::http::resource::PathParameter;
 use crate::http::route::HeaderSpec;
 
-/// Describes the parameters in `path`. One that is not among the `known` ones is left out, which a test detects.
+/// Describes the parameters in `path`. A parameter that is missing from `known` is left out, which makes a test fail.
 pub(super) fn describe_path(path: &str, known: &[PathParameter]) -> Vec<Value> {
     let describe = |(end, _): (usize, &str)| {
         let (_, name) = path[..end].rsplit_once('{')?;

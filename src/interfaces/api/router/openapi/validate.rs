@@ -8,7 +8,7 @@ use jsonschema::Validator;
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
-/// The validators by the text of their schema. The first response that needs one compiles it.
+/// The validators, keyed by the JSON text of their schema. Each is compiled on first use.
 static VALIDATORS: Mutex<BTreeMap<String, Arc<OnceLock<Validator>>>> = Mutex::new(BTreeMap::new());
 
 /// Finds the operation that matches a method and path.
@@ -70,7 +70,7 @@ pub(crate) fn check_response(
 fn compile(document: &Value, schema: &Value) -> Validator {
     let mut schema = schema.clone();
     let mut referenced = Map::new();
-    close(document, &mut schema, true, &mut referenced);
+    forbid_unknown_fields(document, &mut schema, true, &mut referenced);
     schema["components"] = json!({"schemas": referenced});
     jsonschema::draft202012::new(&schema).unwrap()
 }
@@ -78,8 +78,8 @@ fn compile(document: &Value, schema: &Value) -> Validator {
 /// Forbids undocumented fields within `schema`, and collects the named schemas to which it refers.
 ///
 /// `is_whole` is false for a schema that may describe only some of an object's fields, as those in `allOf` do. Named
-/// schemas can be used in that way, so they are closed where they are used.
-fn close(document: &Value, schema: &mut Value, is_whole: bool, referenced: &mut Map<String, Value>) {
+/// schemas can be used in that way, so the restriction is added at each reference instead of in the schema.
+fn forbid_unknown_fields(document: &Value, schema: &mut Value, is_whole: bool, referenced: &mut Map<String, Value>) {
     let Some(keywords) = schema.as_object_mut() else {
         return;
     };
@@ -89,7 +89,7 @@ fn close(document: &Value, schema: &mut Value, is_whole: bool, referenced: &mut 
         // Reserve the name first, because a schema can refer to itself.
         referenced.insert(name.to_owned(), Value::Null);
         let mut named = document["components"]["schemas"][name].clone();
-        close(document, &mut named, false, referenced);
+        forbid_unknown_fields(document, &mut named, false, referenced);
         referenced[name] = named;
     }
     for (keyword, value) in keywords.iter_mut() {
@@ -100,7 +100,7 @@ fn close(document: &Value, schema: &mut Value, is_whole: bool, referenced: &mut 
             _ => Vec::new(),
         };
         for schema in inner {
-            close(document, schema, keyword != "allOf", referenced);
+            forbid_unknown_fields(document, schema, keyword != "allOf", referenced);
         }
     }
     // A schema without any of these keywords accepts any value.

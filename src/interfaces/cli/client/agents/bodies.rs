@@ -1,4 +1,5 @@
-//! Views of an agent's large reports: effective configuration, health tree and components. Also of its desired configuration.
+//! Views of an agent's large reports (effective configuration, health tree and components), and of its desired
+//! configuration.
 
 use ampora_api_types::agents::{Components, DesiredConfig, DesiredFile, EffectiveConfig, HealthTree};
 use serde_json::{Map, Value};

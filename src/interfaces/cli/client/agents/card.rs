@@ -9,7 +9,7 @@ use crate::client::output::Renderers;
 use crate::client::packages::collector_text;
 use crate::client::text::{RenderOptions, card, escape, escape_lines};
 
-/// An agent, to which the command may add the state of its data.
+/// An agent as the API returns it. The command adds `flow_text`, the agent's flow state, from a second request.
 #[derive(Debug, Deserialize)]
 pub(super) struct Details {
     #[serde(flatten)]

@@ -54,10 +54,10 @@ pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(),
     let part = Part { name: part, version: None, selector, r#override: true, until: Some(end_in(args.seconds)) };
     let mut parts = group.parts;
     let text = if args.end {
-        let is_meant = |existing: &Part| {
+        let is_same_temporary_part = |existing: &Part| {
             existing.until.is_some() && (&existing.name, &existing.selector) == (&part.name, &part.selector)
         };
-        let position = parts.iter().position(is_meant);
+        let position = parts.iter().position(is_same_temporary_part);
         parts.remove(position.ok_or_else(|| CliError::Failed(format!("{name} has no temporary part {}", part.name)))?);
         format!("{name} loses {}", part.name)
     } else {

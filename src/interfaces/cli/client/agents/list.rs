@@ -14,14 +14,16 @@ use crate::client::packages::collector_text;
 use crate::client::table::Table;
 use crate::client::text::RenderOptions;
 
-/// A list of agents, to which the command may add their flow states, why it is empty, and whether it omits agents.
+/// A list of agents as the API returns it. The command adds the other fields.
 #[derive(Debug, Deserialize)]
 pub(super) struct Listing {
     #[serde(flatten)]
     pub(super) agents: FullAgentList,
     #[serde(default)]
     pub(super) flow: BTreeMap<Uuid, FlowState>,
+    /// Explains why the list is empty.
     pub(super) hint: Option<String>,
+    /// Whether agents in the state `left` were filtered out.
     #[serde(default)]
     pub(super) omits_left: bool,
 }
@@ -79,7 +81,8 @@ pub(super) fn config_state_text(config: &AgentConfig) -> String {
     let OrOther::Known(reason) = config.reason else {
         return format!("{}: {}", spaced(config.state), spaced(&config.reason));
     };
-    // A blocked revision that is not withheld is one that the agent has.
+    // Normally a blocked revision is withheld from the agent. If it is not, the agent already has it and cannot go
+    // back.
     let is_stranded = reason == ConfigCondition::RevisionBlocked && config.withheld.is_none();
     let state = config.state;
     let text = match reason {

@@ -10,6 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::CliError;
 use crate::client::cells::cell;
+use crate::client::effect::Run;
 use crate::client::error::ClientError;
 use crate::client::naming::{AgentName, parse_agent_name};
 use crate::client::output::{Renderers, print_note};
@@ -55,34 +56,34 @@ pub(super) async fn run(context: &CommandContext, args: LogsArgs) -> Result<(), 
         return stop(context, &uid).await;
     }
     let seconds = args.seconds.unwrap_or(DEFAULT_SECONDS);
-    let opens = request(context, &uid, seconds, true).await?.restarts;
-    if opens && args.yes {
+    let opens_stream = set_stream_end(context, &uid, seconds, Run::Dry).await?.restarts;
+    if opens_stream && args.yes {
         print_note(RESTART_WARNING);
-    } else if opens {
+    } else if opens_stream {
         bulk::ask(context, RESTART_WARNING.to_owned(), "--yes allows the restarts")?;
     }
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
-    if opens || args.seconds.is_some() {
-        let until = request(context, &uid, seconds, false).await?.until;
+    if opens_stream || args.seconds.is_some() {
+        let until = set_stream_end(context, &uid, seconds, Run::Real).await?.until;
         print_note(&format!("the stream ends at {}", cell(until.unwrap_or_default())));
     }
     tokio::select! {
         result = follow(context, &uid) => result,
         // Someone else may still be reading a stream that was already open.
-        _ = interrupt.recv() => if opens { stop(context, &uid).await } else { Ok(()) },
+        _ = interrupt.recv() => if opens_stream { stop(context, &uid).await } else { Ok(()) },
     }
 }
 
-/// Lets the stream end after `seconds`, and opens it if necessary.
-async fn request(context: &CommandContext, uid: &str, seconds: u64, dry_run: bool) -> Result<LogStream, ClientError> {
+/// Sets the stream to end after `seconds`, and opens it if necessary. With 0 seconds, ends it now.
+async fn set_stream_end(context: &CommandContext, uid: &str, seconds: u64, run: Run) -> Result<LogStream, ClientError> {
     // The node rejects a time that is too long, and names the limit.
     let body = NewLogStream { seconds: u32::try_from(seconds).unwrap_or(u32::MAX) };
-    let query = LogStreamQuery { dry_run: dry_run.then_some(true) };
+    let query = LogStreamQuery { dry_run: (run == Run::Dry).then_some(true) };
     Ok(context.client.call(STREAM_AGENT_LOGS.at([uid]).query(&query).body(&body)).await?.body)
 }
 
 async fn stop(context: &CommandContext, uid: &str) -> Result<(), CliError> {
-    let restarts = request(context, uid, 0, false).await?.restarts;
+    let restarts = set_stream_end(context, uid, 0, Run::Real).await?.restarts;
     print_note(if restarts { ENDED_NOTE } else { "no stream is open" });
     Ok(())
 }

@@ -234,7 +234,7 @@ pub(super) async fn run(context: &CommandContext, command: AgentsCommand) -> Res
         AgentsCommand::Show(args) => show(context, args).await,
         AgentsCommand::Flow(args) => {
             let uid = args.agent.uid(context).await?;
-            show_part(context, args.watch, &uid, SHOW_AGENT_FLOW.at([&uid]), flow::VIEW).await
+            show_report(context, args.watch, &uid, SHOW_AGENT_FLOW.at([&uid]), flow::VIEW).await
         }
         AgentsCommand::Logs(args) => logs::run(context, args).await,
         AgentsCommand::Debug(args) => debug::run(context, args).await,
@@ -266,7 +266,7 @@ async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) ->
     let FilterArgs { expression, sort, selector, text, state, group, limit } = filter;
     let is_filtered = state.is_some() || [&expression, &selector, &text, &group].into_iter().any(Option::is_some);
     let events = watch::agent_events(expression.clone(), None);
-    // Only a filter tells the agents that have left from the other disconnected ones.
+    // The parameter `state` counts agents that have left as disconnected. Only a filter can select them separately.
     let (expression, state) = match state.as_deref() {
         Some("left") => (Some(with_term("state=left", expression.as_deref())), None),
         _ => (expression, state),
@@ -289,13 +289,13 @@ async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) ->
             }
             if context.output.is_human_readable() {
                 let hint = empty_list_hint(context, query.selector.as_deref(), is_filtered).await;
-                // A watch rebuilds the body from the JSON.
+                // Also store the hint in the JSON, because `--watch` deserializes the body from it again.
                 reply.json["hint"] = hint.clone().into();
                 reply.body.hint = Some(hint);
             }
         }
         if context.output.is_human_readable() && !reply.body.agents.items.is_empty() {
-            // Only the short form of an agent has its flow state. The list is useful without it.
+            // The flow state is returned only with `fields=row`. Ignore errors: the list is useful without it.
             let call = LIST_AGENTS.call().query(&AgentListQuery { fields: Some("row".to_owned()), ..query.clone() });
             if let Ok(rows) = context.client.list::<AgentRowList, _>(call.returning(), limit.limit).await {
                 reply.body.flow = rows.body.items.iter().map(|row| (row.instance_uid, row.flow)).collect();
@@ -307,16 +307,18 @@ async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) ->
     watch::show_on_events(context, watch, events, list::VIEW, fetch).await
 }
 
-/// Narrows the query of a table that would show agents which have left, unless it asks for them or for a name.
+/// Returns `query` with the added term `state!=left`, so that a table omits agents that have left. Returns `None` if no
+/// such agent matches, the output is not a table, or the query mentions `left` or searches for a text.
 async fn without_left_agents(context: &CommandContext, query: &AgentListQuery) -> Option<AgentListQuery> {
     let mut words = query.filter.iter().flat_map(|filter| filter.split(|c: char| !c.is_alphanumeric()));
     if !context.output.is_human_readable() || query.q.is_some() || words.any(|word| ["left", "text"].contains(&word)) {
         return None;
     }
-    let with = |term: &str| AgentListQuery { filter: Some(with_term(term, query.filter.as_deref())), ..query.clone() };
+    let query_with =
+        |term: &str| AgentListQuery { filter: Some(with_term(term, query.filter.as_deref())), ..query.clone() };
     // If the filter is invalid, the list itself reports that, without the added term.
-    let left = context.client.list(list_agents(&with("state=left")), Some(1)).await.ok()?;
-    (!left.body.items.is_empty()).then(|| with("state!=left"))
+    let left = context.client.list(list_agents(&query_with("state=left")), Some(1)).await.ok()?;
+    (!left.body.items.is_empty()).then(|| query_with("state!=left"))
 }
 
 /// Returns a filter that also demands `term`.
@@ -355,13 +357,13 @@ async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> 
     let uid = args.agent.uid(context).await?;
     let PartArgs { effective_config, desired_config, health, components } = args.part;
     if effective_config {
-        show_part(context, args.watch, &uid, SHOW_EFFECTIVE_CONFIG.at([&uid]), bodies::EFFECTIVE_CONFIG).await
+        show_report(context, args.watch, &uid, SHOW_EFFECTIVE_CONFIG.at([&uid]), bodies::EFFECTIVE_CONFIG).await
     } else if desired_config {
-        show_part(context, args.watch, &uid, SHOW_DESIRED_CONFIG.at([&uid]), bodies::DESIRED_CONFIG).await
+        show_report(context, args.watch, &uid, SHOW_DESIRED_CONFIG.at([&uid]), bodies::DESIRED_CONFIG).await
     } else if health {
-        show_part(context, args.watch, &uid, SHOW_AGENT_HEALTH.at([&uid]), bodies::HEALTH).await
+        show_report(context, args.watch, &uid, SHOW_AGENT_HEALTH.at([&uid]), bodies::HEALTH).await
     } else if components {
-        show_part(context, args.watch, &uid, SHOW_COMPONENTS.at([&uid]), bodies::COMPONENTS).await
+        show_report(context, args.watch, &uid, SHOW_COMPONENTS.at([&uid]), bodies::COMPONENTS).await
     } else {
         show_overview(context, args.watch, &uid).await
     }
@@ -371,7 +373,7 @@ async fn show_overview(context: &CommandContext, watch: WatchArgs, uid: &str) ->
     let fetch = async || {
         let mut reply: Reply<Details> = context.client.call(SHOW_AGENT.at([uid]).returning()).await?;
         if context.output.is_human_readable() {
-            // This call needs the agent's owner, which may be unreachable.
+            // This call is answered by the node that the agent is connected to, which may be unreachable.
             let flow = context.client.call(SHOW_AGENT_FLOW.at([uid])).await;
             reply.body.flow_text =
                 Some(flow.map_or_else(|_| "unknown".to_owned(), |flow| flow::state_text(&flow.body)));
@@ -383,7 +385,7 @@ async fn show_overview(context: &CommandContext, watch: WatchArgs, uid: &str) ->
 }
 
 /// Prints the response to a call about the agent `uid`, and with `--watch` again whenever the agent changes.
-async fn show_part<R: DeserializeOwned, Q>(
+async fn show_report<R: DeserializeOwned, Q>(
     context: &CommandContext,
     watch: WatchArgs,
     uid: &str,

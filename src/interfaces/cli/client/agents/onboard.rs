@@ -34,28 +34,28 @@ pub struct OnboardArgs {
     #[arg(long)]
     no_wait: bool,
     /// A collector on each node, or a gateway behind a Service [default: node]
-    #[arg(long, value_parser = one_of(CollectorRole::ALL, CollectorRole::as_str), help_heading = KUBERNETES)]
+    #[arg(long, value_parser = one_of(CollectorRole::ALL, CollectorRole::as_str), help_heading = KUBERNETES_HEADING)]
     role: Option<CollectorRole>,
     /// Print values for the Helm chart opentelemetry-collector instead of manifests
-    #[arg(long, help_heading = KUBERNETES)]
+    #[arg(long, help_heading = KUBERNETES_HEADING)]
     helm_values: bool,
     /// Name that tells this Kubernetes cluster from your others [default: local]
-    #[arg(long, value_name = "NAME", help_heading = KUBERNETES)]
+    #[arg(long, value_name = "NAME", help_heading = KUBERNETES_HEADING)]
     cluster: Option<String>,
     /// Issuer of its tokens [default: that of the cluster in which Ampora runs]
-    #[arg(long, value_name = "URL", requires = "cluster", help_heading = KUBERNETES)]
+    #[arg(long, value_name = "URL", requires = "cluster", help_heading = KUBERNETES_HEADING)]
     issuer: Option<String>,
     /// JWK set of an issuer that Ampora cannot reach; `-` for standard input
-    #[arg(long, value_name = "FILE", requires = "issuer", help_heading = KUBERNETES)]
+    #[arg(long, value_name = "FILE", requires = "issuer", help_heading = KUBERNETES_HEADING)]
     keys: Option<PathBuf>,
 }
 
-const KUBERNETES: &str = "With --kind kubernetes";
+const KUBERNETES_HEADING: &str = "With --kind kubernetes";
 
 const INSTRUCTIONS: Renderers<Onboarding> = Renderers { text, names: |onboarding| vec![cell(&onboarding.endpoint)] };
 
-/// Prints only the file, so that `kubectl` or Helm can read it from a pipe.
-const RECIPE: Renderers<Onboarding> = Renderers {
+/// Prints only the manifests or Helm values, so that `kubectl` or Helm can read them from a pipe.
+const KUBERNETES_FILE: Renderers<Onboarding> = Renderers {
     text: |onboarding, _| onboarding.steps.first().map(|step| escape_lines(&step.text)).unwrap_or_default(),
     ..INSTRUCTIONS
 };
@@ -82,8 +82,8 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
         {
             print_note(&format!("Save the values as values.yaml, and run:\n{}", escape_lines(&install.text)));
         }
-        // The reader of a pipe waits for the end of this command, so no agent could come.
-        return context.show(&reply, RECIPE);
+        // Do not wait for the agent: a `kubectl` that reads from a pipe creates no pods until this command has ended.
+        return context.show(&reply, KUBERNETES_FILE);
     }
     if reply.body.needs_token {
         let token = create_token(context, args.kind, &reply.body, labels).await?;
@@ -113,7 +113,7 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
 async fn put_rule(context: &CommandContext, onboarding: &Onboarding, keys: Option<PathBuf>) -> Result<(), CliError> {
     let note = || CliError::Failed(onboarding.note.as_ref().map(cell).unwrap_or_default());
     let mut rule = onboarding.rule.clone().ok_or_else(note)?;
-    // The command has the option already if the stored rule has keys.
+    // `rule.command` already has `--keys` if the stored rule has keys.
     if let (Some(jwt), Some(path)) = (&mut rule.body.jwt, keys)
         && jwt.keys.replace(read_token(&path)?.into()).is_none()
     {

@@ -33,7 +33,7 @@ pub(super) async fn run(
         let mut lines = Vec::new();
         // The export keeps the fields that this version does not know.
         for item in page.json["items"].as_array_mut().into_iter().flatten() {
-            // The name can change, and two exports of a record must be equal.
+            // Omit the agent's name: it can change, and two exports of a record must be equal.
             item.as_object_mut().and_then(|fields| fields.remove("agent_name"));
             writeln!(lines, "{item}").map_err(CliError::Output)?;
         }

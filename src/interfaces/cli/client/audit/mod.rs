@@ -123,7 +123,8 @@ fn summary(record: &AuditRecord) -> String {
     cell(summarize(&record.before, &record.after))
 }
 
-/// An agent chooses its own name, so the name stands only beside the recorded target.
+/// Formats the target of a record. An agent chooses its own name, so the name is shown only in addition to the recorded
+/// target, never instead of it.
 fn target(record: &AuditRecord) -> String {
     record.agent_name.as_ref().map_or_else(|| record.target.to_string(), |name| format!("{} ({name})", record.target))
 }

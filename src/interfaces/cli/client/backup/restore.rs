@@ -32,7 +32,7 @@ struct Restored {
     /// The secrets that the node cannot read, because its key file lacks the key of the backup.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unreadable_secrets: Vec<Arc<str>>,
-    /// The key file, if it lacks that key.
+    /// The path of the node's key file, if that file lacks the key of the backup.
     #[serde(skip)]
     key_file: Option<String>,
 }

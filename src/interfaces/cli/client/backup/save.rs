@@ -117,7 +117,7 @@ fn is_retryable(error: &ClientError) -> bool {
     error.is_refused_with(Code::SnapshotNotFound) || matches!(error, ClientError::Call(CallError::NoResponse { .. }))
 }
 
-/// Creates a snapshot and downloads it to `out`. Errors call the destination `path`.
+/// Creates a snapshot and downloads it to `out`. `path` is used only in error messages.
 async fn download_snapshot(context: &CommandContext, mut out: impl Write, path: &Path) -> Result<(), ClientError> {
     let snapshot = context.client.call(TAKE_SNAPSHOT.call()).await?.body;
     let spinner = start_spinner(context);

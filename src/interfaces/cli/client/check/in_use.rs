@@ -14,15 +14,16 @@ use crate::client::configs::raw_files;
 use crate::client::error::ClientError;
 use crate::client::http::Client;
 
-/// A configuration or a part.
+/// The files of one *layer* of a merge: the base configuration or one of its parts.
 pub(super) struct LayerFiles {
     /// The name by which the output refers to it, such as `edge@3`.
     pub(super) name: String,
     /// The files as they were written. Only these are quoted, because a variable may hold a secret.
     pub(super) written: Vec<InputFile>,
-    /// The files with their variables. They have the same names and line numbers, and still refer to labels and secrets.
+    /// The files with their variables filled in. Names and line numbers are unchanged, and references to labels and
+    /// secrets remain.
     pub(super) rendered: Files,
-    /// Whether its values replace different earlier ones.
+    /// Whether this is a part with `+override`, whose values replace conflicting values of earlier layers.
     pub(super) overrides: bool,
 }
 
@@ -41,7 +42,8 @@ impl LayerFiles {
         [read(files, false)].into_iter().chain(parts).collect()
     }
 
-    /// Fetches the versions of a group's combinations, in their order. This needs the role `operator`.
+    /// Fetches the files of each version in `list`, in the same order. A *combination* is a configuration with the
+    /// parts that some members of a group get. This needs the role `operator`.
     pub(super) async fn all_of(client: &Client, list: &GroupCombinations) -> Result<Vec<Self>, ClientError> {
         let mut sources = Vec::new();
         for CombinedVersion { name, r#override, rules, variables } in &list.versions {
@@ -65,7 +67,7 @@ impl LayerFiles {
 /// Merges a configuration and the parts that follow it, as a node does.
 ///
 /// # Errors
-/// Returns the reason why no agent gets these files.
+/// Fails if the files cannot be merged. A node would then offer them to no agent.
 pub(super) fn merge(sources: &[&LayerFiles]) -> Result<Merged, MergeError> {
     let all: Vec<_> = sources
         .iter()

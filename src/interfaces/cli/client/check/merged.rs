@@ -29,7 +29,8 @@ impl MergedSources {
         files.map(file).collect()
     }
 
-    /// Moves the findings about the merged file to the written ones. Returns those files, each named by its path.
+    /// Maps the positions of the findings from the merged file back to the input files. Returns the input files, each
+    /// with its path as its name.
     pub(super) fn locate(self, report: &mut CheckedConfiguration) -> Vec<InputFile> {
         let located = match &self.result {
             Ok(merged) => merged.locate(std::mem::take(&mut report.findings)),
@@ -42,7 +43,7 @@ impl MergedSources {
                 vec![error.to_finding(source)]
             }
         };
-        report.findings = located.into_iter().map(|finding| self.in_written_file(finding)).collect();
+        report.findings = located.into_iter().map(|finding| self.map_to_input_file(finding)).collect();
         let named = |source: &LayerFiles| {
             if source.overrides { format!("{} with override", source.name) } else { source.name.clone() }
         };
@@ -51,8 +52,8 @@ impl MergedSources {
         written.map(|file| InputFile { name: file.path.clone(), ..file }).collect()
     }
 
-    /// The merge keeps only the origin of each line, so the whole line is marked.
-    fn in_written_file(&self, Located { origin, finding, .. }: Located) -> Finding {
+    /// Points a finding at its line in the input file. The merge records no columns, so the whole line is marked.
+    fn map_to_input_file(&self, Located { origin, finding, .. }: Located) -> Finding {
         let mut files =
             self.sources.iter().filter(|source| *source.name == *origin.source).flat_map(|source| &source.written);
         let Some(file) = files.find(|file| *file.name == *origin.file) else { return finding };

@@ -17,17 +17,17 @@ use crate::{CliError, ProcessContext};
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum size of each output of a run.
 const OUTPUT_BYTES_MAX: u64 = 1024 * 1024;
-/// The variables that the program inherits, so that it can be a script. Others may hold credentials.
+/// The environment variables that the collector inherits, which a wrapper script needs. All others are withheld,
+/// because they may hold credentials.
 const INHERITED: [&str; 2] = ["HOME", "PATH"];
 
-/// The program of a collector.
+/// A collector binary, and the environment in which to run it.
 pub(super) struct Program {
     path: PathBuf,
     environment: BTreeMap<String, String>,
 }
 
-/// The result of a run.
-struct Run {
+struct RunOutput {
     is_success: bool,
     stdout: String,
     stderr: String,
@@ -58,13 +58,13 @@ impl Program {
         Ok((!run.is_success).then_some(run.stderr))
     }
 
-    async fn run(&self, arguments: &[&str], input: &str) -> Result<Run, CliError> {
+    async fn run(&self, arguments: &[&str], input: &str) -> Result<RunOutput, CliError> {
         let run = tokio::time::timeout(TIMEOUT, self.exchange(arguments, input)).await;
         let run = run.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         run.map_err(|error| CliError::Failed(format!("cannot run {}: {error}", self.path.display())))
     }
 
-    async fn exchange(&self, arguments: &[&str], input: &str) -> io::Result<Run> {
+    async fn exchange(&self, arguments: &[&str], input: &str) -> io::Result<RunOutput> {
         let mut command = Command::new(&self.path);
         command.args(arguments).env_clear().envs(&self.environment).kill_on_drop(true);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
@@ -75,7 +75,7 @@ impl Program {
             drop(stdin.write_all(input.as_bytes()).await);
         };
         let ((), stdout, stderr) = tokio::join!(write, read_text(child.stdout.take()), read_text(child.stderr.take()));
-        Ok(Run { is_success: child.wait().await?.success(), stdout: stdout?, stderr: stderr? })
+        Ok(RunOutput { is_success: child.wait().await?.success(), stdout: stdout?, stderr: stderr? })
     }
 }
 

@@ -26,13 +26,13 @@ use crate::client::text::{escape, table};
 use crate::client::{build_runtime, output_settings, with_node};
 use crate::{CliError, ProcessContext};
 
-/// The rule of the check for a file that a collector's parser refuses.
+/// The name of the rule by which Ampora's own check reports a file that a collector cannot parse.
 const INVALID_YAML: &str = "invalid_yaml";
 
-/// The rule for a secret that is written out. A variable that has been filled in looks the same.
+/// The name of the rule that reports a secret in plain text. It also matches a secret that a variable has filled in.
 const PLAIN_SECRET: &str = "plain_secret";
 
-/// The answer of a collector to a set of files, from the best to the worst.
+/// The result of the collector's `validate` for a set of files. The variants are ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum RunOutcome {
@@ -63,19 +63,19 @@ struct Item {
     own_findings: Vec<SourceFinding>,
 }
 
-/// A finding at the line that the operator wrote.
+/// A finding whose position refers to the input file instead of the merged one.
 #[derive(Serialize)]
 struct SourceFinding {
     /// The configuration or part that has the line.
     source: Arc<str>,
     #[serde(flatten)]
     finding: Finding,
-    /// The finding for a terminal. It quotes the line without its secrets.
+    /// The finding formatted for a terminal, with the source line quoted and its secrets masked.
     #[serde(skip)]
     text: String,
 }
 
-/// A collector and its answers so far.
+/// Runs a collector's `validate` on one configuration after another, and collects the results.
 struct Validator {
     program: Program,
     /// The names of the variables in `--env`.
@@ -135,7 +135,8 @@ pub(super) fn run(
 }
 
 impl SourceFinding {
-    /// Moves a finding in the merged files to its origin. The line is quoted only if it `is_located`.
+    /// Maps a finding in the merged files back to its input file. The source line is quoted only if `is_located` is
+    /// set.
     fn new(mut finding: Finding, origin: Origin, is_located: bool, sources: &[&LayerFiles]) -> Self {
         let mut files =
             sources.iter().filter(|source| *source.name == *origin.source).flat_map(|source| &source.written);
@@ -189,7 +190,7 @@ impl Validator {
                 return Ok(());
             }
         };
-        // A validation needs a parsed document, and the check knows which files a collector's parser refuses.
+        // `Validation` handles only files that parse, so take syntax errors from Ampora's own check.
         let (mut findings, own): (Vec<_>, _) =
             check_files(&merged.files).report.findings.into_iter().partition(|finding| finding.rule == INVALID_YAML);
         let mut verdict = RunOutcome::Accepted;

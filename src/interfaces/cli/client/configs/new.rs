@@ -1,4 +1,5 @@
-//! `ampora configs new`: writes a first configuration from starter parts, with its secrets and its group.
+//! `ampora configs new`: writes a first configuration, with its secrets and its group. The configuration is assembled
+//! from *starters*: built-in templates for common sources and destinations.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, Read, Write};
@@ -28,7 +29,7 @@ use crate::client::teams::TeamArgs;
 use crate::client::{CommandContext, groups, print_note, secrets};
 use crate::{CliError, print};
 
-/// The most that is read of an answer.
+/// The maximum size of the user's answer to a prompt.
 const ANSWER_BYTES_MAX: u64 = 64 * 1024;
 
 /// Arguments of `configs new`.
@@ -79,7 +80,7 @@ Examples:
     )
 }
 
-/// Lists parts with their fields. The optional ones are in brackets.
+/// Lists starters with their fields. Optional fields are in brackets.
 fn menu(starters: &[Starter]) -> String {
     let line = |Starter { name, fields, .. }: &Starter| {
         let fields =
@@ -89,7 +90,7 @@ fn menu(starters: &[Starter]) -> String {
     starters.iter().map(line).collect()
 }
 
-/// A file that has not been stored.
+/// A generated configuration that has not been stored yet.
 struct Draft {
     file: StarterFile,
     /// The file that holds the value of each secret.
@@ -100,7 +101,7 @@ struct Draft {
 type Ask<'a> = &'a mut dyn FnMut(&str) -> Option<String>;
 
 impl NewArgs {
-    /// Writes the file, and asks for whatever is needed and has not been given.
+    /// Generates the configuration, and prompts for required values that the options do not give.
     fn draft(&self, ask: Ask<'_>) -> Result<Draft, ClientError> {
         let refused = |error: StarterError| ClientError::Usage(error.to_string());
         // No message repeats a value, because it may be a key.
@@ -169,7 +170,7 @@ fn ask(output: Output, question: &str) -> Option<String> {
     Some(answer.trim().to_owned()).filter(|answer| !answer.is_empty())
 }
 
-/// Prints the file.
+/// Prints the generated configuration without storing it.
 pub(in crate::client) fn dry_run(args: &NewArgs, output: Output) -> Result<(), CliError> {
     print(&args.draft(&mut |question| ask(output, question))?.file.body)
 }
@@ -193,10 +194,10 @@ pub(super) async fn run(context: &CommandContext, args: NewArgs) -> Result<(), C
         context.client.call(PUT_SECRET.at([&secret]).query(&dry_run).body(&body)).await?;
         new_secrets.push((secret, body));
     }
-    let mut made = Vec::new();
-    let result = create(context, &args, file.body, new_secrets, &mut made).await;
-    if result.is_err() && !made.is_empty() {
-        print_note(&format!("created so far: {}", made.join(", ")));
+    let mut created_so_far = Vec::new();
+    let result = create(context, &args, file.body, new_secrets, &mut created_so_far).await;
+    if result.is_err() && !created_so_far.is_empty() {
+        print_note(&format!("created so far: {}", created_so_far.join(", ")));
     }
     result
 }
@@ -216,18 +217,19 @@ async fn refuse_existing(context: &CommandContext, what: &str, name: &str, show:
     }
 }
 
-/// Creates the secrets, the configuration and the group. Notes in `made` what exists if a later step fails.
+/// Creates the secrets, the configuration and the group. Adds a description of each created object to `created_so_far`,
+/// so that the caller can list them if a later step fails.
 async fn create(
     context: &CommandContext,
     NewArgs { name, selector, team: TeamArgs { team }, .. }: &NewArgs,
     yaml: String,
     new_secrets: Vec<(String, PutSecret)>,
-    made: &mut Vec<String>,
+    created_so_far: &mut Vec<String>,
 ) -> Result<(), CliError> {
     let say = |text: String| if context.output.is_human_readable() { print(&(text + "\n")) } else { Ok(()) };
     for (secret, body) in &new_secrets {
         context.client.call(PUT_SECRET.at([secret]).body(body)).await?;
-        made.push(format!("the secret {secret}"));
+        created_so_far.push(format!("the secret {secret}"));
         say(format!("secret {secret} created"))?;
     }
     let query = UploadQuery { comment: Some("from starter parts".to_owned()), team: team.clone(), allow_empty: None };
@@ -251,21 +253,22 @@ async fn create(
     say(created_text(&created.body))?;
     let result =
         context.client.call(PUT_GROUP.at([name]).at_resource_version(Some(Precondition::Absent)).body(&group)).await;
-    // The approval of a change request creates the group.
-    let is_requested = matches!(result, Err(ClientError::Call(CallError::NeedsApproval(_))));
-    let finish = if is_requested {
+    // If the group needs approval, approving the change request creates it, so the user has no command left to run.
+    let needs_approval = matches!(result, Err(ClientError::Call(CallError::NeedsApproval(_))));
+    let finish = if needs_approval {
         String::new()
     } else {
         format!("; finish with: {}", group_command(name, selector, team.as_deref()))
     };
-    made.push(format!("{name}@1{finish}"));
-    // A policy demands other files, and the command that writes those needs the names.
+    created_so_far.push(format!("{name}@1{finish}"));
+    // A policy has refused these files. Delete what was created, so that the user can run the command again with the
+    // same names.
     if result.as_ref().is_err_and(|error| error.is_refused_with(Code::PolicyDenied)) {
         context.client.call(DELETE_CONFIGURATION.at([name])).await?;
-        made.pop();
+        created_so_far.pop();
         for (secret, _) in new_secrets.iter().rev() {
             context.client.call(DELETE_SECRET.at([secret]).query(&SecretQuery { team: team.clone() })).await?;
-            made.pop();
+            created_so_far.pop();
         }
     }
     context.show(&result?, groups::CREATED)

@@ -15,13 +15,13 @@ use crate::client::error::ClientError;
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::client) struct Contexts {
-    /// The context of commands that name no node.
+    /// The name of the context that commands use unless an option or a variable selects a node.
     pub(in crate::client) current: Option<String>,
     #[serde(rename = "contexts")]
     pub(in crate::client) by_name: BTreeMap<String, Context>,
 }
 
-/// One cluster.
+/// The address of one cluster, and the credentials for it.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(in crate::client) struct Context {
     pub(in crate::client) url: String,
@@ -31,7 +31,7 @@ pub(in crate::client) struct Context {
     pub(in crate::client) token: Option<String>,
     /// The name under which the token acts, for display.
     pub(in crate::client) user: Option<String>,
-    /// The team in which it acts, for display.
+    /// The team in which the token acts, for display.
     pub(in crate::client) team: Option<String>,
     /// The end of the session in RFC 3339, for display.
     pub(in crate::client) expires_at: Option<String>,

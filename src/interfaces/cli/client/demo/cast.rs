@@ -28,7 +28,8 @@ pub(super) struct Group {
     pub(super) addresses: &'static [&'static str],
     /// The spans, metric points and log records that each agent receives per second. `None` leaves flow off.
     pub(super) traffic: Option<[u32; 3]>,
-    /// The agents, as their label `region`, their number, their collector's version and their behavior.
+    /// The sets of agents. Each has the value of the label `region`, the number of agents, the collector version, and
+    /// the behavior.
     pub(super) agents: &'static [(&'static str, usize, &'static str, Profile)],
 }
 
@@ -47,7 +48,8 @@ pub(super) const PROD_NODES: Group = Group {
     ],
 };
 
-/// It has samples and volume on. Its mask for card numbers misses those with spaces, which a sample shows.
+/// This group has samples and volume switched on. Its configuration masks card numbers, but misses those with spaces,
+/// which a sample reveals.
 pub(super) const PAYMENTS: Group = Group {
     name: "payments",
     env: "prod",
@@ -86,7 +88,7 @@ const STAGING: Group = Group {
     ],
 };
 
-/// Its agents stop after a while, so that it falls silent.
+/// The demo stops this group's agents after a while, to cause an incident about a silent group.
 pub(super) const WAREHOUSE: Group = Group {
     name: "warehouse",
     env: "prod",
@@ -98,7 +100,7 @@ pub(super) const WAREHOUSE: Group = Group {
     agents: &[("us-east", 4, OLDER, Profile::Idle)],
 };
 
-/// The last group has the last set of agents, which is the one that stops.
+/// `WAREHOUSE` must stay last, because `fall_silent` stops the last set of agents.
 pub(super) const GROUPS: [Group; 5] = [PROD_NODES, PAYMENTS, PROD_GATEWAYS, STAGING, WAREHOUSE];
 
 impl Group {

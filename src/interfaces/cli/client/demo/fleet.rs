@@ -28,7 +28,8 @@ const EXPORT_INTERVAL: Duration = Duration::from_secs(8);
 /// The share by which the traffic rises and falls.
 const SWING: f64 = 0.08;
 
-/// The `silence_seconds` of the group that falls silent. Its sources count as steady after six times as long.
+/// The `silence_seconds` of the group that falls silent. Its silence is an incident only if it has sent data steadily
+/// for six times this long.
 const SILENCE_SECONDS: u32 = 15;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -63,13 +64,14 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
     Ok(agents)
 }
 
-/// Opens the taps of the payment service for a sample of logs.
+/// Starts to take a sample of the payment service's logs.
 pub(super) async fn take_sample(client: &Client) -> Result<(), CliError> {
     client.call(TAKE_SAMPLE.at([PAYMENTS.name]).body(&NewSample::default())).await?;
     Ok(())
 }
 
-/// Rolls out a version with a wrong endpoint, once the agents have reported a past that the gate can compare with.
+/// Rolls out a version with a wrong endpoint, once the agents have reported metrics that the data gate can use as a
+/// baseline.
 ///
 /// The gate only pauses this rollout, so that the loss stays visible until the user rolls it back.
 pub(super) async fn lose_data(client: &Client, delay: Duration) -> Result<(), CliError> {
@@ -81,7 +83,7 @@ pub(super) async fn lose_data(client: &Client, delay: Duration) -> Result<(), Cl
     start_rollout(client, &PAYMENTS, vec![canary], GateAction::Pause, "SEC-1182: audit logs must stay in the EU").await
 }
 
-/// Stops the last set of `agents` once their data counts as steady.
+/// Stops the last set of `agents`, once they have sent data long enough for their silence to be an incident.
 pub(super) async fn fall_silent(agents: &mut Vec<SimulatedFleet>) {
     tokio::time::sleep(Duration::from_secs(SILENCE_SECONDS.into()) * 6 + EXPORT_INTERVAL).await;
     if let Some(warehouse) = agents.pop() {
@@ -89,7 +91,7 @@ pub(super) async fn fall_silent(agents: &mut Vec<SimulatedFleet>) {
     }
 }
 
-fn commented(comment: &str) -> ChangeQuery {
+fn query_with_comment(comment: &str) -> ChangeQuery {
     ChangeQuery { comment: Some(comment.to_owned()), ..ChangeQuery::default() }
 }
 
@@ -113,7 +115,7 @@ async fn start_rollout(
         replaces,
         ..NewRollout::new(group.name.to_owned(), newest(group))
     };
-    client.call(START_ROLLOUT.call().query(&commented(comment)).body(&request)).await?;
+    client.call(START_ROLLOUT.call().query(&query_with_comment(comment)).body(&request)).await?;
     Ok(())
 }
 
@@ -186,11 +188,12 @@ async fn assign(client: &Client, group: &Group, pace: Pace, comment: &str) -> Re
         silence_seconds: (group.name == WAREHOUSE.name).then_some(SILENCE_SECONDS),
         ..PutGroup::default()
     };
-    client.call(PUT_GROUP.at([group.name]).query(&commented(comment)).body(&request)).await?;
+    client.call(PUT_GROUP.at([group.name]).query(&query_with_comment(comment)).body(&request)).await?;
     Ok(())
 }
 
-/// Waits until the first rollout of a group has counted all confirmations, so that the next one ends it as succeeded.
+/// Waits until all agents have confirmed the group's first rollout, so that it ends as succeeded when the next rollout
+/// starts.
 ///
 /// A rollout that takes too long ends as replaced, which is no reason to stop the demo.
 async fn wait_for_rollout(client: &Client, group: &Group) -> Result<(), CliError> {

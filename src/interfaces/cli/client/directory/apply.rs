@@ -28,7 +28,7 @@ use crate::client::times::parse_seconds;
 use crate::client::{CommandContext, change_requests, rollouts};
 use crate::{CliError, print};
 
-/// The most change requests that one directory can need: one for its secrets, and one for the rest.
+/// The maximum number of change requests that one run can open: one for the secrets, and one for everything else.
 const REQUESTS_MAX: usize = 2;
 
 /// Arguments of `apply`.
@@ -75,7 +75,6 @@ pub struct ApplyArgs {
     /// Accept errors of the check, as in configurations that local files on the hosts complete
     #[arg(long)]
     allow_errors: bool,
-    /// Connection options.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -90,7 +89,7 @@ const RESULT: Renderers<ApplyResult> = Renderers {
 };
 
 impl ApplyArgs {
-    /// Reads a directory, and completes its request by the options.
+    /// Reads a directory, and adds the command's options to the resulting request.
     pub(super) fn read(&self, directory: &Path) -> Result<Reading, CliError> {
         let mut reading = Reading::of(directory, self.secrets.as_deref())?;
         for version in reading.request.configurations.values_mut() {
@@ -118,7 +117,7 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) ->
         match result {
             Err(CliError::Client(ClientError::Call(CallError::NeedsApproval(request)))) if args.wait || args.watch => {
                 change_requests::wait(context, *request).await?;
-                // Whatever follows the approved change has yet to be done.
+                // The approved request may cover only a part of the directory, so apply it again for the rest.
                 result = apply(context, &args, &reading, &mut None).await;
             }
             _ => break,
@@ -142,43 +141,45 @@ fn has_work(plan: &ApplyResult) -> bool {
     !plan.changes.is_empty() || !plan.withdrawn.is_empty()
 }
 
-/// Plans and applies a reading. `shown` is the plan that was printed last, and is not printed again.
+/// Plans the changes for a directory's content in a dry run, and then makes them. `last_printed_plan` keeps `--every`
+/// from printing the same plan in each round.
 pub(super) async fn apply(
     context: &CommandContext,
     args: &ApplyArgs,
     Reading { layout, request, commit, unused }: &Reading,
-    shown: &mut Option<Value>,
+    last_printed_plan: &mut Option<Value>,
 ) -> Result<ApplyResult, CliError> {
     // Leave out `--max-affected`, so that even an effect that exceeds the limit is printed.
     let query = ChangeQuery { dry_run: Some(true), comment: args.effect.comment.clone(), ..ChangeQuery::default() };
     let plan = context.client.call(APPLY.call().query(&query).body(request)).await;
-    let is_new =
-        plan.as_ref().map_or(shown.is_none(), |plan| shown.replace(plan.json.clone()).as_ref() != Some(&plan.json));
-    if is_new {
+    let is_new_plan = plan.as_ref().map_or(last_printed_plan.is_none(), |plan| {
+        last_printed_plan.replace(plan.json.clone()).as_ref() != Some(&plan.json)
+    });
+    if is_new_plan {
         unused.iter().for_each(|(input, reason)| warn_of_no_effect(input, reason));
     }
     let mut plan: Reply<ApplyResult> = plan.map_err(|error| with_source_paths(error, layout))?;
     let refusal = check_plan(&plan.body, layout, args).err();
-    let is_applied = !args.effect.dry_run && refusal.is_none() && has_work(&plan.body);
-    if is_new && context.output.is_human_readable() {
-        print(&plan_text(&plan.body, layout, if is_applied { Run::Real } else { Run::Dry }))?;
-    } else if is_new {
+    let will_apply = !args.effect.dry_run && refusal.is_none() && has_work(&plan.body);
+    if is_new_plan && context.output.is_human_readable() {
+        print(&plan_text(&plan.body, layout, if will_apply { Run::Real } else { Run::Dry }))?;
+    } else if is_new_plan {
         plan.body.skipped.iter().for_each(|skipped| print_note(&skipped_line(skipped)));
     }
     if let Some(error) = refusal {
         return Err(error);
     }
-    if !is_applied {
+    if !will_apply {
         plan.body.dry_run = args.effect.dry_run;
         plan.json["dry_run"] = args.effect.dry_run.into();
-        return if is_new { context.show(&plan, RESULT) } else { Ok(()) }.map(|()| plan.body);
+        return if is_new_plan { context.show(&plan, RESULT) } else { Ok(()) }.map(|()| plan.body);
     }
     // With these ids, the node rejects the request if it needs any change that was not printed.
     let planned = Some(plan.body.changes.iter().map(|change| change.id.clone()).collect());
     let query = ChangeQuery { commit: commit.clone(), ..args.effect.query() };
     let response =
         context.client.call(APPLY.call().query(&query).body(&ApplyRequest { planned, ..request.clone() })).await?;
-    *shown = None;
+    *last_printed_plan = None;
     if context.output.is_human_readable() {
         print(&effects_text(&response.body, Run::Real))?;
     }
@@ -265,8 +266,8 @@ fn field_error_text(error: &ProblemDetail, layout: &Layout) -> Option<String> {
     Some(error_at(path, position, &error.detail))
 }
 
-/// Formats the answer to the dry run: the changes, the skipped groups and the effect. Before a real run, the effect is
-/// left to the answer of that run, apart from its diffs.
+/// Formats the result of the dry run: the changes, the skipped groups and the effect. If a real run follows, only the
+/// diffs of the effect are included, because that run prints the rest.
 fn plan_text(plan: &ApplyResult, layout: &Layout, run: Run) -> String {
     let ApplyResult { changes, skipped, unchanged, effect, .. } = plan;
     let mut lines: Vec<_> = changes.iter().flat_map(|change| change_lines(change, layout)).collect();

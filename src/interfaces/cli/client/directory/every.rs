@@ -1,6 +1,7 @@
 //! `ampora apply --every`: keeps applying a directory that another program maintains, such as git-sync or the kubelet.
 //!
-//! That program may be writing the directory, so a round resolves its link once, and acts only on two equal readings.
+//! That program may be in the middle of an update. Each round therefore resolves the directory's symlink only once, and
+//! applies the content only if it equals that of the previous round.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -20,13 +21,14 @@ use crate::client::output::print_note;
 use crate::client::{CommandContext, build_runtime, change_requests, connect, input, output_settings};
 use crate::{CliError, ProcessContext};
 
-/// The longest time between two readings that are compared.
-const SETTLING_MAX: Duration = Duration::from_secs(5);
+/// The maximum pause before a directory that has changed is read again.
+const REREAD_PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// The maximum size of a file of Git that names commits.
+/// The maximum size of a Git file such as `HEAD` or `packed-refs`.
 const REFS_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// Applies the directory every `seconds`, until SIGTERM or Ctrl-C. An error is printed once, and the next round tries again.
+/// Applies the directory every `seconds`, until SIGTERM or Ctrl-C. An error is printed once, and the next round tries
+/// again.
 pub(in crate::client) fn run(
     args: &ApplyArgs,
     seconds: u64,
@@ -38,7 +40,7 @@ pub(in crate::client) fn run(
         // The first process of a container ignores the signals that it does not handle.
         let [terminate, interrupt] = [SignalKind::terminate(), SignalKind::interrupt()].map(signal);
         let mut terminate = terminate.map_err(CliError::Runtime)?;
-let mut interrupt = interrupt.map_err(CliError::Runtime)?;
+        let mut interrupt = interrupt.map_err(CliError::Runtime)?;
         tokio::select! {
             result = repeat(args, Duration::from_secs(seconds), connection, process) => result.map(|never| match never {}),
             _ = terminate.recv() => Ok(()),
@@ -55,24 +57,24 @@ async fn repeat(
     connection: &ConnectionArgs,
     process: &ProcessContext,
 ) -> Result<Infallible, CliError> {
-    let mut earlier = Value::Null;
-    let mut shown = None;
+    let mut previous_content = Value::Null;
+    let mut last_printed_plan = None;
     let mut last_error = None;
     loop {
         let round = async {
-            let reading = read(args).inspect_err(|_| earlier = Value::Null)?;
+            let reading = read(args).inspect_err(|_| previous_content = Value::Null)?;
             let content = json!([reading.request, reading.commit]);
-            if content != std::mem::replace(&mut earlier, content.clone()) {
+            if content != std::mem::replace(&mut previous_content, content.clone()) {
                 reading
                     .commit
                     .iter()
                     .for_each(|commit| print_note(&format!("the directory is at commit {}", cell(commit))));
-                return Ok(period.min(SETTLING_MAX));
+                return Ok(period.min(REREAD_PAUSE_MAX));
             }
-            // A token in a file may have been renewed.
+            // Create a new client in each round, because a token in a file may have been renewed.
             let client = Client::new(connect::find(connection.clone(), process)?)?;
             let context = CommandContext { client, output: output_settings(connection, process) };
-            match apply(&context, args, &reading, &mut shown).await {
+            match apply(&context, args, &reading, &mut last_printed_plan).await {
                 Err(CliError::Client(ClientError::Call(CallError::NeedsApproval(request)))) => {
                     change_requests::verdict(&context, &request.body)?;
                 }

@@ -1,6 +1,6 @@
 //! `ampora export`: writes all groups, the versions that they pin, and the newest version of each configuration to a
-//! directory for `ampora apply`. Those of other teams than the caller's go to the teams' folders. An administrator also gets
-//! the other objects that a directory can hold.
+//! directory for `ampora apply`. Groups and configurations of teams other than the caller's go to `teams/NAME/`. For an
+//! administrator, the export also has policies, teams, role bindings, enrollment rules and notifications.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -40,7 +40,6 @@ pub struct ExportArgs {
     /// Replace files that differ, and remove those of objects that no longer exist
     #[arg(long)]
     force: bool,
-    /// Connection options.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
@@ -86,7 +85,7 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -
     let session = client.call(SHOW_SESSION.call()).await?.body;
     let mut groups = client.list(LIST_GROUPS.call(), None).await?.body.items;
     let mut configurations = client.list(LIST_CONFIGURATIONS.call(), None).await?.body.items;
-    // A team can only read the objects without a team.
+    // A caller with a team also sees objects without a team, but cannot change them. Leave them out.
     groups.retain(|group| session.team.is_none() || group.team == session.team);
     configurations.retain(|configuration| session.team.is_none() || configuration.team == session.team);
     let directory = &*args.directory;
@@ -143,7 +142,7 @@ async fn secret_variables(context: &CommandContext, group: &Group) -> Result<BTr
     let own = group.configuration.iter().map(|assigned| (&*assigned.name, assigned.version));
     let parts = group.parts.iter().filter_map(|part| Some((part.name.as_str(), part.version?)));
     let versions: BTreeSet<_> = own.chain(parts).collect();
-    // Redaction would hide references such as that in `password: a${ampora:b}`.
+    // Fetch the files without redaction, which would hide the reference in `password: a${ampora:b}`.
     let mut names = BTreeSet::new();
     for (name, number) in versions {
         names.extend(plain_secret_variables(&raw_files(&context.client, name, number).await?, &group.variables));
@@ -158,14 +157,15 @@ impl Export<'_> {
     }
 
     /// Returns the folder with the configurations and groups of a team.
-    fn home_of(&self, team: Option<&Arc<str>>) -> Result<PathBuf, ClientError> {
+    fn team_folder(&self, team: Option<&Arc<str>>) -> Result<PathBuf, ClientError> {
         Ok(match team {
             Some(name) if team != self.own_team.as_ref() => self.directory.join(TEAMS).join(self.validated_name(name)?),
             _ => self.directory.to_owned(),
         })
     }
 
-    /// Adds the file of an administrator's object. An unchanged one keeps its comments and layout.
+    /// Adds the file of a policy, team or other object that only administrators manage. If the object is unchanged, its
+    /// file keeps its comments and layout.
     fn add_object(&mut self, folder: &'static str, name: &str, object: Value) -> Result<(), ClientError> {
         let name = self.validated_name(name)?;
         let existing = self.existing.objects.get(folder).and_then(|paths| paths.get(&name));
@@ -184,7 +184,7 @@ impl Export<'_> {
         team: Option<&Arc<str>>,
         files: &[FileWithBody],
     ) -> Result<(), ClientError> {
-        let folder = self.home_of(team)?.join(CONFIGURATIONS).join(name);
+        let folder = self.team_folder(team)?.join(CONFIGURATIONS).join(name);
         if files.is_empty() {
             return Err(invalid(&folder, "a version without files cannot be exported"));
         }
@@ -217,11 +217,11 @@ impl Export<'_> {
         layout::collect_unique(paths).map(drop)
     }
 
-    /// Adds a group's file to the desired files, and returns its path. `newest_versions` has the newest version number of
-    /// each configuration.
+    /// Adds a group's file to the desired files, and returns its path. `newest_versions` has the newest version number
+    /// of each configuration.
     fn add_group(&mut self, group: &Group, newest_versions: &BTreeMap<String, u32>) -> Result<PathBuf, ClientError> {
         let name = self.validated_name(&group.name)?;
-        let folder = self.home_of(group.team.as_ref())?.join(GROUPS);
+        let folder = self.team_folder(group.team.as_ref())?.join(GROUPS);
         let existing = self.existing.groups.get(&name).filter(|path| path.starts_with(&folder));
         let path = existing.cloned().unwrap_or_else(|| folder.join(format!("{name}.yaml")));
         let old_file = existing.and_then(|path| GroupFile::read(path).ok());

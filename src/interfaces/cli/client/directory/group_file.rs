@@ -19,8 +19,8 @@ use crate::client::error::ClientError;
 use crate::client::input;
 use crate::client::plan::without_defaults;
 
-/// The maximum file size, which is enough for the longest selector, all parts and all variables. It also bounds the expansion of
-/// YAML aliases.
+/// The maximum file size, which is enough for the longest selector, all parts and all variables. It also bounds the
+/// expansion of YAML aliases.
 const FILE_BYTES_MAX: u64 = 32 * 1024;
 
 /// The definition of a group. The client parses the YAML, so that errors have a line number and a variable value
@@ -111,8 +111,8 @@ impl GroupFile {
         Ok(GroupFile { plan: file.plan.map(without_defaults), approval, silence_seconds, ..file })
     }
 
-    /// Describes a group. `old` is its previous file. A version stays pinned, and becomes so unless it `is_newest`.
-    /// Temporary parts are left out.
+    /// Builds the file for a group. `old` is its previous file. A version is *pinned* (written with its number) if
+    /// `old` pins that configuration, or if it is not the newest version. Temporary parts are left out.
     pub(super) fn of(group: &Group, old: Option<&GroupFile>, is_newest: impl Fn(&str, u32) -> bool) -> GroupFile {
         let pin = |name: &str, number: u32| {
             let was_pinned = old.is_some_and(|old| old.pinned().any(|(pinned, _)| pinned == name));
@@ -150,7 +150,7 @@ impl GroupFile {
         }
     }
 
-    /// Returns `true` if the file chooses a pace, although its plan decides.
+    /// Returns `true` if the file sets a `pace` that has no effect, because it also has a `plan`.
     pub(super) fn has_unused_pace(&self) -> bool {
         self.plan.is_some() && self.pace != slow_start()
     }

@@ -112,7 +112,8 @@ impl Layout {
         self.teams.iter().find(|(_, folder)| path.starts_with(folder)).map(|(name, _)| name.as_str().into())
     }
 
-    /// Returns the other entries of the directory that look like definitions: YAML and JSON files, and folders with such.
+    /// Returns the entries that `apply` ignores although they look like definitions: YAML and JSON files, and folders
+    /// that contain such files.
     pub(super) fn unread(&self) -> Vec<PathBuf> {
         let own = [&ADMIN_FOLDERS[..], &[content_types::FILE_NAME]].concat();
         let of_teams = self.teams.values().flat_map(|folder| unread(folder, &[]));

@@ -1,5 +1,5 @@
-//! The files that `export` writes for policies, teams, role bindings, enrollment rules and notifications. Each has the body of
-//! the object's `PUT`, without the fields that have their defaults.
+//! The files that `export` writes for policies, teams, role bindings, enrollment rules and notifications. Each has the
+//! body of the object's `PUT`, without the fields that have their defaults.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ use super::read_yaml;
 use crate::client::error::ClientError;
 use crate::client::http::Client;
 
-/// Returns the folder, the name and the file of each object that an administrator of `team`, or of the cluster, can change.
+/// Returns the folder, name and file content of each object that an administrator of `team` can change. `None` stands
+/// for an administrator of the whole cluster.
 pub(super) async fn fetch(
     client: &Client,
     team: Option<&Arc<str>>,
@@ -74,8 +75,8 @@ pub(super) fn read(folder: &str, path: &Path) -> Option<Value> {
     }
 }
 
-/// Gives a notification the URL and signing secret of its `old` file, or a reference to a file of `--secrets`. No call
-/// returns those values.
+/// Adds the URL and signing secret to a notification, because the API never returns them. They are copied from the
+/// `old` file. If there is no such file, the URL becomes a reference to a file in the directory of `apply --secrets`.
 pub(super) fn with_credentials(folder: &str, name: &str, mut object: Value, old: Option<&Value>) -> Value {
     if folder == NOTIFICATIONS {
         let reference = json!({"url": format!("${{ampora:secret.{name}-url}}")});
@@ -89,7 +90,7 @@ pub(super) fn with_credentials(folder: &str, name: &str, mut object: Value, old:
 fn without_defaults(value: Value) -> Value {
     let Value::Object(fields) = value else { return value };
     let defaults = json!({"description": "", "format": "json", "kinds": ["*"], "labels": {}});
-    // A label or a claim may have any name and value.
+    // Recurse only into `jwt`. In labels and claims, a key and value may look like a default without being one.
     let nested = |(key, value)| if key == "jwt" { (key, without_defaults(value)) } else { (key, value) };
     fields.into_iter().filter(|(key, value)| !value.is_null() && *value != defaults[key]).map(nested).collect()
 }

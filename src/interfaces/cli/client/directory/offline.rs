@@ -1,4 +1,4 @@
-//! Reads the groups of a directory without a server: for `ampora configs test`, and to judge them by policies.
+//! Reads the groups of a directory without a server: for `ampora configs test`, and to evaluate policies on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -10,7 +10,7 @@ use ampora_collector::parts::{self, MergeError, Part};
 use ampora_collector::variables;
 use ampora_fleet::records::FileRules;
 use ampora_fleet::selector::Selector;
-use ampora_policy::{Facts, Files as Judged, PolicyEvaluator, described_group};
+use ampora_policy::{Facts, Files as PolicyInput, PolicyEvaluator, described_group};
 use ampora_proto::config::{File, Files};
 
 use super::layout::{self, Layout, POLICIES, Paths};
@@ -20,28 +20,30 @@ use crate::CliError;
 use crate::client::configs::upload;
 use crate::client::error::ClientError;
 
-/// The result of judging.
+/// The result of evaluating policies without a server.
 #[derive(Default, serde::Serialize)]
 pub(in crate::client) struct Judgment {
     pub(in crate::client) violations: Vec<Violation>,
     /// Each violation of a group as a line with the path of its file.
     #[serde(skip)]
     pub(in crate::client) lines: Vec<String>,
-    /// The groups and policies that need the cluster, each as a phrase.
+    /// Describes each group or policy that cannot be evaluated without the cluster.
     pub(in crate::client) not_checked: BTreeSet<String>,
 }
 
 impl Judgment {
-    fn add(&mut self, evaluator: &PolicyEvaluator, facts: &Facts, combinations: impl Iterator<Item = (Judged, bool)>) {
+    fn add(&mut self, evaluator: &PolicyEvaluator, facts: &Facts, combinations: impl Iterator<Item = Combination>) {
         let mut case = evaluator.case(facts);
-        combinations.for_each(|(files, is_in_use)| case.evaluate(&files, || Judged::None, is_in_use));
+        for Combination { files, is_in_use } in combinations {
+            case.evaluate(&files, || PolicyInput::None, is_in_use);
+        }
         let needed = if facts.group.is_some() { "a change" } else { "a group or a change" };
         self.not_checked.extend(case.unjudged.iter().map(|name| format!("the policy {name}, which reads {needed}")));
         self.violations.extend(case.violations());
     }
 }
 
-/// Judges the files of one collector. `directory` has the policies, or a folder `policies` with them.
+/// Evaluates policies on one collector's files. `directory` has the policies, or a folder `policies` with them.
 pub(in crate::client) fn judge_files(directory: &Path, files: &Files) -> Result<Judgment, ClientError> {
     let folder = Some(directory.join(POLICIES)).filter(|folder| folder.is_dir());
     let paths = layout::policies_in(folder.as_deref().unwrap_or(directory))?;
@@ -49,16 +51,17 @@ pub(in crate::client) fn judge_files(directory: &Path, files: &Files) -> Result<
     let mut judgment = Judgment::default();
     let of_teams = policies.iter().filter(|(_, policy)| policy.team.is_some());
     judgment.not_checked.extend(of_teams.map(|(name, _)| format!("the policy {name}, which belongs to a team")));
-    let merged = parts::merge("", files, &[]).map_or(Judged::None, Judged::Merged);
-    judgment.add(&parse(directory, policies, &paths)?, &Facts::default(), [(merged, true)].into_iter());
+    let merged = parts::merge("", files, &[]).map_or(PolicyInput::None, PolicyInput::Merged);
+    let combination = Combination { files: merged, is_in_use: true };
+    judgment.add(&parse_policies(directory, policies, &paths)?, &Facts::default(), [combination].into_iter());
     Ok(judgment)
 }
 
-/// Judges each group of a directory of `apply`, which may also be named by its folder `policies`.
+/// Evaluates policies on each group in a directory of `apply`. `directory` may also be its folder `policies`.
 pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliError> {
     let directory = if directory.ends_with(POLICIES) { &directory.join("..") } else { directory };
     let Reading { layout, request, .. } = Reading::of(directory, None)?;
-    let evaluator = parse(directory, request.policies, &layout.objects[POLICIES])?;
+    let evaluator = parse_policies(directory, request.policies, &layout.objects[POLICIES])?;
     let mut judgment = Judgment::default();
     for (name, group) in &request.groups {
         let plan =
@@ -86,8 +89,10 @@ pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliE
     Ok(judgment)
 }
 
-/// Merges the first of `names` that is a group or a configuration in a directory of `apply`, or else its only one.
-/// The parts of a group that have a selector are left out. Returns `None` if there is no such object.
+/// Returns the name and the merged files of a group or configuration in a directory of `apply`.
+///
+/// Uses the first of `names` that exists. Otherwise it uses the only group or, if there are no groups, the only
+/// configuration. Parts with a selector are left out. Returns `None` if there is no such object.
 pub(in crate::client) fn merged_files(
     directory: &Path,
     names: &[&str],
@@ -119,7 +124,7 @@ pub(in crate::client) fn merged_files(
     Ok(Some((name.to_owned(), merged.files)))
 }
 
-fn parse(
+fn parse_policies(
     directory: &Path,
     policies: BTreeMap<String, NewPolicy>,
     paths: &Paths,
@@ -182,20 +187,27 @@ fn read_layers(layout: &Layout, group: &PutGroup, path: &Path) -> Result<Option<
     Ok(Some(layers))
 }
 
-/// Merges each possible combination of some layers. Only the one with all of them counts as in use.
-fn combinations(layers: &[Layer]) -> Vec<(Judged, bool)> {
+/// The merged files that some members of a group may get.
+struct Combination {
+    files: PolicyInput,
+    /// If `false`, files with which no collector would start cause no violation.
+    is_in_use: bool,
+}
+
+/// Merges each set of layers whose selectors one agent could match. Only the set of all layers counts as in use.
+fn combinations(layers: &[Layer]) -> Vec<Combination> {
     let Some(sets) = Selector::possible_sets(layers.iter().flat_map(|layer| &layer.selector)) else {
-        return vec![(Judged::too_many(), true)];
+        return vec![Combination { files: PolicyInput::too_many(), is_in_use: true }];
     };
     let merge = |matched: Vec<&Selector>| {
         let included = layers.iter().filter(|layer| layer.selector.as_ref().is_none_or(|own| matched.contains(&own)));
         let all: Vec<_> = included.map(Layer::as_part).collect();
         let files = match all.split_first().map(|(base, parts)| parts::merge(base.name, base.files, parts)) {
-            Some(Ok(merged)) => Judged::Merged(merged),
-            None | Some(Err(MergeError::Conflict { .. })) => Judged::None,
-            Some(Err(error)) => Judged::Unknown(error.to_string()),
+            Some(Ok(merged)) => PolicyInput::Merged(merged),
+            None | Some(Err(MergeError::Conflict { .. })) => PolicyInput::None,
+            Some(Err(error)) => PolicyInput::Unknown(error.to_string()),
         };
-        (files, all.len() == layers.len())
+        Combination { files, is_in_use: all.len() == layers.len() }
     };
     sets.into_iter().map(merge).collect()
 }

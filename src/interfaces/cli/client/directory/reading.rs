@@ -107,8 +107,9 @@ fn read_configurations(layout: &Layout) -> Result<BTreeMap<String, NewVersion>, 
     Ok(versions)
 }
 
-/// Replaces each URL and signing secret of the form `${ampora:secret.NAME}` with that value, or with nothing. The values are
-/// taken out of `values`, because any configuration could use a stored secret.
+/// Replaces each URL and signing secret of the form `${ampora:secret.NAME}` with that entry of `values`, or with `None`
+/// if it is missing. The used entries are removed, so that they are not stored as secrets, which any configuration
+/// could use.
 fn fill_in_notifications(notifications: &mut BTreeMap<String, PutNotification>, values: &mut BTreeMap<String, String>) {
     let mut used = BTreeSet::new();
     let mut resolve = |text: Option<String>| {
@@ -125,7 +126,7 @@ fn fill_in_notifications(notifications: &mut BTreeMap<String, PutNotification>, 
     values.retain(|name, _| !used.contains(name));
 }
 
-/// Formats a violation with the path of the file that is to blame, or else with that of its group.
+/// Formats a violation with the path of the configuration file that causes it, or else with that of the group's file.
 pub(super) fn violation_text(violation: &Violation, layout: &Layout) -> String {
     let Violation { group, name, source, file, line, .. } = violation;
     let blamed = source.as_deref().and_then(|version| {

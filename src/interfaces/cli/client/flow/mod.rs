@@ -42,12 +42,11 @@ pub struct FlowArgs {
     until: Option<String>,
     #[command(flatten)]
     watch: WatchArgs,
-    /// Connection options.
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
-/// Explains how a group begins to report, and at which price.
+/// Explains how to switch on flow for a group, and the side effects of doing so.
 pub(super) const SWITCH_HINT: &str = "\
     `ampora groups put GROUP --observe flow` asks the collectors for their own metrics;\n\
     this restarts them, and closes their port 8888";

@@ -37,13 +37,13 @@ fn parse_part(text: &str) -> Result<Part, String> {
     Ok(Part { name, version, selector, r#override: overriding.is_some(), until: None })
 }
 
-/// Returns the time that lies this many seconds ahead, as the end of a part.
+/// Returns the time `seconds` from now in RFC 3339, for the `until` of a temporary part.
 pub(in crate::client) fn end_in(seconds: u64) -> String {
     rfc3339(SystemClock.wall_time() + seconds.saturating_mul(1000))
 }
 
-/// Returns the list `parts` with some `added`. They take the place of the parts with their names. A temporary part
-/// replaces only a temporary one that also has its selector.
+/// Merges `added` into `parts`. An added part replaces the permanent parts of the same name in place, or is appended. A
+/// temporary part instead replaces only a temporary part with the same name and selector.
 pub(in crate::client) fn with_parts(parts: Vec<Part>, mut added: Vec<Part>) -> Vec<Part> {
     let replaces = |new: &Part, old: &Part| {
         let is_temporary = new.until.is_some();

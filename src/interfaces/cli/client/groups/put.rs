@@ -137,7 +137,8 @@ fn parse_unset(text: &str) -> Result<Unset, String> {
     })
 }
 
-/// Returns the new value of a setting: the one of its `option`, or the `empty` one if it `is_unset`.
+/// Returns the new value of a setting: `value` if `--OPTION` was given, `empty` if `--unset OPTION` was, and `None` if
+/// neither was. Fails if both were given.
 fn setting<T>(option: &str, value: Option<T>, is_unset: bool, empty: T) -> Result<Option<T>, ClientError> {
     match value {
         Some(_) if is_unset => Err(ClientError::Usage(format!("--{option} cannot be used with --unset {option}"))),
@@ -198,10 +199,10 @@ impl PutArgs {
             expected_drop: self.drop.expected_drop(),
             ..PutGroup::default()
         };
-        // These options alone change the group's open rollout.
-        let steers = self.overrides.skip_plan.is_some() || self.overrides.replaces().is_some();
+        // `--skip-plan` and `--replaces` are a change by themselves, because they affect the group's open rollout.
+        let changes_rollout = self.overrides.skip_plan.is_some() || self.overrides.replaces().is_some();
         let has_setting = serde_json::json!(body) != serde_json::json!(PutGroup::default());
-        if !has_setting && !steers && self.variables.is_empty() && self.parts.is_empty() {
+        if !has_setting && !changes_rollout && self.variables.is_empty() && self.parts.is_empty() {
             let text = "nothing to change: name an option such as --selector, --config, --part, --plan or --unset";
             return Err(ClientError::Usage(text.to_owned()));
         }

@@ -13,12 +13,13 @@ use crate::CliError;
 use crate::client::error::ClientError;
 
 /// The time in which the user must sign in.
-const WAIT: Duration = Duration::from_mins(10);
+const SIGN_IN_TIMEOUT: Duration = Duration::from_mins(10);
 
-/// The time for the head of a request. Browsers also open connections that they never use.
+/// The timeout for reading the head of a request. It is needed because browsers also open connections that they never
+/// use.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The maximum size of that head, which has the cookies of every local application.
+/// The maximum size of a request head. Browsers include the cookies of every application on localhost.
 const HEAD_BYTES_MAX: u64 = 64 * 1024;
 
 /// A listener on a free port.
@@ -51,7 +52,9 @@ impl Loopback {
                 }
             }
         };
-        timeout(WAIT, waiting).await.map_err(|_| CliError::Failed("nobody signed in within 10 minutes".to_owned()))?
+        timeout(SIGN_IN_TIMEOUT, waiting)
+            .await
+            .map_err(|_| CliError::Failed("nobody signed in within 10 minutes".to_owned()))?
     }
 }
 

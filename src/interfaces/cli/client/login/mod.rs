@@ -81,7 +81,8 @@ pub(crate) fn login(args: LoginArgs, leading_args: ConnectionArgs, process: &Pro
     print(&text)
 }
 
-/// Returns the context to sign in to, with its name. A known address keeps its name and its files.
+/// Returns the context to sign in to, with its name. If a saved context has this address, its name, CA file and client
+/// certificate are reused.
 fn choose_context(
     address: Option<String>,
     options: &ClientArgs,

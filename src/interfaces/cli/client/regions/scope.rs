@@ -36,7 +36,8 @@ struct ProblemLine<'a> {
     text: String,
 }
 
-/// Returns one line for each incident and warning. Errors come first, and within a severity those without agents.
+/// Returns one line for each incident and warning, sorted by severity. Within a severity, those that affect no agents
+/// come first.
 fn problem_lines(summary: &FleetSummary) -> Vec<(&'static str, String)> {
     let incidents = summary.incidents.iter().map(|incident| ProblemLine {
         severity: &incident.severity,

@@ -63,8 +63,8 @@ pub(super) fn stage_index(rollout: &Rollout) -> Option<i8> {
     }
 }
 
-/// Describes the watch that advancing would cut short. Returns `None` if the rollout only waits for an operator or
-/// for its start, and if the node refuses to advance it anyway.
+/// Returns a warning if advancing would end a stage before its agents have answered or its soak time is over. Returns
+/// `None` if the rollout only waits for an operator or for its start, or if the node would refuse to advance it.
 pub(super) fn watch_cut_short(rollout: &Rollout) -> Option<String> {
     if ![RolloutState::Running, RolloutState::Soaking, RolloutState::Waiting].contains(&rollout.state) {
         return None;

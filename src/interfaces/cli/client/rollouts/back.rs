@@ -62,10 +62,10 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     let group = match &rollout.target {
         Target::Group(name) => Some(name.clone()),
-        // Only a group has revisions, and its name may be a number.
+        // `--to` and `--to-revision` apply only to groups, so a number must be the name of a group here.
         Target::Id(name) => (back.to.is_some() || back.to_revision.is_some()).then(|| name.to_string()),
     };
-    // Of another cluster, only rollouts can be changed.
+    // In another cluster, only a rollout can be rolled back, not a group.
     if let (Some(name), None) = (&group, &context.client.region) {
         let seen = context.client.call(SHOW_GROUP.at([name])).await?.body;
         let is_open = match &seen.rollout {
@@ -74,7 +74,7 @@ pub(super) async fn run(
             }
             _ => false,
         };
-        // If someone else goes back meanwhile, this request must not go back a second time.
+        // Require the version just read, so that a concurrent rollback is not followed by a second one.
         return roll_back_group(context, name, &back, !is_open, back.may_ask().then_some(seen.resource_version)).await;
     }
     let GroupRollbackQuery {
@@ -94,20 +94,21 @@ pub(super) async fn run(
     context.show(&context.client.call(call).await?, if back.effect.dry_run { DRY_RUN } else { DETAILS })
 }
 
-/// Returns a group to an earlier revision. Unless an option says otherwise, it asks if that leaves agents unmanaged, or
-/// if the step `is_doubtful`. The request fails if the group's `etag` has changed.
+/// Returns a group to an earlier revision. Unless an option skips the question, it asks for confirmation if agents
+/// would become unmanaged, or if `has_no_open_rollout` is set: a gate may then just have rolled the group back. The
+/// request fails if the group's `etag` has changed.
 async fn roll_back_group(
     context: &CommandContext,
     name: &str,
     args: &BackArgs,
-    is_doubtful: bool,
+    has_no_open_rollout: bool,
     etag: Option<u64>,
 ) -> Result<(), CliError> {
     let may_unassign = args.effect.max_affected.is_some();
-    if args.may_ask() && (is_doubtful || !may_unassign) {
+    if args.may_ask() && (has_no_open_rollout || !may_unassign) {
         let query = GroupRollbackQuery { dry_run: Some(true), ..GroupRollbackQuery::default() };
         let after = context.client.call(ROLL_BACK_GROUP.at([name]).query(&query)).await?.body;
-        if let Some(question) = question(&after, is_doubtful) {
+        if let Some(question) = question(&after, has_no_open_rollout) {
             print_note(effect::optional_text(after.effect.as_ref(), Run::Dry).trim_end());
             bulk::ask(context, question, "--to-revision N, --to VERSION or --yes")?;
         }
@@ -131,15 +132,15 @@ const WOULD_RETURN: Renderers<Group> = Renderers {
     names: groups::DRY_RUN.names,
 };
 
-/// Returns what has to be confirmed before a group becomes as `after` describes it.
-fn question(after: &Group, is_doubtful: bool) -> Option<String> {
+/// Returns the confirmation prompt for a rollback, if it needs one. `after` is the group as the dry run returned it.
+fn question(after: &Group, has_no_open_rollout: bool) -> Option<String> {
     let name = cell(&after.name);
     match &after.configuration {
-        Some(to) if is_doubtful => {
+        Some(to) if has_no_open_rollout => {
             let to = cell(after.next.as_ref().or(after.settled.as_ref()).unwrap_or(to).short_name());
             Some(format!("{name} has no open rollout, and a gate may just have gone back: {name} would return to {to}"))
         }
-        None if is_doubtful || after.matched > 0 => {
+        None if has_no_open_rollout || after.matched > 0 => {
             Some(format!("{name} has no previous revision, so nothing would be assigned to it"))
         }
         Some(_) | None => None,

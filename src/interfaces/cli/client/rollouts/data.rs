@@ -1,4 +1,5 @@
-//! Formats the verdict of the data gate, and the data of the new version beside that of the old one.
+//! Formats the verdict of the *data gate*, which stops a rollout if agents with the new revision lose data, and the
+//! rates of the new and the old revision.
 
 use ampora_api_types::data_gate::{DataCheck, DataSide, DataVerdict, ExpectedDrop};
 use ampora_api_types::flow::Signal;
@@ -19,10 +20,10 @@ pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
         lines.push(("expected drop", joined(drops, ", ")));
     }
     if let Some(DataCheck { verdict, text, new, old, .. }) = &rollout.data {
-        // While the gate upholds its objection, the reason of the rollout explains the verdict.
-        let objects = matches!(verdict, DataVerdict::Suspect | DataVerdict::Backend | DataVerdict::Losing);
-        let is_reason = objects && rollout.gate == Some(Gate::Data) && rollout.reason.is_some();
-        let explanation = if is_reason { String::new() } else { format!(": {}", cell(text)) };
+        // If the data gate is holding the rollout back, the rollout's `reason` already explains the verdict.
+        let is_bad_verdict = matches!(verdict, DataVerdict::Suspect | DataVerdict::Backend | DataVerdict::Losing);
+        let reason_explains_it = is_bad_verdict && rollout.gate == Some(Gate::Data) && rollout.reason.is_some();
+        let explanation = if reason_explains_it { String::new() } else { format!(": {}", cell(text)) };
         lines.push(("data", format!("{}{explanation}", spaced(verdict))));
         let sides = [("new revision", new), ("old revision", old)].into_iter().filter(|(_, side)| side.agents > 0);
         lines.extend(sides.map(|(title, side)| (title, side_text(side))));
@@ -30,7 +31,7 @@ pub(super) fn lines(rollout: &Rollout) -> Vec<(&'static str, String)> {
     lines
 }
 
-/// Returns the commands that can follow a stop by a gate.
+/// Suggests the next commands after a gate has paused a rollout or rolled it back.
 pub(super) fn hints(rollout: &Rollout) -> Vec<String> {
     let id = super::argument(&rollout.group, &rollout.id);
     let group = cell(&rollout.group);
@@ -41,7 +42,7 @@ pub(super) fn hints(rollout: &Rollout) -> Vec<String> {
         );
         return Vec::from_iter((rollout.state == RolloutState::Paused && rollout.gate.is_some()).then_some(hint));
     };
-    let declare = |command| {
+    let expect_drop_hint = |command| {
         if !data.may_be_intended {
             return None;
         }
@@ -54,13 +55,13 @@ pub(super) fn hints(rollout: &Rollout) -> Vec<String> {
         }
         (RolloutState::Paused, DataVerdict::Losing) => {
             let back = format!("the loss goes on: `ampora rollouts rollback {id}` ends it");
-            [back].into_iter().chain(declare("groups put")).collect()
+            [back].into_iter().chain(expect_drop_hint("groups put")).collect()
         }
         (RolloutState::Paused, DataVerdict::Ok) => {
             vec![format!("data arrives again: `ampora rollouts resume {id}` continues the rollout")]
         }
         (RolloutState::Paused, _) => vec![format!("once data arrives: `ampora rollouts resume {id}`")],
-        (RolloutState::RolledBack, DataVerdict::Losing) => Vec::from_iter(declare("rollouts retry")),
+        (RolloutState::RolledBack, DataVerdict::Losing) => Vec::from_iter(expect_drop_hint("rollouts retry")),
         _ => Vec::new(),
     }
 }
@@ -73,14 +74,14 @@ fn side_text(side: &DataSide) -> String {
     }
 }
 
-/// Returns the name of the first of some agents, or else its UID.
+/// Returns an example agent for display: `name`, or else the first of `uids`.
 pub(super) fn example(name: Option<&str>, uids: &[Uuid]) -> Option<String> {
     name.map(cell).or_else(|| uids.first().map(Uuid::to_string))
 }
 
 /// Formats the rates of both versions, signal by signal. `-o wide` adds the rates of the same agents before the change.
 pub(super) fn table(rollout: &Rollout, options: &RenderOptions) -> String {
-    // The figures leave out the items that cannot be judged, which would look like a loss.
+    // Show no table if delivery cannot be judged: the rates omit the unconfirmed items, which would look like a loss.
     let Some(DataCheck { new, old, .. }) =
         rollout.data.as_ref().filter(|data| data.verdict != DataVerdict::CannotBeJudged)
     else {
@@ -95,7 +96,7 @@ pub(super) fn table(rollout: &Rollout, options: &RenderOptions) -> String {
             sides.push((format!("{title}, before"), before));
         }
     }
-    // A version that has no traffic of a signal still has its row, because that silence may be the loss.
+    // If either revision has traffic of a signal, both get a row, because a rate of zero may be the loss.
     let has_traffic = |signal: &&Signal| {
         let all = [new, old].into_iter().flat_map(|side| side.before.iter().chain([&side.signals]));
         all.flat_map(active).any(|(other, _)| other == **signal)

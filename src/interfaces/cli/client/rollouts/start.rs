@@ -69,8 +69,8 @@ fn started_text(rollout: &Rollout) -> String {
     format!("rollout created for {group} {to}\n{}", effect::optional_text(rollout.effect.as_ref(), Run::Real))
 }
 
-/// Returns the JSON of a request with the fields of a plan file added. They are passed on as they are, because the node
-/// validates them, and a newer node may know more of them.
+/// Returns the JSON of `request`, extended by the fields of a plan file. These fields are passed on unchecked, because
+/// the node validates them, and a newer node may know more of them.
 fn with_plan(request: &NewRollout, path: &Path) -> Result<String, ClientError> {
     let mut plan: Map<String, Value> = read_yaml(path, "a plan")?;
     plan.retain(|_, value| !value.is_null());

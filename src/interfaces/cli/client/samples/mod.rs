@@ -1,4 +1,6 @@
 //! `ampora samples`: takes real records from the taps of a group, and replays changes on them.
+//!
+//! A *tap* is an addition to a collector's pipelines that sends copies of its records to Ampora.
 
 pub(super) mod replay;
 mod report;
@@ -30,10 +32,10 @@ use super::times::parse_seconds;
 use super::{CommandContext, bulk};
 use crate::{CliError, print};
 
-/// The time between two looks at an open sample.
-const POLL_PAUSE: Duration = Duration::from_millis(500);
+/// The interval at which an open sample is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The most characters of a record's text in a table.
+/// The maximum number of characters of a record's text in a table.
 const TEXT_CHARS_MAX: usize = 100;
 
 /// The subcommands of `ampora samples`.
@@ -144,7 +146,7 @@ const LIST: Renderers<SampleList> = Renderers {
     names: |list| list.items.iter().map(|sample| cell(&sample.id)).collect(),
 };
 
-const ONE: Renderers<Sample> = Renderers { text: sample_text, names: |sample| vec![cell(&sample.id)] };
+const DETAILS: Renderers<Sample> = Renderers { text: sample_text, names: |sample| vec![cell(&sample.id)] };
 
 const RECORDS: Renderers<RecordList> = Renderers {
     text: |list, options| {
@@ -210,9 +212,9 @@ async fn take(context: &CommandContext, args: TakeArgs) -> Result<(), CliError> 
             .push(agent.uid(context).await?.parse().map_err(|_| CliError::Usage("the agent has no valid UID"))?);
     }
     let call = TAKE_SAMPLE.at([&args.group]);
-    let tried =
+    let preview =
         context.client.call(call.clone().query(&TakeSampleQuery { dry_run: Some(true) }).body(&request)).await?;
-    if let Some(cost) = tried.body.cost.map(cell) {
+    if let Some(cost) = preview.body.cost.map(cell) {
         if args.yes {
             print_note(&cost)
         } else {
@@ -222,12 +224,12 @@ async fn take(context: &CommandContext, args: TakeArgs) -> Result<(), CliError> 
     }
     let mut reply = context.client.call(call.body(&request)).await?;
     let progress = ProgressLine::new(&context.output);
-    let mut shown = 0;
+    let mut last_printed = 0;
     let follows = args.follow && context.output.is_human_readable();
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     while reply.body.state == SampleState::Open {
         tokio::select! {
-            () = tokio::time::sleep(POLL_PAUSE) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
             _ = &mut interrupt => {
                 let id = cell(&reply.body.id);
                 let end = clock_time(&reply.body.closes_at);
@@ -236,21 +238,22 @@ async fn take(context: &CommandContext, args: TakeArgs) -> Result<(), CliError> 
         }
         reply = context.client.call(SHOW_SAMPLE.at([&reply.body.id])).await?;
         let Sample { id, records, wanted, .. } = &reply.body;
-        if follows && *records > u64::from(shown) {
-            let query = RecordQuery { after: Some(shown), count: Some(*wanted as usize), ..RecordQuery::default() };
+        if follows && *records > u64::from(last_printed) {
+            let query =
+                RecordQuery { after: Some(last_printed), count: Some(*wanted as usize), ..RecordQuery::default() };
             let page = context.client.call(LIST_RECORDS.at([id]).query(&query)).await?.body.items;
-            shown = page.last().map_or(shown, |record| record.number);
+            last_printed = page.last().map_or(last_printed, |record| record.number);
             print(&page.iter().map(|record| record_line(record) + "\n").collect::<String>())?;
         } else if !follows {
             progress.update(&format!("sample {}: {records} of {wanted} records", cell(id)));
         }
     }
     drop(progress);
-    context.show(&reply, ONE)?;
+    context.show(&reply, DETAILS)?;
     check_taken(&reply)
 }
 
-/// Fails if a closed sample has nothing, and says where to look.
+/// Fails with the likely cause if a closed sample has no records.
 fn check_taken(Reply { body: sample, .. }: &Reply<Sample>) -> Result<(), CliError> {
     let reason = if sample.records > 0 {
         return Ok(());
@@ -271,7 +274,7 @@ async fn show(context: &CommandContext, ShowArgs { id, after, sensitive, limit }
         return context.show(&context.client.call(REPLAY_SAMPLE.at([&id]).body(&request)).await?, report::DETAIL);
     }
     if context.output.is_human_readable() {
-        context.show(&context.client.call(SHOW_SAMPLE.at([&id])).await?, ONE)?;
+        context.show(&context.client.call(SHOW_SAMPLE.at([&id])).await?, DETAILS)?;
         print("\n")?;
     }
     let query = RecordQuery { sensitive: sensitive.then_some(true), count: Some(limit), ..RecordQuery::default() };

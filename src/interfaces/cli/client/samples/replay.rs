@@ -23,7 +23,7 @@ use crate::client::text::escape;
 use crate::client::{CommandContext, input};
 use crate::{CliError, ProcessContext};
 
-/// The largest file of a sample.
+/// The maximum size of a sample file.
 const SAMPLE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// The names under which collectors are installed, the largest distribution first.
@@ -81,7 +81,7 @@ pub(in crate::client) async fn open_collector(program: PathBuf) -> Result<Collec
     Ok(Collector::open(Launcher::of_this_program(false).map_err(ReplayError::from)?, program).await?)
 }
 
-/// Reads the file of a sample.
+/// Reads a sample file. Returns the group that it was taken from, if the file names one, and its records.
 pub(in crate::client) fn read_sample(path: &Path) -> Result<(Option<Arc<str>>, Arc<Input>), ClientError> {
     parse_sample(&path.display().to_string(), &input::read_text(path, SAMPLE_BYTES_MAX)?)
 }
@@ -99,7 +99,7 @@ fn parse_sample(name: &str, text: &str) -> Result<(Option<Arc<str>>, Arc<Input>)
     }
 }
 
-/// Returns files with these names and bodies.
+/// Builds a configuration to replay from file names and bodies. Fails if a file is not valid YAML.
 pub(in crate::client) fn subject(
     name: String,
     bodies: impl IntoIterator<Item = (String, Vec<u8>)>,
@@ -127,7 +127,7 @@ pub(in crate::client) async fn run(
     let reply = match (program, node) {
         (None, None) => return Err(CliError::Usage("a sample in a file needs --collector")),
         (None, Some(context)) => {
-            let [config, against] = requested(args)?;
+            let [config, against] = requested_configs(args)?;
             context
                 .client
                 .call(REPLAY_SAMPLE.at([&args.sample]).body(&NewReplay { config, against, focus: Some(focus) }))
@@ -150,8 +150,8 @@ pub(in crate::client) async fn run(
     output.show(&reply, report::REPLAY, WallTime::ZERO)
 }
 
-/// Returns `--config` and `--against` as a node takes them.
-fn requested(args: &ReplayArgs) -> Result<[Option<ReplayConfig>; 2], ClientError> {
+/// Converts `--config` and `--against`, in that order, to their form in the API.
+fn requested_configs(args: &ReplayArgs) -> Result<[Option<ReplayConfig>; 2], ClientError> {
     let config = |text: &String, part: bool| {
         if is_file(text) {
             let file = upload::new_file("", Path::new(text), &upload::read(Path::new(text))?, Some("text/yaml"));
@@ -170,7 +170,7 @@ fn requested(args: &ReplayArgs) -> Result<[Option<ReplayConfig>; 2], ClientError
 type Prepared = (Arc<Input>, Subject, Option<Subject>);
 
 async fn download(context: &CommandContext, args: &ReplayArgs) -> Result<Prepared, CliError> {
-    let [config, against] = requested(args)?;
+    let [config, against] = requested_configs(args)?;
     let against = against.or_else(|| config.as_ref().map(|_| ReplayConfig::default()));
     let request =
         NewSampleExport { raw: false, configs: [config.unwrap_or_default()].into_iter().chain(against).collect() };

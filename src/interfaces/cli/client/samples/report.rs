@@ -9,10 +9,10 @@ use crate::client::output::Renderers;
 use crate::client::table::Table;
 use crate::client::text::{RenderOptions, truncate};
 
-/// The most changed fields that are listed, in all and for one record.
+/// The maximum number of changed fields that are listed, both in the summary and for one record.
 const FIELDS_MAX: usize = 10;
 
-/// The most characters of a value.
+/// The maximum number of characters shown of a field's value.
 const VALUE_CHARS_MAX: usize = 200;
 
 pub(super) const REPLAY: Renderers<Replay> = Renderers { text: replay_text, names };

@@ -28,7 +28,7 @@ use super::text::{RenderOptions, card};
 use super::{CommandContext, input};
 use crate::CliError;
 
-/// The most that is read of a value. The node has a lower limit, and names it.
+/// The maximum number of bytes read for a value. The node has a lower limit, and states it in its error.
 const INPUT_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The subcommands of `ampora secrets`.
@@ -106,14 +106,14 @@ const SEVERAL: Renderers<ChangedSecrets> = Renderers {
     names: |changed| names(&changed.items),
 };
 
-const ONE: Renderers<Secret> = Renderers { text: secret_text, names: |secret| vec![cell(&secret.name)] };
+const DETAILS: Renderers<Secret> = Renderers { text: secret_text, names: |secret| vec![cell(&secret.name)] };
 
 pub(super) async fn run(context: &CommandContext, command: SecretsCommand) -> Result<(), CliError> {
     match command {
         SecretsCommand::List(limit) => context.list(LIST_SECRETS.call(), limit.limit, LIST).await,
         SecretsCommand::Show { name, team } => {
             let call = SHOW_SECRET.at([&name]).query(&SecretQuery { team: team.team });
-            context.show(&context.client.call(call).await?, ONE)
+            context.show(&context.client.call(call).await?, DETAILS)
         }
         SecretsCommand::Put(args) => put(context, args).await,
         SecretsCommand::Delete { name, team } => {
@@ -135,7 +135,7 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     }
     let value = (!args.keep_value).then(|| read_value(&args.file)).transpose()?;
     let call = PUT_SECRET.at([&args.name.unwrap_or_default()]).query(&query).body(&PutSecret { value, ..common });
-    context.show(&context.client.call(call).await?, ONE)
+    context.show(&context.client.call(call).await?, DETAILS)
 }
 
 /// Reads one value from each file of a directory. Hidden entries are left out, such as those of a Kubernetes volume.
@@ -259,7 +259,7 @@ mod tests {
             effect: None,
             team: None,
         };
-        assert_snapshot!("card", rendered(ONE, &secret));
+        assert_snapshot!("card", rendered(DETAILS, &secret));
         let lost = Secret { name: "db".into(), lost: true, hosts: Vec::new(), used_by: Vec::new(), ..secret.clone() };
         assert_snapshot!(
             "list",

@@ -37,7 +37,7 @@ pub(super) struct ForwardedMessage {
     pub(super) uid: InstanceUid,
     pub(super) sequence: u64,
     pub(super) has_description: bool,
-    /// The token that the uid is bound to, unless it was revoked.
+    /// The token with which the uid is enrolled, unless that token was revoked.
     pub(super) bound_token: Option<Arc<str>>,
 }
 
@@ -71,7 +71,8 @@ struct WaitingRequest {
 
 #[derive(Clone, Debug)]
 struct KnownAgent {
-    /// `None` if no token could be matched. This is remembered, or the agent would take the turn of another token.
+    /// `None` if no token could be matched. That result is stored too, or the agent's next message would use up the
+    /// turn of another token.
     token: Option<Arc<str>>,
     last_sequence: u64,
 }
@@ -105,7 +106,8 @@ impl Admissions {
     pub(super) fn token_for(&mut self, message: ForwardedMessage, attached_agents: usize) -> Option<Arc<str>> {
         let ForwardedMessage { uid, sequence, has_description, bound_token } = message;
         let known = self.agents.pop(&uid);
-        // Clients count from 0 or 1. An agent that reconnects without a restart looks like one that stayed connected.
+        // Clients number their messages from 0 or 1. An agent that reconnects without a restart looks like one that
+        // stayed connected.
         let is_first = known.as_ref().is_none_or(|known| has_description && sequence <= known.last_sequence.min(1));
         let known_token = known.and_then(|known| known.token);
         let turn_token = self.turn.as_ref().map(|turn| turn.token.clone());

@@ -1,7 +1,8 @@
 //! Authenticates the agents behind a gateway that forwards their credentials, as Bindplane's OpAMP gateway does.
 //!
-//! The gateway asks before it lets an agent connect. Its socket is then served with the tokens of the agents, and no
-//! longer with its own. See `docs/adr/2026-12-26-gateway-tokens.md`.
+//! The gateway asks the server before it lets an agent connect. Messages on its socket are then authenticated with the
+//! forwarded tokens of the agents, and no longer with the gateway's own token. See
+//! `docs/adr/2026-12-26-gateway-tokens.md`.
 
 mod admissions;
 mod protocol;
@@ -34,8 +35,8 @@ const TICK: Duration = Duration::from_secs(1);
 /// The retry delay for an agent that did not get its turn.
 const RETRY_AFTER_SECONDS: u64 = 5;
 
-/// The number of agents with a secret of their own that a socket admits in its life: four times as many as it can
-/// carry. The socket then closes, because a gateway does not say which agents have left.
+/// The number of agents with a secret of their own that a socket admits in its lifetime: four times as many as it can
+/// carry. The socket is then closed to free their entries, because a gateway does not say which agents have left.
 const IDENTITIES_MAX: usize = 16_384;
 
 /// The state of a socket on which a gateway has asked whether an agent may connect.
@@ -67,9 +68,10 @@ impl Gateway {
         })
     }
 
-    /// Judges a request like a direct connection. Returns the answer, or `None` if [`Self::take_answer`] returns it.
+    /// Authenticates a forwarded request like a direct connection. Returns the answer, or `None` if the request has to
+    /// wait; [`Self::take_answer`] then returns the answer later.
     ///
-    /// A gateway cannot be told to drop one agent, so the socket closes when any token or secret on it ends.
+    /// A gateway cannot be told to drop one agent, so the socket closes when any token or secret on it becomes invalid.
     pub(crate) fn answer(
         &mut self,
         identities: &Identities,

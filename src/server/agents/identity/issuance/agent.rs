@@ -12,7 +12,8 @@ use crate::identity::{Identities, enrollment};
 use crate::sessions::agent::Agent;
 use crate::sessions::source::MessageSource;
 
-/// Whether a message asks for settings of its OpAMP connection. Another request is only acknowledged (C-181).
+/// Whether a message asks for settings of its OpAMP connection. A request for other settings is only acknowledged
+/// (C-181).
 pub(crate) fn is_requested(message: &wire::AgentToServer) -> bool {
     message.connection_settings_request.as_ref().is_some_and(|request| request.opamp.is_some())
 }

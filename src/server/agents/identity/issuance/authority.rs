@@ -1,4 +1,5 @@
-//! Creates the cluster's authority for the first certificate, and the secrets key if there is none.
+//! Creates the cluster's certificate authority when the first certificate is requested, and the secrets key if there is
+//! none.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use crate::node::LocalNode;
 
 type AnyError = Box<dyn Error + Send + Sync>;
 
-/// Returns the authority that signs.
+/// Returns the certificate authority that signs new certificates, and creates one if there is none.
 pub(super) async fn current(identities: &Identities) -> Result<Arc<Authority>, Failure> {
     let find = || identities.node.consensus.view().fleet.authorities().next().cloned();
     if let Some(authority) = find() {

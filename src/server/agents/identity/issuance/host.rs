@@ -1,4 +1,5 @@
-//! Answers the request of a host, whose form [`ampora_credentials::issuance`] describes.
+//! Answers the HTTP request with which a host asks for a credential. [`ampora_credentials::issuance`] describes its
+//! format.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,7 +97,7 @@ async fn serve(identities: &Identities, from: &CredentialRequest<'_>, request: R
         return Err(Failure::Refused(UNKNOWN_TOKEN, String::new()));
     }
     let principal = authentication::principal_of(&fleet, from.headers, from.certified).ok();
-    // A foreign certificate is the same proof for every agent, so the uid has to be compared here.
+    // All certificates from another CA have the same `Proof`, so the uid has to be compared here.
     let principal = principal.filter(|principal| principal.identity().is_none_or(|identity| identity.agent == agent));
     let quota_key = match &grant {
         Some(EnrollmentGrant::Token(id)) => fleet.quota_key(None, Some(&Principal::Token(Arc::clone(id))), None),

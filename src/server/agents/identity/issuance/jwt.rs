@@ -11,7 +11,8 @@ use crate::identity::Identities;
 /// The text for the host. The reason is only logged, because it tells which issuers and claims the cluster trusts.
 const NO_RULE: &str = "no enrollment rule accepts the JWT: the node's log has the reason";
 
-/// The text if no rule knows the key. It is the same for an issuer without any rule, so it tells a stranger nothing.
+/// The text for the host if no rule knows the signing key. An issuer without any rule gets the same text, so it does
+/// not reveal which issuers are trusted.
 const UNKNOWN_KEY: &str = "no enrollment rule accepts the JWT, because none knows its signing key: create a rule for \
                            its issuer, or put the rule again with the issuer's current --keys";
 
@@ -21,7 +22,8 @@ pub(super) async fn attest(identities: &Identities, jwt: &Jwt<'_>) -> Result<(In
     let now = Moment { boot_time: identities.node.clock.boot_time(), wall_time: identities.node.clock.wall_time() };
     let mut reason = Refusal::untrusted(jwt).to_string();
     let mut has_outage = false;
-    let mut tried = None::<Option<_>>;
+    // `Some` once a rule has refused the JWT. It holds the team whose rule was meant for the JWT, if there is one.
+    let mut refused_team = None::<Option<_>>;
     let mut text = UNKNOWN_KEY;
     for rule in fleet.enrollment_rules(None).cloned().collect::<Vec<_>>() {
         let Attestation::Jwt { issuer, audience, claims: wanted, identity, keys } = &rule.attestation else {
@@ -60,7 +62,7 @@ pub(super) async fn attest(identities: &Identities, jwt: &Jwt<'_>) -> Result<(In
         // Teams may share an issuer, so a refusal concerns only the team whose rule is meant for this JWT.
         let is_meant = wanted.iter().all(|(name, value)| jwt.alleges(name, value));
         let team = if is_meant { rule.team() } else { None };
-        tried = Some(tried.flatten().or_else(|| team.cloned()));
+        refused_team = Some(refused_team.flatten().or_else(|| team.cloned()));
     }
     if has_outage {
         return Err(Failure::Unavailable(
@@ -68,7 +70,7 @@ pub(super) async fn attest(identities: &Identities, jwt: &Jwt<'_>) -> Result<(In
                 .into(),
         ));
     }
-    if let Some(team) = tried {
+    if let Some(team) = refused_team {
         identities.node.refusals.note((team, text), None, now.wall_time);
     }
     Err(Failure::Refused(text, reason))

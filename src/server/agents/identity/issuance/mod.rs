@@ -34,14 +34,14 @@ const ISSUES_PER_SECOND: u32 = 500;
 /// One token's, rule's or network's share of [`ISSUES_PER_SECOND`].
 const SHARE_PERCENT: usize = 90;
 
-/// A renewal is stored only if it extends the certificate by this fraction of its lifetime. Until then, the host gets
-/// a certificate with the stored end.
+/// A renewal is stored only if it extends the certificate by at least `1 / EXTENSION_DIVISOR` of its lifetime.
+/// Otherwise, the host gets a certificate with the stored expiry time.
 const EXTENSION_DIVISOR: u64 = 30;
 
 /// A node's state for issuing credentials.
 #[derive(Debug)]
 pub struct Issuance {
-    /// Brings the secrets key to the other members, once those are known.
+    /// Distributes the secrets key to the other members. It is set once they are known.
     pub keys: OnceLock<KeySharing>,
     issuers: Issuers,
     rate: Mutex<SharedRate>,
@@ -62,7 +62,8 @@ impl Issuance {
 enum Failure {
     /// The request is wrong.
     Malformed(&'static str),
-    /// The requester may not have the credential. The second text is for the log alone.
+    /// The requester may not have the credential. The first text is sent to the requester, and the second is only
+    /// logged.
     Refused(&'static str, String),
     /// The node cannot issue it now.
     Unavailable(Cow<'static, str>),
@@ -80,12 +81,12 @@ impl From<RequestError> for Failure {
     }
 }
 
-/// The error for a certificate that the client could not present.
+/// The error for a certificate request from a client that could not present the certificate to this node.
 const NO_DIRECT_TLS: Failure = Failure::Malformed(
     "a certificate needs TLS up to the node: opamp.tls without client_ca_file, and no proxy that ends TLS",
 );
 
-/// The secret or key that a host has created.
+/// The hash of the secret, or the signing request for the key, that a host has created.
 enum Material {
     Secret([u8; 32]),
     Key(CertificateRequest),
@@ -100,7 +101,7 @@ impl Material {
     }
 }
 
-/// A request whose token and present proof have been identified.
+/// A request for a credential, after its token (`grant`) and its current proof (`presented`) have been identified.
 struct Order {
     agent: InstanceUid,
     material: Material,
@@ -116,13 +117,13 @@ struct Certificate {
     authority: Arc<Authority>,
 }
 
-/// Stores a credential unless the fleet has it, and signs the certificate if it is a key.
+/// Stores a credential unless the fleet has it already. For a key, also signs and returns a certificate.
 async fn issue(identities: &Identities, order: Order) -> Result<Option<Certificate>, Failure> {
     let Order { agent, material, grant, presented, quota_key } = order;
     let mut proposal = IssueCredential { agent, proof: material.proof(), certificate: None, grant, presented };
-    // A request that is refused must not use the rate, or create the authority.
+    // Check first, because a refused request must neither count against the rate limit nor create the authority.
     let is_new = proposal.is_needed(&identities.node.consensus.view().fleet, identities.node.deadline_time())?;
-    // Neither must the repeated requests of pods, which would crowd out new ones.
+    // Repeated requests of pods must not count against it either, or they would crowd out new requests.
     if !is_new && matches!(material, Material::Secret(_)) {
         return Ok(None);
     }
@@ -165,7 +166,7 @@ async fn sign(
         ));
     }
     let lifetime_ms = identities.node.settings.certificate_lifetime_ms;
-    // A certificate counts in whole seconds.
+    // The validity of a certificate is given in whole seconds.
     let latest = WallTime::from_ms((now + lifetime_ms).as_ms().next_multiple_of(1_000)).min(authority.expires_at);
     let stored = fleet
         .credential(agent)

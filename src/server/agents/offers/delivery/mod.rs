@@ -222,7 +222,7 @@ pub async fn hand_over(offers: &Offers, uid: InstanceUid) {
         if !offers.node.may_act() {
             return;
         }
-        let Some(action) = view.fleet.dispatch(dispatch).map(|d| d.action.clone()) else {
+        let Some(action) = view.fleet.dispatch(dispatch).map(|record| record.action.clone()) else {
             offers.pending_marks.in_doubt.forget(uid, dispatch);
             continue;
         };

@@ -21,7 +21,8 @@ const BACKLOG_OVERRUN: usize = 2 * BACKLOG_MAX;
 /// The number of messages that a gateway may send in one turn. Their replies can then share a write.
 const MESSAGES_PER_TURN: u8 = 16;
 
-/// The number of queued operations from which a team's gateways wait. Below it, others have caused the congestion.
+/// A team's gateways wait only if the team has at least this many queued operations. With fewer, others have caused the
+/// congestion.
 const OWN_BACKLOG_MIN: usize = 16;
 
 /// The longest wait for one message. The other agents of the gateway get no replies in the meantime.
@@ -54,8 +55,9 @@ impl Batcher {
     /// Waits until the queue has room for the caller, but for at most five seconds. Returns at once if the queue is
     /// not congested.
     ///
-    /// Returns the number of messages that the caller may handle. That is one if the time has run out. Otherwise,
-    /// thousands of gateways would together pass more agents than the log takes, and the queue would only grow.
+    /// Returns the number of messages that the caller may handle. After a timeout, that is only one. With more,
+    /// thousands of gateways would together admit more agents than the log can commit, and the queue would keep
+    /// growing.
     pub async fn wait_for_room(&self, quota_key: QuotaKey) -> u8 {
         let mut has_room = std::pin::pin!(self.has_room.notified());
         // Register first, so that the last batch cannot be taken unnoticed between the check and the wait.

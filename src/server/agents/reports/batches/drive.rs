@@ -30,11 +30,11 @@ use crate::reports::{Reports, admission};
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
-/// The time between two looks at a queue that fills.
+/// The time between two checks of the queue while a batch is being gathered.
 const GATHER_STEP: Duration = Duration::from_millis(4);
-/// The number of such steps after which a batch is proposed. A claim has time for several times as many.
+/// The number of such steps after which a batch is proposed. Together they take only a fraction of `CLAIM_WAIT`.
 const GATHER_STEPS_MAX: u32 = 12;
-/// The size of a batch that shows a busy node.
+/// The size of the last batch from which the node counts as busy.
 const BUSY_BATCH_OPS: usize = 16;
 
 impl Batcher {
@@ -43,16 +43,16 @@ impl Batcher {
     /// A log entry costs as much processor time as dozens of operations in it, and the reports of one agent merge while
     /// they wait. Nothing waits on a quiet node, because its queue is empty after a commit.
     pub(super) async fn gather(&self, clock: &dyn Clock) {
-        let mut before = (!self.is_busy()).then_some(0);
+        let mut previous_count = (!self.is_busy()).then_some(0);
         for _ in 0..GATHER_STEPS_MAX {
             let waiting = self.queue.lock().count_waiting(clock.boot_time());
-            if Some(waiting) <= before
+            if Some(waiting) <= previous_count
                 || waiting >= OPS_PROPOSED_MAX
                 || self.holds_up_gateway.swap(false, Ordering::Relaxed)
             {
                 return;
             }
-            before = Some(waiting);
+            previous_count = Some(waiting);
             tokio::time::sleep(GATHER_STEP).await;
         }
     }
@@ -62,7 +62,7 @@ impl Batcher {
         self.holds_up_gateway.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether operations arrive by the hundreds in a second.
+    /// Returns whether the last batch was large, which means that hundreds of operations arrive per second.
     pub(crate) fn is_busy(&self) -> bool {
         self.last_batch_len.load(Ordering::Relaxed) >= BUSY_BATCH_OPS
     }
@@ -73,7 +73,7 @@ impl Batcher {
         due_at.map_or(0, |due_at| now.ms_since(due_at))
     }
 
-    /// Returns how many operations have been proposed so far. All but the last batch of them have an outcome.
+    /// Returns how many operations have been proposed so far. All except those in the last batch have an outcome.
     pub(crate) fn taken_ops(&self) -> u64 {
         self.queue.lock().taken_ops
     }
@@ -199,7 +199,7 @@ async fn commit(
             }
             Err(ProposeError::Stopped) => return BatchResult::Stopped,
             Err(error) => {
-                // Short refusals are how a busy leader slows this node down.
+                // A busy leader slows this node down with brief `Overloaded` errors, which need no warning.
                 let is_routine = matches!(error, ProposeError::Overloaded) && retry_delay < RETRY_MAX;
                 if !is_routine && !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!(%error, batch = number, "cannot commit a session batch; retrying");

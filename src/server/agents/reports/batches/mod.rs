@@ -41,7 +41,8 @@ const BATCH_BYTES_MAX: usize = ENTRY_BYTES_MAX - 2 * AgentRecord::BYTES_MAX;
 /// The maximum number of rows that one operation needs.
 const ROWS_PER_OP_MAX: usize = RENAME_ROWS;
 
-/// The size at which the rate limits of the number and the bytes of reports are about equally strict.
+/// The size of an operation at which the rate limits on the number of reports and on their bytes are about equally
+/// strict.
 const ORDINARY_OP_BYTES: usize = 512;
 
 /// Used as the current time during shutdown: every report is due and no rate limit applies.
@@ -61,7 +62,7 @@ pub struct Batcher {
     backlog: AtomicUsize,
     /// The number of operations in the last batch; 0 once there is nothing to propose.
     last_batch_len: AtomicUsize,
-    /// Whether a gateway waits for an operation, and its other agents with it.
+    /// Whether a gateway is waiting for a claim, which also blocks its other agents.
     holds_up_gateway: AtomicBool,
 }
 
@@ -72,7 +73,7 @@ struct OpQueue {
     /// Whether `epoch` has ended and the next one has not begun.
     is_suspended: bool,
     session_ops: SessionOps,
-    /// Wakes the waiting gateways of a team once its own backlog is gone. The key is the team's party.
+    /// Wakes the waiting gateways of a team once that team's backlog is gone. The key is `QuotaKey::party`.
     team_has_room: BTreeMap<QuotaKey, Arc<Notify>>,
     /// Outstanding enrollments and renames, so that each is queued only once.
     requests: BTreeSet<RequestKey>,
@@ -80,7 +81,7 @@ struct OpQueue {
     /// Agents whose reports were dropped at the end of an epoch and must be requested again.
     needing_full_state: BTreeSet<InstanceUid>,
     limiter: ReportLimiter,
-    /// Alternates with each place in a batch.
+    /// Whether a report, and not a session operation, goes next. It alternates with each operation in a batch.
     is_turn_of_reports: bool,
     /// The number of operations in all batches so far. Large ones count as several.
     taken_ops: u64,
@@ -404,8 +405,8 @@ impl OpQueue {
         may_report.then(|| self.next_report(now, may_burst)).flatten().or_else(|| self.session_ops.pop())
     }
 
-    /// Takes a due report of the quota key whose turn it is, if the rate limit allows it. A report does not overtake the
-    /// session operations of its quota key or its agent.
+    /// Takes a due report of the quota key whose turn it is, if the rate limit allows it. A report does not overtake
+    /// the session operations of its quota key or its agent.
     fn next_report(&mut self, now: BootTime, may_burst: bool) -> Option<QueuedOp> {
         if now != SHUTDOWN_TIME && !self.limiter.allows(now, may_burst) {
             return None;

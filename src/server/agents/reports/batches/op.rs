@@ -17,7 +17,7 @@ pub(super) enum RequestKey {
 #[derive(Debug)]
 pub(super) struct QueuedOp {
     pub(super) op: SessionOp,
-    /// The party that has caused the operation.
+    /// The quota key to which the operation is charged.
     pub(super) quota_key: QuotaKey,
     pub(super) outcome_sender: Option<oneshot::Sender<OpOutcome>>,
 }

@@ -15,9 +15,9 @@ use super::op::QueuedOp;
 pub(super) struct SessionOps {
     /// The operations of each quota key by their position.
     queue: FairQueue<i64, QueuedOp>,
-    /// The number of operations that were ever added. It yields their positions.
+    /// The number of operations that were ever added. Positions are derived from it.
     added: i64,
-    /// For each agent with queued operations, the quota key in whose turns they are taken, and their number.
+    /// For each agent with queued operations, the quota key under which they are all queued, and their number.
     agents: BTreeMap<InstanceUid, (QuotaKey, usize)>,
 }
 

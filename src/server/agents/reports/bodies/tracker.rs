@@ -38,13 +38,11 @@ pub enum BodyKind {
 /// The agent that reports a body, and the bodies that its record refers to.
 #[derive(Clone, Debug)]
 pub struct BodyReporter {
-    /// The agent's uid.
     pub uid: InstanceUid,
-    /// The party that is charged for the bodies.
+    /// The quota key to which the bodies are charged.
     pub quota_key: QuotaKey,
     /// Whether this is the first message of an agent that is new to the fleet. Its bodies are not tracked.
     pub is_new_agent: bool,
-    /// Boot time.
     now: BootTime,
     effective: Option<BodyHash>,
     health: Option<BodyHash>,
@@ -142,7 +140,8 @@ impl BodyTracker {
         self.agents.contains_key(&uid)
     }
 
-    /// Stops tracking a body if it is unreferenced, and returns whether its file may be deleted. Returns `None` otherwise.
+    /// Stops tracking a body if it is unreferenced, and returns whether its file may be deleted. Returns `None`
+    /// otherwise.
     pub(super) fn take_unreferenced(&mut self, hash: BodyHash) -> Option<bool> {
         match self.bodies.entry(hash) {
             Entry::Occupied(body) if body.get().references == 0 => Some(body.remove().is_deletable),

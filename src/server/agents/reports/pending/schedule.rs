@@ -1,4 +1,4 @@
-//! The times at which pending reports are due, and the turns that their quota keys take once they are.
+//! The times at which pending reports are due. Due reports are taken from their quota keys in round-robin order.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
@@ -31,15 +31,15 @@ impl Schedule {
         }
     }
 
-    /// Passes the turn to the next quota key with a report that is due at `now`. Returns it, and its agent that has
-    /// waited longest.
+    /// Picks, in round-robin order, the next quota key with a report that is due at `now`. Returns that key, and its
+    /// agent that has waited longest.
     pub(super) fn next_turn(&mut self, now: BootTime) -> Option<(QuotaKey, InstanceUid)> {
         self.count_due(now);
         let (quota_key, (due_at, uid), ()) = self.ready.next_turn()?;
         (due_at <= now).then_some((quota_key, uid))
     }
 
-    /// Makes the reports ready that are due at `now`, and returns the number of all that are ready.
+    /// Adds the reports that have become due by `now` to `ready`, and returns the size of `ready`.
     pub(super) fn count_due(&mut self, now: BootTime) -> usize {
         if now > self.ready_at {
             let newly_due = (Excluded((self.ready_at, InstanceUid::max())), Included((now, InstanceUid::max())));

@@ -30,12 +30,19 @@ const UPLOAD_RETENTION_MS: u64 = 3_600_000;
 /// Above this many dispatches, expired dispatches are removed even if they have not been exported to Postgres.
 const DISPATCHES_SOFT_MAX: usize = DISPATCHES_MAX / 2;
 
+/// How long disconnected agents are kept, in fleet time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct AgentRetention {
+    after_ms: u64,
+    /// The retention of agents that have neither a configuration nor a label.
+    bare_ms: u64,
+}
+
 /// The configured retention rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionRules {
-    /// How long disconnected agents are kept, in fleet time. The second value applies to agents without a
-    /// configuration or label. `None` keeps all agents forever.
-    forget_after_ms: Option<(u64, u64)>,
+    /// `None` keeps all agents forever.
+    agent_retention: Option<AgentRetention>,
     /// The duration of a node's liveness lease (`dispatch.ownership_ttl_seconds`).
     liveness_ttl_ms: u64,
 }
@@ -44,12 +51,12 @@ impl RetentionRules {
     /// Creates the rules from `agents.forget_after_seconds`. `None` selects the default, and zero keeps agents forever.
     pub fn new(forget_after: Option<Duration>, liveness_ttl: Duration) -> Self {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        let forget_after_ms = match forget_after.map(ms) {
-            None => Some((AGENT_RETENTION_DEFAULT_MS, BARE_AGENT_RETENTION_MAX_MS)),
+        let agent_retention = match forget_after.map(ms) {
+            None => Some(AgentRetention { after_ms: AGENT_RETENTION_DEFAULT_MS, bare_ms: BARE_AGENT_RETENTION_MAX_MS }),
             Some(0) => None,
-            Some(after_ms) => Some((after_ms, after_ms.min(BARE_AGENT_RETENTION_MAX_MS))),
+            Some(after_ms) => Some(AgentRetention { after_ms, bare_ms: after_ms.min(BARE_AGENT_RETENTION_MAX_MS) }),
         };
-        Self { forget_after_ms, liveness_ttl_ms: ms(liveness_ttl) }
+        Self { agent_retention, liveness_ttl_ms: ms(liveness_ttl) }
     }
 
     /// Returns how long the agents of a dead node may take to reconnect.
@@ -59,7 +66,7 @@ impl RetentionRules {
 
     /// Returns the interval between passes: one minute, or less for short retention periods.
     pub(crate) fn period(self) -> Duration {
-        let shortest_ms = self.forget_after_ms.map_or(u64::MAX, |(_, bare_ms)| bare_ms / 4);
+        let shortest_ms = self.agent_retention.map_or(u64::MAX, |retention| retention.bare_ms / 4);
         Duration::from_millis(shortest_ms.clamp(1_000, 60_000))
     }
 }
@@ -203,7 +210,8 @@ impl RetentionPlanner {
     fn scan_agents(&mut self, fleet: &Fleet, after: Option<InstanceUid>, now: FleetTime) -> RetentionStep {
         self.phase = PassPhase::Versions(None);
         // Even if agents are never forgotten, those of a failed node are marked as disconnected.
-        let (after_ms, bare_after_ms) = self.rules.forget_after_ms.unwrap_or((u64::MAX, u64::MAX));
+        let retention = self.rules.agent_retention.unwrap_or(AgentRetention { after_ms: u64::MAX, bare_ms: u64::MAX });
+        let AgentRetention { after_ms, bare_ms: bare_after_ms } = retention;
         let mut agents = Vec::new();
         let mut scanned = 0;
         for record in fleet.agent_records(after) {
@@ -212,7 +220,7 @@ impl RetentionPlanner {
             }
             scanned += 1;
             self.phase = PassPhase::Agents(Some(record.uid));
-            if self.is_expired(fleet, record, [after_ms, bare_after_ms], now) {
+            if self.is_expired(fleet, record, retention, now) {
                 agents.push(record.uid);
             }
         }
@@ -228,7 +236,7 @@ impl RetentionPlanner {
         &mut self,
         fleet: &Fleet,
         record: &AgentRecord,
-        [after_ms, bare_ms]: [u64; 2],
+        AgentRetention { after_ms, bare_ms }: AgentRetention,
         now: FleetTime,
     ) -> bool {
         match (record.session, record.released()) {

@@ -1,5 +1,5 @@
 //! Enrolls an agent with a token, either for the first time or after its previous token was revoked. For an agent with
-//! a credential, it stores what follows from the use of that credential.
+//! a credential of its own, it stores the credential's labels and retires the proof that the credential has replaced.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::state::tokens::enrollment::{EnrollmentCheck, EnrollmentLimits};
 pub(super) const ENROLL_ROWS: usize = 2;
 
 /// The number of rows for an agent with a credential: its record, the credential, a placeholder enrollment, and a
-/// credential that has to make room.
+/// credential that may be evicted.
 pub(super) const CREDENTIAL_ROWS: usize = 4;
 
 impl Fleet {

@@ -43,7 +43,6 @@ pub struct NodeBatch {
 pub enum SessionOp {
     /// Claims the session of an agent. Creates the record of a new agent.
     Claim {
-        /// The agent.
         uid: InstanceUid,
         /// The fence of the session that the node expects to replace, if any.
         expect: Option<Fence>,
@@ -55,7 +54,6 @@ pub enum SessionOp {
     },
     /// Releases the session of an agent.
     Release {
-        /// The agent.
         uid: InstanceUid,
         /// The session's fence. A release with a different fence has no effect.
         fence: Fence,
@@ -66,7 +64,6 @@ pub enum SessionOp {
     },
     /// Updates the reported state of an agent. Accepted only if this node owns the session in this epoch.
     Report {
-        /// The agent.
         uid: InstanceUid,
         /// The changes.
         update: Box<AgentUpdate>,
@@ -84,7 +81,6 @@ pub enum SessionOp {
     /// Enrolls an agent with an enrollment token, or records that it uses its credential. Creates the record of a
     /// new agent.
     Enroll {
-        /// The agent.
         uid: InstanceUid,
         /// The party as which the connection has authenticated.
         principal: Principal,

@@ -64,7 +64,8 @@ impl Fleet {
                 self.put_delivery(cx, delivery);
             }
         }
-        // The agent that asks for a new uid may be a stand-in for the one that has the old uid.
+        // The agent that asks for a new uid may be an impostor, so the real agent's labels and protection are kept
+        // under the old uid.
         self.remember_agent(cx, from);
         if let Some(enrollment) = self.take_enrollment(cx, from) {
             let mut enrollment = Arc::unwrap_or_clone(enrollment);

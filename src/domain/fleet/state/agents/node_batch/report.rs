@@ -18,8 +18,9 @@ use crate::state::sizes::record_bytes;
 impl Fleet {
     /// Returns a record as it will be once an offer reaches the log; `None` if it shows that offer already.
     ///
-    /// A session decides on this record. Otherwise a pause would take back an offer that is on its way to the log, whose
-    /// arrival would bring the revision again, and so on for as long as one of the offers is on its way.
+    /// A session chooses its next offer from this record. With the stored record, a pause would withdraw an offer that
+    /// has not reached the log yet. When that offer arrived, the session would send the revision again, and the two
+    /// offers could alternate indefinitely.
     pub fn with_offer(&self, now: FleetTime, stored: &AgentRecord, offer: &AgentUpdate) -> Option<AgentRecord> {
         let has_telemetry = offer.sent_telemetry.as_ref().is_none_or(|sent| *sent == stored.rollout_history.telemetry);
         if stored.config.sent_hash == offer.sent_hash && has_telemetry {
