@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ampora_api_types::replays::ReplayFocus;
 use ampora_base::clock::SystemClock;
 use ampora_flow::Signal;
-use ampora_replay::{Collector, Launcher, Subject};
+use ampora_replay::{Collector, Launcher, NamedFiles};
 use ampora_samples::{Batch, Input};
 use ampora_simulate::made_up_logs;
 use ampora_test_kit::Stopwatch;
@@ -46,10 +46,10 @@ impl Replay {
         let batches = requests.iter().map(|request| Batch::decode(Signal::Logs, request));
         let batches = batches.collect::<Result<Vec<_>, _>>()?;
         let collector = Collector::open(Launcher::of_this_program(false)?, self.collector.clone()).await?;
-        let (old, http) = (Subject { name: "old".to_owned(), files: files(CONFIG)? }, reqwest::Client::new());
+        let (old, http) = (NamedFiles { name: "old".to_owned(), files: files(CONFIG)? }, reqwest::Client::new());
         let mut results = json!({"records": Input::new(batches.clone()).records().count()});
         for (name, text, replacement) in CHANGES {
-            let new = Subject { name: name.to_owned(), files: files(&CONFIG.replace(text, replacement))? };
+            let new = NamedFiles { name: name.to_owned(), files: files(&CONFIG.replace(text, replacement))? };
             let (mut alone, mut replays, mut summary) = (Vec::new(), Vec::new(), String::new());
             for _ in 0..self.rounds {
                 alone.push(Backend::during(async |backend| self.run_alone(backend, &http, &requests).await).await?);

@@ -53,7 +53,7 @@ pub struct ConsensusConfig {
     /// How much of the log to keep.
     pub log: LogLimits,
     /// How the node starts if its log is empty.
-    pub begin: BootstrapMode,
+    pub bootstrap_mode: BootstrapMode,
     /// `dispatch.ownership_ttl_seconds`: how long a node stays live without a renewal.
     pub liveness_ttl: Duration,
     /// The connection to other nodes.
@@ -68,7 +68,7 @@ impl ConsensusConfig {
             address,
             seed,
             log,
-            begin: BootstrapMode::Create,
+            bootstrap_mode: BootstrapMode::Create,
             liveness_ttl: Duration::from_secs(10),
             network: Arc::new(NoPeers),
         }
@@ -127,9 +127,9 @@ pub struct Consensus {
     pub(super) incoming: Arc<Mutex<IncomingSnapshot>>,
     /// The boot clock's reading at the last message from the leader, or at the last confirmation of this leader by a
     /// quorum; 0 if neither has happened.
-    pub(super) contact_ms: Arc<AtomicU64>,
+    pub(super) last_contact_boot_ms: Arc<AtomicU64>,
     /// Detects when the state of this node diverges from the leader's.
-    pub(super) agreement: Arc<DigestComparison>,
+    pub(super) digest_comparison: Arc<DigestComparison>,
     log_usage: Arc<Mutex<LogUsage>>,
     /// The term in which this node leads, and the source of fleet time for that term.
     stamper: Arc<Mutex<Option<(u64, Stamper)>>>,
@@ -165,15 +165,15 @@ impl Consensus {
         let mut machine = StateMachine::load(store.clone(), sink, last_index).map_err(StartError::Load)?;
         let log_usage = machine.limit_log(config.log);
         let view = machine.view();
-        let agreement = machine.agreement();
-        let may_elect = config.begin != BootstrapMode::Rebuild;
+        let digest_comparison = machine.digest_comparison();
+        let may_elect = config.bootstrap_mode != BootstrapMode::Rebuild;
         let settings = Arc::new(settings(may_elect)?);
         let node = config.node.0;
         let network = Network(config.network.clone());
         let raft = Runtime::scope(config.seed, async move { Raft::new(node, settings, network, log, machine).await })
             .await
             .map_err(|error| StartError::Raft(error.to_string()))?;
-        if is_log_empty && config.begin == BootstrapMode::Create {
+        if is_log_empty && config.bootstrap_mode == BootstrapMode::Create {
             let members = BTreeMap::from([(node, BasicNode::new(config.address))]);
             raft.initialize(members).await.map_err(|error| StartError::Raft(error.to_string()))?;
         } else if may_elect && raft.metrics().borrow_watched().membership_config.voter_ids().eq([node]) {
@@ -189,8 +189,8 @@ impl Consensus {
             network: config.network,
             renewals: Arc::new(Renewals::new(config.node, config.liveness_ttl)),
             incoming: Arc::default(),
-            contact_ms: Arc::default(),
-            agreement,
+            last_contact_boot_ms: Arc::default(),
+            digest_comparison,
             log_usage,
             stamper: Arc::default(),
         })

@@ -39,7 +39,7 @@ pub struct StateMachine {
     /// The last index that was in the log at startup. The effects of entries up to it were already published.
     last_replayed_index: u64,
     log_usage: Arc<Mutex<LogUsage>>,
-    agreement: Arc<DigestComparison>,
+    digest_comparison: Arc<DigestComparison>,
 }
 
 /// The assumed size of entries that have no proposal.
@@ -85,7 +85,7 @@ impl StateMachine {
             sink,
             last_replayed_index,
             log_usage: Arc::new(Mutex::new(LogUsage::new(LogLimits::NONE))),
-            agreement: Arc::default(),
+            digest_comparison: Arc::default(),
         })
     }
 
@@ -100,8 +100,8 @@ impl StateMachine {
     }
 
     /// The comparison of this node's state with the leader's.
-    pub(super) fn agreement(&self) -> Arc<DigestComparison> {
-        self.agreement.clone()
+    pub(super) fn digest_comparison(&self) -> Arc<DigestComparison> {
+        self.digest_comparison.clone()
     }
 
     /// Handles the digests of a `NoteProgress` entry: records the leader's digest for comparison, and computes this
@@ -116,12 +116,12 @@ impl StateMachine {
             return;
         }
         if let Some(digest) = note.digest {
-            self.agreement.record_leader_digest(digest);
+            self.digest_comparison.record_leader_digest(digest);
         }
         if note.takes_digest {
             let fleet = self.fleet.clone();
-            let agreement = self.agreement.clone();
-            spawn_detached(move || agreement.record_own_digest((index, fleet.compute_digest())));
+            let digest_comparison = self.digest_comparison.clone();
+            spawn_detached(move || digest_comparison.record_own_digest((index, fleet.compute_digest())));
         }
     }
 
@@ -223,7 +223,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let fleet = offload(move || install(&*store, &new_state, &snapshot)).await??;
         self.state = state;
         self.fleet = fleet;
-        self.agreement.clear();
+        self.digest_comparison.clear();
         self.publish_view(self.state.index());
         self.sink.fleet_replaced(self.state.index());
         tracing::info!(index = self.state.index(), "a snapshot was installed");

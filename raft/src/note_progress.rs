@@ -107,7 +107,7 @@ impl Consensus {
                 continue;
             }
             let now = self.clock.boot_time();
-            let own_digest = self.agreement.own_digest();
+            let own_digest = self.digest_comparison.own_digest();
             let Some(note) = recorded.take_due(now, &status, &view.fleet, own_digest) else {
                 continue;
             };
@@ -125,7 +125,7 @@ impl Consensus {
     /// Waits until the state of this node differs from the leader's at the same index, and returns the index. The
     /// node must then stop serving.
     pub async fn wait_for_divergence(&self) -> u64 {
-        self.agreement.wait_for_divergence().await
+        self.digest_comparison.wait_for_divergence().await
     }
 }
 

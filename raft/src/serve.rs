@@ -76,12 +76,12 @@ impl Consensus {
         match request {
             Request::Append(append) => {
                 if let Some(index) = self.find_contradiction(&append) {
-                    self.agreement.record_contradiction(index);
+                    self.digest_comparison.record_contradiction(index);
                     return Response::Refused("this node has committed other entries".into());
                 }
                 let response = self.raft.append_entries(append).await;
                 if response.is_ok() {
-                    self.contact_ms.store(self.clock.boot_time().as_ms(), Ordering::Relaxed);
+                    self.last_contact_boot_ms.store(self.clock.boot_time().as_ms(), Ordering::Relaxed);
                 }
                 or_refused(response.map(Response::Append))
             }
@@ -118,7 +118,7 @@ impl Consensus {
             Ok(None) => return Response::SnapshotPart,
             Err(reason) => return Response::Refused(reason),
         };
-        self.contact_ms.store(self.clock.boot_time().as_ms(), Ordering::Relaxed);
+        self.last_contact_boot_ms.store(self.clock.boot_time().as_ms(), Ordering::Relaxed);
         let snapshot = SnapshotData::from_rows(rows);
         let snapshot = SnapshotOf::<TypeConfig, SnapshotData> { meta, snapshot };
         match self.raft.install_full_snapshot(vote, snapshot).await {

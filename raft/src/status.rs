@@ -120,10 +120,10 @@ impl Consensus {
             if let Some(elapsed) = elapsed {
                 let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
                 let acked_at = now - elapsed_ms;
-                self.contact_ms.fetch_max(acked_at.as_ms().max(1), Ordering::Relaxed);
+                self.last_contact_boot_ms.fetch_max(acked_at.as_ms().max(1), Ordering::Relaxed);
             }
         }
-        let contact_ms = self.contact_ms.load(Ordering::Relaxed);
+        let contact_ms = self.last_contact_boot_ms.load(Ordering::Relaxed);
         (contact_ms > 0).then(|| now.ms_since(BootTime::from_ms(contact_ms)))
     }
 }

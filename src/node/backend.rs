@@ -137,7 +137,7 @@ impl NodeBackend {
     /// Adds to an error why there is no leader, if that is its cause.
     fn explain_error(&self, mut error: ProposeError) -> ProposeError {
         if let ProposeError::NotLeader { why, .. } = &mut error {
-            *why = ampora_cluster::explain_no_leader(&self.consensus().status(), &self.unreachable());
+            *why = ampora_cluster::explain_no_leader(&self.consensus().status(), &self.unreachable_members());
         }
         error
     }
@@ -244,7 +244,7 @@ impl Backend for NodeBackend {
         self.consensus().status()
     }
 
-    fn unreachable(&self) -> BTreeSet<NodeId> {
+    fn unreachable_members(&self) -> BTreeSet<NodeId> {
         self.parts.peering.peers.unreachable()
     }
 
@@ -385,7 +385,7 @@ impl Backend for NodeBackend {
         let listeners = || health::listeners(certificates, self.server.get().map(Arc::as_ref));
         health::of(health::Observations {
             status: &status,
-            unreachable: &self.unreachable(),
+            unreachable: &self.unreachable_members(),
             disk: self.parts.store.disk(),
             history_error: self.history.get().and_then(|history| history.last_error()),
             postgres_address: self.history.get().and_then(|history| history.postgres_address()),
@@ -400,7 +400,7 @@ impl Backend for NodeBackend {
         &self.parts.keys.vault
     }
 
-    fn spread_key(&self, key: KeyId) -> BoxFuture<'_, Result<(), Vec<NodeId>>> {
+    fn distribute_key(&self, key: KeyId) -> BoxFuture<'_, Result<(), Vec<NodeId>>> {
         self.parts.keys.spread(key).boxed()
     }
 

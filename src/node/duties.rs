@@ -103,7 +103,7 @@ fn spawn_for<F>(
 
 /// Starts the tasks that read through the API: one chooses the taps for samples, and the other detects incidents. The
 /// drain waits for incident detection, because it saves a file.
-pub(super) fn start_watching(config: &Config, server: &Arc<AgentServer>, api: ampora_api::Api) {
+pub(super) fn start_api_tasks(config: &Config, server: &Arc<AgentServer>, api: ampora_api::Api) {
     let tasks = &server.node.tasks;
     let samples_api = api.clone();
     spawn_for(server, tasks, TaskName::Samples, move |server, stop| {

@@ -207,7 +207,7 @@ pub async fn run(
     let tasks = serve(&config, listeners, admin, &certificates, &server, &history, &log.raft_runtime)?;
     tasks.background.spawn_restarting(TaskName::MetricsUpkeep, move |stop| run_metrics_upkeep(metrics.clone(), stop));
     duties::start_backups(&config, &server, &store, &tasks.singletons);
-    duties::start_watching(&config, &server, api);
+    duties::start_api_tasks(&config, &server, api);
     start_cluster_tasks(&config, &server, &peering, lag, keys, &tasks.background);
     let info = tasks.node_info(node, &config);
     // Signals and readiness probes may arrive as soon as `node.json` exists.

@@ -41,7 +41,7 @@ impl DedicatedRuntime {
         builder.on_thread_park(move || {
             thread_local!(static HAS_PARKED: Cell<bool> = const { Cell::new(false) });
             if !HAS_PARKED.replace(true) {
-                take_precedence();
+                raise_thread_priority();
             }
         });
         Self::start(builder, "the threads of the replicated log")
@@ -69,7 +69,7 @@ impl DedicatedRuntime {
 }
 
 /// Raises the priority of the calling thread by [`RAFT_PRIORITY`], if the system permits.
-pub(super) fn take_precedence() {
+pub(super) fn raise_thread_priority() {
     set_nice_value(getpriority_process(None).unwrap_or_default() - RAFT_PRIORITY);
 }
 

@@ -26,7 +26,7 @@ use ampora_time::Clock;
 use super::admin_token;
 use super::listeners::BoundListeners;
 use super::run::RunError;
-use super::runtime::{DedicatedRuntime, take_precedence};
+use super::runtime::{DedicatedRuntime, raise_thread_priority};
 
 /// The number of times that a cluster's only voter retries a startup proposal. It may not have elected itself yet.
 const STARTUP_RETRIES_MAX: u32 = 50;
@@ -68,7 +68,7 @@ impl RunningLog {
         effects: Arc<dyn EffectSink>,
     ) -> Result<Self, RunError> {
         // A leader with a slow disk must be replaced before the leases of the nodes expire.
-        let log = store.log().with_thread(config.liveness_ttl / 4, take_precedence);
+        let log = store.log().with_thread(config.liveness_ttl / 4, raise_thread_priority);
         let log = log.map_err(|source| RunError::Setup { what: "the thread of the replicated log", source })?;
         let rows = store.rows();
         let runtime = raft_runtime.handle().clone();
@@ -110,7 +110,7 @@ pub(super) fn consensus_config(
         address: listeners.opamp_address.to_string(),
         seed: entropy::number(),
         log: LogLimits { bytes: config.cluster.log_max_bytes, entries: config.cluster.log_max_entries },
-        begin: bootstrap.mode,
+        bootstrap_mode: bootstrap.mode,
         liveness_ttl: config.dispatch.ownership_ttl,
         network: Arc::new(peering.peers.clone()),
     }

@@ -140,7 +140,7 @@ async fn start_consensus(
         address: environment.handle.name(),
         seed: environment.rng.number(),
         log: LOG_LIMITS,
-        begin: environment.begin,
+        bootstrap_mode: environment.begin,
         liveness_ttl: LIVENESS_TTL,
         network: environment.network.of(node),
     };

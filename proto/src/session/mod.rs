@@ -175,7 +175,7 @@ impl Session {
         }
         if reconnected || step == SequenceStep::Restart {
             self.offers.agent_reconnected();
-            self.doubt_packages();
+            self.mark_packages_offer_lost();
             if let Some(deliveries) = &mut self.deliveries {
                 deliveries.confirm_written_restarts();
             }
@@ -192,7 +192,7 @@ impl Session {
         let components = self.components_digest_to_request(&message, context);
         let report = if is_repetition {
             self.telemetry.messages_lost();
-            self.doubt_packages();
+            self.mark_packages_offer_lost();
             None
         } else {
             self.startup.observe(&message, context.now);

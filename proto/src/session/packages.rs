@@ -33,7 +33,7 @@ impl Session {
     }
 
     /// Notes that the last offer may not have reached the agent.
-    pub(super) fn doubt_packages(&mut self) {
+    pub(super) fn mark_packages_offer_lost(&mut self) {
         if let Some(packages) = &mut self.packages {
             packages.offered = None;
         }

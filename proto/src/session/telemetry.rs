@@ -88,7 +88,7 @@ impl Session {
     }
 
     /// Notes that the agent has reported other connection settings than those that it was offered (C-148).
-    pub fn doubt_telemetry(&mut self) {
+    pub fn repeat_telemetry_offer(&mut self) {
         self.telemetry.agent_forgot();
     }
 

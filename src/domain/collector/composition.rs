@@ -154,7 +154,8 @@ impl Composition {
         // A temporary part may have newer `FileRules` than the revision, but must not change how the revision is filled
         // in. The first layer that has labels or secrets therefore decides.
         let mut sources = layers.iter().map(|(layer, _)| &layer.source);
-        let rules = sources.find(|source| !source.is_fixed()).map_or(FileRules::First, |source| source.rules);
+        let rules =
+            sources.find(|source| !source.is_same_for_all_agents()).map_or(FileRules::First, |source| source.rules);
         let template = Template::new(&merged.files, rules).map_err(|error| locate(&merged, error))?;
         Ok(Self { merged, template, secret_uses: OnceLock::new() })
     }

@@ -101,7 +101,7 @@ pub fn limit_findings(findings: &mut Vec<Finding>) {
 /// Returns `true` if a finding stays valid when the files are merged with others.
 ///
 /// A merge can resolve some findings, such as a component that is not defined or not used.
-pub fn holds_for_part(finding: &Finding) -> bool {
+pub fn is_valid_after_merge(finding: &Finding) -> bool {
     !COMPLETENESS_RULES.contains(&&*finding.rule)
 }
 
@@ -259,7 +259,7 @@ service: {pipelines: {logs: {receivers: [a], exporters: [b, ${ampora:more:-b}]}}
         let files = Files::new(vec![File { body: text.into(), ..File::default() }]).unwrap();
         let mut findings = check_files(&files).report.findings;
         assert_eq!(findings.len(), check::FINDINGS_MAX);
-        findings.retain(holds_for_part);
+        findings.retain(is_valid_after_merge);
         assert!(findings.iter().any(|finding| finding.severity == check::Severity::Error), "a part is refused");
         assert!(findings.iter().any(|finding| check::SETTING_RULES.contains(&&*finding.rule)), "{findings:?}");
     }
@@ -268,7 +268,13 @@ service: {pipelines: {logs: {receivers: [a], exporters: [b, ${ampora:more:-b}]}}
     fn a_part_need_not_be_complete() {
         let rules = |text: &'static str| -> Vec<_> {
             let files = Files::new(vec![File { body: text.into(), ..File::default() }]).unwrap();
-            check_files(&files).report.findings.into_iter().filter(holds_for_part).map(|finding| finding.rule).collect()
+            check_files(&files)
+                .report
+                .findings
+                .into_iter()
+                .filter(is_valid_after_merge)
+                .map(|finding| finding.rule)
+                .collect()
         };
         for part in [
             "exporters: {a: }",

@@ -28,7 +28,7 @@ fn ampora_reader() -> String {
 
 /// Replaces `URL`, `BASE_URL` and [`CREDENTIAL`] in a file.
 #[must_use]
-pub fn complete(text: &str, base_url: &str, credential: &str) -> String {
+pub fn fill_placeholders(text: &str, base_url: &str, credential: &str) -> String {
     text.replace(URL, &format!("{base_url}/v1/metrics")).replace(BASE_URL, base_url).replace(CREDENTIAL, credential)
 }
 
@@ -107,7 +107,7 @@ mod tests {
         let report = check::check(&[SourceFile { name: "", body: text.as_bytes() }]);
         let rules: Vec<_> = report.findings.iter().map(|finding| finding.rule).collect();
         assert!(!["own_metrics", "plain_secret", "invalid_yaml"].iter().any(|rule| rules.contains(rule)), "{rules:?}");
-        let completed = complete(&text, "http://a", "key");
+        let completed = fill_placeholders(&text, "http://a", "key");
         assert!(completed.contains("endpoint: \"http://a/v1/metrics\"") && completed.contains("\"Bearer key\""));
     }
 }

@@ -34,7 +34,7 @@ impl ValueKind {
 
 /// A reference as it is written in a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Written<'a> {
+pub(crate) struct RawReference<'a> {
     pub(crate) range: Range<usize>,
     pub(crate) kind: ValueKind,
     /// The name, which is empty if the closing brace is missing.
@@ -42,7 +42,7 @@ pub(crate) struct Written<'a> {
     pub(crate) default: Option<&'a str>,
 }
 
-impl Written<'_> {
+impl RawReference<'_> {
     /// Returns whether the reference is closed and has a name.
     pub(crate) fn is_valid(&self) -> bool {
         !self.name.is_empty() && !self.name.contains(['$', '{'])
@@ -50,7 +50,7 @@ impl Written<'_> {
 }
 
 /// Returns the references in a text, including invalid ones, but not those nested in the default of another reference.
-pub(crate) fn scan(text: &str) -> impl Iterator<Item = Written<'_>> {
+pub(crate) fn scan(text: &str) -> impl Iterator<Item = RawReference<'_>> {
     let mut offset = 0;
     std::iter::from_fn(move || {
         loop {
@@ -64,7 +64,7 @@ pub(crate) fn scan(text: &str) -> impl Iterator<Item = Written<'_>> {
             let (name, default) =
                 content.split_once(":-").map_or((content, None), |(name, default)| (name, Some(default)));
             let (kind, name) = ValueKind::of(name);
-            return Some(Written { range: start..offset, kind, name, default });
+            return Some(RawReference { range: start..offset, kind, name, default });
         }
     })
 }
@@ -86,7 +86,7 @@ fn content(rest: &str) -> (&str, usize) {
 }
 
 /// Splits a text into its references, each with the text before it, and the text after the last one.
-pub(crate) fn split(text: &str) -> (Vec<(&str, Written<'_>)>, &str) {
+pub(crate) fn split(text: &str) -> (Vec<(&str, RawReference<'_>)>, &str) {
     let mut references = Vec::new();
     let mut end = 0;
     for reference in scan(text) {

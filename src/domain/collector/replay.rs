@@ -67,13 +67,13 @@ const APPROXIMATION_SIGNS: [(&[&str], &str); 3] = [
 
 /// The version and the components of the collector binary that runs replays.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Build {
+pub struct CollectorBuild {
     pub version: String,
     /// The names of its types, by section and by normalized type.
     types: BTreeMap<(String, String), String>,
 }
 
-impl Build {
+impl CollectorBuild {
     /// Reads the output of `otelcol components`.
     ///
     /// # Errors
@@ -132,7 +132,7 @@ impl ReplayedComponent {
         matches!(self.treatment, Treatment::Exact | Treatment::Approximate(_))
     }
 
-    fn new(root: &YamlNode, section: &str, id: &str, build: &Build) -> Self {
+    fn new(root: &YamlNode, section: &str, id: &str, build: &CollectorBuild) -> Self {
         let kind = type_of(id);
         let node = pipelines::settings(root, section, id);
         let settings = node.map_or_else(|| "null".to_owned(), |node| document::write(node, &BTreeSet::new()));
@@ -207,7 +207,7 @@ impl Plan {
     ///
     /// # Errors
     /// See [`PlanError`].
-    pub fn new(files: &Files, build: &Build) -> Result<Self, PlanError> {
+    pub fn new(files: &Files, build: &CollectorBuild) -> Result<Self, PlanError> {
         let root = destinations::merged(files).ok_or(PlanError::NoPipelines)?;
         let all = pipelines::read(&root).filter(|all| !all.is_empty()).ok_or(PlanError::NoPipelines)?;
         if all.iter().map(|pipeline| pipeline.processors.len()).sum::<usize>() > STEPS_MAX {
@@ -240,7 +240,7 @@ impl Plan {
     }
 
     /// Returns `true` if an ID is that of a connector which runs.
-    pub fn connects(&self, id: &str) -> bool {
+    pub fn is_running_connector(&self, id: &str) -> bool {
         self.connectors.get(id).is_some_and(ReplayedComponent::runs)
     }
 
@@ -291,7 +291,7 @@ impl Plan {
         for ((index, lane), port) in self.lanes.iter().enumerate().zip(ports) {
             let listener = format!("otlp/replay-{index}");
             root["receivers"][&listener] = json!({"protocols": {"http": {"endpoint": format!("127.0.0.1:{port}")}}});
-            let feeders = lane.receivers.iter().filter(|id| self.connects(id)).cloned();
+            let feeders = lane.receivers.iter().filter(|id| self.is_running_connector(id)).cloned();
             let mut name = lane.id.clone();
             let mut receivers = Vec::from_iter([listener].into_iter().chain(feeders));
             let running = lane.steps.iter().zip(1..).filter(|(step, _)| step.runs());
@@ -312,7 +312,7 @@ impl Plan {
                     connectors.insert(format!("forward/{next}"), "{}");
                     vec![format!("forward/{next}")]
                 } else {
-                    lane.exporters.iter().map(|(id, _)| id.clone()).filter(|id| self.connects(id)).collect()
+                    lane.exporters.iter().map(|(id, _)| id.clone()).filter(|id| self.is_running_connector(id)).collect()
                 };
                 let exporters = [&[exporter], &onward[..]].concat();
                 root["service"]["pipelines"][&name] =

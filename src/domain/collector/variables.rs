@@ -8,7 +8,7 @@ use ampora_fleet::state::check_variables_size;
 use ampora_fleet::state::limits::{VARIABLES_BYTES_MAX, VARIABLES_MAX};
 use ampora_proto::config::Files;
 
-use crate::references::{self, ValueKind, Written};
+use crate::references::{self, RawReference, ValueKind};
 use crate::template::{Template, ValueError};
 use crate::yaml::scalar::is_printable;
 
@@ -117,7 +117,7 @@ impl<'a> Resolver<'a> {
     }
 
     /// Returns the value of a reference to a variable. Labels and secrets in it are still references.
-    pub(crate) fn value(&mut self, reference: &Written<'_>, notation: Notation) -> Result<String, VariableError> {
+    pub(crate) fn value(&mut self, reference: &RawReference<'_>, notation: Notation) -> Result<String, VariableError> {
         self.resolve(reference.name, reference.default, notation)
     }
 

@@ -42,5 +42,5 @@ pub use self::{
     sums::{GroupKey, GroupSums, MAX_DESTINATIONS, OTHER_DESTINATIONS, Sum, Sums},
     tap::{MAX_POINTS, POINTS_HEADER, TAPS_PATH, TapPoint, VOLUME_PATH},
     track::Track,
-    wiring::{TAIL_SAMPLER, Wiring},
+    wiring::{CounterSemantics, TAIL_SAMPLER},
 };

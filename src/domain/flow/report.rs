@@ -10,7 +10,7 @@ use crate::{
     loss::{Loss, SUFFERING_PERCENT},
     process::{Component, Process},
     signal::{Counts, PerSignal, Rates, Signal, per_second},
-    wiring::Wiring,
+    wiring::CounterSemantics,
 };
 
 /// The state of an agent that reports its metrics.
@@ -124,17 +124,17 @@ pub struct Delta {
 #[derive(Clone, Copy)]
 pub(crate) struct Window<'a> {
     process: &'a Process,
-    wiring: &'a Wiring,
+    wiring: &'a CounterSemantics,
     intervals: usize,
 }
 
 impl<'a> Window<'a> {
-    pub(crate) fn latest(process: &'a Process, wiring: &'a Wiring) -> Self {
+    pub(crate) fn latest(process: &'a Process, wiring: &'a CounterSemantics) -> Self {
         Self { process, wiring, intervals: 1 }
     }
 
     /// Returns the window for current rates. The export at shutdown can end an interval too short for a rate.
-    pub(crate) fn current(process: &'a Process, wiring: &'a Wiring) -> Option<Self> {
+    pub(crate) fn current(process: &'a Process, wiring: &'a CounterSemantics) -> Option<Self> {
         let is_short = process.intervals() > 1 && process.lengths_ms[0] < process.lengths_ms[1] / 2;
         (process.intervals() > 0).then_some(Self { process, wiring, intervals: 1 + usize::from(is_short) })
     }

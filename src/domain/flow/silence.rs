@@ -105,7 +105,7 @@ impl SourceWatch {
     }
 
     /// Returns `true` if the source has had no item for longer than pauses are remembered.
-    pub fn is_over(&self, now: WallTime) -> bool {
+    pub fn is_expired(&self, now: WallTime) -> bool {
         now.ms_since(self.active_until) > WEEK_SLOTS * SLOT_MS
     }
 

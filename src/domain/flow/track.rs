@@ -15,7 +15,7 @@ use crate::{
     process::Process,
     report::{Delta, Report, State, Window},
     signal::{PerSignal, Signal},
-    wiring::Wiring,
+    wiring::CounterSemantics,
 };
 
 /// An export arrives at most this long after it was made: the collector gives up after that.
@@ -35,7 +35,7 @@ pub struct Track {
     interval_ms: u64,
     latest: Option<Latest>,
     process: Process,
-    wiring: Arc<Wiring>,
+    wiring: Arc<CounterSemantics>,
     pinned_past: Option<Box<PinnedPast>>,
     /// The agent's own start time of the process before the current one; zero if there was none.
     previous_start: WallTime,
@@ -99,7 +99,7 @@ impl Track {
     }
 
     /// Sets the meaning of the counters. Call it before each export.
-    pub fn set_wiring(&mut self, wiring: &Arc<Wiring>) {
+    pub fn set_wiring(&mut self, wiring: &Arc<CounterSemantics>) {
         self.wiring = Arc::clone(wiring);
     }
 

@@ -15,7 +15,7 @@ pub const TAIL_SAMPLER: &str = "tail_sampling";
 
 /// The meaning of one configuration's counters. By default, every counter means what it says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wiring {
+pub struct CounterSemantics {
     /// The receivers that feed several pipelines, each with the number of further copies that it makes of an item.
     pub copies: PerSignal<BTreeMap<Arc<str>, u32>>,
     /// The exporters that count items as sent without having delivered them, each with the reason and the remedy.
@@ -26,7 +26,7 @@ pub struct Wiring {
     pub tail_sampler: Option<Arc<str>>,
 }
 
-impl Wiring {
+impl CounterSemantics {
     /// Returns `true` if the exporter's count of sent items says nothing about their delivery.
     pub(crate) fn is_unconfirmed(&self, exporter: &str) -> bool {
         self.unconfirmed.contains_key(exporter)

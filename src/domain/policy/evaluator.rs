@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use ampora_api_types::checks::Severity;
 use ampora_api_types::policies::Violation;
-use ampora_collector::files::{check_files, holds_for_part};
+use ampora_collector::files::{check_files, is_valid_after_merge};
 use ampora_collector::inventory::{self, Entry, Inventory};
 use ampora_collector::parts::{Merged, Origin};
 use ampora_collector::template::Place;
@@ -21,7 +21,7 @@ use ampora_fleet::selector::Selector;
 use serde_json::{Value, json};
 
 use crate::expression::{Expression, Verdict};
-use crate::scope::{Scope, Setting, Test};
+use crate::scope::{GroupContext, PolicyClause, Scope};
 use crate::{change_value, mode_name};
 
 /// The maximum number of entries, and of settings in one, that are tried to find the line of a violation.
@@ -41,7 +41,7 @@ struct Rule {
 
 /// The facts about a group apart from its files.
 #[derive(Clone, Debug, Default)]
-pub struct Facts {
+pub struct GroupFacts {
     /// The name of the group.
     pub name: Arc<str>,
     /// The group's team. Its policies apply in addition to those without a team.
@@ -68,10 +68,10 @@ pub enum Files {
 }
 
 /// The evaluation of all policies on one group. It collects the violations of each combination of parts.
-pub struct Case<'a> {
+pub struct GroupEvaluation<'a> {
     name: Arc<str>,
-    setting: Setting,
-    earlier: Option<Setting>,
+    setting: GroupContext,
+    earlier: Option<GroupContext>,
     keeps_files: bool,
     /// Whether the group gets another collector. Violations of policies that mention `collector` then count as new.
     has_new_collector: bool,
@@ -124,7 +124,7 @@ impl Files {
         let Self::Merged(merged) = self else { return false };
         let findings = check_files(&merged.files).report.findings;
         findings.iter().any(|finding| {
-            !holds_for_part(finding) && (finding.severity == Severity::Error || finding.rule == "missing_setting")
+            !is_valid_after_merge(finding) && (finding.severity == Severity::Error || finding.rule == "missing_setting")
         })
     }
 }
@@ -137,12 +137,12 @@ impl PolicyEvaluator {
 
     /// Begins the evaluation of a group, and selects the policies that apply to it.
     #[must_use]
-    pub fn case(&self, facts: &Facts) -> Case<'_> {
+    pub fn case(&self, facts: &GroupFacts) -> GroupEvaluation<'_> {
         let no_change = change_value(0, Some(Default::default()));
-        let mut case = Case {
+        let mut case = GroupEvaluation {
             name: Arc::clone(&facts.name),
-            setting: Setting::new(facts.group.as_ref(), facts.change.as_ref()),
-            earlier: facts.earlier.as_ref().map(|group| Setting::new(Some(group), Some(&no_change))),
+            setting: GroupContext::new(facts.group.as_ref(), facts.change.as_ref()),
+            earlier: facts.earlier.as_ref().map(|group| GroupContext::new(Some(group), Some(&no_change))),
             keeps_files: facts.keeps_files,
             has_new_collector: facts
                 .earlier
@@ -170,7 +170,7 @@ impl PolicyEvaluator {
     }
 }
 
-impl<'a> Case<'a> {
+impl<'a> GroupEvaluation<'a> {
     fn add_policy(
         &mut self,
         number: usize,
@@ -178,7 +178,7 @@ impl<'a> Case<'a> {
         expression: &'a Expression,
         groups: Option<&Expression>,
     ) {
-        let selects = |setting: &Setting| {
+        let selects = |setting: &GroupContext| {
             let verdicts = groups.iter().flat_map(|expression| {
                 expression.clauses.iter().map(|clause| setting.evaluate(expression, clause, [None; 2]))
             });
@@ -231,7 +231,7 @@ impl<'a> Case<'a> {
             for (index, clause) in
                 expression.clauses.iter().enumerate().filter(|(_, clause)| !self.setting.lacks_input_of(clause))
             {
-                let test = Test { id: (number, index), expression, clause };
+                let test = PolicyClause { id: (number, index), expression, clause };
                 let mut note = |is_new, verdict, blame: &dyn Fn() -> Option<Place>| {
                     if known_is_new < Some(is_new) {
                         known_is_new = Some(is_new);
@@ -273,10 +273,10 @@ impl<'a> Case<'a> {
             name: Arc::clone(&policy.name),
             mode: mode_name(policy.mode),
             group: Arc::clone(&self.name),
-            message: ampora_redact::shared(&policy.message),
+            message: ampora_redact::arc_str(&policy.message),
             denies: is_new && policy.mode == PolicyMode::Deny,
             line: origin.as_ref().map(|origin| origin.line),
-            file: origin.as_ref().map(|origin| ampora_redact::shared(&origin.file)),
+            file: origin.as_ref().map(|origin| ampora_redact::arc_str(&origin.file)),
             source: origin.map(|origin| origin.source),
             error: if let Verdict::Failed(reason) = verdict { Some(reason.clone()) } else { None },
         };
@@ -291,7 +291,11 @@ impl<'a> Case<'a> {
 }
 
 /// Returns whether the violation of a clause is new, and the entries that may cause it, changed ones first.
-fn compare<'a>(test: Test<'_>, new: &Scope<'a>, before: Option<(&Setting, &Inventory)>) -> (bool, Vec<&'a Entry>) {
+fn compare<'a>(
+    test: PolicyClause<'_>,
+    new: &Scope<'a>,
+    before: Option<(&GroupContext, &Inventory)>,
+) -> (bool, Vec<&'a Entry>) {
     let entries = &new.inventory.entries;
     let Some((setting, old)) = before else { return (true, entries.iter().collect()) };
     let by_path: BTreeMap<_, _> = old.entries.iter().map(|entry| (&entry.path, entry)).collect();
@@ -305,14 +309,19 @@ fn compare<'a>(test: Test<'_>, new: &Scope<'a>, before: Option<(&Setting, &Inven
 
 /// Returns `true` if these entries alone break a clause, and their verdict is of another kind than `empty_verdict`, the
 /// verdict on files without any entry.
-fn break_by_themselves(test: Test<'_>, scope: &Scope<'_>, entries: Vec<&Entry>, empty_verdict: &Verdict) -> bool {
+fn break_by_themselves(
+    test: PolicyClause<'_>,
+    scope: &Scope<'_>,
+    entries: Vec<&Entry>,
+    empty_verdict: &Verdict,
+) -> bool {
     let verdict = scope.only(entries).evaluate(test);
     verdict != Verdict::Holds && discriminant(&verdict) != discriminant(empty_verdict)
 }
 
 /// Finds the first entry that breaks a clause by itself. Returns the line of the setting whose removal changes the
 /// verdict, or else the line of the endpoint that breaks the clause, or else the line of the entry.
-fn blame(test: Test<'_>, scope: &Scope<'_>, suspects: &[&Entry]) -> Option<Place> {
+fn blame(test: PolicyClause<'_>, scope: &Scope<'_>, suspects: &[&Entry]) -> Option<Place> {
     let empty_verdict = scope.only(Vec::new()).evaluate(test);
     let mut suspects = suspects.iter().take(SUSPECTS_MAX);
     let entry = suspects.find(|entry| break_by_themselves(test, scope, vec![entry], &empty_verdict))?;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use ampora_collector::inventory::misspelling;
+use ampora_collector::inventory::correct_spelling;
 use ampora_collector::yaml::SyntaxError;
 use ampora_fleet::state::limits::EXPRESSION_BYTES_MAX;
 use cel::common::ast::operators::{INDEX, LOGICAL_AND};
@@ -239,7 +239,7 @@ impl<'a> Rewriter<'a> {
         let fields = std::mem::take(&mut self.fields);
         let mut mistakes = self.texts.drain(..).filter_map(|(id, text)| {
             let (field, spelling) =
-                misspelling(&text).filter(|(field, _)| fields.iter().any(|known| known == field))?;
+                correct_spelling(&text).filter(|(field, _)| fields.iter().any(|known| known == field))?;
             Some((id, format!("policies see the {field} {text} as {spelling}")))
         });
         mistakes.next().map_or(Ok(()), Err)

@@ -16,9 +16,9 @@ use ampora_collector::yaml::SyntaxError;
 use ampora_fleet::records::{Policy, PolicyMode};
 use ampora_fleet::state::limits::DETAIL_BYTES_MAX;
 
-pub use self::evaluator::{Case, Facts, Files, PolicyEvaluator};
+pub use self::evaluator::{Files, GroupEvaluation, GroupFacts, PolicyEvaluator};
 use self::expression::{Expression, error_at_start};
-pub use self::values::{change_value, described_group, group_value};
+pub use self::values::{change_value, group_value, group_value_from_fields};
 
 /// The policies that come with Ampora.
 pub static LIBRARY: LazyLock<Vec<LibraryPolicy>> =

@@ -38,7 +38,7 @@ struct Component {
 }
 
 /// The CEL variables that do not depend on files, and a cache of the components that were evaluated with them.
-pub(crate) struct Setting {
+pub(crate) struct GroupContext {
     group: Option<Measured>,
     change: Option<Measured>,
     components: RefCell<BTreeMap<Vec<String>, Vec<Rc<Component>>>>,
@@ -47,7 +47,7 @@ pub(crate) struct Setting {
 /// The most *forms* of one component, which have the same ID and different settings, that are cached.
 const FORMS_MAX: usize = 16;
 
-impl Setting {
+impl GroupContext {
     pub(crate) fn new(group: Option<&Value>, change: Option<&Value>) -> Self {
         Self { group: group.map(Measured::of), change: change.map(Measured::of), components: RefCell::default() }
     }
@@ -86,7 +86,7 @@ impl Setting {
 
 /// One clause of one policy.
 #[derive(Clone, Copy)]
-pub(crate) struct Test<'a> {
+pub(crate) struct PolicyClause<'a> {
     /// The numbers of the policy and of the clause.
     pub(crate) id: (usize, usize),
     pub(crate) expression: &'a Expression,
@@ -95,7 +95,7 @@ pub(crate) struct Test<'a> {
 
 /// Some entries of an inventory. Their values are built when a clause first reads them.
 pub(crate) struct Scope<'a> {
-    pub(crate) setting: &'a Setting,
+    pub(crate) setting: &'a GroupContext,
     pub(crate) inventory: &'a Inventory,
     entries: Vec<&'a Entry>,
     components: OnceCell<Vec<Rc<Component>>>,
@@ -104,12 +104,12 @@ pub(crate) struct Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
-    fn new(setting: &'a Setting, inventory: &'a Inventory, entries: Vec<&'a Entry>) -> Self {
+    fn new(setting: &'a GroupContext, inventory: &'a Inventory, entries: Vec<&'a Entry>) -> Self {
         let (components, list, config) = Default::default();
         Self { setting, inventory, entries, components, list, config }
     }
 
-    pub(crate) fn whole(setting: &'a Setting, inventory: &'a Inventory) -> Self {
+    pub(crate) fn whole(setting: &'a GroupContext, inventory: &'a Inventory) -> Self {
         Self::new(setting, inventory, inventory.entries.iter().collect())
     }
 
@@ -118,7 +118,7 @@ impl<'a> Scope<'a> {
         Scope::new(self.setting, self.inventory, entries)
     }
 
-    pub(crate) fn evaluate(&self, Test { id, expression, clause }: Test<'_>) -> Verdict {
+    pub(crate) fn evaluate(&self, PolicyClause { id, expression, clause }: PolicyClause<'_>) -> Verdict {
         if clause.reads("components") && !self.inventory.knows_components {
             return Verdict::Failed("a reference or a malformed list decides which components are in use".to_owned());
         }

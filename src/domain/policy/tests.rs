@@ -52,14 +52,14 @@ fn merged(texts: &[&str]) -> Files {
     Files::Merged(parts::merge("edge", &all[0], &Vec::from_iter(all[1..].iter().map(part))).unwrap())
 }
 
-fn facts() -> Facts {
-    let group = Some(described_group(["prod", "", "env=prod", "none", "slow-start"], ["", ""]));
+fn facts() -> GroupFacts {
+    let group = Some(group_value_from_fields(["prod", "", "env=prod", "none", "slow-start"], ["", ""]));
     let change = Some(change_value(3, Some([vec![], vec![], vec![]])));
-    Facts { name: "prod".into(), team: None, earlier: group.clone(), group, change, keeps_files: false }
+    GroupFacts { name: "prod".into(), team: None, earlier: group.clone(), group, change, keeps_files: false }
 }
 
 /// Judges the change of a group's files from `had` to `wanted`.
-fn judged(policy: NewPolicy, facts: &Facts, had: &[&str], wanted: &[&str]) -> Option<Violation> {
+fn judged(policy: NewPolicy, facts: &GroupFacts, had: &[&str], wanted: &[&str]) -> Option<Violation> {
     let evaluator = PolicyEvaluator::new([Arc::new(parse("rule", policy).unwrap())]);
     let mut case = evaluator.case(facts);
     case.evaluate(&merged(wanted), || merged(had), true);
@@ -113,7 +113,7 @@ fn secrets_in_other_places_do_not_hide_that_of_a_component() {
 #[test]
 fn only_an_idle_destination_may_be_removed() {
     for (idle, is_broken) in [(vec![], true), (vec!["a:443"], false)] {
-        let facts = Facts { change: Some(change_value(3, Some([vec![], vec!["a:443"], idle]))), ..facts() };
+        let facts = GroupFacts { change: Some(change_value(3, Some([vec![], vec!["a:443"], idle]))), ..facts() };
         assert_eq!(judged(shipped("keep-destinations"), &facts, &[GOOD], &[GOOD]).is_some(), is_broken);
     }
 }
@@ -121,10 +121,10 @@ fn only_an_idle_destination_may_be_removed() {
 #[test]
 fn an_old_violation_only_warns_unless_the_changed_components_break_the_policy_too() {
     let (clear, policy) = (GOOD.replace("https:", "http:"), || shipped("verified-tls"));
-    let denies = |facts: &Facts, wanted: &[&str]| judged(policy(), facts, &[&clear], wanted).unwrap().denies;
+    let denies = |facts: &GroupFacts, wanted: &[&str]| judged(policy(), facts, &[&clear], wanted).unwrap().denies;
     assert!(!denies(&facts(), &[&clear.replace("limit_mib: 100", "limit_mib: 200")]));
     assert!(denies(&facts(), &[&clear.replace("otlp.example.com", "other.example.com")]));
-    assert!(denies(&Facts { earlier: None, ..facts() }, &[&clear]));
+    assert!(denies(&GroupFacts { earlier: None, ..facts() }, &[&clear]));
     let in_part = judged(policy(), &facts(), &[&clear], &[&clear, CLEAR_PART]).unwrap();
     assert_eq!((in_part.denies, in_part.place().unwrap()), (true, "line 3 in part".to_owned()));
 }
@@ -146,7 +146,7 @@ fn completing_files_does_not_make_their_violation_an_old_one() {
 #[test]
 fn files_that_cannot_be_judged_deny_only_a_change_of_files() {
     for keeps_files in [true, false] {
-        let violation = judged(shipped("verified-tls"), &Facts { keeps_files, ..facts() }, &["a: 1"], &["a: 1"]);
+        let violation = judged(shipped("verified-tls"), &GroupFacts { keeps_files, ..facts() }, &["a: 1"], &["a: 1"]);
         assert_eq!(violation.unwrap().denies, !keeps_files);
     }
 }

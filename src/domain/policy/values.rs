@@ -31,12 +31,12 @@ pub fn group_value(group: &Group, collector: Option<&Arc<Collector>>) -> Value {
     let team = group.team.as_deref().unwrap_or_default();
     let collector = collector.map(|collector| (collector.package.name(), collector.package.version().to_string()));
     let collector = collector.as_ref().map(|(name, version)| [*name, version]).unwrap_or_default();
-    described_group([&group.name, team, &group.selector.source, approval, plan], collector)
+    group_value_from_fields([&group.name, team, &group.selector.source, approval, plan], collector)
 }
 
 /// Returns the variable `group` from its fields. `collector` holds a name and a version.
 #[must_use]
-pub fn described_group([name, team, selector, approval, plan]: [&str; 5], collector: [&str; 2]) -> Value {
+pub fn group_value_from_fields([name, team, selector, approval, plan]: [&str; 5], collector: [&str; 2]) -> Value {
     let collector = json!({"name": collector[0], "version": collector[1]});
     json!({"name": name, "team": team, "selector": selector, "approval": approval, "plan": plan, "collector": collector})
 }

@@ -36,7 +36,7 @@ use self::certainty::Evidence;
 use self::classify::Sensitivity;
 use self::edit::{Edit, EditKind};
 pub use self::edit::{SecretMarkers, marker_numbers, replace_markers};
-pub use self::template::Template;
+pub use self::template::ParsedConfig;
 
 /// The placeholder that replaces a secret.
 pub const REPLACEMENT: &str = "[REDACTED]";
@@ -154,12 +154,12 @@ pub fn copied_placeholder_line(text: &str, original: &[u8]) -> Option<usize> {
 /// Redacts a short text, such as an error message.
 #[must_use]
 pub fn text(text: &str) -> Cow<'_, str> {
-    text_at(text, Certainty::Possible)
+    text_with_threshold(text, Certainty::Possible)
 }
 
 /// Redacts the secrets in a short text that reach `threshold`.
 #[must_use]
-pub fn text_at(text: &str, threshold: Certainty) -> Cow<'_, str> {
+pub fn text_with_threshold(text: &str, threshold: Certainty) -> Cow<'_, str> {
     // Fast path for names and versions, which are most inputs and match no pattern.
     let is_bare = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
     if text.len() < 12 && text.bytes().all(is_bare) {
@@ -182,7 +182,7 @@ pub fn text_at(text: &str, threshold: Certainty) -> Cow<'_, str> {
 
 /// Redacts a short text in an `Arc`, which is reused if nothing changes.
 #[must_use]
-pub fn shared(original: &Arc<str>) -> Arc<str> {
+pub fn arc_str(original: &Arc<str>) -> Arc<str> {
     match text(original) {
         Cow::Borrowed(_) => Arc::clone(original),
         Cow::Owned(redacted) => Arc::from(redacted),
@@ -226,7 +226,7 @@ pub fn selector(original: &Arc<str>) -> Arc<str> {
     if is_sensitive_selector(original) {
         return Arc::from(REPLACEMENT);
     }
-    shared(original)
+    arc_str(original)
 }
 
 /// Redacts the keys and strings in a JSON value.

@@ -22,7 +22,7 @@ const VALUE_BYTES_MAX: usize = 512;
 
 /// A parsed configuration, with which similar configurations can be redacted without parsing them.
 #[derive(Debug)]
-pub struct Template {
+pub struct ParsedConfig {
     text: String,
     /// The replacements that redact the text, in order.
     edits: Vec<Edit>,
@@ -36,7 +36,7 @@ struct Leaf {
     is_in_secret_place: bool,
 }
 
-impl Template {
+impl ParsedConfig {
     /// Parses a configuration body. Invalid UTF-8 becomes replacement characters.
     #[must_use]
     pub fn new(bytes: &[u8]) -> Self {

@@ -327,6 +327,9 @@ proptest! {
 #[test]
 fn a_host_name_that_begins_like_a_token_is_no_likely_secret() {
     let name = "sk-prod-collector-eu-west-1a-0001";
-    assert_eq!(text_at(name, Certainty::Likely), name);
-    assert_eq!(text_at("postgres://otel:hunter2@db/otel", Certainty::Likely), "postgres://otel:[REDACTED]@db/otel");
+    assert_eq!(text_with_threshold(name, Certainty::Likely), name);
+    assert_eq!(
+        text_with_threshold("postgres://otel:hunter2@db/otel", Certainty::Likely),
+        "postgres://otel:[REDACTED]@db/otel"
+    );
 }

@@ -137,7 +137,7 @@ impl<'a> Censuses<'a> {
     pub fn add(&mut self, agent: &AgentRecord) {
         let (fleet, group) = (self.fleet, self.fleet.group_of(agent));
         let open = group.and_then(|group| fleet.open_rollout(&group.name));
-        let of_group = open.filter(|open| agent.takes_part(&open.to)).map(|open| open.id);
+        let of_group = open.filter(|open| agent.can_join_rollout(&open.to)).map(|open| open.id);
         if let Some((census, _)) =
             open.filter(|_| of_group.is_none()).and_then(|open| self.by_rollout.get_mut(&open.id))
         {
@@ -395,7 +395,9 @@ impl Returns {
             Some(rollback_target) if is_same(&rollback_target) => {}
             Some(rollback_target) if !is_reachable || agent.runs(&rollback_target) => {}
             Some(rollback_target) if runs_during_outage(agent, &rollback_target) => {}
-            Some(rollback_target) if agent.has_refused(&rollback_target) && !agent.has_refused(&rollout.to) => {
+            Some(rollback_target)
+                if agent.has_failed_to_apply(&rollback_target) && !agent.has_failed_to_apply(&rollout.to) =>
+            {
                 self.failed += 1
             }
             Some(_) => self.pending += 1,

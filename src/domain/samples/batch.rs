@@ -12,7 +12,7 @@ use opentelemetry_proto::tonic::trace::v1::{Span, TracesData};
 use prost::Message;
 
 use crate::record::{Context, Item, Record};
-use crate::wire::{self, Room};
+use crate::wire::{self, Budget};
 
 /// A replay stores each record's number in its `flags`, from this bit upward. OTLP defines the bits below it.
 pub(crate) const NUMBER_SHIFT: u32 = 10;
@@ -74,7 +74,8 @@ impl Batch {
     /// Fails if it is malformed, if more than twice `bytes` would remain, or if copying the resources and scopes into
     /// each record would multiply the size by more than `REPETITION_MAX`.
     pub fn decode_first(signal: Signal, request: &[u8], records: usize, bytes: usize) -> Result<Self, BatchError> {
-        let first = wire::first_records(signal, request, Room { records, bytes }).map_err(|_| BatchError::Malformed)?;
+        let first =
+            wire::first_records(signal, request, Budget { records, bytes }).map_err(|_| BatchError::Malformed)?;
         let batch = (first.len() <= 2 * bytes).then(|| Self::decode(signal, &first)).transpose()?;
         batch.filter(|batch| batch.repeated_bytes() <= REPETITION_MAX * first.len()).ok_or(BatchError::TooLarge)
     }
@@ -204,17 +205,17 @@ impl Batch {
         let mut add = |resource: Option<Resource>, url: String, scopes: Vec<Scope>| {
             let first = records.len();
             let resource = resource.unwrap_or_default();
-            let shared = framed(framed(resource.encoded_len()) + url.len());
+            let shared = framed_size(framed_size(resource.encoded_len()) + url.len());
             let resource = Context::sorted(resource);
             for (scope, schema_url, items) in scopes {
                 let first = records.len();
                 let scope = scope.unwrap_or_default();
-                let shared = framed(framed(scope.encoded_len()) + schema_url.len());
+                let shared = framed_size(framed_size(scope.encoded_len()) + schema_url.len());
                 let context = Context::new(&resource, scope);
                 items.into_iter().for_each(|item| item.add_to(&context, &mut records));
-                share(&mut records[first..], shared);
+                divide_bytes(&mut records[first..], shared);
             }
-            share(&mut records[first..], shared);
+            divide_bytes(&mut records[first..], shared);
         };
         macro_rules! add_all {
             ($resources:expr, $scopes:ident, $items:ident, $wrap:expr) => {
@@ -239,12 +240,12 @@ impl Batch {
 type Scope = (Option<InstrumentationScope>, String, Vec<Item>);
 
 /// Returns the size of a nested message with its tag and its length.
-pub(crate) fn framed(bytes: usize) -> usize {
+pub(crate) fn framed_size(bytes: usize) -> usize {
     1 + prost::length_delimiter_len(bytes) + bytes
 }
 
 /// Divides some bytes among records.
-pub(crate) fn share(records: &mut [Record], bytes: usize) {
+pub(crate) fn divide_bytes(records: &mut [Record], bytes: usize) {
     let count = records.len();
     for (index, record) in records.iter_mut().enumerate() {
         record.bytes += ((bytes + index) / count) as u64;

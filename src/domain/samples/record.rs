@@ -15,7 +15,7 @@ use opentelemetry_proto::tonic::trace::v1::{Span, status};
 use prost::Message;
 use serde_json::{Value, json};
 
-use crate::batch::{NUMBER_SHIFT, for_each_point, framed, share};
+use crate::batch::{NUMBER_SHIFT, divide_bytes, for_each_point, framed_size};
 use crate::sensitive;
 
 /// The names of the levels of logs. Each covers four values of `severity_number`.
@@ -74,9 +74,9 @@ impl Item {
         let mut add = |mut item: Self, shared_bytes: usize| {
             let number = item.normalize();
             let bytes = match &item {
-                Self::Span(span) => framed(span.encoded_len()),
+                Self::Span(span) => framed_size(span.encoded_len()),
                 Self::Metric(metric) => metric.encoded_len().saturating_sub(shared_bytes),
-                Self::Log(log) => framed(log.encoded_len()),
+                Self::Log(log) => framed_size(log.encoded_len()),
             };
             let context = Arc::clone(context);
             let sensitive = OnceLock::new();
@@ -100,7 +100,7 @@ impl Item {
             };
         }
         split!(Gauge Sum Histogram ExponentialHistogram Summary);
-        share(&mut records[first..], framed(whole.encoded_len()));
+        divide_bytes(&mut records[first..], framed_size(whole.encoded_len()));
     }
 
     /// Sorts the attributes. Removes the record's number from its `flags`, and returns that number.
@@ -257,7 +257,7 @@ impl Record {
     }
 
     /// Returns the record as the API shows it, masked.
-    pub fn shown(&self) -> rest::Record {
+    pub fn to_masked_api_record(&self) -> rest::Record {
         let all = self.fields();
         let mask =
             |name: &str, value| if is_never_masked(name) { text(value) } else { sensitive::masked(name, &text(value)) };

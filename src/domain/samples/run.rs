@@ -98,7 +98,7 @@ impl Run {
     pub(crate) fn after(&self, index: usize, passed: usize) -> Vec<&Record> {
         let lane = &self.plan.lanes[index];
         let passed = lane.steps[..passed].iter().rposition(|step| step.runs()).map_or(0, |last| last + 1);
-        if passed > 0 || lane.receivers.iter().any(|id| self.plan.connects(id)) {
+        if passed > 0 || lane.receivers.iter().any(|id| self.plan.is_running_connector(id)) {
             return self.points.get(&(index, passed)).into_iter().flatten().collect();
         }
         let batches = self.input.batches.iter();
@@ -121,7 +121,7 @@ impl Run {
         let mut exits = BTreeMap::<_, (_, Vec<_>)>::new();
         for index in self.used_lanes() {
             let lane = &self.plan.lanes[index];
-            let ends = lane.exporters.iter().filter(|(id, _)| !self.plan.connects(id));
+            let ends = lane.exporters.iter().filter(|(id, _)| !self.plan.is_running_connector(id));
             for (id, address) in ends.filter(|(id, _)| id.split('/').next() != Some("nop")) {
                 let exit = exits.entry((id.clone(), lane.signal)).or_insert_with(|| (address.clone(), Vec::new()));
                 exit.1.extend(self.after(index, lane.steps.len()));

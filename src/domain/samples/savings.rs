@@ -206,7 +206,7 @@ impl Target {
         let mut part =
             format!("processors:\n  {id}:\n    error_mode: ignore\n    {settings}\nservice:\n  pipelines:\n");
         for lane in run.used_lanes().into_iter().map(|index| &run.plan.lanes[index]) {
-            if lane.signal == signal && lane.exporters.iter().any(|(id, _)| !run.plan.connects(id)) {
+            if lane.signal == signal && lane.exporters.iter().any(|(id, _)| !run.plan.is_running_connector(id)) {
                 // A part places its processor beside one that it names, and `batch` should stay last.
                 let list = match lane.steps.last() {
                     Some(last) if last.kind == "batch" => format!("{id}, {}", last.id),

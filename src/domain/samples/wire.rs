@@ -11,18 +11,18 @@ const RECORD_PATH: [&[u32]; 3] = [&[1], &[2], &[2]];
 const POINT_PATH: [&[u32]; 5] = [&[1], &[2], &[2], &[5, 7, 9, 10, 11], &[1]];
 
 /// The number of records and bytes that may still be kept.
-pub(crate) struct Room {
+pub(crate) struct Budget {
     pub(crate) records: usize,
     pub(crate) bytes: usize,
 }
 
 /// Returns a request with the first records of `request` that fit. A resource or scope without any of them is left out.
-pub(crate) fn first_records(signal: Signal, request: &[u8], mut room: Room) -> Result<Vec<u8>, DecodeError> {
+pub(crate) fn first_records(signal: Signal, request: &[u8], mut room: Budget) -> Result<Vec<u8>, DecodeError> {
     let path = if signal == Signal::Metrics { &POINT_PATH[..] } else { &RECORD_PATH };
     Ok(cut(request, path, &mut room)?.unwrap_or_default())
 }
 
-fn cut(message: &[u8], path: &[&[u32]], room: &mut Room) -> Result<Option<Vec<u8>>, DecodeError> {
+fn cut(message: &[u8], path: &[&[u32]], room: &mut Budget) -> Result<Option<Vec<u8>>, DecodeError> {
     let Some((children, below)) = path.split_first() else {
         let fits = room.records > 0 && message.len() <= room.bytes;
         (room.records, room.bytes) = if fits { (room.records - 1, room.bytes - message.len()) } else { (0, 0) };

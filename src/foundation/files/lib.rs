@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::{NamedTempFile, TempPath};
 
-pub use self::text::{read_text, read_unmarked};
+pub use self::text::{read_text, read_without_bom};
 
 /// Replaces a file that has a single writer. See [`Replacement::new`].
 ///

@@ -7,9 +7,9 @@ use std::io::{self, ErrorKind, Read};
 /// Reads a text of at most `bytes_max` bytes.
 ///
 /// # Errors
-/// Fails like [`read_unmarked`], and if the bytes are not text.
+/// Fails like [`read_without_bom`], and if the bytes are not text.
 pub fn read_text(source: impl Read, bytes_max: u64) -> io::Result<String> {
-    String::from_utf8(read_unmarked(source, bytes_max)?).map_err(|_| not_text())
+    String::from_utf8(read_without_bom(source, bytes_max)?).map_err(|_| not_text())
 }
 
 /// Like [`read_text`], but does not require UTF-8, for a format such as PEM, whose comments may have any encoding.
@@ -18,7 +18,7 @@ pub fn read_text(source: impl Read, bytes_max: u64) -> io::Result<String> {
 /// # Errors
 /// Fails with [`ErrorKind::FileTooLarge`] above the limit, which is enforced while reading, because pipes and devices
 /// report a size of zero.
-pub fn read_unmarked(source: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
+pub fn read_without_bom(source: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     source.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > bytes_max {
@@ -62,6 +62,6 @@ mod tests {
         for file in [&b"\xe4"[..], b"\xff\xfea", b"\xff\xfe\0\xd8"] {
             assert_eq!(read_text(file, 6).unwrap_err().kind(), ErrorKind::InvalidData);
         }
-        assert_eq!(read_unmarked(&b"\xe4"[..], 6).unwrap(), b"\xe4");
+        assert_eq!(read_without_bom(&b"\xe4"[..], 6).unwrap(), b"\xe4");
     }
 }

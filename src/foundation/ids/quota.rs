@@ -158,13 +158,13 @@ impl Shares {
     pub fn take(&mut self, quota_key: &QuotaKey, units: usize) -> bool {
         let fits = self.has_room(quota_key, units);
         if fits {
-            self.hold(quota_key, units);
+            self.force_take(quota_key, units);
         }
         fits
     }
 
     /// Charges `units` that the quota key has already, even beyond its share.
-    pub fn hold(&mut self, quota_key: &QuotaKey, units: usize) {
+    pub fn force_take(&mut self, quota_key: &QuotaKey, units: usize) {
         if units > 0 {
             self.total += units;
             *self.teams.entry(quota_key.team.clone()).or_default() += units;

@@ -4,7 +4,7 @@
 //!
 //! 1. **Store.** The node offers the files that a host needs as OpAMP add-ons, each named by its [`PackageId`]. The
 //!    hash of an add-on is [`PackageId::hash`], and its signature has one [`Signature`] per line. Nothing restarts.
-//! 2. **Switch.** The ordinary offer of a configuration has one more file, a [`Choice`].
+//! 2. **Switch.** The ordinary offer of a configuration has one more file, a [`CollectorChoice`].
 //!
 //! See `docs/adr/2026-12-30-upgrades.md`.
 
@@ -17,7 +17,7 @@ mod names;
 mod signature;
 
 pub use self::fault::Fault;
-pub use self::names::{Choice, Digest, PackageId, Platform, SyntaxError};
+pub use self::names::{CollectorChoice, Digest, PackageId, Platform, SyntaxError};
 pub use self::signature::{Content, Manifest, PublicKey, Signature};
 
 /// The attribute with which an agent says that it takes packages in this way. Its value is a [`Platform`].

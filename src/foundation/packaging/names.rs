@@ -136,24 +136,24 @@ impl FromStr for Platform {
 ///
 /// The text is a comment in YAML, so it does no harm if it reaches a collector.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Choice {
+pub struct CollectorChoice {
     pub package: PackageId,
     /// The hash of its file.
     pub file: Digest,
 }
 
-impl Choice {
+impl CollectorChoice {
     /// The name of the file in the offer.
     pub const FILE_NAME: &str = "ampora.collector";
 }
 
-impl fmt::Display for Choice {
+impl fmt::Display for CollectorChoice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "# {} {}", self.package, self.file)
     }
 }
 
-impl FromStr for Choice {
+impl FromStr for CollectorChoice {
     type Err = SyntaxError;
 
     fn from_str(text: &str) -> Result<Self, SyntaxError> {
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_choice_is_read_as_it_was_written() {
-        let choice = Choice { package: "otelcol@0.164.0".parse().unwrap(), file: Digest([7; 32]) };
+        let choice = CollectorChoice { package: "otelcol@0.164.0".parse().unwrap(), file: Digest([7; 32]) };
         assert_eq!(choice.to_string().parse(), Ok(choice));
     }
 }

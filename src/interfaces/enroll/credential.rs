@@ -41,7 +41,7 @@ const PENDING: &str = "pending";
 const KEY_END: &str = "-----END PRIVATE KEY-----\n";
 
 /// The private part of a credential.
-pub(super) enum Material {
+pub(super) enum PrivateCredential {
     Secret([u8; 32]),
     Key(Box<KeyPair>),
 }
@@ -49,10 +49,10 @@ pub(super) enum Material {
 /// The uid of an agent, with its secret or key. `material` is `None` if the cluster needs no credential.
 pub(super) struct Identity {
     pub(super) uid: Uuid,
-    pub(super) material: Option<Material>,
+    pub(super) material: Option<PrivateCredential>,
 }
 
-impl Material {
+impl PrivateCredential {
     pub(super) fn generate(is_key: bool) -> Result<Self, EnrollError> {
         Ok(if is_key { Self::Key(KeyPair::generate()?.into()) } else { Self::Secret(entropy::bytes()) })
     }
@@ -74,18 +74,18 @@ impl Material {
 
 impl Identity {
     pub(super) fn is_certificate(&self) -> bool {
-        matches!(self.material, Some(Material::Key(_)))
+        matches!(self.material, Some(PrivateCredential::Key(_)))
     }
 
     fn of_secret(text: &str) -> Option<Self> {
         AgentSecret::parse(text)
-            .map(|secret| Self { uid: secret.agent, material: Some(Material::Secret(secret.random)) })
+            .map(|secret| Self { uid: secret.agent, material: Some(PrivateCredential::Secret(secret.random)) })
     }
 
     /// Reads a text that begins with a key.
     fn of_key(uid: Uuid, text: &str) -> Option<Self> {
         let key = KeyPair::from_pem(text.split_inclusive(KEY_END).next()?).ok()?;
-        Some(Self { uid, material: Some(Material::Key(key.into())) })
+        Some(Self { uid, material: Some(PrivateCredential::Key(key.into())) })
     }
 }
 
@@ -151,8 +151,8 @@ impl CredentialFiles {
 
     pub(super) fn store_pending(&self, identity: &Identity) -> Result<(), EnrollError> {
         let text = match &identity.material {
-            Some(Material::Secret(random)) => AgentSecret { agent: identity.uid, random: *random }.to_text(),
-            Some(Material::Key(key)) => format!("{}\n{}", identity.uid, key.serialize_pem()),
+            Some(PrivateCredential::Secret(random)) => AgentSecret { agent: identity.uid, random: *random }.to_text(),
+            Some(PrivateCredential::Key(key)) => format!("{}\n{}", identity.uid, key.serialize_pem()),
             None => return Ok(()),
         };
         self.write(PENDING, &text).map(drop)
@@ -168,7 +168,7 @@ impl CredentialFiles {
     /// certificate needs no restart, because the supervisor reloads it.
     pub(super) fn store(
         &self,
-        material: Option<&Material>,
+        material: Option<&PrivateCredential>,
         issued: &Issued,
         authorities: Option<&Path>,
         file: &mut SupervisorFile<'_>,
@@ -179,16 +179,16 @@ impl CredentialFiles {
             file.trust(&self.path(AUTHORITIES));
         }
         match (material, &issued.certificate) {
-            (Some(Material::Secret(random)), _) => {
+            (Some(PrivateCredential::Secret(random)), _) => {
                 needs_restart |=
                     self.write(SECRET, &AgentSecret { agent: issued.instance_uid, random: *random }.to_text())?;
                 file.use_secret(&self.path(SECRET), &self.path(CERTIFICATE));
             }
-            (Some(Material::Key(key)), Some(certificate)) => {
+            (Some(PrivateCredential::Key(key)), Some(certificate)) => {
                 self.write(CERTIFICATE, &(key.serialize_pem() + certificate))?;
                 file.use_certificate(&self.path(CERTIFICATE));
             }
-            (Some(Material::Key(_)), None) => {
+            (Some(PrivateCredential::Key(_)), None) => {
                 return Err(EnrollError::Unavailable("the answer has no certificate".into()));
             }
             (None, _) => {}

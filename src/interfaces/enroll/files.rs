@@ -47,7 +47,7 @@ const LINKS_MAX: u8 = 40;
 /// directories, and the targets of symlinks among them.
 ///
 /// The collector's user could otherwise make root write any file, or run the service as another user.
-pub(super) fn check_way(path: &Path, user: u32, environment: &Environment) -> Result<(), EnrollError> {
+pub(super) fn check_path_is_trusted(path: &Path, user: u32, environment: &Environment) -> Result<(), EnrollError> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
@@ -106,7 +106,7 @@ pub(super) fn create_private_directory(path: &Path, owner: Option<Owner>) -> Res
 }
 
 /// Recursively changes the owner of a directory, if it exists. Symlinks in it are not followed.
-pub(super) fn give_away(directory: &Path, owner: Owner) -> Result<(), EnrollError> {
+pub(super) fn chown_recursively(directory: &Path, owner: Owner) -> Result<(), EnrollError> {
     if !directory.is_dir() {
         return Ok(());
     }
@@ -136,7 +136,7 @@ pub(super) fn read_certificates(path: &Path) -> Result<String, EnrollError> {
 }
 
 fn read_regular(path: &Path, may_be_link: bool) -> Result<Option<String>, EnrollError> {
-    match open_regular(path, may_be_link).and_then(|file| ampora_files::read_unmarked(file, FILE_BYTES_MAX)) {
+    match open_regular(path, may_be_link).and_then(|file| ampora_files::read_without_bom(file, FILE_BYTES_MAX)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         read => read.map(|bytes| Some(String::from_utf8_lossy(&bytes).into_owned())).map_err(file_error(path)),
     }

@@ -36,7 +36,7 @@ use ampora_time::timestamp::parse_rfc3339;
 use clap::Args;
 use url::Url;
 
-use self::credential::{CredentialFiles, Identity, Material};
+use self::credential::{CredentialFiles, Identity, PrivateCredential};
 use self::files::Owner;
 pub use self::own::OwnArgs;
 use self::own::OwnCommand;
@@ -218,7 +218,7 @@ async fn enroll<'a>(
     let keys = own.map_or(Ok(None), OwnArgs::read_keys)?;
     let path = files::absolute(&args.supervisor_config)?;
     let _lock = files::lock_directory_of(&path)?;
-    files::check_way(&path, 0, environment)?;
+    files::check_path_is_trusted(&path, 0, environment)?;
     let supervisor = supervisor_program(args, environment);
     let mut file = SupervisorFile::read(&path, supervisor.as_deref(), environment)?;
     let units = args.install.then(|| service::Units::check(args, own, supervisor.as_deref(), &file)).transpose()?;
@@ -226,17 +226,17 @@ async fn enroll<'a>(
     let owner = units.as_ref().map_or_else(|| Ok(Owner::of(&file.storage())), |units| units.owner(&file))?;
     if args.install || owner.is_some() {
         let user = Owner::of(&file.storage()).or(owner).map_or(0, |owner| owner.user);
-        files::check_way(&file.storage(), user, environment)?;
+        files::check_path_is_trusted(&file.storage(), user, environment)?;
     }
     let credentials = CredentialFiles::beside(&path, owner);
 
     let proxy = Proxy::for_url(&request::url(&file)?, environment);
     let mut token_places = file.token_references();
-    let has_token_file = |path: &&PathBuf| path.is_file() && token.as_deref().is_some_and(tokens::is_in);
+    let has_token_file = |path: &&PathBuf| path.is_file() && token.as_deref().is_some_and(tokens::contains_token);
     token_places.extend(args.token_file.iter().filter(has_token_file).map(|path| path.display().to_string()));
 
     let identity = choose_identity(args, &file, &credentials, token.is_some())?;
-    let proof = identity.material.as_ref().map(Material::public_part).transpose()?;
+    let proof = identity.material.as_ref().map(PrivateCredential::public_part).transpose()?;
     let request = Request { instance_uid: identity.uid, token, proof };
     let answer = request::send(&file, args, proxy.as_ref(), &request).await;
     let issued = answer.inspect_err(|error| {
@@ -264,7 +264,7 @@ async fn enroll<'a>(
         }
     }
     if let Some(units) = &units {
-        needs_restart |= proxy.as_ref().map_or(Ok(false), |proxy| units.pass_on(proxy))?;
+        needs_restart |= proxy.as_ref().map_or(Ok(false), |proxy| units.write_proxy_settings(proxy))?;
         let installed = units.install(&mut file, &credentials, needs_restart);
         // Schedule the renewal even if the installation has failed, for example in taking over a collector.
         let end = issued.expires_at.as_deref().and_then(parse_rfc3339);
@@ -304,7 +304,7 @@ fn choose_identity(
     if !(has_token || has_header || wants_certificate) {
         return Ok(Identity { uid, material: None });
     }
-    let identity = Identity { uid, material: Some(Material::generate(wants_certificate)?) };
+    let identity = Identity { uid, material: Some(PrivateCredential::generate(wants_certificate)?) };
     credentials.store_pending(&identity)?;
     Ok(identity)
 }

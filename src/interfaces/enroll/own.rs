@@ -16,7 +16,7 @@ use rustix::fs::StatVfsMountFlags;
 use rustix::thread::CapabilitySet;
 
 use super::files::{self, Owner};
-use super::service::{account, word};
+use super::service::{account, quoted_path};
 use super::supervisor::SupervisorFile;
 use super::{EnrollError, Environment, file_error};
 
@@ -66,7 +66,7 @@ impl OwnArgs {
             let keys = PublicKey::all_from_pem(&pem).map_err(|error| refuse(&error.to_string()))?;
             text.extend(keys.into_iter().map(PublicKey::to_pem));
             // Pass no `SUDO_UID`, so that only root may be able to change the keys, not the caller of `sudo`.
-            files::check_way(&files::absolute(&self.trusted_keys)?, 0, &Environment::new())?;
+            files::check_path_is_trusted(&files::absolute(&self.trusted_keys)?, 0, &Environment::new())?;
         }
         Ok(Some(text).filter(|text| !text.is_empty()))
     }
@@ -104,7 +104,8 @@ pub(super) struct OwnCommand(String);
 impl OwnCommand {
     /// Builds the command that runs `program`. Options that `args` does not set are kept from the `installed` command.
     pub(super) fn new(args: &OwnArgs, program: &Path, installed: Option<&Self>) -> Result<Self, EnrollError> {
-        let mut command = format!("{} run --trust {}", word(program), word(&files::absolute(&args.trusted_keys)?));
+        let mut command =
+            format!("{} run --trust {}", quoted_path(program), quoted_path(&files::absolute(&args.trusted_keys)?));
         let version = args.min_version.as_ref().map(ToString::to_string);
         if let Some(version) = version.as_deref().or_else(|| installed?.min_version()) {
             command.extend([" --min-version=", version]);
@@ -132,11 +133,11 @@ impl OwnCommand {
 
     /// Returns the text of the unit.
     pub(super) fn unit(&self, file: &SupervisorFile<'_>, user: u32) -> Result<String, EnrollError> {
-        let mut start = format!("ExecStart={} --config {}\n", self.0, word(&file.path));
+        let mut start = format!("ExecStart={} --config {}\n", self.0, quoted_path(&file.path));
         let collector = PathBuf::from(file.text(&["agent", "executable"]).unwrap_or_default());
         if let Some(names) = capabilities(&collector) {
             // A user who can replace the collector could otherwise choose the capabilities.
-            files::check_way(&collector, 0, &Environment::new())?;
+            files::check_path_is_trusted(&collector, 0, &Environment::new())?;
             print_note(&format!("Every collector gets {names}, which {} has from setcap.", collector.display()));
             start.push_str(&format!("AmbientCapabilities={names}\n"));
         }

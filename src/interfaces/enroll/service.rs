@@ -12,7 +12,7 @@ use super::files::{self, Owner};
 use super::own::{self, OwnArgs, OwnCommand};
 use super::proxy::Proxy;
 use super::supervisor::{COLLECTORS, SupervisorFile};
-use super::switch::Former;
+use super::switch::PreviousService;
 use super::systemd::{self, quoted, systemctl};
 use super::{EnrollArgs, EnrollError, file_error};
 
@@ -66,7 +66,7 @@ enum Program {
 pub(super) struct Units {
     directory: PathBuf,
     supervisor: Program,
-    former: Former,
+    former: PreviousService,
     /// The program that runs this command, and renews the certificate.
     enroller: PathBuf,
     /// The collector whose place the supervisor takes.
@@ -83,7 +83,7 @@ impl Units {
         file: &SupervisorFile<'_>,
     ) -> Result<Self, EnrollError> {
         let enroller = std::env::current_exe().map_err(file_error(Path::new("/proc/self/exe")))?;
-        let former = Former::read(&args.unit_dir)?;
+        let former = PreviousService::read(&args.unit_dir)?;
         let supervisor = match (own_args, &former.own) {
             (Some(own), installed) if !own.stock => Program::Own(OwnCommand::new(own, &enroller, installed.as_ref())?),
             // `ampora enroll` keeps an installed `ampora-supervisor`.
@@ -162,7 +162,7 @@ impl Units {
     }
 
     /// Gives the proxy to the supervisor and to the renewal of its certificate. Returns whether that has changed.
-    pub(super) fn pass_on(&self, proxy: &Proxy) -> Result<bool, EnrollError> {
+    pub(super) fn write_proxy_settings(&self, proxy: &Proxy) -> Result<bool, EnrollError> {
         let names = proxy.names();
         let path = self.directory.join(PROXY_VARIABLES);
         let drop_in = format!("[Service]\nEnvironmentFile=-{}\n", path.to_string_lossy().replace('%', "%%"));
@@ -194,13 +194,15 @@ impl Units {
         let unit = self.supervisor_unit(file, user)?;
         let former_owner = Owner::of(&storage);
         let give_to = |owner| {
-            [credentials.directory(), &storage].into_iter().try_for_each(|directory| files::give_away(directory, owner))
+            [credentials.directory(), &storage]
+                .into_iter()
+                .try_for_each(|directory| files::chown_recursively(directory, owner))
         };
         match (former_owner, credentials.owner) {
             (None, owner) => files::create_private_directory(&storage, owner)?,
             (Some(old), Some(new)) if old.user != new.user => give_to(new)?,
             // An operator may have changed the storage's owner from root by hand, but not that of the credentials.
-            (Some(_), Some(new)) if self.own().is_some() => files::give_away(credentials.directory(), new)?,
+            (Some(_), Some(new)) if self.own().is_some() => files::chown_recursively(credentials.directory(), new)?,
             (Some(_), _) => {}
         }
         let is_changed = self.write(SUPERVISOR, &unit)? || self.former.runs_other_than(self.own().is_some());
@@ -276,7 +278,7 @@ impl Units {
         files::remove(&self.directory.join(blocking_drop_in(&collector.service)))?;
         systemctl(&["daemon-reload"])?;
         systemctl(&["start", &collector.service])?;
-        file.give_back(collector);
+        file.undo_take_over(collector);
         credentials.avoid_metrics_port(file)?;
         file.save()?;
         systemctl(&["start", SUPERVISOR])
@@ -326,7 +328,7 @@ impl Units {
     fn supervisor_unit(&self, file: &SupervisorFile<'_>, user: u32) -> Result<String, EnrollError> {
         let (program, settings) = match &self.supervisor {
             Program::Own(command) => return command.unit(file, user),
-            Program::Stock(program) => (word(program), word(&file.path)),
+            Program::Stock(program) => (quoted_path(program), quoted_path(&file.path)),
         };
         Ok(format!(
             "\
@@ -352,8 +354,8 @@ WantedBy=multi-user.target
     }
 
     fn renewal_unit(&self, file: &SupervisorFile<'_>, user: u32, delay: u64) -> String {
-        let program = word(&self.enroller);
-        let settings = word(&file.path);
+        let program = quoted_path(&self.enroller);
+        let settings = quoted_path(&file.path);
         format!(
             "\
 [Unit]
@@ -430,6 +432,6 @@ fn user_id(owner: Option<Owner>) -> u32 {
 }
 
 /// Quotes a path for a command in a unit.
-pub(super) fn word(path: &Path) -> String {
+pub(super) fn quoted_path(path: &Path) -> String {
     quoted(&path.to_string_lossy()).replace('$', "$$")
 }

@@ -173,7 +173,7 @@ impl<'a> SupervisorFile<'a> {
     }
 
     /// Undoes [`Self::take_over`].
-    pub(super) fn give_back(&mut self, collector: &Collector) {
+    pub(super) fn undo_take_over(&mut self, collector: &Collector) {
         self.remove_from_list("config_files", &escaped(&collector.config_files));
         self.remove_from_list("args", &escaped(&collector.arguments));
     }
@@ -344,12 +344,14 @@ impl<'a> SupervisorFile<'a> {
     pub(super) fn token_references(&self) -> Vec<String> {
         let text = yaml_serde::to_string(&self.settings).unwrap_or_default();
         let references = text.split("${").skip(1).filter_map(|rest| Some(format!("${{{}}}", rest.split_once('}')?.0)));
-        references.filter(|reference| self.expand(reference).is_some_and(|value| tokens::is_in(&value))).collect()
+        references
+            .filter(|reference| self.expand(reference).is_some_and(|value| tokens::contains_token(&value)))
+            .collect()
     }
 
     /// Returns whether a token is written in the settings.
     pub(super) fn has_token(&self) -> bool {
-        yaml_serde::to_string(&self.settings).is_ok_and(|text| tokens::is_in(&text))
+        yaml_serde::to_string(&self.settings).is_ok_and(|text| tokens::contains_token(&text))
     }
 
     fn set_path(&mut self, keys: &[&str], path: &Path) {

@@ -11,7 +11,7 @@ use super::systemd::{self, systemctl};
 use super::{EnrollError, collector, files};
 
 /// The state of the supervisor's service before this command changed anything.
-pub(super) struct Former {
+pub(super) struct PreviousService {
     path: PathBuf,
     /// The text of the unit; `None` if the host has none, or only that of the stock supervisor's package.
     unit: Option<String>,
@@ -22,7 +22,7 @@ pub(super) struct Former {
     pub(super) has_collector: bool,
 }
 
-impl Former {
+impl PreviousService {
     pub(super) fn read(unit_dir: &Path) -> Result<Self, EnrollError> {
         let path = unit_dir.join(SUPERVISOR);
         let unit = files::read(&path)?;

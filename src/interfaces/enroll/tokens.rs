@@ -16,7 +16,7 @@ fn is_token(word: &str) -> bool {
     word.starts_with(PREFIX) && word.len() == secrets::text([0; 32]).len()
 }
 
-pub(super) fn is_in(text: &str) -> bool {
+pub(super) fn contains_token(text: &str) -> bool {
     words(text).any(|(word, _)| is_token(word))
 }
 
@@ -36,6 +36,6 @@ mod tests {
         let text = |token: &str| format!("# früher: {token}\na: [\"Bearer {token}\", amp_dir, {secret}]\nb: {token}");
         let with_token = text(&secrets::text([0xfb; 32]));
         assert_eq!(removed_from(&with_token), text(REMOVED));
-        assert!(is_in(&with_token) && !is_in(&text(REMOVED)));
+        assert!(contains_token(&with_token) && !contains_token(&text(REMOVED)));
     }
 }

@@ -103,7 +103,7 @@ pub(crate) struct Endpoint {
 
 /// Logs a collector's output and serves its `opamp` extension until the process has ended. Dropping the sender of
 /// `stop` stops the collector.
-pub(crate) async fn attend(
+pub(crate) async fn supervise(
     settings: Arc<Settings>,
     process: io::Result<Process>,
     endpoint: Endpoint,

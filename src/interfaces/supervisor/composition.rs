@@ -7,7 +7,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use ampora_packaging::Choice;
+use ampora_packaging::CollectorChoice;
 use ampora_proto::capabilities::agent::REPORTS_AVAILABLE_COMPONENTS;
 use ampora_proto::wire::{ConnectionSettingsOffers, TelemetryConnectionSettings};
 use anyhow::{Context as _, Result, ensure};
@@ -74,7 +74,7 @@ impl Composition {
                 REMOTE => {
                     let mut files: Vec<_> = remote_config.config.iter().flat_map(|files| &files.config_map).collect();
                     files.sort_by_key(|(name, _)| name.is_empty());
-                    for (name, file) in files.into_iter().filter(|(name, _)| *name != Choice::FILE_NAME) {
+                    for (name, file) in files.into_iter().filter(|(name, _)| *name != CollectorChoice::FILE_NAME) {
                         composition.add(file.body.clone()).with_context(|| format!("invalid yaml in `{name}`"))?;
                     }
                 }
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn files_keep_their_text_and_the_order_of_the_stock_supervisor() {
-        let remote = [("", "mode: 010"), (Choice::FILE_NAME, "# x"), ("b", "service: {extensions: [b, a]}")];
+        let remote = [("", "mode: 010"), (CollectorChoice::FILE_NAME, "# x"), ("b", "service: {extensions: [b, a]}")];
         let files = files("[$REMOTE_CONFIG, 'env:LOCAL', absent.yaml]", &remote).unwrap();
         assert_eq!(files[1..4], [remote[2].1, remote[0].1, "service: {extensions: [a]}"]);
         assert!(files[0].contains("host.name") && files[4].contains("instance_uid"), "{files:?}");

@@ -8,13 +8,13 @@ use ampora_proto::wire::{AgentDescription, AnyValue, ComponentHealth, KeyValue, 
 use uuid::Uuid;
 
 use crate::machine::Input;
-use crate::settings::{Settings, Texts};
+use crate::settings::{Settings, StringMap};
 
 pub(crate) const INSTANCE_ID: &str = "service.instance.id";
 
 /// Returns the host attributes that are known without a collector, with the same keys and values as the collector's
 /// `opamp` extension reports.
-pub(crate) fn of_host() -> Texts {
+pub(crate) fn of_host() -> StringMap {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let platform = Platform::of_this_program();
     let (system, architecture) = platform.as_str().split_once('-').unwrap_or_default();
@@ -39,7 +39,7 @@ pub(crate) fn complete(settings: &Settings, uid: Uuid, mut reported: AgentDescri
     }
 }
 
-fn replace(reported: Vec<KeyValue>, own: Texts) -> Vec<KeyValue> {
+fn replace(reported: Vec<KeyValue>, own: StringMap) -> Vec<KeyValue> {
     let text = |text| Some(AnyValue { value: Some(any_value::Value::StringValue(text)) });
     let mut all: BTreeMap<_, _> = reported.into_iter().map(|attribute| (attribute.key, attribute.value)).collect();
     all.extend(own.into_iter().map(|(key, value)| (key, text(value))));

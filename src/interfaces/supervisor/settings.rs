@@ -41,7 +41,7 @@ const IMPLIED: [&str; 4] = [
 ];
 
 /// A map of strings, such as attributes or environment variables.
-pub(crate) type Texts = BTreeMap<String, String>;
+pub(crate) type StringMap = BTreeMap<String, String>;
 
 /// The settings. Most fields have the names of their keys.
 pub(crate) struct Settings {
@@ -53,10 +53,10 @@ pub(crate) struct Settings {
     pub(crate) executable: PathBuf,
     pub(crate) instance_id: Option<Uuid>,
     pub(crate) args: Vec<String>,
-    pub(crate) env: Texts,
+    pub(crate) env: StringMap,
     pub(crate) config_files: Vec<String>,
-    pub(crate) identifying_attributes: Texts,
-    pub(crate) non_identifying_attributes: Texts,
+    pub(crate) identifying_attributes: StringMap,
+    pub(crate) non_identifying_attributes: StringMap,
     pub(crate) include_resource_attributes: bool,
     pub(crate) config_apply_timeout: Duration,
     pub(crate) bootstrap_timeout: Duration,
@@ -67,7 +67,7 @@ pub(crate) struct Settings {
     pub(crate) log_tail_bytes: usize,
     pub(crate) log_level: Level,
     /// The supervisor's own environment.
-    pub(crate) environment: Texts,
+    pub(crate) environment: StringMap,
     /// The keys of the file that have no effect.
     pub(crate) ignored: Vec<String>,
 }
@@ -89,11 +89,11 @@ pub(crate) enum Pem {
 }
 
 impl Settings {
-    pub(crate) fn read(path: &Path, environment: Texts) -> Result<Self> {
+    pub(crate) fn read(path: &Path, environment: StringMap) -> Result<Self> {
         Self::parse(&read_text(path)?, environment)
     }
 
-    pub(crate) fn parse(text: &str, environment: Texts) -> Result<Self> {
+    pub(crate) fn parse(text: &str, environment: StringMap) -> Result<Self> {
         let mut root: Value = yaml_serde::from_str(text)?;
         root.apply_merge()?;
         let mut keys = Keys::default();
@@ -154,7 +154,7 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
 struct Keys(BTreeMap<String, Vec<String>>);
 
 impl Keys {
-    fn add(&mut self, key: &str, value: &Value, environment: &Texts) -> Result<()> {
+    fn add(&mut self, key: &str, value: &Value, environment: &StringMap) -> Result<()> {
         let text = match value {
             Value::Null => return Ok(()),
             Value::Tagged(tagged) => return self.add(key, &tagged.value, environment),
@@ -196,7 +196,7 @@ impl Keys {
         found.map(|(key, values)| (key[prefix.len()..].to_owned(), values)).collect()
     }
 
-    fn texts(&mut self, prefix: &str) -> Texts {
+    fn texts(&mut self, prefix: &str) -> StringMap {
         self.take_prefixed(prefix).into_iter().map(|(name, values)| (name, values.join(","))).collect()
     }
 
@@ -248,7 +248,7 @@ impl Keys {
 }
 
 /// Replaces `${env:NAME}`, `${NAME}`, `${env:NAME:-DEFAULT}`, `${file:PATH}` and `$$`.
-fn expand(mut text: &str, environment: &Texts) -> Result<String> {
+fn expand(mut text: &str, environment: &StringMap) -> Result<String> {
     let mut expanded = String::new();
     while let Some((before, rest)) = text.split_once('$') {
         expanded.push_str(before);
@@ -276,7 +276,7 @@ mod tests {
 
     fn parse(server: &str, agent: &str) -> Result<Settings> {
         let text = format!("server: {{endpoint: 'wss://a/', {server}}}\nagent: {{executable: x, {agent}}}");
-        Settings::parse(&text, Texts::from([("TEAM".to_owned(), "core".to_owned())]))
+        Settings::parse(&text, StringMap::from([("TEAM".to_owned(), "core".to_owned())]))
     }
 
     #[test]

@@ -82,7 +82,7 @@ impl Storage {
     }
 
     /// Writes a file that is not essential. A failure is only logged.
-    pub(crate) fn keep(&self, name: &str, bytes: &[u8]) {
+    pub(crate) fn write_optional(&self, name: &str, bytes: &[u8]) {
         if let Err(error) = self.write(name, bytes) {
             tracing::error!("cannot write {name}: {error}");
         }
@@ -101,12 +101,12 @@ impl Storage {
     pub(crate) fn save(&mut self, record: Record) -> io::Result<()> {
         self.record = record;
         self.write(RECORD, &self.record.encode_to_vec())?;
-        self.export()
+        self.write_stock_files()
     }
 
     /// Writes the stock supervisor's files: the uid, and a configuration that it can run. A configuration that needs a
     /// package is left out, because the host's own collector may reject it.
-    pub(crate) fn export(&self) -> io::Result<()> {
+    pub(crate) fn write_stock_files(&self) -> io::Result<()> {
         let Record { working, trial, status, last_without_package, .. } = &self.record;
         let working =
             working.as_ref().filter(|remote_config| !has_package(remote_config)).or(last_without_package.as_ref());

@@ -10,7 +10,7 @@ use std::time::Duration;
 use ampora_base::clock::SystemClock;
 use ampora_base::entropy;
 use ampora_base::tasks::Tasks;
-use ampora_packaging::{Choice, Fault};
+use ampora_packaging::{CollectorChoice, Fault};
 use ampora_proto::capabilities::agent;
 use ampora_proto::wire::{
     AgentDisconnect, AgentToServer, CommandType, ComponentHealth, ConnectionSettingsOffers, CustomCapabilities,
@@ -51,7 +51,7 @@ struct Running {
 
 /// An [`Effect::Check`] that is under way.
 struct Check {
-    choice: Option<Choice>,
+    choice: Option<CollectorChoice>,
     result: LocalBoxFuture<'static, Result<Launch, Failure>>,
 }
 
@@ -141,7 +141,9 @@ impl Supervisor {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let rules = Rules {
             apply_ms: ms(settings.config_apply_timeout),
-            patience_ms: ms(HEALTH_TIMEOUT_MIN.max(settings.bootstrap_timeout).max(settings.config_apply_timeout)),
+            health_timeout_ms: ms(HEALTH_TIMEOUT_MIN
+                .max(settings.bootstrap_timeout)
+                .max(settings.config_apply_timeout)),
             takes_packages: settings.has(agent::ACCEPTS_PACKAGES),
         };
         let record =
@@ -211,7 +213,7 @@ impl Supervisor {
 
     fn begin_check(&self, remote_config: RemoteConfig, validates: bool) -> Check {
         let choice = choice_of(&remote_config)
-            .map_err(|error| Failure(Fault::Refused, format!("{}: {error}", Choice::FILE_NAME)));
+            .map_err(|error| Failure(Fault::Refused, format!("{}: {error}", CollectorChoice::FILE_NAME)));
         let program = choice.clone().and_then(|choice| self.packages.program(choice.as_ref()));
         let settings = Arc::clone(&self.settings);
         let validation = validates.then(|| self.parameters.clone());
@@ -249,7 +251,7 @@ impl Supervisor {
         let listener = Arc::clone(&self.listener);
         let token = self.parameters.token.clone();
         let endpoint = Endpoint { listener, token, events: self.events.clone(), to_collector };
-        Tasks::new().spawn(collector::attend(Arc::clone(&self.settings), process, endpoint, stopped));
+        Tasks::new().spawn(collector::supervise(Arc::clone(&self.settings), process, endpoint, stopped));
         self.running = Some(Running { stop: Some(stop), messages });
         self.tell_collector(self.server_capabilities.clone(), None);
     }
@@ -285,7 +287,7 @@ impl Supervisor {
             if message.available_components.is_some() {
                 self.described.available_components = message.available_components;
             }
-            self.storage.keep(DESCRIPTION, &self.described.encode_to_vec());
+            self.storage.write_optional(DESCRIPTION, &self.described.encode_to_vec());
             self.describe();
         }
         self.report(agent::REPORTS_EFFECTIVE_CONFIG, |state| &mut state.effective_config, message.effective_config);
@@ -311,7 +313,7 @@ impl Supervisor {
             self.storage.uid = uid;
             self.parameters.uid = uid;
             restarts = true;
-            if let Err(error) = self.storage.export() {
+            if let Err(error) = self.storage.write_stock_files() {
                 tracing::error!("cannot store the new uid: {error}");
             }
             self.state.send_modify(|state| state.instance_uid = uid.as_bytes().to_vec().into());
@@ -321,7 +323,7 @@ impl Supervisor {
         let has_signal = offers.own_metrics.is_some() || offers.own_logs.is_some() || offers.own_traces.is_some();
         let telemetry = own_telemetry(&self.settings, offers);
         if has_signal && telemetry != self.parameters.telemetry {
-            self.storage.keep(OWN_TELEMETRY, &telemetry.encode_to_vec());
+            self.storage.write_optional(OWN_TELEMETRY, &telemetry.encode_to_vec());
             self.parameters.telemetry = telemetry;
             restarts = true;
         }

@@ -65,7 +65,7 @@ async fn find_in_spec<'a>(
         return None;
     }
     visit_members(fleet, &group.name, |agent| {
-        if !agent.takes_part(to) {
+        if !agent.can_join_rollout(to) {
             return;
         }
         for (blocked, found) in &mut suspects {

@@ -13,7 +13,7 @@ use crate::effect::Comparison;
 use crate::files::run_collector_checks;
 use crate::groups::group_version;
 use crate::render::Renderer;
-use crate::settings::escalate_for_users;
+use crate::settings::escalate_for_groups_using;
 use crate::{ChangeContext, ChangeError, OnMissing, RequestedChange, components};
 
 /// Checks the affected agents against `max_affected`, for the whole change and for each group.
@@ -53,7 +53,7 @@ impl<'a> StageMatches<'a> {
     pub(crate) fn add(&mut self, after: &Fleet, agent: &AgentRecord) {
         if !self.0.is_empty()
             && let Some(unmatched) = after.group_of(agent).and_then(|group| self.0.get_mut(&*group.name))
-            && agent.takes_part(&unmatched.rollout.to)
+            && agent.can_join_rollout(&unmatched.rollout.to)
         {
             unmatched.has_members = true;
             unmatched.stages.retain(|(_, selector)| !selector.matches(agent));
@@ -76,7 +76,7 @@ impl<'a> StageMatches<'a> {
                     Some(id) => (format!("the plan of rollout {id}"), "label an agent, or replace that rollout"),
                     None => ("the group's plan".to_owned(), "label an agent, or change the plan"),
                 };
-                return Err(ChangeError::StandingStageEmpty { index, group, plan, remedy }.in_group(&rollout.group));
+                return Err(ChangeError::InheritedStageEmpty { index, group, plan, remedy }.in_group(&rollout.group));
             }
         }
         Ok(())
@@ -114,7 +114,7 @@ pub(crate) async fn check_files(
             && seen.insert(to.template)
         {
             let mut findings = run_collector_checks(renderer.template(to.template).await?).await?.report.findings;
-            escalate_for_users(after, &to.configuration, Some(to.version), &mut findings).await;
+            escalate_for_groups_using(after, &to.configuration, Some(to.version), &mut findings).await;
             if findings.iter().any(|finding| finding.severity == Severity::Error) {
                 notes.push(format!("the check finds errors in {}, so collectors may reject it", group_version(to)));
             }

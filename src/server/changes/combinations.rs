@@ -7,7 +7,7 @@ use ampora_api_types::checks::Severity;
 use ampora_base::tasks::heavy;
 use ampora_collector::check::{INVALID_ADDRESS, SETTING_RULES};
 use ampora_collector::composition::{Composition, CompositionError, Layer};
-use ampora_collector::files::{check_files, holds_for_part};
+use ampora_collector::files::{check_files, is_valid_after_merge};
 use ampora_collector::parts::{Located, MergeError, Origin};
 use ampora_fleet::proposal::Edit;
 use ampora_fleet::records::{
@@ -20,7 +20,7 @@ use ampora_rollouts::impact::PartSet;
 use ampora_text::pluralize;
 
 use crate::effect::Comparison;
-use crate::in_use::{COMBINATIONS_MAX, Combination, Members, layers_of, stored};
+use crate::in_use::{COMBINATIONS_MAX, Combination, Members, layers_of, resolve_spec};
 use crate::members::visit_members;
 use crate::render::Renderer;
 use crate::{ChangeContext, ChangeError, RequestedChange, secrets};
@@ -69,11 +69,11 @@ struct Check<'a, 'r> {
     /// The warnings about merged files, each once. One more than [`WARNINGS_MAX`] at most.
     warnings: Vec<String>,
     /// The secrets of the current group.
-    secrets: secrets::Values,
+    secrets: secrets::SecretValues,
     /// The warnings about values of secrets that do not have the form which their settings expect.
     misfits: BTreeSet<String>,
     /// Whether a member of the current group runs the collector version against which settings are validated.
-    is_described: bool,
+    runs_validated_version: bool,
 }
 
 /// Checks the groups in which a rollout starts, a temporary part is added or a secret gets hosts. Group rollbacks are
@@ -98,7 +98,7 @@ pub(crate) async fn check(
         warnings: Vec::new(),
         secrets: Default::default(),
         misfits: BTreeSet::new(),
-        is_described: false,
+        runs_validated_version: false,
     };
     let mut with_restricted_secret = BTreeSet::new();
     for edit in &request.change.edits {
@@ -111,14 +111,14 @@ pub(crate) async fn check(
     }
     let names: BTreeSet<_> = comparison.groups.iter().chain(with_restricted_secret.iter().copied()).collect();
     for group in names.into_iter().filter_map(|name| after.group(name)) {
-        let Some(spec) = after.target_spec(group).and_then(|target| stored(after, target)) else { continue };
+        let Some(spec) = after.target_spec(group).and_then(|target| resolve_spec(after, target)) else { continue };
         let starts = comparison.started.iter().any(|started| started.group == group.name && !started.is_group_rollback);
         // Check temporary parts only when one is added. An existing one must not block a revision: it is withdrawn if
         // the two conflict.
         let temporary = if comparison.new_temporary_parts(group).next().is_some() { &group.temporary[..] } else { &[] };
         let has_restricted_secret = with_restricted_secret.contains(&group.name);
         if starts && spec.reference.recipe.is_some() || !temporary.is_empty() || has_restricted_secret {
-            check.secrets = secrets::Values::of(context, after, &spec.reference);
+            check.secrets = secrets::SecretValues::of(context, after, &spec.reference);
             let found = check.group(comparison, &group.name, &spec, temporary).await;
             notes.extend(found.map_err(|error| error.in_group(&group.name))?.into_iter().take(NOTES_MAX));
             if starts && spec.reference.secret_values().next().is_some() {
@@ -153,7 +153,7 @@ impl Check<'_, '_> {
             return Err(ChangeError::invalid("/parts", detail));
         }
         let members = Members::of(comparison.after, name, &spec.reference, temporary).await;
-        self.is_described = members.is_described;
+        self.runs_validated_version = members.runs_validated_version;
         if members.combinations.len() > COMBINATIONS_MAX {
             let detail = format!("the members of {name} have more than {COMBINATIONS_MAX} combinations of these parts");
             return Err(ChangeError::invalid("/parts", detail));
@@ -232,13 +232,13 @@ impl Check<'_, '_> {
             });
             if let Some(labels) = labels
                 && agent.secrets_of(to).any(|(_, value)| value.is_some())
-                && let Some((key, origin)) = labels.iter().find(|(key, _)| agent.only_reports(key))
+                && let Some((key, origin)) = labels.iter().find(|(key, _)| agent.is_label_only_reported(key))
             {
                 let reason: Arc<str> =
                     CompositionError::ReportedEndpoint(origin.clone(), key.clone()).to_string().into();
                 first.get_or_insert_with(|| Arc::clone(&reason));
                 let offer = Unrenderable { hash: agent.hash_of(to), reason, cause: UnrenderableCause::InvalidFiles };
-                foreseen.foresee_unrenderable(agent.uid, offer);
+                foreseen.note_unrenderable_in_preview(agent.uid, offer);
                 held += 1;
             }
         })
@@ -260,7 +260,7 @@ impl Check<'_, '_> {
         let sources = layers
             .iter()
             .map(|layer| (layer.source.hash, layer.source.secrets.clone(), layer.overrides, layer.source.rules));
-        (sources.collect(), self.is_described)
+        (sources.collect(), self.runs_validated_version)
     }
 
     /// Merges one combination, and checks the result if it is new. Returns a note about its errors.
@@ -286,7 +286,7 @@ impl Check<'_, '_> {
             CombinationStatus::AlreadyRun => None,
             CombinationStatus::Incomplete => Some(Depth::Merge),
             CombinationStatus::New if !has_values => Some(Depth::Structure),
-            CombinationStatus::New if self.is_described => Some(Depth::Settings),
+            CombinationStatus::New if self.runs_validated_version => Some(Depth::Settings),
             CombinationStatus::New => Some(Depth::Files),
         };
         let layers = self.renderer.read_layers(layers).await?;
@@ -296,13 +296,14 @@ impl Check<'_, '_> {
             let judgment = depth.map(|depth| check_merged(&layers, &composition, depth)).unwrap_or_default();
             Ok((judgment, secrets.map(|secrets| secrets.check(&composition, is_complete))))
         };
-        let ((first_error, warnings), (labels, misfits)) = match heavy(examine).await.map_err(ChangeError::unchecked)? {
-            Ok((judgment, secrets)) => (judgment, secrets.transpose()?.unwrap_or_default()),
-            Err(CompositionError::Merge(conflict @ MergeError::Conflict { .. })) => {
-                return Err(ChangeError::PartsConflict { group: Arc::clone(group), conflict: Box::new(conflict) });
-            }
-            Err(error) => return Err(ChangeError::invalid("/parts", error)),
-        };
+        let ((first_error, warnings), (labels, misfits)) =
+            match heavy(examine).await.map_err(ChangeError::check_failed)? {
+                Ok((judgment, secrets)) => (judgment, secrets.transpose()?.unwrap_or_default()),
+                Err(CompositionError::Merge(conflict @ MergeError::Conflict { .. })) => {
+                    return Err(ChangeError::PartsConflict { group: Arc::clone(group), conflict: Box::new(conflict) });
+                }
+                Err(error) => return Err(ChangeError::invalid("/parts", error)),
+            };
         self.misfits.extend(misfits);
         let note = labels.first().map(|(key, origin)| {
             format!(
@@ -362,7 +363,7 @@ fn check_merged(layers: &[(Layer, Files)], composition: &Composition, depth: Dep
     found.retain(|located| located.finding.severity == Severity::Warning && is_warning(located));
     if found.iter().any(|located| *located.origin.source == base.name) {
         let own: Vec<_> =
-            check(files).into_iter().filter(holds_for_part).map(|finding| (finding.rule, finding.line)).collect();
+            check(files).into_iter().filter(is_valid_after_merge).map(|finding| (finding.rule, finding.line)).collect();
         found.retain(|located| {
             *located.origin.source != base.name || !own.contains(&(located.finding.rule.clone(), located.origin.line))
         });

@@ -192,7 +192,7 @@ pub(crate) async fn require(
         layers.push((layer, files));
     }
     let in_use = Members::of(fleet, &group.name, &spec.reference, &[]).await.combinations;
-    let by_part_sets = heavy(move || requirements(&layers, in_use)).await.map_err(ChangeError::unchecked)?;
+    let by_part_sets = heavy(move || requirements(&layers, in_use)).await.map_err(ChangeError::check_failed)?;
     let name = Arc::clone(&group.name);
     let version = revision_name(fleet, &group.name, &spec.reference);
     let mut unchecked = 0;

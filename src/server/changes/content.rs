@@ -57,7 +57,7 @@ pub(crate) struct Additions {
 
 /// The extent to which a description reveals the values of variables.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Values {
+pub(crate) enum VariableVisibility {
     /// The result depends neither on the values of variables, nor on a secret in the files.
     Unknown,
     /// The diffs name the variables that change, and compare the stored files.
@@ -76,7 +76,7 @@ pub(crate) async fn describe(
     comparison: &Comparison<'_>,
     switches: &BTreeMap<Switch, usize>,
     new_files: &BTreeMap<ConfigHash, Files>,
-    values: Values,
+    values: VariableVisibility,
     effect: &mut Effect,
 ) -> Additions {
     // Describe the switches of protected groups first, then those with the most agents, in case a limit is reached.
@@ -130,7 +130,7 @@ pub(crate) async fn compare_specs(
     hides_values: bool,
 ) -> (String, Vec<String>) {
     let new_files = BTreeMap::new();
-    let values = if hides_values { Values::Unknown } else { Values::Shown };
+    let values = if hides_values { VariableVisibility::Unknown } else { VariableVisibility::Shown };
     let mut reader = Reader::new(bodies, [fleet; 2], &new_files, values);
     (reader.diff(from, to).await.unwrap_or_default(), reader.notes.into_iter().collect())
 }
@@ -163,14 +163,14 @@ impl<'a> Reader<'a> {
         bodies: &'a dyn Bodies,
         fleets: [&'a Fleet; 2],
         new_files: &'a BTreeMap<ConfigHash, Files>,
-        values: Values,
+        values: VariableVisibility,
     ) -> Self {
         Self {
             bodies,
             fleets,
             new_files,
-            hides_values: values == Values::Unknown,
-            shows_values: values == Values::Shown,
+            hides_values: values == VariableVisibility::Unknown,
+            shows_values: values == VariableVisibility::Shown,
             templates: BTreeMap::new(),
             contents: BTreeMap::new(),
             bytes_left: EXAMINED_BYTES_MAX,

@@ -9,7 +9,7 @@ use ampora_ids::{BodyHash, ConfigHash, NodeId};
 use ampora_index::flow::ClusterFlow;
 use ampora_proto::config::{File, Files};
 use ampora_raft::View;
-use ampora_secrets::Contents;
+use ampora_secrets::DecryptedSecrets;
 use ampora_time::{FleetTime, WallTime};
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -54,13 +54,13 @@ pub struct ChangeContext<'a> {
     pub hides_secrets: bool,
     /// Whether the caller may be the author of any stored version, as an invited cluster may be. The real hash of a
     /// rendered version could then confirm a guessed variable.
-    pub chooses_versions: bool,
+    pub may_have_written_versions: bool,
     /// Whether agents need an enrollment token.
     pub agents_enroll: bool,
     /// Whether this node lacks the secrets key, and so cannot offer files that have a secret.
     pub lacks_secrets_key: bool,
     /// The decrypted secrets and their keys, as of a committed state of the fleet.
-    pub secrets: Arc<Contents>,
+    pub secrets: Arc<DecryptedSecrets>,
     /// The present flow of data.
     pub flow: Arc<ClusterFlow>,
 }

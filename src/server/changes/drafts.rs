@@ -6,7 +6,7 @@ use ampora_api_types::checks::{Finding, Severity};
 use ampora_base::tasks::heavy;
 use ampora_collector::check::Unchecked;
 use ampora_collector::composition::Layer;
-use ampora_collector::files::{CheckedFiles, check_files, holds_for_part, limit_findings};
+use ampora_collector::files::{CheckedFiles, check_files, is_valid_after_merge, limit_findings};
 use ampora_collector::parts::{self, Located};
 use ampora_fleet::records::{Group, RevisionSpec};
 use ampora_fleet::state::Fleet;
@@ -76,7 +76,7 @@ impl<'a> Draft<'a> {
                 judge(&mut own, &read);
                 own
             });
-            *checked = task.await.map_err(ChangeError::unchecked)?;
+            *checked = task.await.map_err(ChangeError::check_failed)?;
             if is_partial {
                 checked.unchecked.insert(Unchecked::Combinations);
                 checked.report.not_checked.push(Unchecked::Combinations.to_string());
@@ -165,7 +165,7 @@ fn in_draft(Located { origin, finding, is_of_merge }: Located, own: &[Finding], 
         };
         return Some(own.iter().find(is_same).cloned().unwrap_or(finding));
     }
-    let is_relevant = finding.severity == Severity::Error || is_of_merge || !holds_for_part(&finding);
+    let is_relevant = finding.severity == Severity::Error || is_of_merge || !is_valid_after_merge(&finding);
     let message = format!("{origin}: {}", finding.message);
     is_relevant.then(|| Finding { file: first_file.to_owned(), line: 1, end_line: 1, message, ..finding })
 }

@@ -72,7 +72,7 @@ pub enum ChangeError {
     /// Like `StageEmpty`, for a plan that comes from the group or from an earlier rollout. `plan` names that plan, and
     /// `remedy` says how to fix it.
     #[error("stage {} of {plan} matches no agent of group {group}: {remedy}", index + 1)]
-    StandingStageEmpty { index: usize, group: Arc<str>, plan: String, remedy: &'static str },
+    InheritedStageEmpty { index: usize, group: Arc<str>, plan: String, remedy: &'static str },
     /// Pruning would delete a configuration that a declared group uses.
     #[error("the configuration {configuration} is not listed and would be pruned")]
     PrunesAssigned { configuration: Arc<str>, group: Arc<str> },
@@ -121,7 +121,7 @@ impl ChangeError {
     }
 
     /// Logs the failure of a task that checks files.
-    pub(crate) fn unchecked(error: impl std::fmt::Display) -> Self {
+    pub(crate) fn check_failed(error: impl std::fmt::Display) -> Self {
         tracing::error!(%error, "the check of a configuration failed");
         Self::Internal("the files could not be checked")
     }

@@ -6,7 +6,7 @@ use ampora_api_types::problem::ProblemDetail;
 use ampora_base::tasks::{Tasks, heavy};
 use ampora_collector::files::{CheckedFiles, check_files, parses_with_content};
 use ampora_fleet::state::Fleet;
-use ampora_packaging::Choice;
+use ampora_packaging::CollectorChoice;
 use ampora_proto::config::{File, Files};
 use ampora_redact::REPLACEMENT;
 
@@ -20,14 +20,14 @@ use crate::{Bodies, ChangeError};
 pub async fn validate_files(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, ChangeError> {
     let files = files.clone();
     let task = Tasks::new().spawn_blocking(move || validate_blocking(&files, allow_empty));
-    task.await.map_err(ChangeError::unchecked)?
+    task.await.map_err(ChangeError::check_failed)?
 }
 
 /// The blocking part of [`validate_files`].
 fn validate_blocking(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, ChangeError> {
     let mut empty_files = Vec::new();
     for (index, file) in files.iter().enumerate() {
-        if file.name == Choice::FILE_NAME {
+        if file.name == CollectorChoice::FILE_NAME {
             return Err(ChangeError::invalid(
                 "/files",
                 format!("the name {} is reserved for the group's collector", file.name),
@@ -68,7 +68,7 @@ fn empty_error(empty_files: &[&File], file_count: usize) -> ChangeError {
 /// # Errors
 /// Fails only if that thread fails.
 pub async fn run_collector_checks(files: Files) -> Result<CheckedFiles, ChangeError> {
-    heavy(move || check_files(&files)).await.map_err(ChangeError::unchecked)
+    heavy(move || check_files(&files)).await.map_err(ChangeError::check_failed)
 }
 
 /// Rejects a new version of the configuration `name` that would give agents `[REDACTED]` instead of a secret.

@@ -26,11 +26,11 @@ pub(crate) async fn files(files: Files) -> Result<Files, ChangeError> {
     let redact_all = move || {
         files.iter().map(|file| File { body: ampora_redact::body(&file.body).into(), ..file.clone() }).collect()
     };
-    collect_files(heavy(redact_all).await.map_err(ChangeError::unchecked)?)
+    collect_files(heavy(redact_all).await.map_err(ChangeError::check_failed)?)
 }
 
 /// Returns a hash for files that a viewer has submitted. It differs from the hash of all real files, because a viewer
 /// could otherwise compare a guess with the rendered files of a revision.
-pub(crate) fn hash(fleet: &Fleet, files: &Files) -> ConfigHash {
+pub(crate) fn preview_hash(fleet: &Fleet, files: &Files) -> ConfigHash {
     fleet.meta().hash_key.config_hash(config::hash(files).map(|byte| !byte))
 }

@@ -27,7 +27,7 @@ pub(crate) struct Members {
     /// The number of members that lack each label which the files refer to.
     pub(crate) without_label: BTreeMap<Arc<str>, usize>,
     /// Whether a connected member runs the collector version against which settings are validated.
-    pub(crate) is_described: bool,
+    pub(crate) runs_validated_version: bool,
 }
 
 impl Members {
@@ -47,7 +47,7 @@ impl Members {
         if !agent.accepts_config() || !agent.has_kind_for(spec) {
             return;
         }
-        self.is_described = self.is_described || settings::is_described(fleet, agent);
+        self.runs_validated_version = self.runs_validated_version || settings::runs_validated_version(fleet, agent);
         if let Some(key) = agent.missing_label(spec) {
             *self.without_label.entry(Arc::clone(key)).or_default() += 1;
         } else if self.combinations.len() <= COMBINATIONS_MAX {
@@ -60,7 +60,7 @@ impl Members {
 
 /// Returns the spec that `reference` refers to, with the version names of `reference`. The stored spec may have other
 /// names, because groups with the same files share it.
-pub(crate) fn stored(fleet: &Fleet, reference: &RevisionSpecRef) -> Option<RevisionSpec> {
+pub(crate) fn resolve_spec(fleet: &Fleet, reference: &RevisionSpecRef) -> Option<RevisionSpec> {
     Some(RevisionSpec { reference: reference.clone(), variables: fleet.revision_spec(reference.id)?.variables.clone() })
 }
 
@@ -84,7 +84,7 @@ pub fn list_combinations<'a>(fleet: &'a Fleet, group: &'a Group) -> BoxFuture<'a
         let mut known = Vec::new();
         let next = if fleet.blocked_assignment(group).is_none() { group.next() } else { None };
         for reference in group.settled.iter().chain(next) {
-            let Some(spec) = stored(fleet, reference) else { continue };
+            let Some(spec) = resolve_spec(fleet, reference) else { continue };
             let mut combinations = Members::of(fleet, &group.name, reference, &group.temporary).await.combinations;
             if combinations.is_empty() && reference.parts().iter().all(|part| part.selector.is_none()) {
                 combinations.insert((reference.parts().iter().map(|_| true).collect(), PartSet::default()));

@@ -162,7 +162,7 @@ pub fn skip_team(fleet: &Fleet, request: &mut RequestedChange, error: &ChangeErr
             | ChangeError::SecretMissing { .. }
             | ChangeError::SecretHost { .. }
             | ChangeError::RepeatsBlockedRevision { .. }
-            | ChangeError::StandingStageEmpty { .. }
+            | ChangeError::InheritedStageEmpty { .. }
     );
     if !is_specific_to_team {
         return None;

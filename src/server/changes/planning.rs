@@ -14,9 +14,9 @@ use ampora_raft::View;
 use ampora_rollouts::impact::{Arrivals, Impact};
 use futures_util::future::BoxFuture;
 
-use crate::approval::{self, Draft};
+use crate::approval::{self, PendingRequest};
 use crate::checks::{self, StageMatches};
-use crate::content::Values;
+use crate::content::VariableVisibility;
 use crate::effect::Comparison;
 use crate::members::GroupCounts;
 use crate::render::Renderer;
@@ -44,7 +44,7 @@ pub struct Planned {
     /// The effect, as the API reports it.
     pub effect: Effect,
     /// The change request to open; `None` if it needs no approval.
-    pub(crate) draft: Option<Draft>,
+    pub(crate) draft: Option<PendingRequest>,
 }
 
 impl ChangeContext<'_> {
@@ -73,12 +73,12 @@ impl ChangeContext<'_> {
         request.change.clone().split(0)?;
 
         let comparison = Comparison::new(&view.fleet, &after.fleet, &request.change);
-        secrets::check_invited(&comparison)?;
+        secrets::check_foreign_rollouts(&comparison)?;
         blocked_revisions::check(&comparison).await?;
         let (notes, foreseen) = combinations::check(self, &mut renderer, &request, &comparison).await?;
         let subject = outcome.group.as_ref().map(|group| &group.name).filter(|name| comparison.groups.contains(name));
         let subject = subject.and_then(|name| foreseen.group(name)).map(Arc::as_ref);
-        let (impact, matches, counts) = measure(&comparison, &foreseen, subject).await;
+        let (impact, matches, counts) = compute_impact(&comparison, &foreseen, subject).await;
         checks::check_limits(&request, &impact)?;
         matches.check(&comparison)?;
         let mut effect = comparison.effect(self, &impact);
@@ -90,7 +90,7 @@ impl ChangeContext<'_> {
         effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
         // Another cluster must not learn the values of this one from a preview.
         let hides_values = self.hides_secrets || request.change.cluster.is_some();
-        let values = if hides_values { Values::Unknown } else { Values::Named };
+        let values = if hides_values { VariableVisibility::Unknown } else { VariableVisibility::Named };
         let routes = approval::new_routes(&mut renderer, &comparison).await;
         let keeps_destinations =
             routes.iter().filter(|(_, new)| new.is_empty()).map(|(group, _)| Arc::clone(group)).collect();
@@ -114,7 +114,7 @@ impl ChangeContext<'_> {
         let draft = if reasons.is_empty() {
             None
         } else {
-            Some(Draft::new(&comparison, &impact, &effect, &additions, &routes, comment).await)
+            Some(PendingRequest::new(&comparison, &impact, &effect, &additions, &routes, comment).await)
         };
         let has_values =
             |edit: &Edit| matches!(edit, Edit::PutGroup(put) if !after.fleet.variables(&put.name).is_empty());
@@ -188,7 +188,7 @@ fn name_group(fleet: &Fleet, error: ChangeError) -> ChangeError {
 ///
 /// In `after`, the offers that cannot be rendered are marked. Also counts the agents of `subject`, which must be one of
 /// the changed groups.
-pub(crate) async fn measure<'a>(
+pub(crate) async fn compute_impact<'a>(
     comparison: &Comparison<'a>,
     after: &Fleet,
     subject: Option<&Group>,

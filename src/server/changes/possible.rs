@@ -19,7 +19,7 @@ pub(crate) struct LayerChange {
 /// ones.
 ///
 /// Returns `None` if there are more than [`Selector::SETS_MAX`].
-pub(crate) fn steps(
+pub(crate) fn layer_changes(
     earlier: Option<(&Group, &RevisionSpec)>,
     (group, spec): (&Group, &RevisionSpec),
 ) -> Option<Vec<LayerChange>> {
@@ -42,7 +42,7 @@ pub(crate) fn steps(
             layers.extend(
                 temporary
                     .iter()
-                    .filter(|temporary| group.has_granted(temporary))
+                    .filter(|temporary| group.has_temporary_part(temporary))
                     .map(|temporary| Layer::of_temporary(temporary)),
             );
             layers

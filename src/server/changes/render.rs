@@ -223,7 +223,7 @@ impl<'a> Renderer<'a> {
         let mut base = self.render_version(found.clone(), values).await?;
         // A configuration that renders the same under the first edition of `FileRules` keeps its hash, so that its
         // agents do not restart.
-        if base.source.is_fixed() && values.rules != FileRules::First {
+        if base.source.is_same_for_all_agents() && values.rules != FileRules::First {
             let first = self.render_version(found, Values { rules: FileRules::First, ..values }).await?;
             if first.source.hash == base.source.hash {
                 base = first;
@@ -244,7 +244,8 @@ impl<'a> Renderer<'a> {
         let changed = changed.map(|rendered| (group_version(&rendered.found).to_string(), rendered.files)).collect();
         *version = Some(found.version);
         *rendered = Some(Box::new(Rendered { base: source.clone(), parts: parts.clone(), variables }));
-        let version = found.in_team(values.team.cloned()).made_of(source, parts, self.fleet.meta().hash_key);
+        let version =
+            found.in_team(values.team.cloned()).with_files_and_parts(source, parts, self.fleet.meta().hash_key);
         Ok(Some(RenderedSpec { version, bytes, changed }))
     }
 
@@ -310,7 +311,7 @@ impl<'a> Renderer<'a> {
             (visible, found.template)
         } else if !self.context.hides_secrets {
             (visible, hash_files(self.fleet, &files))
-        } else if !self.context.chooses_versions
+        } else if !self.context.may_have_written_versions
             && !self.new_files.contains_key(&found.template)
             && let Ok(real) = template.with_variables(values.stored)
         {
@@ -318,7 +319,7 @@ impl<'a> Renderer<'a> {
             let hash = hash_files(self.fleet, real.files());
             (real, hash)
         } else {
-            (visible, hidden::hash(self.fleet, &files))
+            (visible, hidden::preview_hash(self.fleet, &files))
         };
         let used = secrets::resolve(self.fleet, values.team, &found, &filled, values.secrets_of)?;
         let source = composition::source(found.template, hash, &filled, used);

@@ -15,13 +15,13 @@ use ampora_proto::config::Files;
 use futures_util::future::BoxFuture;
 
 use crate::groups::revision_name;
-use crate::in_use::stored;
+use crate::in_use::resolve_spec;
 use crate::versions::{decode_files, find_configuration, find_version, read_files};
 use crate::{Bodies, ChangeError};
 
 /// The layers of a group as one of the agents that supply its samples (a *tapped* agent) gets them.
 #[derive(Clone, Debug)]
-pub struct Stack {
+pub struct ReplayLayers {
     /// The name in a report, such as `revision 7`.
     pub name: String,
     layers: Vec<(Layer, Files)>,
@@ -31,7 +31,7 @@ pub struct Stack {
     blank: Layer,
 }
 
-impl Stack {
+impl ReplayLayers {
     /// Reads the layers of a revision of a group, or with `None` those that the group runs. `new_files` are not
     /// stored yet.
     ///
@@ -46,7 +46,7 @@ impl Stack {
         Box::pin(async move {
             let reference = spec.or(group.settled.as_ref()).or(group.assigned.as_ref());
             let none = || ChangeError::invalid("/config", format!("the group {} has no configuration", group.name));
-            let spec = reference.and_then(|reference| stored(fleet, reference)).ok_or_else(none)?;
+            let spec = reference.and_then(|reference| resolve_spec(fleet, reference)).ok_or_else(none)?;
             let agent = taps.iter().find_map(|tap| fleet.agent(tap.agent)).cloned();
             let applies = |part: &Part| agent.as_ref().map_or(part.selector.is_none(), |agent| part.applies_to(agent));
             let mut wanted = Layer::of_spec(&spec, |_, part| applies(part));
@@ -129,7 +129,7 @@ impl Stack {
     /// Fails if they conflict, or lack a variable.
     pub async fn merge(&self) -> Result<Files, ChangeError> {
         let stack = self.clone();
-        heavy(move || stack.merge_blocking()).await.map_err(ChangeError::unchecked)?
+        heavy(move || stack.merge_blocking()).await.map_err(ChangeError::check_failed)?
     }
 
     fn merge_blocking(&self) -> Result<Files, ChangeError> {

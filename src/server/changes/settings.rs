@@ -20,7 +20,7 @@ pub async fn escalate_for_group(fleet: &Fleet, group: &Group, findings: &mut [Fi
 
 /// Like [`escalate_for_group`], for each group that has `name` as its configuration or as a part, in this `version` or
 /// else in any.
-pub async fn escalate_for_users(fleet: &Fleet, name: &str, version: Option<u32>, findings: &mut [Finding]) {
+pub async fn escalate_for_groups_using(fleet: &Fleet, name: &str, version: Option<u32>, findings: &mut [Finding]) {
     let users = fleet.groups(None).filter(|group| {
         let mut used = group.assigned.iter().flat_map(RevisionSpecRef::versions);
         used.any(|(used, number, _)| **used == *name && version.is_none_or(|version| version == number))
@@ -37,7 +37,7 @@ pub async fn escalate_for_selected(fleet: &Fleet, selector: &Selector, findings:
 }
 
 /// Returns whether an agent is connected, and runs the collector version that the table describes.
-pub(crate) fn is_described(fleet: &Fleet, record: &AgentRecord) -> bool {
+pub(crate) fn runs_validated_version(fleet: &Fleet, record: &AgentRecord) -> bool {
     settings::describes(record.description.agent_version()) && fleet.session_valid(record)
 }
 
@@ -54,7 +54,7 @@ async fn escalate(
     }
     let mut scan = AgentScan::new(fleet.search(Some(selector)));
     while let Some(agents) = scan.next().await {
-        if agents.into_iter().any(|record| is_described(fleet, record) && is_included(record)) {
+        if agents.into_iter().any(|record| runs_validated_version(fleet, record) && is_included(record)) {
             for finding in findings.iter_mut().filter(|finding| can_escalate(finding)) {
                 finding.severity = Severity::Error;
             }

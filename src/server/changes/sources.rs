@@ -79,7 +79,7 @@ pub fn ownership(fleet: &Fleet, object: &Object) -> Option<SourceOwnership> {
         SyncState::InSync
     };
     let name = Arc::clone(&source.name);
-    let commit = source.commit.as_ref().map(ampora_redact::shared);
+    let commit = source.commit.as_ref().map(ampora_redact::arc_str);
     Some(SourceOwnership { name, commit, applied_at: rfc3339(source.applied_at), state })
 }
 

@@ -187,5 +187,5 @@ pub fn file_metadata(files: &Files) -> Vec<FileMeta> {
 /// Fails only if that thread fails.
 pub async fn synopsis(files: &Files) -> Result<Synopsis, ChangeError> {
     let files = files.clone();
-    heavy(move || ampora_collector::synopsis::of_version(&files)).await.map_err(ChangeError::unchecked)
+    heavy(move || ampora_collector::synopsis::of_version(&files)).await.map_err(ChangeError::check_failed)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ampora_agents::flow::Flow;
 use ampora_base::tasks::heavy;
 use ampora_fleet::proposal::NoteIncidents;
-use ampora_index::incidents::{Alerts, Recorder, Watches};
+use ampora_index::incidents::{Alerts, Recorder, SilenceWatches};
 use ampora_index::index::AgentIndex;
 use ampora_index::state::StateContext;
 use futures_util::future::BoxFuture;
@@ -65,17 +65,17 @@ pub async fn watch(flow: Arc<Flow>, index: IndexSource, data_dir: PathBuf, stop:
     }
 }
 
-fn load(path: &Path) -> Watches {
+fn load(path: &Path) -> SilenceWatches {
     let read = std::fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
     read.unwrap_or_else(|error| {
         if error.kind() != std::io::ErrorKind::NotFound {
             tracing::warn!(%error, path = %path.display(), "the usual pauses of sources cannot be read, and are learned anew");
         }
-        Watches::default()
+        SilenceWatches::default()
     })
 }
 
-fn save(path: &Path, watches: Watches) -> Watches {
+fn save(path: &Path, watches: SilenceWatches) -> SilenceWatches {
     let bytes = serde_json::to_vec(&watches).map_err(std::io::Error::from);
     if let Err(error) = bytes.and_then(|bytes| ampora_files::replace(path, &bytes)) {
         tracing::warn!(%error, path = %path.display(), "the usual pauses of sources cannot be saved");

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_ids::BodyHash;
 use ampora_proto::wire;
-use ampora_redact::Template;
+use ampora_redact::ParsedConfig;
 use ampora_storage::bodies::{ChangedLine, CompactBody, changed_lines};
 use ampora_storage_history::event::{DOCUMENT_BYTES_MAX, Document, EVENT_BYTES_MAX};
 use lru::LruCache;
@@ -107,7 +107,7 @@ struct ParsedBase {
 struct ParsedFile {
     redacted: String,
     /// The last text that had to be parsed. The next text is more likely to resemble this one than the base.
-    template: Template,
+    template: ParsedConfig,
 }
 
 impl Default for Documents {
@@ -184,7 +184,7 @@ impl Documents {
 impl ParsedBase {
     /// Returns `None` if the document would be too large.
     fn new(hash: BodyHash, named: &[NamedFile]) -> Option<Self> {
-        let templates = named.iter().map(|(_, file)| Template::new(&file.body));
+        let templates = named.iter().map(|(_, file)| ParsedConfig::new(&file.body));
         let files: Vec<_> = templates.map(|template| ParsedFile { redacted: template.redacted(), template }).collect();
         let document = build_document(hash, named, files.iter().map(|file| file.redacted.clone()))?;
         let sizes = files.iter().map(|file| size_of_val(file) + file.redacted.len() + file.template.memory_bytes());
@@ -211,7 +211,7 @@ impl ParsedFile {
         let changed = changed_lines(self.template.text().as_bytes(), body);
         let lines = changed.map(|changed| changed.into_iter().map(|ChangedLine { old, new }| (old, &body[new])));
         lines.and_then(|lines| self.template.redacted_with(lines)).unwrap_or_else(|| {
-            self.template = Template::new(body);
+            self.template = ParsedConfig::new(body);
             self.template.redacted()
         })
     }

@@ -82,7 +82,7 @@ impl QueueState {
         self.bytes.held_by(team) * parts >= BEHIND_BYTES
     }
 
-    fn needs_relief_from(&self, team: Option<&Arc<str>>) -> bool {
+    fn should_slow_admission_for(&self, team: Option<&Arc<str>>) -> bool {
         self.is_behind_with(team) && !self.overflowed.contains(&team.cloned())
     }
 }
@@ -223,16 +223,16 @@ impl HistoryQueue {
     ///
     /// Returns `false` once events are dropped anyway: the cause is then a flood or a failed disk, and delaying new
     /// agents would not help.
-    pub fn needs_relief(&self) -> bool {
+    pub fn should_slow_admission(&self) -> bool {
         self.0.as_ref().is_some_and(|shared| {
             let state = shared.state.lock();
-            state.bytes.teams().any(|team| state.needs_relief_from(team))
+            state.bytes.teams().any(|team| state.should_slow_admission_for(team))
         })
     }
 
-    /// Like [`Self::needs_relief`], for the new agents of one team, or for those without a team.
-    pub fn needs_relief_from(&self, team: Option<&Arc<str>>) -> bool {
-        self.0.as_ref().is_some_and(|shared| shared.state.lock().needs_relief_from(team))
+    /// Like [`Self::should_slow_admission`], for the new agents of one team, or for those without a team.
+    pub fn should_slow_admission_for(&self, team: Option<&Arc<str>>) -> bool {
+        self.0.as_ref().is_some_and(|shared| shared.state.lock().should_slow_admission_for(team))
     }
 
     /// Returns the number of queued events.
@@ -293,13 +293,13 @@ mod tests {
     fn a_long_queue_asks_for_relief_until_it_overflows() {
         let (queue, large) = (HistoryQueue::new(), pending(BEHIND_BYTES));
         queue.push(QuotaKey::default(), pending(1));
-        assert!(!queue.needs_relief());
+        assert!(!queue.should_slow_admission());
         for _ in 0..2 {
             queue.push(QuotaKey::default(), large.clone());
-            assert!(queue.needs_relief());
+            assert!(queue.should_slow_admission());
             (0..BYTES_MAX / BEHIND_BYTES).for_each(|_| queue.push(QuotaKey::default(), large.clone()));
             queue.take(2);
-            assert!(queue.is_behind() && !queue.needs_relief());
+            assert!(queue.is_behind() && !queue.should_slow_admission());
             queue.take(usize::MAX);
         }
     }
@@ -341,7 +341,7 @@ mod tests {
         let key = |team: &str, token: usize| QuotaKey::account(token.to_string()).in_team(Some(team.into()));
         queue.push(key("quiet", 0), pending(1));
         queue.push(key("hostile", 0), pending(TEAM_BYTES_MIN / 4));
-        assert_eq!(["hostile", "quiet"].map(|team| queue.needs_relief_from(Some(&team.into()))), [true, false]);
+        assert_eq!(["hostile", "quiet"].map(|team| queue.should_slow_admission_for(Some(&team.into()))), [true, false]);
         let large = pending(1 << 20);
         let _reserved = Vec::from_iter((0..100).map(|token| queue.reserve(key("hostile", token), &large.event)));
         (0..100).for_each(|token| queue.push(key("hostile", token), large.clone()));

@@ -102,7 +102,7 @@ pub fn config_condition(record: &AgentRecord, desired: &Desired, state: AgentSta
             let condition = condition_from_reports(record, version);
             if condition == ConfigCondition::Diverged { condition } else { withheld.unwrap_or(condition) }
         }
-        Some(version) if record.has_refused(version) || record.download_error(version).is_some() => {
+        Some(version) if record.has_failed_to_apply(version) || record.download_error(version).is_some() => {
             ConfigCondition::Failed
         }
         Some(version) if state == AgentState::Connected && record.missing_package(version).is_some() => {

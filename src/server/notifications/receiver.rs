@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use ampora_base::entropy;
 use ampora_fleet::records::{Keyring, Notification, Sealed};
-use ampora_secrets::{Contents, MissingKey};
+use ampora_secrets::{DecryptedSecrets, MissingKey};
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -72,7 +72,7 @@ impl Credential {
     /// Fails if this node cannot open the keyring.
     pub fn seal(
         &self,
-        contents: &Contents,
+        contents: &DecryptedSecrets,
         keyring: &Keyring,
         name: &str,
         stored: Option<&Sealed>,
@@ -97,7 +97,10 @@ pub(crate) struct Receiver {
 
 impl Receiver {
     /// Decrypts the credentials. Returns `None` if this node cannot read one of them.
-    pub(crate) fn open(contents: &Contents, Notification { name, settings, .. }: &Notification) -> Option<Self> {
+    pub(crate) fn open(
+        contents: &DecryptedSecrets,
+        Notification { name, settings, .. }: &Notification,
+    ) -> Option<Self> {
         let url = String::from_utf8(contents.open_credential(&Field::Url.owner(name), &settings.url)?).ok()?;
         let signing_key = contents.open_credential(&Field::SigningKey.owner(name), &settings.signing_key)?;
         Some(Self { url: url.parse().ok()?, signing_key })

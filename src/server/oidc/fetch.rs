@@ -4,7 +4,7 @@ use std::error::Error;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use ampora_base::config::is_protected;
+use ampora_base::config::is_https_or_loopback;
 use reqwest::{Client, ClientBuilder, Method, RequestBuilder, StatusCode, header, redirect};
 use serde::de::DeserializeOwned;
 use url::Url;
@@ -94,7 +94,7 @@ impl Answer {
 
 /// Parses a URL that an issuer has published, and checks that it uses HTTPS or a loopback host.
 pub(crate) fn protected_url(text: &str) -> Result<Url, OidcError> {
-    let url = Url::parse(text).ok().filter(is_protected);
+    let url = Url::parse(text).ok().filter(is_https_or_loopback);
     url.ok_or_else(|| OidcError::Unavailable(format!("the issuer names {}, which is not an https URL", quoted(text))))
 }
 

@@ -113,7 +113,7 @@ pub struct Issuers {
 
 impl Issuers {
     /// Creates the cache for a node in Kubernetes. The keys of `cluster`'s own issuer are fetched from its API server.
-    pub fn within(cluster: OwnCluster) -> Self {
+    pub fn in_kubernetes(cluster: OwnCluster) -> Self {
         Self { own_cluster: Some(cluster), ..Self::default() }
     }
 

@@ -89,7 +89,8 @@ async fn the_own_cluster_tells_its_keys_through_its_api_and_no_other_issuer_gets
     let token = jwt();
     std::fs::write(account.path().join("token"), &token).unwrap();
     std::fs::write(account.path().join("ca.crt"), "").unwrap();
-    let issuers = Issuers::within(OwnCluster { account: account.path().into(), keys_url: format!("{}/keys", api.url) });
+    let issuers =
+        Issuers::in_kubernetes(OwnCluster { account: account.path().into(), keys_url: format!("{}/keys", api.url) });
     let verify = async |jwt: String, issuer: &str, boot_ms| {
         issuers.verify(&Jwt::parse(&jwt).unwrap(), issuer, &[TestProvider::CLIENT_ID], at(boot_ms)).await.map(drop)
     };

@@ -64,7 +64,7 @@ async fn serve<A: AgentHandler>(
     let shared = &connection.shared;
     let (request, _) = request.into_parts();
     connection.refund();
-    let sender = shared.handler.exporter(client, &request.headers);
+    let sender = shared.handler.authenticate_export(client, &request.headers);
     let sender = sender.ok_or_else(|| refusal("auth", StatusCode::UNAUTHORIZED, "send the headers of the offer"))?;
     if ![Method::GET, Method::HEAD].contains(&request.method) {
         return Err(refusal("malformed", StatusCode::METHOD_NOT_ALLOWED, "use GET"));

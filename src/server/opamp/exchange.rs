@@ -185,7 +185,7 @@ impl ExportKind {
 
 /// The authenticated sender of an *export*: an OTLP request in which a collector sends telemetry about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Exporter {
+pub struct ExportSender {
     /// The agents for which the credential of the export may send.
     pub origin: ExportOrigin,
     /// The party that is charged for the export.
@@ -228,7 +228,7 @@ pub trait AgentHandler: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails if the certificate belongs to no agent. A token may still authenticate the connection's requests.
-    fn certify(&self, chain: &[CertificateDer<'_>]) -> Certified;
+    fn identify_certificate(&self, chain: &[CertificateDer<'_>]) -> Certified;
 
     /// Authenticates a request and returns its principal, or `None` if tokens are not required.
     ///
@@ -279,15 +279,15 @@ pub trait AgentHandler: Send + Sync + 'static {
     fn poll_deferred(&self, uid: &str, wait: Duration);
 
     /// Returns the sender of an export, or `None` if the request has no valid credential.
-    fn exporter(&self, client: IpAddr, headers: &HeaderMap) -> Option<Exporter>;
+    fn authenticate_export(&self, client: IpAddr, headers: &HeaderMap) -> Option<ExportSender>;
 
-    /// Returns the store of package files. Any client that `exporter` accepts may download them.
+    /// Returns the store of package files. Any client that `authenticate_export` accepts may download them.
     fn packages(&self) -> Option<&Arc<PackageStore>> {
         None
     }
 
     /// Returns `false` if the export is not needed, so that its body is not read. The handler then counts it.
-    fn wants(&self, _sender: &Exporter, _kind: ExportKind) -> bool {
+    fn wants(&self, _sender: &ExportSender, _kind: ExportKind) -> bool {
         true
     }
 
@@ -295,7 +295,7 @@ pub trait AgentHandler: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails if the body cannot be decoded, belongs to another agent, or is dropped under overload.
-    fn export(&self, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), BadExport>;
+    fn export(&self, sender: &ExportSender, kind: ExportKind, body: Bytes) -> Result<(), BadExport>;
 }
 
 /// The handler of one WebSocket.

@@ -29,7 +29,7 @@ mod websocket;
 pub use download::PACKAGES_PATH;
 pub use exchange::{
     AgentConnection, AgentHandler, AuthFailure, BadExport, Certified, ClientInfo, CloseReason, CredentialRequest,
-    Denial, ExportKind, ExportOrigin, Exporter, MessageReply, Push, RetryAfter,
+    Denial, ExportKind, ExportOrigin, ExportSender, MessageReply, Push, RetryAfter,
 };
 pub use listener::serve;
 pub use route::is_from_browser;

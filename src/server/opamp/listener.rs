@@ -25,7 +25,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::admission::{ConnectionLimits, Overloaded};
 use super::budget::MemoryBudget;
-use super::exchange::{AgentHandler, Certified, ClientInfo, CloseReason, Exporter};
+use super::exchange::{AgentHandler, Certified, ClientInfo, CloseReason, ExportSender};
 use super::issuance;
 use super::limits::{
     DRAIN_SHARE, FIRST_REQUEST_TIMEOUT_BUSY, HEADER_BYTES_MAX, KEEP_ALIVE, MULTIPLEXED_POLLS_MAX, OpampLimits,
@@ -251,7 +251,7 @@ impl<A: AgentHandler> HttpConnection<A> {
     }
 
     /// Records an authenticated export, and returns whether the connection may stay open after it.
-    pub(super) fn admit_exports(&self, sender: &Exporter) -> bool {
+    pub(super) fn admit_exports(&self, sender: &ExportSender) -> bool {
         let mut state = self.state.lock();
         state.slot = None;
         // A proxy may send the polls of other agents over the same connection.
@@ -429,7 +429,7 @@ async fn handshake<A: AgentHandler>(
     };
     let chain = accepted.client_certificates();
     let connection = Arc::new(HttpConnection {
-        certified: (!chain.is_empty()).then(|| shared.handler.certify(chain)),
+        certified: (!chain.is_empty()).then(|| shared.handler.identify_certificate(chain)),
         source_address: accepted.client,
         number: shared.next_connection_number.fetch_add(1, Ordering::Relaxed),
         state: Mutex::new(HttpState {

@@ -22,7 +22,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 
 use super::coding::{self, Coding, GunzipError};
-use super::exchange::{AgentHandler, BadExport, ExportKind, ExportOrigin, Exporter};
+use super::exchange::{AgentHandler, BadExport, ExportKind, ExportOrigin, ExportSender};
 use super::listener::{HttpConnection, OpampListener};
 use super::{reply, route};
 
@@ -96,7 +96,7 @@ impl ExportLimit {
     }
 
     /// Takes `units`, if they fit into both the share of the sender's quota key and that of its agent.
-    pub(super) fn take(&self, sender: &Exporter, units: usize) -> Option<ExportPermit> {
+    pub(super) fn take(&self, sender: &ExportSender, units: usize) -> Option<ExportPermit> {
         let of_quota_key = self.by_quota_key.take_many(sender.quota_key.clone(), units)?;
         let agent = match &sender.origin {
             ExportOrigin::Asked(uid) => uid.to_string(),
@@ -192,7 +192,7 @@ pub(super) async fn respond<A: AgentHandler>(
     request: Request<Incoming>,
 ) -> Response<Full<Bytes>> {
     connection.refund();
-    let Some(sender) = connection.shared.handler.exporter(client, request.headers()) else {
+    let Some(sender) = connection.shared.handler.authenticate_export(client, request.headers()) else {
         return Refusal::Unauthorized.into_response(false);
     };
     if !connection.shared.handler.wants(&sender, kind) {
@@ -224,7 +224,7 @@ fn success(may_stay_open: bool) -> Response<Full<Bytes>> {
 
 async fn receive<A: AgentHandler>(
     shared: &Arc<OpampListener<A>>,
-    sender: Exporter,
+    sender: ExportSender,
     kind: ExportKind,
     mut permit: ExportPermit,
     request: Request<Incoming>,
@@ -292,9 +292,9 @@ mod tests {
 
     use super::*;
 
-    fn sender(team: &str, token: u128, agent: u128) -> Exporter {
+    fn sender(team: &str, token: u128, agent: u128) -> ExportSender {
         let quota_key = QuotaKey::account(token.to_string()).in_team(Some(team.into()).filter(|_| !team.is_empty()));
-        Exporter { origin: ExportOrigin::Asked(InstanceUid::from_u128(agent)), quota_key, points: None }
+        ExportSender { origin: ExportOrigin::Asked(InstanceUid::from_u128(agent)), quota_key, points: None }
     }
 
     #[test]

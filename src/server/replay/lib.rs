@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ampora_base::tasks::heavy;
-use ampora_collector::replay::{Build, Plan, PlanError};
+use ampora_collector::replay::{CollectorBuild, Plan, PlanError};
 use ampora_proto::config::Files;
 use ampora_samples::savings::{self, Proposal};
 use ampora_samples::{BatchError, Comparison, Input, Run};
@@ -63,7 +63,7 @@ impl From<std::io::Error> for ReplayError {
 
 /// The merged files of a configuration to replay, with the name by which a report refers to them.
 #[derive(Clone, Debug)]
-pub struct Subject {
+pub struct NamedFiles {
     /// The name, such as `edge@8`.
     pub name: String,
     pub files: Files,
@@ -74,7 +74,7 @@ pub struct Subject {
 pub struct Collector {
     launcher: Launcher,
     program: PathBuf,
-    build: Build,
+    build: CollectorBuild,
 }
 
 impl Collector {
@@ -86,7 +86,7 @@ impl Collector {
         let listing = async { Process::start(&launcher, &program, &[], "components")?.output().await };
         let listing = tokio::time::timeout(TIME_LIMIT, listing).await.unwrap_or(Err("it does not answer".to_owned()));
         let unusable = |reason| ReplayError::Unavailable(format!("{} cannot replay: {reason}", program.display()));
-        let build = listing.and_then(|text| Build::parse(&text)).map_err(unusable)?;
+        let build = listing.and_then(|text| CollectorBuild::parse(&text)).map_err(unusable)?;
         Ok(Self { launcher, program, build })
     }
 
@@ -99,11 +99,11 @@ impl Collector {
     ///
     /// # Errors
     /// See [`ReplayError`].
-    pub async fn run(&self, input: &Arc<Input>, subject: &Subject) -> Result<Run, ReplayError> {
+    pub async fn run(&self, input: &Arc<Input>, subject: &NamedFiles) -> Result<Run, ReplayError> {
         self.run_plan(input, self.plan(subject).await?).await
     }
 
-    async fn plan(&self, Subject { name, files }: &Subject) -> Result<(String, Plan), ReplayError> {
+    async fn plan(&self, NamedFiles { name, files }: &NamedFiles) -> Result<(String, Plan), ReplayError> {
         let files = files.clone();
         let build = self.build.clone();
         let plan = heavy(move || Plan::new(&files, &build)).await?;
@@ -136,8 +136,8 @@ impl Collector {
     pub async fn compare(
         &self,
         input: &Arc<Input>,
-        new: &Subject,
-        old: Option<&Subject>,
+        new: &NamedFiles,
+        old: Option<&NamedFiles>,
     ) -> Result<Comparison, ReplayError> {
         let Some(old) = old else { return Ok(self.comparison(self.run(input, new).await?, None)) };
         let mut new = self.plan(new).await?;
@@ -167,10 +167,10 @@ impl Collector {
     ///
     /// # Errors
     /// Fails if `running` cannot be replayed. A proposal that cannot be replayed is left out.
-    pub async fn try_savings<F: Future<Output = Option<Subject>>>(
+    pub async fn try_savings<F: Future<Output = Option<NamedFiles>>>(
         &self,
         input: &Arc<Input>,
-        running: &Subject,
+        running: &NamedFiles,
         with_part: impl Fn(String, String) -> F,
     ) -> Result<Vec<(Proposal, Comparison)>, ReplayError> {
         let (first, again) = join(self.run(input, running), self.run(input, running)).await;

@@ -9,4 +9,4 @@ mod vault;
 pub use self::key::Key;
 pub use self::key_file::{KeyFile, KeyFileError};
 pub use self::scrub::{REFERENCE_START, Scrubber, Search};
-pub use self::vault::{Contents, MissingKey, NewKeyError, Vault};
+pub use self::vault::{DecryptedSecrets, MissingKey, NewKeyError, Vault};

@@ -23,11 +23,11 @@ pub struct Vault {
     /// The secrets keys that this process has seen.
     keys: RwLock<BTreeMap<KeyId, Key>>,
     /// The contents of the newest state so far; `None` after a key has arrived.
-    contents: Mutex<Option<Arc<Contents>>>,
+    contents: Mutex<Option<Arc<DecryptedSecrets>>>,
 }
 
 /// The decrypted values of secrets that a node can read in one state of the fleet.
-pub struct Contents {
+pub struct DecryptedSecrets {
     resource_version: u64,
     data_keys: BTreeMap<KeyId, Key>,
     values: BTreeMap<ValueId, Arc<str>>,
@@ -142,7 +142,7 @@ impl Vault {
 
     /// Returns the values in this state of the fleet or a newer one. The state must be committed. Values are decrypted
     /// only after they or the keys have changed.
-    pub fn contents(&self, fleet: &Fleet) -> Arc<Contents> {
+    pub fn contents(&self, fleet: &Fleet) -> Arc<DecryptedSecrets> {
         let keyring = fleet.keyring();
         let mut cached = self.contents.lock();
         if let Some(contents) = cached.as_ref().filter(|contents| contents.resource_version >= keyring.resource_version)
@@ -153,7 +153,7 @@ impl Vault {
         // A node that has missed a rotation still reads the earlier values.
         let earlier = cached.iter().flat_map(|earlier| earlier.data_keys.clone());
         data_keys.extend(earlier.filter(|(id, _)| keyring.data_keys.iter().any(|(kept, _)| kept == id)));
-        let contents = Contents::decrypt(fleet, data_keys, cached.as_deref());
+        let contents = DecryptedSecrets::decrypt(fleet, data_keys, cached.as_deref());
         Arc::clone(cached.insert(Arc::new(contents)))
     }
 }
@@ -164,7 +164,7 @@ impl fmt::Debug for Vault {
     }
 }
 
-impl Contents {
+impl DecryptedSecrets {
     /// Reads the values of a state. Only those that `earlier` lacks cost time in proportion to their size.
     fn decrypt(fleet: &Fleet, data_keys: BTreeMap<KeyId, Key>, earlier: Option<&Self>) -> Self {
         let readable = fleet.secret_values().filter_map(|stored| {
@@ -246,9 +246,9 @@ impl Contents {
     }
 }
 
-impl fmt::Debug for Contents {
+impl fmt::Debug for DecryptedSecrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Contents").field("resource_version", &self.resource_version).finish_non_exhaustive()
+        f.debug_struct("DecryptedSecrets").field("resource_version", &self.resource_version).finish_non_exhaustive()
     }
 }
 

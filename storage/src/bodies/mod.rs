@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 
 pub use self::bases::{BASE_BYTES_MAX, BASE_BYTES_MIN, Base, Bases, CompactBody};
 use self::files::BodyFiles;
-use self::pack::Family;
+use self::pack::DeltaGroup;
 use self::packs::Packs;
 pub use self::patch::{ChangedLine, changed_lines};
 use crate::disk::{create_private_dir, remove_file};
@@ -93,7 +93,7 @@ impl Bodies {
         let mut pending = Vec::new();
         let mut pending_bytes = 0;
         for (at, (hash, body)) in bodies.iter().enumerate() {
-            let family = body.base().map(|base| base.hash).filter(|base| base != hash).map(Family::Base);
+            let family = body.base().map(|base| base.hash).filter(|base| base != hash).map(DeltaGroup::Base);
             results.push(if self.packs.lock().mark_recent(*hash) {
                 Ok(false)
             } else if family.is_none() && body.whole_bytes() > PACKED_BYTES_MAX {

@@ -100,7 +100,7 @@ impl Location {
 
 /// Identifies a group of bodies that probably differ in only a few lines, and so can be patches against one base.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Family {
+pub(super) enum DeltaGroup {
     /// The bodies that have this base in memory.
     Base(BodyHash),
     /// The bodies that had this base in a pack that is being rewritten.
@@ -120,7 +120,7 @@ pub(super) struct PackWriter {
     /// The index entries of those records.
     unwritten_entries: Vec<u8>,
     /// The last whole body of each family. They take no more memory than the pack takes on disk.
-    bases: HashMap<Family, (Location, Bytes)>,
+    bases: HashMap<DeltaGroup, (Location, Bytes)>,
 }
 
 impl PackWriter {
@@ -147,7 +147,7 @@ impl PackWriter {
 
     /// Appends a body, as a patch if the pack has a similar body of its family. A body without a family, such as a
     /// component health report, is compressed. The body can be read after the next [`Self::write`].
-    pub(super) fn append(&mut self, hash: BodyHash, body: Bytes, family: Option<Family>) -> io::Result<Location> {
+    pub(super) fn append(&mut self, hash: BodyHash, body: Bytes, family: Option<DeltaGroup>) -> io::Result<Location> {
         if let Some((base, bytes)) = family.and_then(|family| self.bases.get(&family))
             && let Some(patch) = patch::between(bytes, &body)
         {

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use ampora_ids::BodyHash;
 use bytes::Bytes;
 
-use super::pack::{self, Family, Location, PackNumber, PackWriter};
+use super::pack::{self, DeltaGroup, Location, PackNumber, PackWriter};
 use super::{BASE_BYTES_MIN, BodyKey, BodySweep, log_damage};
 
 /// The size at which a pack is full. It bounds the time that rewriting one pack takes.
@@ -86,7 +86,10 @@ impl Packs {
     }
 
     /// Stores bodies. After an error, none of them is stored.
-    pub(super) fn put(&mut self, bodies: impl Iterator<Item = (BodyHash, Bytes, Option<Family>)>) -> io::Result<()> {
+    pub(super) fn put(
+        &mut self,
+        bodies: impl Iterator<Item = (BodyHash, Bytes, Option<DeltaGroup>)>,
+    ) -> io::Result<()> {
         self.close_if_full()?;
         let appended = bodies.map(|(hash, body, family)| Ok((hash, self.append(hash, body, family)?)));
         let appended = appended.collect::<io::Result<Vec<_>>>()?;
@@ -182,7 +185,7 @@ impl Packs {
             };
             if let Some((body, base)) = file.as_ref().map_or(Ok(None), |file| old.read(file))? {
                 let may_be_base = body.len() >= BASE_BYTES_MIN && !old.is_compressed();
-                let family = base.or(may_be_base.then_some(old)).map(Family::Rewritten);
+                let family = base.or(may_be_base.then_some(old)).map(DeltaGroup::Rewritten);
                 copies.push((hash, self.append(hash, body.into(), family)?, stored.unreferenced_sweeps));
             }
         }
@@ -212,7 +215,7 @@ impl Packs {
     }
 
     /// Appends a body to the newest pack. The copy counts as removed until its location is [inserted](Self::insert).
-    fn append(&mut self, hash: BodyHash, body: Bytes, family: Option<Family>) -> io::Result<Location> {
+    fn append(&mut self, hash: BodyHash, body: Bytes, family: Option<DeltaGroup>) -> io::Result<Location> {
         let writer = match self.writer.take() {
             Some(writer) => writer,
             None => {

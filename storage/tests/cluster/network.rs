@@ -143,7 +143,7 @@ impl Cluster {
             ahead_ms: AtomicU64::new(0),
         });
         let mut config = ConsensusConfig::alone(id, "a:3".to_owned(), id.0, LOG_LIMITS);
-        config.begin = mode;
+        config.bootstrap_mode = mode;
         config.liveness_ttl = LIVENESS_TTL;
         config.network = Arc::new(NodeNetwork { cluster: self.clone(), node: id });
         let log = Log::new(kv, flusher).with_thread(Duration::MAX, || {}).unwrap();

@@ -69,7 +69,7 @@ pub(crate) fn rendered() -> Rendered {
 /// Returns a revision spec with a part and labels. Its hash is computed, so that the samples also record how.
 pub(crate) fn spec_with_parts() -> RevisionSpecRef {
     let Rendered { base, parts, .. } = rendered();
-    spec(3).made_of(base, parts, HashKey([5; 32]))
+    spec(3).with_files_and_parts(base, parts, HashKey([5; 32]))
 }
 
 /// Returns revision specs with the later rules, with volume and with a collector. Their hashes are computed too.
@@ -79,7 +79,7 @@ fn later_specs() -> [RevisionSpecRef; 3] {
     base.rules = FileRules::Second;
     parts[0].source.rules = FileRules::Second;
     [
-        spec(3).made_of(base, parts, key),
+        spec(3).with_files_and_parts(base, parts, key),
         spec(3).with_volume(true, key),
         spec(3).with_collector(crate::packages::collector(), key),
     ]

@@ -6,7 +6,7 @@ const SIMILARITY_MIN: f64 = 0.6;
 const LISTED_MAX: usize = 8;
 
 /// Names the known word that is nearest to an unknown one. If none is near, lists them all, provided that they are few.
-pub(super) fn advice(unknown: &str, known: &[&str]) -> Option<String> {
+pub(super) fn did_you_mean(unknown: &str, known: &[&str]) -> Option<String> {
     let unknown = unknown.to_lowercase();
     let scored = known.iter().map(|word| (strsim::normalized_damerau_levenshtein(&unknown, word), word));
     match scored.filter(|(score, _)| *score >= SIMILARITY_MIN).max_by(|a, b| a.0.total_cmp(&b.0)) {

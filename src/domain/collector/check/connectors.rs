@@ -31,7 +31,7 @@ pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings) {
         if let Some(other) = [Receiver, Exporter].into_iter().find(|kind| outline.defined(*kind).contains(&id.text)) {
             let message = format!(
                 "{:?} is the ID of both a connector and one of the {}: rename one",
-                id.shown(),
+                id.truncated(),
                 other.section()
             );
             findings.error("ambiguous_id", id.location, &["connectors", &id.text], message);
@@ -55,7 +55,7 @@ pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings) {
     let cycle: Vec<_> = find_cycle(&successors).into_iter().filter_map(|node| outline.pipelines.get(node)).collect();
     if let Some(first) = cycle.first() {
         let names: Vec<_> =
-            cycle.iter().chain([first]).take(CYCLE_NAMES_MAX).map(|pipeline| pipeline.id.shown()).collect();
+            cycle.iter().chain([first]).take(CYCLE_NAMES_MAX).map(|pipeline| pipeline.id.truncated()).collect();
         let message = format!("connectors lead data in a cycle: {}", names.join(" -> "));
         findings.error("connector_cycle", first.id.location, &first.path(Exporter), message);
     }
@@ -79,7 +79,7 @@ fn sides_by_id<'a>(outline: &'a Outline<'_>) -> BTreeMap<&'a str, Sides<'a>> {
 
 /// Reports a connector that is used on one side only, or with a signal that has no counterpart on the other side.
 fn check_sides(id: &Id, Sides { inputs, outputs }: &Sides<'_>, findings: &mut Findings) {
-    let name = id.shown();
+    let name = id.truncated();
     let path = ["connectors", &id.text];
     if inputs.is_empty() || outputs.is_empty() {
         let role = if inputs.is_empty() { Exporter } else { Receiver };

@@ -17,7 +17,7 @@ pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings) {
                 add(findings, "restart_cost", at, &path, message);
             }
             if kind == ComponentKind::Exporter
-                && let Some(reason) = table::unconfirmed(id, settings)
+                && let Some(reason) = table::why_delivery_unconfirmed(id, settings)
             {
                 let message = format!("flow and the data gate cannot judge {}, which {reason}", shorten(id));
                 findings.info("unconfirmed_delivery", at, &path, message);

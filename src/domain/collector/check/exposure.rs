@@ -58,9 +58,9 @@ fn check_listener(path: &[&str], settings: &YamlNode, is_debug_page: bool, findi
 
 fn check_connection(id: &str, endpoint: &Endpoint, findings: &mut Findings) {
     let (rule, how) = match endpoint.security {
-        Security::Clear if !endpoint.is_loopback => ("insecure_connection", "without TLS"),
+        Security::Plaintext if !endpoint.is_loopback => ("insecure_connection", "without TLS"),
         Security::Unverified if !endpoint.is_loopback => ("unverified_connection", "whose certificate is not verified"),
-        Security::Clear | Security::Unverified | Security::Unknown | Security::Verified => return,
+        Security::Plaintext | Security::Unverified | Security::Unknown | Security::Verified => return,
     };
     let (keys, at) = &endpoint.cause;
     let path: Vec<_> = ["exporters", id].into_iter().chain(keys.iter().map(String::as_str)).collect();

@@ -32,7 +32,7 @@ pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings) {
                 } else {
                     return;
                 };
-                let message = format!("this setting needs the extension {:?}, which {absence}", id.shown());
+                let message = format!("this setting needs the extension {:?}, which {absence}", id.truncated());
                 findings.error("missing_extension", id.location, path, message);
             });
         }

@@ -97,7 +97,7 @@ pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findi
                     Some(address) => (address.text().and_then(split_host_port), address.location),
                     None => (listener.default_port.map(|port| ("localhost", port)), key.location),
                 };
-                let path = [&[kind.section(), id.shown()], parents].concat();
+                let path = [&[kind.section(), id.truncated()], parents].concat();
                 if let Some(written) = map.get(address_key).filter(|address| !address.is_null()) {
                     check_address_syntax(written, transport, &[&path[..], &[address_key]].concat(), ports.findings);
                 }

@@ -33,7 +33,7 @@ impl Id {
     }
 
     /// Returns the ID, truncated for use in a finding.
-    pub(crate) fn shown(&self) -> &str {
+    pub(crate) fn truncated(&self) -> &str {
         shorten(&self.text)
     }
 }
@@ -114,7 +114,7 @@ impl PipelineIds {
 
     /// Returns the path of the list for a role, such as `service::pipelines::logs::exporters`.
     pub(crate) fn path(&self, role: ComponentKind) -> [&str; 4] {
-        ["service", "pipelines", self.id.shown(), role.section()]
+        ["service", "pipelines", self.id.truncated(), role.section()]
     }
 }
 

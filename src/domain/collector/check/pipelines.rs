@@ -18,7 +18,7 @@ pub(super) fn check(root: &YamlNode, outline: &Outline<'_>, findings: &mut Findi
         return;
     }
     for pipeline in &outline.pipelines {
-        let referrer = format!("pipeline {}", pipeline.id.shown());
+        let referrer = format!("pipeline {}", pipeline.id.truncated());
         for (role, ids) in pipeline.lists() {
             check_defined(outline, &referrer, &pipeline.path(role), role, ids, findings);
             if ids.is_empty() && role != ComponentKind::Processor {
@@ -45,7 +45,7 @@ fn check_defined(
         let mut kinds = ComponentKind::ALL.into_iter().filter(|kind| kind.can_act_as(role));
         let is_implicit = role == ComponentKind::Extension && id.text == SUPERVISOR_EXTENSION;
         if !is_implicit && kinds.all(|kind| outline.defined(kind).lacks(&id.text)) {
-            let message = format!("{referrer} names the {} {:?}, which is not defined", role.name(), id.shown());
+            let message = format!("{referrer} names the {} {:?}, which is not defined", role.name(), id.truncated());
             findings.error("undefined_component", id.location, path, message);
         }
     }
@@ -57,7 +57,8 @@ fn check_processors(pipeline: &PipelineIds, findings: &mut Findings) {
     let path = pipeline.path(ComponentKind::Processor);
     let mut seen = BTreeSet::new();
     for repeated in processors.iter().filter(|id| !seen.insert(&id.text)) {
-        let message = format!("pipeline {} names the processor {:?} twice", pipeline.id.shown(), repeated.shown());
+        let message =
+            format!("pipeline {} names the processor {:?} twice", pipeline.id.truncated(), repeated.truncated());
         findings.error("repeated_processor", repeated.location, &path, message);
     }
     let position = |type_name: &str| processors.iter().position(|id| id.type_name() == type_name);
@@ -78,7 +79,7 @@ fn check_unused(outline: &Outline<'_>, findings: &mut Findings) {
             (outline.has_complete_pipelines, "is in no pipeline")
         };
         for id in outline.defined(kind).ids.iter().filter(|id| are_uses_known && !outline.is_used(kind, &id.text)) {
-            let message = format!("{} {:?} {absence}", kind.name(), id.shown());
+            let message = format!("{} {:?} {absence}", kind.name(), id.truncated());
             findings.warning("unused_component", id.location, &[kind.section(), &id.text], message);
         }
     }

@@ -14,7 +14,7 @@ pub(super) fn has_reference(node: &YamlNode) -> bool {
 }
 
 /// Returns whether a text contains `${ampora:NAME}`. Unlike a collector's references, these are replaced in keys too.
-pub(super) fn has_variable(text: &str) -> bool {
+pub(super) fn has_ampora_reference(text: &str) -> bool {
     crate::references::scan(text).next().is_some()
 }
 

@@ -90,7 +90,7 @@ pub(super) fn check(outline: &Outline<'_>, findings: &mut Findings, unchecked: &
                     Some(signals) => {
                         let kind = role.name();
                         let signals = signals.join(" and ");
-                        let message = format!("{kind} {:?} supports {signals}, but not {signal}", id.shown());
+                        let message = format!("{kind} {:?} supports {signals}, but not {signal}", id.truncated());
                         findings.warning("unsupported_signal", id.location, &pipeline.path(role), message);
                     }
                     None if is_connector && connects(id, signal, signal).is_some() => {}

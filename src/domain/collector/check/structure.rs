@@ -5,10 +5,10 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-use super::advice::advice;
+use super::advice::did_you_mean;
 use super::findings::{Findings, shorten};
 use super::outline::Id;
-use super::references::{has_reference, has_variable};
+use super::references::{has_ampora_reference, has_reference};
 use super::signals::SIGNALS;
 use crate::components::ComponentKind;
 use crate::tree::{YamlNode, YamlValue};
@@ -74,7 +74,7 @@ fn check_keys(map: &YamlNode, path: &[&str], known: &[&str], findings: &mut Find
     expect_map(map, path, findings);
     for (key, _) in map.entries() {
         let name = shorten(key.text().unwrap_or_default());
-        if known.contains(&name) || has_variable(name) {
+        if known.contains(&name) || has_ampora_reference(name) {
             continue;
         }
         let key_path = [path, &[name]].concat();
@@ -84,7 +84,7 @@ fn check_keys(map: &YamlNode, path: &[&str], known: &[&str], findings: &mut Find
             continue;
         }
         let place = if path.is_empty() { "the top level".to_owned() } else { path.join("::") };
-        let message = format!("{place} has no key {name:?}: {}", advice(name, known).unwrap_or_default());
+        let message = format!("{place} has no key {name:?}: {}", did_you_mean(name, known).unwrap_or_default());
         findings.error("unknown_key", key.location, &key_path, message);
     }
 }
@@ -105,7 +105,7 @@ fn entries_by_id<'a>(
         let id = Id::of(key);
         let written = shorten(key.text().unwrap_or_default());
         let problem = if id.text.contains("${") {
-            (!has_variable(&id.text)).then(|| "collectors do not expand references in keys".to_owned())
+            (!has_ampora_reference(&id.text)).then(|| "collectors do not expand references in keys".to_owned())
         } else {
             type_problem(id.type_name()).or_else(|| name_problem(id.text.split_once('/')?.1))
         };
@@ -136,7 +136,7 @@ fn signal_problem(signal: &str) -> Option<String> {
     let with_name = SIGNALS.iter().find_map(|known| Some((known, signal.strip_prefix(known)?)));
     let advice = match with_name {
         Some((known, name)) => format!("did you mean \"{known}/{}\"?", name.trim_start_matches(['_', '-', '.', ' '])),
-        None => advice(signal, &SIGNALS).unwrap_or_default(),
+        None => did_you_mean(signal, &SIGNALS).unwrap_or_default(),
     };
     Some(format!("a pipeline is named after its signal; {advice}"))
 }

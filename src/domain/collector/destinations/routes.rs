@@ -16,7 +16,7 @@ use crate::address::{host_and_port, resolver};
 use crate::check::{self, SourceFile};
 use crate::components::normalize_type;
 use crate::endpoints::settings::is_address_setting;
-use crate::inventory::is_read_alike;
+use crate::inventory::is_unambiguous;
 use crate::tree::{YamlNode, YamlValue};
 use crate::{bridge, synopsis};
 
@@ -105,7 +105,7 @@ fn analyze(files: &Files) -> Option<Routes> {
         add_collector(&check::expand_paths(config?), &mut routes)?;
     }
     check::merged(&sources).map_or(Some(()), |root| add_collector(&root, &mut routes))?;
-    is_read_alike(&roots).then_some(routes)
+    is_unambiguous(&roots).then_some(routes)
 }
 
 fn add_collector(root: &YamlNode, routes: &mut Routes) -> Option<()> {

@@ -26,7 +26,7 @@ const CONNECTION_MAPS: &str = "api auth client connection dns grpc http k8s logs
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Security {
     /// The connection has no TLS.
-    Clear,
+    Plaintext,
     /// The settings do not say whether TLS is used, or that depends on a reference.
     Unknown,
     /// The connection has TLS, but accepts any certificate.
@@ -150,7 +150,12 @@ impl Reader<'_> {
         let unknown = Endpoint::unknown(setting);
         let is_exporter = self.kind == ComponentKind::Exporter;
         if text.starts_with("unix:/") {
-            return Endpoint { host: "localhost".to_owned(), is_loopback: true, security: Security::Clear, ..unknown };
+            return Endpoint {
+                host: "localhost".to_owned(),
+                is_loopback: true,
+                security: Security::Plaintext,
+                ..unknown
+            };
         }
         let port = if is_exporter { settings::default_port(self.type_name, self.settings, &setting.0) } else { None };
         let wildcard_address = text.starts_with(':').then(|| format!("0.0.0.0{text}"));
@@ -177,15 +182,17 @@ impl Reader<'_> {
         let mut tls_blocks = enclosing.flat_map(|map| [map.get("tls"), map.at(&["auth", "tls"])]).flatten();
         let is_grpc = settings::has_tls_by_default(self.kind.section(), self.type_name);
         let default_security = match scheme {
-            _ if self.settings.get("network").is_some_and(|network| network.text() != Some("tcp")) => Security::Clear,
+            _ if self.settings.get("network").is_some_and(|network| network.text() != Some("tcp")) => {
+                Security::Plaintext
+            }
             _ if is_tls_scheme => Security::Verified,
-            Some("http" | "ws") => Security::Clear,
+            Some("http" | "ws") => Security::Plaintext,
             _ if is_grpc => Security::Verified,
             Some(_) => Security::Unknown,
             // The value of the reference may begin with `http://`.
             None if address.host.starts_with('$') && self.type_name != "kafka" => Security::Unknown,
             None if tls_blocks.any(|tls| !tls.entries().is_empty()) => Security::Verified,
-            None if self.type_name == "kafka" => Security::Clear,
+            None if self.type_name == "kafka" => Security::Plaintext,
             None => Security::Unknown,
         };
         let security_with_switch = |(path, node): &Setting<'_>| {
@@ -199,7 +206,7 @@ impl Reader<'_> {
                 // The scheme `https` and a certificate authority both override `insecure`.
                 Some(&"insecure") if is_tls_scheme || has_authority => Security::Verified,
                 _ if node.text().is_some_and(|text| text.contains("${")) => Security::Unknown,
-                Some(&"insecure") => Security::Clear,
+                Some(&"insecure") => Security::Plaintext,
                 Some(_) | None => Security::Unverified,
             }
         };

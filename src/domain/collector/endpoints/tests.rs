@@ -1,6 +1,6 @@
 //! Tests which endpoints the settings of an exporter have, and how they are protected.
 
-use super::Security::{Clear, Unknown, Unverified, Verified};
+use super::Security::{Plaintext, Unknown, Unverified, Verified};
 use super::*;
 use crate::check::expand_paths;
 use crate::files::written_tree;
@@ -19,22 +19,22 @@ fn the_weakest_endpoint_shows_how_an_exporter_is_protected() {
     for (type_name, settings, expected) in [
         ("otlp", "endpoint: a:4317", Verified),
         ("otlp", "{endpoint: 'a:4317', tls: {insecure: false}}", Verified),
-        ("otlp", "{endpoint: 'a:4317', tls: {insecure: true}}", Clear),
-        ("otlp", "{endpoint: 'a:4317', 'tls::insecure': true}", Clear),
+        ("otlp", "{endpoint: 'a:4317', tls: {insecure: true}}", Plaintext),
+        ("otlp", "{endpoint: 'a:4317', 'tls::insecure': true}", Plaintext),
         ("otlp", "{endpoint: 'a:4317', tls: {insecure: '${env:INSECURE}'}}", Unknown),
         ("otlp", "{endpoint: 'a:4317', tls: '${file:tls.yaml}'}", Unknown),
         ("otlp", "{endpoint: 'a:4317', tls: {insecure_skip_verify: true}}", Unverified),
         ("otlp", "{endpoint: 'a:4317', tls: {insecure: true, ca_file: ca.pem}}", Verified),
-        ("otlp", "{endpoint: 'a:4317', tls: {insecure: true, ca_file: '${env:CA}'}}", Clear),
-        ("syslog", "{endpoint: a, network: udp, tls: {insecure: false}}", Clear),
+        ("otlp", "{endpoint: 'a:4317', tls: {insecure: true, ca_file: '${env:CA}'}}", Plaintext),
+        ("syslog", "{endpoint: a, network: udp, tls: {insecure: false}}", Plaintext),
         ("otlphttp", "endpoint: https://a", Verified),
-        ("otlphttp", "endpoint: http://a", Clear),
+        ("otlphttp", "endpoint: http://a", Plaintext),
         ("otlphttp", "endpoint: ${env:URL}", Unknown),
-        ("otlphttp", "{endpoint: 'https://a', logs_endpoint: 'http://b'}", Clear),
-        ("elasticsearch", "endpoints: ['https://a', 'http://b']", Clear),
-        ("kafka", "brokers: ['a:9092']", Clear),
+        ("otlphttp", "{endpoint: 'https://a', logs_endpoint: 'http://b'}", Plaintext),
+        ("elasticsearch", "endpoints: ['https://a', 'http://b']", Plaintext),
+        ("kafka", "brokers: ['a:9092']", Plaintext),
         ("kafka", "{brokers: ['a:9092'], tls: {ca_file: ca.pem}}", Verified),
-        ("loadbalancing", "{resolver: {dns: {hostname: a}}, protocol: {otlp: {tls: {insecure: true}}}}", Clear),
+        ("loadbalancing", "{resolver: {dns: {hostname: a}}, protocol: {otlp: {tls: {insecure: true}}}}", Plaintext),
         ("awsxray", "region: eu-west-1", Unknown),
     ] {
         let weakest = of_exporter(type_name, settings).iter().map(|it| it.security).min();

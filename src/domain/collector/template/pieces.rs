@@ -6,7 +6,7 @@ use super::needs::Need;
 use super::scalars::Scalar;
 use super::source::TemplateFile;
 use super::{Place, Problem, ValueError, is_number_or_boolean};
-use crate::references::{self, ValueKind, Written};
+use crate::references::{self, RawReference, ValueKind};
 use crate::yaml::scalar::push_escaped;
 use crate::{bridge, synopsis};
 
@@ -110,7 +110,7 @@ impl Pieces {
         Ok(())
     }
 
-    fn push_slot(&mut self, written: &Written<'_>, line: usize, position: Position, is_expanded: bool) {
+    fn push_slot(&mut self, written: &RawReference<'_>, line: usize, position: Position, is_expanded: bool) {
         let name = written.name.to_owned();
         let default = written.default.map(str::to_owned);
         self.slots.push(Slot {

@@ -6,7 +6,7 @@ use std::ops::Range;
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, StructureStyle};
 
 use super::needs::Need;
-use crate::references::{self, Written};
+use crate::references::{self, RawReference};
 use crate::yaml::{self, scalar};
 
 /// A scalar that holds references.
@@ -121,10 +121,10 @@ fn is_block(style: ScalarStyle) -> bool {
 impl Scalar {
     /// Returns the references as they stand in the file, with their ranges in it. Escapes and folded lines can make
     /// them differ from those in the value.
-    pub(super) fn written<'a>(&self, text: &'a str) -> impl Iterator<Item = Written<'a>> + use<'a> {
+    pub(super) fn written<'a>(&self, text: &'a str) -> impl Iterator<Item = RawReference<'a>> + use<'a> {
         let start = self.content_start;
         let written = references::scan(&text[start..self.range.end]);
-        written.map(move |reference| Written {
+        written.map(move |reference| RawReference {
             range: start + reference.range.start..start + reference.range.end,
             ..reference
         })

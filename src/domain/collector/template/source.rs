@@ -7,7 +7,7 @@ use ampora_proto::config::File;
 
 use super::scalars::{self, Scalar};
 use super::{Place, Problem, Reference, ValueError, needs};
-use crate::references::{self, Written};
+use crate::references::{self, RawReference};
 use crate::{files, yaml};
 
 /// A file that holds references.
@@ -47,13 +47,13 @@ impl<'a> TemplateFile<'a> {
     }
 
     /// Returns the references in the value of a scalar, each with its offset in the file.
-    pub(super) fn located<'s>(&'s self, scalar: &'s Scalar) -> impl Iterator<Item = (Written<'s>, usize)> {
+    pub(super) fn located<'s>(&'s self, scalar: &'s Scalar) -> impl Iterator<Item = (RawReference<'s>, usize)> {
         let offsets = scalar.written(&self.text).map(|reference| reference.range.start);
         references::scan(&scalar.value).zip(offsets.chain(std::iter::repeat(scalar.content_start)))
     }
 
     /// Returns all references outside comments, each with its offset in the file.
-    pub(super) fn all(&self) -> Vec<(Written<'_>, usize)> {
+    pub(super) fn all(&self) -> Vec<(RawReference<'_>, usize)> {
         match &self.scalars {
             Some(scalars) => scalars.iter().flat_map(|scalar| self.located(scalar)).collect(),
             None => references::scan(&self.text).map(|reference| (reference.clone(), reference.range.start)).collect(),
@@ -64,7 +64,7 @@ impl<'a> TemplateFile<'a> {
     pub(super) fn references(&self) -> Vec<Reference> {
         let mut counted_to = 0;
         let mut column = 1;
-        let describe = |(written, offset): (Written<'_>, usize)| {
+        let describe = |(written, offset): (RawReference<'_>, usize)| {
             let place = self.place(offset);
             let line_start = self.line_starts[place.line - 1];
             if !(line_start..=offset).contains(&counted_to) {
@@ -72,7 +72,7 @@ impl<'a> TemplateFile<'a> {
                 column = 1;
             }
             column += self.text[std::mem::replace(&mut counted_to, offset)..offset].chars().count();
-            let Written { kind, name, default, range } = written;
+            let RawReference { kind, name, default, range } = written;
             let columns = column..column + range.len();
             Reference { kind, name: name.to_owned(), has_default: default.is_some(), place, columns }
         };

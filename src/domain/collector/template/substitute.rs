@@ -6,7 +6,7 @@ use serde_saphyr::granit_parser::ScalarStyle;
 use super::scalars::Scalar;
 use super::source::TemplateFile;
 use super::{Problem, ValueError, is_number_or_boolean};
-use crate::references::{self, ValueKind, Written};
+use crate::references::{self, RawReference, ValueKind};
 use crate::variables::{Notation, Resolver};
 use crate::yaml::scalar::{fits_plain, is_printable, is_typed};
 
@@ -56,12 +56,12 @@ pub(super) fn substitute(source: &TemplateFile<'_>, resolver: &mut Resolver<'_>)
 /// Returns the value of each reference, or `None` for a label or a secret.
 fn values<'a>(
     source: &TemplateFile<'_>,
-    references: impl Iterator<Item = (Written<'a>, usize)>,
+    references: impl Iterator<Item = (RawReference<'a>, usize)>,
     notation: Notation,
     resolver: &mut Resolver<'_>,
 ) -> Result<Vec<Option<String>>, ValueError> {
     let mut bytes = 0;
-    let value = |(written, offset): (Written<'a>, usize)| {
+    let value = |(written, offset): (RawReference<'a>, usize)| {
         let error = |problem: Problem| problem.at(source.place(offset));
         let value = (written.kind == ValueKind::Variable).then(|| resolver.value(&written, notation));
         let value = value.transpose().map_err(|cause| error(cause.into()))?;

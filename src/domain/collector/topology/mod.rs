@@ -7,7 +7,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ampora_flow::{Difference, Kind, MAX_COMPONENTS, PerSignal, Signal, Wiring};
+use ampora_flow::{CounterSemantics, Difference, Kind, MAX_COMPONENTS, PerSignal, Signal};
 use sha2::{Digest, Sha256};
 
 use crate::check::outline::{Id, Outline, PipelineIds};
@@ -24,7 +24,7 @@ const SECRET_PREFIX: &str = "ampora:secret.";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
     /// The facts that are needed to interpret the collector's counters.
-    pub wiring: Arc<Wiring>,
+    pub wiring: Arc<CounterSemantics>,
     /// The receivers of each signal; `None` if a reference may hide some.
     receivers: PerSignal<Option<BTreeMap<Arc<str>, Fingerprint>>>,
     /// The exporters whose queue is in memory.
@@ -57,7 +57,7 @@ impl Topology {
     pub(crate) fn of(root: &YamlNode) -> Self {
         let outline = Outline::of(root);
         let mut topology = Self::default();
-        let mut wiring = Wiring::default();
+        let mut wiring = CounterSemantics::default();
         let started = |kind| outline.started(kind).take(MAX_COMPONENTS);
         let mut receivers = BTreeMap::new();
         for kind in [ComponentKind::Receiver, ComponentKind::Processor, ComponentKind::Exporter] {
@@ -69,7 +69,9 @@ impl Topology {
                     topology.stores_offsets |= table::type_of(&id) == "filelog" && settings.has(&["storage"]);
                     receivers.insert(id, Fingerprint::of(root, settings));
                 } else if kind == ComponentKind::Exporter {
-                    wiring.unconfirmed.extend(table::unconfirmed(&id, settings).map(|why| (Arc::clone(&id), why)));
+                    wiring
+                        .unconfirmed
+                        .extend(table::why_delivery_unconfirmed(&id, settings).map(|why| (Arc::clone(&id), why)));
                     if table::has_persistent_queue(settings) {
                         topology.persistent_queues.insert(id);
                     } else {
@@ -185,7 +187,7 @@ fn unknown_components(outline: &Outline<'_>, pipelines: &[&PipelineIds]) -> BTre
         processors.chain(exporters)
     });
     let unknown = components.filter(|(_, kind, id)| !table::is_known(*kind, &id.text));
-    unknown.take(MAX_COMPONENTS).map(|(role, _, id)| (role, id.shown().into())).collect()
+    unknown.take(MAX_COMPONENTS).map(|(role, _, id)| (role, id.truncated().into())).collect()
 }
 
 impl Fingerprint {

@@ -60,7 +60,7 @@ pub(super) fn is_known(kind: ComponentKind, id: &str) -> bool {
 
 /// Returns the reason why an exporter's count of sent items does not mean that they were delivered, and the remedy.
 /// The text continues a sentence whose subject is the exporter.
-pub(crate) fn unconfirmed(id: &str, settings: &YamlNode) -> Option<&'static str> {
+pub(crate) fn why_delivery_unconfirmed(id: &str, settings: &YamlNode) -> Option<&'static str> {
     let inner_queue = || settings.at(&["protocol", "otlp", "sending_queue", "enabled"]).and_then(YamlNode::text);
     match &*type_of(id) {
         "loadbalancing" if inner_queue() != Some("false") => Some(

@@ -187,7 +187,7 @@ impl AgentRecord {
     }
 
     /// Returns `true` if the last configuration that failed on the agent is its rendering of this revision.
-    pub fn has_refused(&self, spec: &RevisionSpecRef) -> bool {
+    pub fn has_failed_to_apply(&self, spec: &RevisionSpecRef) -> bool {
         self.config.failed_hash.is_some_and(|failed| failed == self.hash_of(spec))
     }
 

@@ -78,7 +78,7 @@ pub enum HealthClass {
 impl HealthClass {
     /// Classifies the texts of a health report.
     pub fn of(status: &str, last_error: &str) -> Self {
-        if let Some((ready, _)) = pods(status) {
+        if let Some((ready, _)) = parse_pod_counts(status) {
             Self::ReadyPods(u8::try_from(ready).unwrap_or(u8::MAX))
         } else if TRANSIENT_STATUSES.contains(&status) && ["", SHUTDOWN_ERROR].contains(&last_error) {
             Self::Transient
@@ -92,7 +92,7 @@ impl HealthClass {
         TRANSIENT_STATUSES.contains(&text)
             || LASTING_STATUSES.contains(&text)
             || text == SHUTDOWN_ERROR
-            || pods(text).is_some()
+            || parse_pod_counts(text).is_some()
     }
 }
 
@@ -118,7 +118,7 @@ pub fn is_restart_status(status: &str) -> bool {
 }
 
 /// Returns the numbers of ready and of desired pods in a status that a bridge reports as `READY/DESIRED`.
-pub fn pods(status: &str) -> Option<(u32, u32)> {
+pub fn parse_pod_counts(status: &str) -> Option<(u32, u32)> {
     let (ready, desired) = status.split_once('/')?;
     ready.parse().ok().zip(desired.parse().ok())
 }

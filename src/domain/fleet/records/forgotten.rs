@@ -29,7 +29,7 @@ pub struct ForgottenAgent {
 
 impl ForgottenAgent {
     /// Iterates over the labels that operators had set, as opposed to those from the agent's token or credential.
-    pub fn labels_of_people(&self) -> impl Iterator<Item = &(Arc<str>, Arc<str>)> {
+    pub fn operator_labels(&self) -> impl Iterator<Item = &(Arc<str>, Arc<str>)> {
         self.labels.iter().filter(|label| !self.granted.contains(label))
     }
 }

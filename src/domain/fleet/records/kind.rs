@@ -81,7 +81,7 @@ impl Description {
 
 impl AgentRecord {
     /// Returns `true` if the agent takes part in a rollout of this revision: it accepts configuration and can run it.
-    pub fn takes_part(&self, spec: &RevisionSpecRef) -> bool {
+    pub fn can_join_rollout(&self, spec: &RevisionSpecRef) -> bool {
         self.accepts_config() && self.can_run(spec)
     }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use ampora_ids::RevisionSpecId;
-use ampora_packaging::{Choice, Digest, PLATFORM_ATTRIBUTE, PackageId};
+use ampora_packaging::{CollectorChoice, Digest, PLATFORM_ATTRIBUTE, PackageId};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
@@ -164,7 +164,7 @@ impl RevisionSpecRef {
         }
         let base = LayerSource { collector, ..self.base().into_owned() };
         let parts = self.parts().to_vec();
-        self.made_of(base, parts, key)
+        self.with_files_and_parts(base, parts, key)
     }
 }
 
@@ -193,8 +193,8 @@ impl AgentRecord {
     }
 
     /// Returns the content of the extra file in the agent's offer, which tells its supervisor which package to run.
-    pub fn choice_in(&self, spec: &RevisionSpecRef) -> Option<Choice> {
-        Some(Choice { file: self.package_in(spec)?.sha256, package: spec.collector()?.package.clone() })
+    pub fn choice_in(&self, spec: &RevisionSpecRef) -> Option<CollectorChoice> {
+        Some(CollectorChoice { file: self.package_in(spec)?.sha256, package: spec.collector()?.package.clone() })
     }
 
     /// Returns a short hash of the collector binary with which the agent runs a revision; zeros if it runs its own

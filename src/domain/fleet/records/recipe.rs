@@ -123,7 +123,7 @@ impl LayerSource {
     }
 
     /// Returns `true` if the files refer to no label and no secret, so that they are the same for all agents.
-    pub fn is_fixed(&self) -> bool {
+    pub fn is_same_for_all_agents(&self) -> bool {
         self.labels.is_empty() && self.secrets.is_empty()
     }
 
@@ -242,7 +242,12 @@ impl AgentRecord {
         let mut parts = self.parts_of(spec).peekable();
         let tap = self.tap_in(spec);
         let package = self.package_in(spec);
-        if base.is_fixed() && parts.peek().is_none() && !base.counts_volume && tap.is_none() && package.is_none() {
+        if base.is_same_for_all_agents()
+            && parts.peek().is_none()
+            && !base.counts_volume
+            && tap.is_none()
+            && package.is_none()
+        {
             return base.hash;
         }
         let has_secrets = includes_labels && self.secrets_of(spec).next().is_some();
@@ -295,7 +300,7 @@ impl AgentRecord {
     }
 
     /// Returns `true` if the agent reports this label, and no server label overrides it.
-    pub fn only_reports(&self, key: &str) -> bool {
+    pub fn is_label_only_reported(&self, key: &str) -> bool {
         self.label(key).flatten().is_some() && !self.has_server_label(key)
     }
 
@@ -303,16 +308,16 @@ impl AgentRecord {
     pub fn missing_label<'a>(&self, spec: &'a RevisionSpecRef) -> Option<&'a Arc<str>> {
         let recipe = spec.recipe.as_deref()?;
         let of_part = |part: &'a Part| {
-            let key = self.lacks_for(&part.source)?;
+            let key = self.missing_label_for(&part.source)?;
             part.applies_to(self).then_some(key)
         };
-        self.lacks_for(&recipe.base).or_else(|| recipe.parts.iter().find_map(of_part))
+        self.missing_label_for(&recipe.base).or_else(|| recipe.parts.iter().find_map(of_part))
     }
 
     /// Returns the key of a label that these files need and the agent lacks.
     ///
     /// A default does not apply if the label may have been dropped from a truncated description.
-    pub fn lacks_for<'a>(&self, source: &'a LayerSource) -> Option<&'a Arc<str>> {
+    pub fn missing_label_for<'a>(&self, source: &'a LayerSource) -> Option<&'a Arc<str>> {
         let is_missing =
             |used: &&LabelUse| self.label(&used.key).is_none_or(|value| value.is_none() && !used.has_default);
         source.labels.iter().find(is_missing).map(|label| &label.key)

@@ -74,7 +74,7 @@ pub fn revision_spec_id(template: ConfigHash, hash: ConfigHash, flow: bool) -> R
 impl RevisionSpecRef {
     /// Returns the spec of the same version that has these files and parts. `key` is the cluster's hash key.
     #[must_use]
-    pub fn made_of(mut self, base: LayerSource, parts: Vec<Part>, key: HashKey) -> Self {
+    pub fn with_files_and_parts(mut self, base: LayerSource, parts: Vec<Part>, key: HashKey) -> Self {
         if !parts.is_empty() && self.synopsis.kind == ConfigKind::Other {
             self.synopsis.kind = ConfigKind::Collector;
         }
@@ -134,7 +134,7 @@ impl RevisionSpecRef {
         }
         let base = LayerSource { counts_volume, ..self.base().into_owned() };
         let parts = self.parts().to_vec();
-        self.made_of(base, parts, key)
+        self.with_files_and_parts(base, parts, key)
     }
 
     /// Returns the spec that has the same files, for the groups of a team.

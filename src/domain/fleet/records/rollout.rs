@@ -364,7 +364,7 @@ pub struct RolloutCounts {
 
 impl RolloutCounts {
     /// The number of agents that failed or were unhealthy.
-    pub fn hurt(self) -> u32 {
+    pub fn failed_or_unhealthy(self) -> u32 {
         self.failed.saturating_add(self.unhealthy)
     }
 }

@@ -158,6 +158,6 @@ impl RevisionSpecRef {
         };
         let sources = std::iter::once(&mut base).chain(parts.iter_mut().map(|part| &mut part.source));
         sources.filter_map(|source| source.secrets.get_mut(name)).for_each(|used| *used = Some(value));
-        self.made_of(base, parts, key)
+        self.with_files_and_parts(base, parts, key)
     }
 }

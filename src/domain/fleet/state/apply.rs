@@ -74,7 +74,7 @@ impl Fleet {
 
     fn perform<'a>(&mut self, cx: &mut Context<'a>, entry: &'a Entry) -> Result<Outcome, Rejection> {
         if let Some(team) = cx.team {
-            self.permit(team, &entry.proposal)?;
+            self.check_team_access(team, &entry.proposal)?;
         }
         entry.proposal.apply(self, cx)
     }

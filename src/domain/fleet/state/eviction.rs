@@ -36,7 +36,7 @@ impl EvictionIndex {
 
     /// Returns the lowest-ranked row of the team and account that have the most rows. A flood of agents from one
     /// account thus evicts only that account's rows.
-    pub(super) fn most_dispensable(&self, team_of: impl Fn(InstanceUid) -> Option<Arc<str>>) -> Option<InstanceUid> {
+    pub(super) fn next_to_evict(&self, team_of: impl Fn(InstanceUid) -> Option<Arc<str>>) -> Option<InstanceUid> {
         largest_holder((&self.counts).into_iter().filter_map(|(account, count)| {
             let from = (Arc::clone(account), 0, InstanceUid::nil());
             let (_, _, first) = keys_in(&self.order, from..).next()?;

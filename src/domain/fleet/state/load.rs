@@ -49,7 +49,7 @@ impl Fleet {
         if has_rows && !has_meta {
             return Err(contradiction(RowKey::Meta, "it is missing"));
         }
-        if let Some(key) = fleet.first_misfiled_row() {
+        if let Some(key) = fleet.first_key_mismatch() {
             return Err(LoadError::KeyMismatch(key));
         }
         fleet.build_indices();

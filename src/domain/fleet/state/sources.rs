@@ -82,7 +82,7 @@ impl Fleet {
 
     /// Returns the source that owns an existing object, ignoring the fleet's team filter.
     pub fn source_of(&self, object: &Object) -> Option<Arc<ApplySource>> {
-        let whole = self.whole();
+        let whole = self.unfiltered();
         whole.sources.values().find(|source| whole.is_owned_by(source, object)).cloned()
     }
 
@@ -180,7 +180,7 @@ impl Fleet {
         key: &Arc<str>,
         objects: &BTreeMap<Object, Listing>,
     ) -> Result<(), Rejection> {
-        let whole = self.whole();
+        let whole = self.unfiltered();
         for (other_key, other) in whole.sources.iter().filter(|(other_key, _)| *other_key != key) {
             let mut shared = other.objects.iter().filter(|(object, _)| objects.contains_key(object)).peekable();
             if shared.peek().is_none() {

@@ -149,7 +149,7 @@ impl Fleet {
         let is_push = |dispatch: &Arc<Dispatch>| dispatch.action == DispatchAction::PushConfig;
         let is_released = new == DeliveryState::Queued && matches!(old, None | Some(DeliveryState::Held));
         if is_released && self.dispatches.get(&key.0).is_some_and(is_push) {
-            self.forgive(cx, key.1);
+            self.clear_failed_attempt(cx, key.1);
         }
         self.derived.index_delivery(key, &new);
         self.deliveries.put(cx, key, delivery);

@@ -9,7 +9,7 @@ use crate::{
     packed::whole,
     report::{State, Window},
     signal::{Counts, PerSignal, Signal},
-    wiring::Wiring,
+    wiring::CounterSemantics,
 };
 
 /// The verdict on a release.
@@ -81,7 +81,7 @@ impl Figures {
     /// Sums up `reporting`, each with a flag that is set if the gate has found a loss that the counters do not show.
     pub(super) fn of<'a>(
         agents: usize,
-        wiring: &Wiring,
+        wiring: &CounterSemantics,
         reporting: impl Iterator<Item = (&'a Evidence, bool)>,
     ) -> Self {
         let mut figures = Self { agents: u32::try_from(agents).unwrap_or(u32::MAX), ..Self::default() };

@@ -34,7 +34,7 @@ use crate::{
     loss::{Cause, Loss},
     process::INTERVALS,
     signal::{PerSignal, Signal},
-    wiring::Wiring,
+    wiring::CounterSemantics,
 };
 
 /// A connected agent that was offered the new release and has not failed to apply it.
@@ -67,9 +67,9 @@ pub struct Difference {
     /// Whether any other receiver of the signal may have changed too, because the files cannot be compared.
     pub is_incomplete: PerSignal<bool>,
     /// The meaning of the old release's counters.
-    pub old: Wiring,
+    pub old: CounterSemantics,
     /// The meaning of the new release's counters.
-    pub new: Wiring,
+    pub new: CounterSemantics,
 }
 
 impl Difference {

@@ -146,7 +146,7 @@ fn copies_that_another_pipeline_takes_are_not_filtered_and_unconfirmed_items_are
     sample.readings.extend(
         [("low", 400, 200), ("high", 140, 460)].map(|(id, kept, dropped)| reading(Kind::Processor, id, kept, dropped)),
     );
-    let mut wiring = Wiring::default();
+    let mut wiring = CounterSemantics::default();
     wiring.copies.logs.insert("otlp".into(), 1);
     wiring.unconfirmed.insert("out".into(), "");
     let mut track = Track::new(second(0));

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::string::string_regex;
 
-use crate::{Template, body};
+use crate::{ParsedConfig, body};
 
 /// Fragments of a document, in which `@` stands for a value.
 const FRAGMENTS: [&str; 24] = [
@@ -85,7 +85,7 @@ fn redacted_like(old: &str, new: &str) -> Option<String> {
         start = line.end + 1;
         (old != new).then_some((line, new.as_bytes()))
     });
-    Template::new(old.as_bytes()).redacted_with(changed)
+    ParsedConfig::new(old.as_bytes()).redacted_with(changed)
 }
 
 proptest! {
@@ -98,7 +98,7 @@ proptest! {
     ) {
         let old = fill(&fragments.concat(), values.iter().map(|(old, _)| old));
         let new = fill(&fragments.concat(), values.iter().map(|(old, new)| new.as_ref().unwrap_or(old)));
-        prop_assert_eq!(Template::new(old.as_bytes()).redacted(), body(old.as_bytes()));
+        prop_assert_eq!(ParsedConfig::new(old.as_bytes()).redacted(), body(old.as_bytes()));
         if let Some(redacted) = redacted_like(&old, &new) {
             prop_assert_eq!(redacted, body(new.as_bytes()), "{:?} became {:?}", old, new);
         }

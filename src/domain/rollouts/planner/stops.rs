@@ -30,7 +30,7 @@ impl Planner<'_> {
         let Some(gate) = reading.exceeded().or_else(|| is_hopeless.then(|| reading.prevailing())) else {
             return self.stop_for_departures(reading);
         };
-        Some(Step::Stop { gate, agents: self.census.reached().shown.hurt() })
+        Some(Step::Stop { gate, agents: self.census.reached().shown.failed_or_unhealthy() })
     }
 
     fn stop_for_departures(&self, reading: Reading) -> Option<Step> {

@@ -84,7 +84,7 @@ impl Collector {
     }
 
     fn follow(&mut self, fleet: &Fleet, record: &AgentRecord) {
-        self.track.set_proven(self.offer.is_none_or(|(_, offer)| fleet.is_proven_on(record, offer)));
+        self.track.set_proven(self.offer.is_none_or(|(_, offer)| fleet.is_offer_of_rollback_target(record, offer)));
     }
 
     fn export(&mut self, fleet: &Fleet, record: &AgentRecord, now: WallTime) {

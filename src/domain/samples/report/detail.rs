@@ -47,7 +47,11 @@ pub(super) fn of(
     let is_sensitive = |pair: &Pair<'_>| pair.after.is_some_and(|record| !record.sensitive().is_empty());
     let wanted = focus.text.as_deref().map(str::to_lowercase);
     let has_text = |record: &Record, wanted: &str| {
-        record.shown().fields.iter().any(|(name, value)| format!("{name}={value}").to_lowercase().contains(wanted))
+        record
+            .to_masked_api_record()
+            .fields
+            .iter()
+            .any(|(name, value)| format!("{name}={value}").to_lowercase().contains(wanted))
     };
     let mut selected: Vec<_> = (pairs.iter())
         .filter(|pair| focus.outcomes.is_empty() || focus.outcomes.contains(&pair.outcome))
@@ -62,8 +66,8 @@ pub(super) fn of(
     let droppers = droppers(comparison, steps);
     let change = |pair: &&Pair<'_>| RecordChange {
         outcome: pair.outcome.into(),
-        before: pair.before.map(Record::shown),
-        after: pair.after.map(Record::shown),
+        before: pair.before.map(Record::to_masked_api_record),
+        after: pair.after.map(Record::to_masked_api_record),
         changed_fields: pair.differences(ignored).keys().map(|name| sensitive::masked("", name)).collect(),
         dropped_by: pair
             .dropped()

@@ -1,7 +1,7 @@
 //! Tests reports on runs whose results are written by hand. `tests/system/interop/samples` gets them from real
 //! collectors.
 
-use ampora_collector::replay::{Build, Plan};
+use ampora_collector::replay::{CollectorBuild, Plan};
 use ampora_proto::config::{File, Files};
 use opentelemetry_proto::tonic::logs::v1::LogRecord;
 use serde_json::json;
@@ -26,7 +26,7 @@ fn run(input: &Arc<Input>, exporter: &str, step: impl Fn(&mut Vec<LogRecord>)) -
           service: {{pipelines: {{logs: {{receivers: [otlp], processors: [transform], exporters: [{exporter}]}}}}}}}}"
     );
     let files = Files::new(vec![File { name: String::new(), content_type: "text/yaml".to_owned(), body: yaml.into() }]);
-    let plan = Plan::new(&files.unwrap(), &Build::parse(BUILD).unwrap()).unwrap();
+    let plan = Plan::new(&files.unwrap(), &CollectorBuild::parse(BUILD).unwrap()).unwrap();
     let mut batch = input.batches().next().unwrap().clone();
     let Data::Logs(data) = &mut batch.data else { unreachable!() };
     step(&mut data.resource_logs[0].scope_logs[0].log_records);

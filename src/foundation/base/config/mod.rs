@@ -34,7 +34,7 @@ pub use self::{
         AdminSection, AgentsSection, AuditSection, Auth, BackupSection, ClusterSection, Config, DispatchSection,
         HistorySection, JOIN_TOKEN_PREFIX, JoinBy, LiveSection, LogFormat, LogSection, MetricsSection, NodeSection,
         OidcSection, OpampSection, PeerSection, PostgresSection, RolloutSection, S3Section, TlsSection,
-        USUAL_HEARTBEAT_INTERVAL, check_issuer, is_protected, keys,
+        USUAL_HEARTBEAT_INTERVAL, check_issuer, is_https_or_loopback, keys,
     },
     target::{TargetNode, admin_token_path, locate_admin},
 };

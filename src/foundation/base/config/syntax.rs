@@ -71,7 +71,7 @@ impl<T: 'static> From<Syntax<T>> for Vec<Key<T>> {
 }
 
 /// A whole number within `range`. `unit` is for the documentation.
-pub(super) fn whole<T>(unit: &str, range: RangeInclusive<T>) -> Syntax<T>
+pub(super) fn integer<T>(unit: &str, range: RangeInclusive<T>) -> Syntax<T>
 where
     T: Copy + Into<u64> + TryFrom<u64, Error: ToString> + 'static,
 {

@@ -68,7 +68,7 @@ pub enum TlsError {
     NotCertificate(ConfiguredFile),
     /// The client CA certificates cannot be used.
     #[error("{0} cannot be used")]
-    Authorities(ConfiguredFile, #[source] rustls::server::VerifierBuilderError),
+    ClientCaFile(ConfiguredFile, #[source] rustls::server::VerifierBuilderError),
 }
 
 /// The configured TLS files of a listener.
@@ -174,7 +174,7 @@ impl TlsFileContents {
 fn read_file(configured_file: &ConfiguredFile) -> Result<Vec<u8>, TlsError> {
     let read_error = |error| TlsError::Read(configured_file.clone(), error);
     let file = std::fs::File::open(&configured_file.path).map_err(read_error)?;
-    ampora_files::read_unmarked(file, FILE_BYTES_MAX).map_err(|error| {
+    ampora_files::read_without_bom(file, FILE_BYTES_MAX).map_err(|error| {
         let is_too_large = error.kind() == io::ErrorKind::FileTooLarge;
         if is_too_large { TlsError::TooLarge(configured_file.clone()) } else { read_error(error) }
     })
@@ -208,7 +208,7 @@ fn client_verifier(
     }
     WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
-        .map_err(|error| TlsError::Authorities(configured_file.clone(), error))
+        .map_err(|error| TlsError::ClientCaFile(configured_file.clone(), error))
 }
 
 #[cfg(test)]

@@ -89,7 +89,7 @@ pub fn client_settings(trust: &ServerTrust, identity: Option<&Path>) -> Result<C
 
 fn read_file(path: &Path) -> Result<Vec<u8>, TrustError> {
     std::fs::File::open(path)
-        .and_then(|file| ampora_files::read_unmarked(file, FILE_BYTES_MAX))
+        .and_then(|file| ampora_files::read_without_bom(file, FILE_BYTES_MAX))
         .map_err(|source| TrustError::Read { path: path.to_owned(), source })
 }
 

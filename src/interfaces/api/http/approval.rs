@@ -52,7 +52,7 @@ pub(crate) fn may_withdraw(request: &ChangeRequest, caller: &Caller) -> bool {
 
 fn is_requester(request: &ChangeRequest, caller: &Caller) -> bool {
     let requester = &request.requester;
-    requester.token == caller.token || requester.person.is_some() && requester.person == caller.person
+    requester.token == caller.token_id || requester.person.is_some() && requester.person == caller.person
 }
 
 /// Returns `true` if the JWT that made a request names the caller.
@@ -82,7 +82,7 @@ pub(crate) fn state_name(ending: Option<Ending>) -> ChangeRequestState {
 ///
 /// # Errors
 /// 500 if this version cannot read its description.
-pub(crate) fn request_body(
+pub(crate) fn describe_change_request(
     api: &Api,
     request: &ChangeRequest,
     caller: &Caller,
@@ -120,7 +120,8 @@ pub(crate) fn request_body(
     })
 }
 
-/// Like [`request_body`], but an operator sees an open request as it would turn out now, with the values of variables.
+/// Like [`describe_change_request`], but an operator sees an open request as it would turn out now, with the values of
+/// variables.
 ///
 /// # Errors
 /// 500 if this version cannot read its description.
@@ -129,7 +130,7 @@ pub(crate) async fn reviewed_body(
     request: &ChangeRequest,
     caller: &Caller,
 ) -> Result<rest::ChangeRequest, Problem> {
-    let mut body = request_body(api, request, caller)?;
+    let mut body = describe_change_request(api, request, caller)?;
     let may_review = body.state == ChangeRequestState::Open && caller.role >= Role::Operator;
     if !may_review {
         return Ok(body);

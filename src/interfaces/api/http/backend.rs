@@ -42,7 +42,7 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Returns the members that this node cannot reach. Only a node that leads or is looking for a
     /// leader has this information.
-    fn unreachable(&self) -> BTreeSet<NodeId> {
+    fn unreachable_members(&self) -> BTreeSet<NodeId> {
         BTreeSet::new()
     }
 
@@ -166,7 +166,7 @@ pub trait Backend: Send + Sync + 'static {
     /// # Errors
     ///
     /// Returns the members without the key if the cluster must not switch to it.
-    fn spread_key(&self, _key: KeyId) -> BoxFuture<'_, Result<(), Vec<NodeId>>> {
+    fn distribute_key(&self, _key: KeyId) -> BoxFuture<'_, Result<(), Vec<NodeId>>> {
         Box::pin(std::future::ready(Ok(())))
     }
 

@@ -27,7 +27,7 @@ impl Api {
             fleet_time: now.fleet_time,
             wall_time: now.wall_time,
             hides_secrets: false,
-            chooses_versions: false,
+            may_have_written_versions: false,
             agents_enroll: self.settings.agents_enroll,
             lacks_secrets_key: self.backend.vault().missing_key(&fleet).is_some(),
             secrets: self.backend.vault().contents(&fleet),
@@ -97,7 +97,7 @@ impl From<ChangeError> for Problem {
             ChangeError::StageEmpty { index, .. } => {
                 (Code::StageEmpty, vec![at(format!("/stages/{index}/selector"), &detail)])
             }
-            ChangeError::StandingStageEmpty { index, .. } => {
+            ChangeError::InheritedStageEmpty { index, .. } => {
                 (Code::StageEmpty, vec![at(format!("/plan/stages/{index}/selector"), &detail)])
             }
             ChangeError::PrunesAssigned { group, .. } => {

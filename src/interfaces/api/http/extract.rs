@@ -210,7 +210,7 @@ impl WriteRequest {
                 method: parts.method.as_str(),
                 path: parts.uri.path(),
                 query: parts.uri.query().unwrap_or_default(),
-                token_id: &caller.token,
+                token_id: &caller.token_id,
                 body: &body,
             },
             api.backend.random(),
@@ -278,7 +278,7 @@ pub(crate) const TOKEN_SEPARATOR: char = '@';
 
 /// Appends the token ID to a request ID for the audit record, because token names are not unique.
 fn audit_request_id(request_id: &str, caller: &Caller) -> Arc<str> {
-    Arc::from(format!("{request_id}{TOKEN_SEPARATOR}{}", caller.token))
+    Arc::from(format!("{request_id}{TOKEN_SEPARATOR}{}", caller.token_id))
 }
 
 /// Returns a request extension that a middleware has set.

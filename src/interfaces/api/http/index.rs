@@ -99,7 +99,7 @@ impl Api {
     /// Returns the agent index, updated with every log entry that this node had applied before the call. Inside
     /// [`Self::with_bounded_wait`], the index may be older.
     pub(crate) async fn index(&self) -> Result<Arc<AgentIndex>, Problem> {
-        Ok(self.visible_part(self.whole().whole_index().await?))
+        Ok(self.visible_part(self.unfiltered().whole_index().await?))
     }
 
     /// Returns the index of all agents and its context, unless this node is starting or may be behind the others.
@@ -178,7 +178,7 @@ impl Api {
         query: impl FnOnce(Arc<AgentIndex>) -> T + Send + 'static,
     ) -> Result<T, Problem> {
         // A query holds no permit while it waits for the index, and no old index while it waits for a permit.
-        self.whole().whole_index().await?;
+        self.unfiltered().whole_index().await?;
         let limiter_permit = OptionFuture::from(self.scan_limiter.clone().map(Semaphore::acquire_owned)).await;
         let permit = Arc::clone(&self.shared_index.scan_permits).acquire_owned().await;
         let latest = self.shared_index.latest.lock().clone();

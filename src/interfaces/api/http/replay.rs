@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ampora_api_types::replays::{ChangeReplay, Replay, ReplayFocus};
 use ampora_base::tasks::heavy;
-use ampora_changes::replays::Stack;
+use ampora_changes::replays::ReplayLayers;
 use ampora_changes::{Bodies, Planned};
 use ampora_fleet::proposal::{SampleUse, UseSample};
 use ampora_fleet::records::{Role, Sample};
@@ -14,7 +14,7 @@ use ampora_fleet::state::Fleet;
 use ampora_flow::TapPoint;
 use ampora_ids::NodeId;
 use ampora_index::flow::{Answer, PointFigures, Question};
-use ampora_replay::{Collector, ReplayError, Subject};
+use ampora_replay::{Collector, NamedFiles, ReplayError};
 use ampora_samples::{Batch, Input};
 use futures_util::future::{OptionFuture, join_all};
 use tokio::sync::SemaphorePermit;
@@ -73,7 +73,7 @@ impl Api {
             let detail = "the node that had the records has restarted or does not answer: take a new sample";
             return Err(Problem::new(Code::SampleLost, detail));
         };
-        run(move || {
+        run_heavy(move || {
             let decoded = requests.into_iter().filter(|(point, _)| is_wanted(point)).filter_map(|(point, request)| {
                 let mut batch = Batch::decode(point.signal, &request).ok()?;
                 batch.receivers = point.components;
@@ -90,7 +90,7 @@ impl Api {
     pub(crate) async fn begin_replay(
         &self,
         sample: &Sample,
-        stack: &Stack,
+        stack: &ReplayLayers,
     ) -> Result<(SemaphorePermit<'_>, &Collector, Arc<Input>), Problem> {
         let collectors = &self.settings.collectors;
         let turn =
@@ -100,21 +100,21 @@ impl Api {
         if batches.is_empty() {
             return Err(Problem::new(Code::ReplayFailed, "the sample has no records"));
         }
-        Ok((turn, collector, run(move || Arc::new(Input::new(batches))).await?))
+        Ok((turn, collector, run_heavy(move || Arc::new(Input::new(batches))).await?))
     }
 
     /// Replays a sample on `new`, and compares the result with that of `old`, or else with the sample.
     pub(crate) async fn replay(
         &self,
         sample: &Sample,
-        (new, old): (&Stack, Option<&Stack>),
+        (new, old): (&ReplayLayers, Option<&ReplayLayers>),
         focus: Option<ReplayFocus>,
     ) -> Result<Replay, Problem> {
-        let replayed = subject(new).await?;
-        let against = OptionFuture::from(old.map(subject)).await.transpose()?;
+        let replayed = merge_for_replay(new).await?;
+        let against = OptionFuture::from(old.map(merge_for_replay)).await.transpose()?;
         let (_turn, collector, input) = self.begin_replay(sample, new).await?;
         let comparison = collector.compare(&input, &replayed, against.as_ref()).await?;
-        let replay = run(move || comparison.report(focus.as_ref())).await?;
+        let replay = run_heavy(move || comparison.report(focus.as_ref())).await?;
         let mut replay =
             replay.map_err(|error| Problem::at(Code::ValidationFailed, "/focus/component", error.to_string()))?;
         let agents_version = new.collector_version().filter(|version| *version != replay.collector);
@@ -130,12 +130,12 @@ impl Api {
 }
 
 /// Merges a configuration and its parts into the files on which a sample is replayed.
-pub(crate) async fn subject(stack: &Stack) -> Result<Subject, Problem> {
-    Ok(Subject { name: stack.name.clone(), files: stack.merge().await? })
+pub(crate) async fn merge_for_replay(stack: &ReplayLayers) -> Result<NamedFiles, Problem> {
+    Ok(NamedFiles { name: stack.name.clone(), files: stack.merge().await? })
 }
 
 /// Works on records, on a thread for CPU-heavy work.
-pub(crate) async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
+pub(crate) async fn run_heavy<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
     heavy(work).await.map_err(|_| Problem::new(Code::Internal, "the records could not be read"))
 }
 
@@ -194,9 +194,9 @@ async fn replay_group(
         let after = &planned.after.fleet;
         let bodies = (api as &dyn Bodies, &planned.new_files);
         let [old, new] = [before.existing_group(&sample.group)?, after.existing_group(&sample.group)?];
-        let old = Stack::of(bodies, before, (old, None), &sample.taps).await?;
+        let old = ReplayLayers::of(bodies, before, (old, None), &sample.taps).await?;
         api.settings.collectors.choose(old.collector_version()).await?;
-        let new = Stack::of(bodies, after, (new, new.assigned.as_ref()), &sample.taps).await?;
+        let new = ReplayLayers::of(bodies, after, (new, new.assigned.as_ref()), &sample.taps).await?;
         write
             .submit_audited_step(api, UseSample { id: Arc::clone(&sample.id), purpose: SampleUse::Read }.into())
             .await?;

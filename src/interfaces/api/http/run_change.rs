@@ -18,7 +18,7 @@ use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use tokio::sync::Mutex;
 
-use super::approval::request_body;
+use super::approval::describe_change_request;
 use super::backend::View;
 use super::extract::WriteRequest;
 use super::problem::{Code, Problem};
@@ -140,8 +140,11 @@ pub(crate) async fn run_change<P: Plannable>(
         // A dry run leaves no audit record, so another cluster must not be able to confirm guesses with it.
         let local = context();
         let is_foreign = write.calling_cluster.is_some();
-        let context =
-            ChangeContext { hides_secrets: local.hides_secrets || is_foreign, chooses_versions: is_foreign, ..local };
+        let context = ChangeContext {
+            hides_secrets: local.hides_secrets || is_foreign,
+            may_have_written_versions: is_foreign,
+            ..local
+        };
         let view = api.backend.view();
         let (mut planned, report) = request.plan(&context, &view).await?;
         planned.effect.replays = replay_change(api, write, &view.fleet, &planned).await;
@@ -154,7 +157,7 @@ pub(crate) async fn run_change<P: Plannable>(
     if is_current {
         api.backend.read_barrier().await?;
     }
-    let lock = api.whole().state::<ChangeLock>();
+    let lock = api.unfiltered().state::<ChangeLock>();
     let _change_guard = if request.needs_basis() { Some(lock.0.lock().await) } else { None };
     for _ in 0..ATTEMPTS_MAX {
         let view = api.backend.view();
@@ -207,7 +210,7 @@ fn answer<R>(
     report: Option<R>,
 ) -> Result<ChangeOutcome<R>, NotApplied> {
     if let Outcome::Requested(id) = outcome {
-        let body = request_body(api, &*api.change_request(id)?, &write.caller)?;
+        let body = describe_change_request(api, &*api.change_request(id)?, &write.caller)?;
         return Err(NotApplied::Requested(Box::new(body)));
     }
     Ok(ChangeOutcome::Applied(Box::new(AppliedChange { outcome: outcome.into_result()?, effect, counts, report })))
@@ -232,7 +235,7 @@ async fn propose(api: &Api, write: &WriteRequest, view: &View, mut planned: Plan
         }
         planned.effect.replays = replay_change(api, write, &view.fleet, &planned).await;
     }
-    let named: Vec<_> = write.caller.named.iter().map(|name| name.text().clone()).collect();
+    let named: Vec<_> = write.caller.jwt_person_names.iter().map(|name| name.text().clone()).collect();
     let summary = planned.summary(named);
     for (hash, files) in &planned.new_files {
         stage_files(api, write, *hash, files).await?;
@@ -242,8 +245,8 @@ async fn propose(api: &Api, write: &WriteRequest, view: &View, mut planned: Plan
         None => planned.change.split(id).map(|(parts, change)| (parts, Proposal::from(change)))?,
         Some(summary) => {
             let change = Change { basis: Some(view.applied_index), ..planned.change };
-            let person = write.caller.responsible.clone();
-            let token = write.caller.token.clone();
+            let person = write.caller.responsible_person.clone();
+            let token = write.caller.token_id.clone();
             RequestChange { change, summary, person, token }
                 .split(id)
                 .map(|(parts, request)| (parts, request.into()))?

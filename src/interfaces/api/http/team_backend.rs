@@ -150,8 +150,8 @@ impl Backend for TeamBackend {
         self.whole.dispatch_accepted(dispatch);
     }
 
-    fn unreachable(&self) -> BTreeSet<NodeId> {
-        self.whole.unreachable()
+    fn unreachable_members(&self) -> BTreeSet<NodeId> {
+        self.whole.unreachable_members()
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
@@ -178,8 +178,8 @@ impl Backend for TeamBackend {
         self.whole.vault()
     }
 
-    fn spread_key(&self, key: KeyId) -> BoxFuture<'_, Result<(), Vec<NodeId>>> {
-        self.whole.spread_key(key)
+    fn distribute_key(&self, key: KeyId) -> BoxFuture<'_, Result<(), Vec<NodeId>>> {
+        self.whole.distribute_key(key)
     }
 
     fn row(&self, _: &RowKey) -> io::Result<Option<Row>> {

@@ -53,11 +53,11 @@ impl Api {
 
     /// Returns the time of an audit record, whichever team it belongs to, so that a team can search by time.
     pub(crate) async fn audit_time(&self, seq: u64) -> Option<WallTime> {
-        Some(self.whole().backend.read_audit(seq..=seq).await.pop()?.ok()??.at)
+        Some(self.unfiltered().backend.read_audit(seq..=seq).await.pop()?.ok()??.at)
     }
 
     /// Returns the API that is not narrowed.
-    pub(in crate::http) fn whole(&self) -> &Api {
+    pub(in crate::http) fn unfiltered(&self) -> &Api {
         self.scope.as_ref().map_or(self, |scope| &scope.whole)
     }
 }

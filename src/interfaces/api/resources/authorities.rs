@@ -23,7 +23,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "authorities",
     text: "The certificate authorities that sign the certificates of agents.",
     team_routes: &[],
-    routes: &[routes],
+    cluster_routes: &[routes],
     parameters: &[],
 };
 

@@ -32,7 +32,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "enrollment-rules",
     text: "Rules that admit agents by a certificate of another authority, or by a JWT.",
     team_routes: &[],
-    routes: &[routes],
+    cluster_routes: &[routes],
     parameters: &[PathParameter::NAME],
 };
 

@@ -44,7 +44,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "enrollment-tokens",
     text: "Credentials for agents.",
     team_routes: &[routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[PathParameter::TOKEN_ID],
 };
 

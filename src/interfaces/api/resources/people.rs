@@ -24,7 +24,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "people",
     text: "The people who have signed in at the identity provider.",
     team_routes: &[],
-    routes: &[routes],
+    cluster_routes: &[routes],
     parameters: &[PathParameter::opaque("people/{id}", "The ID of a person.", "person-0123456789abcdef")],
 };
 

@@ -23,7 +23,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "health",
     text: "Health probes and metrics.",
     team_routes: &[routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[],
 };
 

@@ -58,7 +58,11 @@ pub(crate) async fn authorize(fleet: &Fleet, selector: Option<&str>, role: Role,
 /// # Errors
 ///
 /// Returns 403 for such a selector, and fails like [`authorize`].
-pub(crate) async fn authorize_change(api: &Api, selectors: Vec<(String, &str)>, role: Role) -> Result<(), Problem> {
+pub(crate) async fn authorize_change_selectors(
+    api: &Api,
+    selectors: Vec<(String, &str)>,
+    role: Role,
+) -> Result<(), Problem> {
     if role > Role::Viewer {
         return Ok(());
     }
@@ -73,7 +77,7 @@ pub(crate) async fn authorize_change(api: &Api, selectors: Vec<(String, &str)>, 
     Ok(())
 }
 
-/// Returns the selectors of the group at `pointer` in a request, for [`authorize_change`].
+/// Returns the selectors of the group at `pointer` in a request, for [`authorize_change_selectors`].
 pub(crate) fn group_selectors<'a>(group: &'a PutGroup, pointer: &str) -> Vec<(String, &'a str)> {
     let stages = group.plan.as_ref().and_then(Option::as_ref).map_or(&[][..], |plan| &plan.stages);
     let mut selectors = stage_selectors(stages, &format!("{pointer}/plan"));
@@ -84,7 +88,7 @@ pub(crate) fn group_selectors<'a>(group: &'a PutGroup, pointer: &str) -> Vec<(St
     selectors
 }
 
-/// Returns the selectors of the plan at `pointer` in a request, for [`authorize_change`].
+/// Returns the selectors of the plan at `pointer` in a request, for [`authorize_change_selectors`].
 pub(crate) fn stage_selectors<'a>(stages: &'a [NewStage], pointer: &str) -> Vec<(String, &'a str)> {
     let selectors = stages.iter().enumerate().filter_map(|(index, stage)| Some((index, stage.selector.as_deref()?)));
     selectors.map(|(index, text)| (format!("{pointer}/stages/{index}/selector"), text)).collect()

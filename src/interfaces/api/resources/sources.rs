@@ -22,7 +22,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "sources",
     text: "The directories that own objects.",
     team_routes: &[routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[PathParameter::NAME],
 };
 
@@ -56,7 +56,7 @@ fn to_body(fleet: &Fleet, source: &ApplySource) -> rest::ApplySource {
     rest::ApplySource {
         name: Arc::clone(&source.name),
         team: source.team.clone(),
-        commit: source.commit.as_ref().map(ampora_redact::shared),
+        commit: source.commit.as_ref().map(ampora_redact::arc_str),
         applied_at: rfc3339(source.applied_at),
         applied_by: Arc::clone(&source.applied_by),
         objects: source.objects.len(),

@@ -25,7 +25,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "teams",
     text: "The owners of agents, groups, configurations, secrets and tokens.",
     team_routes: &[reading_routes],
-    routes: &[writing_routes],
+    cluster_routes: &[writing_routes],
     parameters: &[PathParameter::NAME],
 };
 
@@ -91,7 +91,7 @@ fn to_body(index: &AgentIndex, team: &Team) -> rest::Team {
         agents: index.narrowed(&team.name).total(),
         created_at: rfc3339(team.created_at),
         created_by: Arc::clone(&team.created_by),
-        description: ampora_redact::shared(&team.description),
+        description: ampora_redact::arc_str(&team.description),
         name: Arc::clone(&team.name),
     }
 }

@@ -3,7 +3,7 @@
 use ampora_fleet::proposal::{IncidentStep, NoteIncidents, Step};
 use ampora_fleet::records::{Alert, AlertCode, Cause, ConfigStatus};
 use ampora_ids::InstanceUid;
-use ampora_index::incidents::{Alerts, Recorder, Watches};
+use ampora_index::incidents::{Alerts, Recorder, SilenceWatches};
 use ampora_index::index::AgentIndex;
 use ampora_index::state::StateContext;
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ const SETTLING_TIME: u64 = 180;
 impl TestApp {
     /// Opens and closes the incidents that would open and close if nothing changed for some minutes. The clocks stay.
     pub(crate) fn record_incidents(&self) {
-        let mut watches = Watches::default();
+        let mut watches = SilenceWatches::default();
         let mut recorder = Recorder::default();
         for round in 1..=SETTLING_TIME / PERIOD {
             self.record_once(&mut watches, &mut recorder, round * PERIOD * 1000);
@@ -42,7 +42,7 @@ impl TestApp {
     }
 
     /// Looks for alerts as if the clocks were `ahead_ms` further, and records the steps. Returns their number.
-    fn record_once(&self, watches: &mut Watches, recorder: &mut Recorder, ahead_ms: u64) -> usize {
+    fn record_once(&self, watches: &mut SilenceWatches, recorder: &mut Recorder, ahead_ms: u64) -> usize {
         let view = self.memory.view();
         let cluster_flow = self.memory.flow();
         let now = self.memory.now();
@@ -67,7 +67,7 @@ pub(crate) struct Watched {
     pub(crate) agents: Vec<InstanceUid>,
     /// The number of steps that have gone into the log.
     pub(crate) steps: usize,
-    pub(crate) watches: Watches,
+    pub(crate) watches: SilenceWatches,
     pub(crate) recorder: Recorder,
 }
 
@@ -80,7 +80,7 @@ impl Watched {
         let edge = json!({"name": "edge"});
         let group = json!({"selector": "env=prod", "pace": "all-at-once", "flow": "on", "configuration": edge});
         app.set_group("prod", group).await;
-        let watched = Self { app, agents, steps: 0, watches: Watches::default(), recorder: Recorder::default() };
+        let watched = Self { app, agents, steps: 0, watches: SilenceWatches::default(), recorder: Recorder::default() };
         watched.settle();
         watched
     }

@@ -9,7 +9,7 @@ use super::cells::{age, cell, spaced, yes_no};
 use super::output::Renderers;
 use super::table::Table;
 use super::text::escape_lines;
-use super::{CommandContext, read_token};
+use super::{CommandContext, read_trimmed};
 use crate::CliError;
 
 /// The subcommands of `ampora admin authority`.
@@ -59,7 +59,7 @@ pub(super) async fn run(context: &CommandContext, command: AuthorityCommand) -> 
         AuthorityCommand::Export => return list(CERTIFICATES).await,
         AuthorityCommand::Rotate => NewAuthority::default(),
         AuthorityCommand::Import { cert_file, key_file } => {
-            NewAuthority { certificate: Some(read_token(&cert_file)?), key: Some(read_token(&key_file)?) }
+            NewAuthority { certificate: Some(read_trimmed(&cert_file)?), key: Some(read_trimmed(&key_file)?) }
         }
     };
     context.show(&context.client.call(CREATE_AUTHORITY.call().body(&body)).await?, LIST)

@@ -81,7 +81,7 @@ impl OverrideArgs {
     }
 
     /// Returns whether `--replaces` names the rollout.
-    pub(super) fn names(&self, rollout: &str) -> bool {
+    pub(super) fn replaces_rollout(&self, rollout: &str) -> bool {
         rollout.parse().is_ok_and(|id| self.replaces.contains(&id))
     }
 

@@ -98,7 +98,7 @@ pub(super) fn list_call(all: bool, group: Option<String>) -> Call<ChangeRequestL
 /// Fails unless the request has been applied.
 pub(super) fn report(context: &CommandContext, request: &Reply<ChangeRequest>) -> Result<(), CliError> {
     context.show(request, BRIEF)?;
-    verdict(context, &request.body)
+    ensure_applied(context, &request.body)
 }
 
 /// Waits until a change request is no longer open. Transient errors, such as an unreachable node, are ignored.
@@ -123,11 +123,11 @@ pub(super) async fn wait(context: &CommandContext, mut request: Reply<ChangeRequ
     if request.body.state == ChangeRequestState::Applied || !context.output.is_human_readable() {
         context.show(&request, ENDED)?;
     }
-    verdict(context, &request.body)
+    ensure_applied(context, &request.body)
 }
 
 /// Fails with a message for a request that has not been applied.
-pub(super) fn verdict(context: &CommandContext, request: &ChangeRequest) -> Result<(), CliError> {
+pub(super) fn ensure_applied(context: &CommandContext, request: &ChangeRequest) -> Result<(), CliError> {
     let id = cell(&request.id);
     let link = link(context, request);
     if request.state == ChangeRequestState::Applied {

@@ -14,7 +14,7 @@ use ampora_api_types::configurations::{
     FileWithBody, LIST_CONFIGURATIONS, SHOW_CONFIGURATION, SHOW_VERSION, UploadQuery, VersionQuery, VersionWithFiles,
 };
 use ampora_api_types::revisions::VersionFailure;
-use ampora_collector::files::holds_for_part;
+use ampora_collector::files::is_valid_after_merge;
 use ampora_proto::config::{File, Files};
 use ampora_text::counted;
 use base64::Engine;
@@ -325,7 +325,7 @@ fn put_text(created: &CreatedVersion, is_created: bool) -> String {
         return format!("{message}\nroll it out to {groups} with: ampora configs rollout {}\n{findings}", cell(name));
     }
     let errors: Vec<_> = created.findings.iter().filter(|finding| finding.severity == Severity::Error).collect();
-    if errors.is_empty() || errors.into_iter().any(holds_for_part) {
+    if errors.is_empty() || errors.into_iter().any(is_valid_after_merge) {
         return format!("{message}\nassign it with: ampora groups put GROUP --config {version}\n{findings}");
     }
     format!(
@@ -337,7 +337,7 @@ fn put_text(created: &CreatedVersion, is_created: bool) -> String {
 fn finding_text(finding: &Finding) -> String {
     let Finding { severity, file, line, column, message, .. } = finding;
     let label = match severity {
-        Severity::Error if holds_for_part(finding) => "warning".to_owned(),
+        Severity::Error if is_valid_after_merge(finding) => "warning".to_owned(),
         Severity::Error => "unless other files complete it".to_owned(),
         Severity::Warning | Severity::Info | Severity::Other(_) => cell(severity),
     };

@@ -17,7 +17,7 @@ use super::table::Table;
 use super::teams::{self, TeamArgs};
 use super::text::card;
 use super::times::parse_seconds;
-use super::{CommandContext, parse_label, read_token};
+use super::{CommandContext, parse_label, read_trimmed};
 use crate::CliError;
 
 /// The subcommands of `ampora admin enrollment rules`.
@@ -146,7 +146,7 @@ pub(super) async fn run(context: &CommandContext, command: RulesCommand) -> Resu
                 forget_after,
                 team,
             } = *args;
-            let [authorities, keys] = [authorities, keys].map(|file| file.as_deref().map(read_token).transpose());
+            let [authorities, keys] = [authorities, keys].map(|file| file.as_deref().map(read_trimmed).transpose());
             let certificate =
                 authorities?.zip(pattern).map(|(authorities, pattern)| CertificateRule { authorities, pattern });
             let claims = claims.into_iter().collect();

@@ -97,7 +97,7 @@ pub use error::ClientError;
 pub use login::LoginArgs;
 pub(super) use login::{login, logout};
 pub(super) use output::{print_note, warn_of_no_effect};
-pub(super) use token_file::read_token;
+pub(super) use token_file::read_trimmed;
 
 /// The HTTP client and output settings of a command.
 #[derive(Debug)]

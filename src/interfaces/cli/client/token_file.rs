@@ -9,6 +9,6 @@ use super::input;
 const BYTES_MAX: u64 = 48 * 1024;
 
 /// Returns the text without the white space around it. The path `-` means standard input.
-pub(crate) fn read_token(path: &Path) -> Result<String, ClientError> {
+pub(crate) fn read_trimmed(path: &Path) -> Result<String, ClientError> {
     Ok(input::read_text(path, BYTES_MAX)?.trim().to_owned())
 }

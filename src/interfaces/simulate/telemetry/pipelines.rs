@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use url::Url;
 
-use super::records::{Cleaning, PERCENT_WITHOUT_HEALTH_CHECKS};
+use super::records::{PERCENT_WITHOUT_HEALTH_CHECKS, ProcessorEffects};
 use crate::config::{contains, merge_files};
 use crate::plan::LOSS_MARKER;
 
@@ -26,7 +26,7 @@ pub(super) struct Pipelines {
     /// The incoming and the outgoing share of each processor. `batch` is left out, because it reports neither.
     pub(super) processors: BTreeMap<Key, (f64, f64)>,
     pub(super) exporters: BTreeMap<Key, Exporter>,
-    pub(super) cleaning: Cleaning,
+    pub(super) cleaning: ProcessorEffects,
 }
 
 #[derive(Debug)]

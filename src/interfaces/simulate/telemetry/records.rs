@@ -55,14 +55,14 @@ const SERVICES: [(&str, &[Line]); 4] = [
 
 /// The effect of a collector's processors on the logs. OTTL is not evaluated: only these two cases are recognized.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Cleaning {
+pub(super) struct ProcessorEffects {
     /// Whether the settings of a `filter` processor mention [`HEALTH_ROUTE`].
     drops_health_checks: bool,
     /// Whether the settings of a `transform` processor mention [`FILE_ATTRIBUTE`].
     deletes_file_attribute: bool,
 }
 
-impl Cleaning {
+impl ProcessorEffects {
     /// Records the effect of one processor in a logs pipeline. Returns `true` if it is the first that drops the health
     /// checks.
     pub(super) fn note(&mut self, kind: &str, settings: &Value) -> bool {
@@ -114,7 +114,7 @@ impl Cleaning {
 /// Encodes an OTLP request with `hundreds` × 100 logs of four services, one of which floods with debug logs. Some are
 /// errors or health checks, and a few have an e-mail address or a card number.
 pub fn made_up_logs(hundreds: u32, now: WallTime) -> Vec<u8> {
-    Cleaning::default().logs(hundreds * 100, now)
+    ProcessorEffects::default().logs(hundreds * 100, now)
 }
 
 /// Encodes what `count` connectors export. Each count is the index of an exit (the end of a pipeline), a service name

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::Target;
 use super::metrics::Metrics;
 use super::pipelines::{Pipelines, SIGNALS};
-use super::records::{Cleaning, encode_counts};
+use super::records::{ProcessorEffects, encode_counts};
 use crate::config::merge_files;
 
 /// The time between two batches of a tap. Counts are sent at the same interval, as a busy collector would send them.
@@ -43,7 +43,11 @@ impl AddedExporter {
     /// Returns one second of logs for a tap, or else the counts of `traffic`. Taps of other signals send nothing.
     pub(super) fn request(&self, pipelines: &Pipelines, traffic: &Metrics) -> Option<Vec<u8>> {
         let cleaning = |point: &TapPoint| {
-            if point.is_exit() && point.signal == Signal::Logs { pipelines.cleaning } else { Cleaning::default() }
+            if point.is_exit() && point.signal == Signal::Logs {
+                pipelines.cleaning
+            } else {
+                ProcessorEffects::default()
+            }
         };
         if self.target.endpoint.ends_with(TAPS_PATH) {
             let point = self.points.first().filter(|point| point.signal == Signal::Logs)?;

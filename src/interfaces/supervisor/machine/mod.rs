@@ -11,7 +11,7 @@ mod tests;
 
 use std::mem;
 
-use ampora_packaging::{Choice, Fault};
+use ampora_packaging::{CollectorChoice, Fault};
 use ampora_proto::wire::RemoteConfigStatus;
 use ampora_proto::wire::RemoteConfigStatuses::{self, Applied, Applying, Failed};
 use ampora_time::BootTime;
@@ -30,7 +30,7 @@ pub(crate) struct Rules {
     /// How long a collector must be healthy to pass its trial.
     pub(crate) apply_ms: u64,
     /// How long a collector may take to become healthy.
-    pub(crate) patience_ms: u64,
+    pub(crate) health_timeout_ms: u64,
     pub(crate) takes_packages: bool,
 }
 
@@ -53,7 +53,7 @@ pub(crate) enum Input {
     /// The server asks for a restart, or has changed something that a collector reads only when it starts.
     Restart,
     /// The complete list of the packages that are now stored on the host.
-    Stored(Vec<Choice>),
+    Stored(Vec<CollectorChoice>),
     /// The answer to [`Effect::Check`]: whether the configuration has a pipeline.
     Checked(Result<bool, Failure>),
     /// The answer to [`Effect::Save`], which must come before any other input.
@@ -113,7 +113,7 @@ pub(crate) struct Machine {
     reported: Option<RemoteConfigStatus>,
     /// The newest offer, while it waits for its package or for the phase to become `Idle`.
     offer: Option<RemoteConfig>,
-    stored: Vec<Choice>,
+    stored: Vec<CollectorChoice>,
     phase: Phase,
     /// Whether a collector process exists. It may still run a configuration that has been abandoned.
     is_alive: bool,
@@ -200,7 +200,7 @@ impl Machine {
     }
 
     /// Returns the packages that must not be deleted.
-    pub(crate) fn needed(&self) -> Vec<Choice> {
+    pub(crate) fn needed(&self) -> Vec<CollectorChoice> {
         let checked = if let Phase::CheckingOffer(remote_config) = &self.phase { Some(remote_config) } else { None };
         let Record { working, previous, trial, .. } = &self.record;
         let remote_configs = [working, previous, trial].into_iter().flatten().chain(checked);
@@ -293,7 +293,7 @@ impl Machine {
             self.is_alive = true;
             self.start_at = None;
             self.run =
-                Some(Run { has_started: false, healthy_since: None, due_at: Some(now + self.rules.patience_ms) });
+                Some(Run { has_started: false, healthy_since: None, due_at: Some(now + self.rules.health_timeout_ms) });
             self.effects.push(Effect::Start);
         }
     }
@@ -323,7 +323,7 @@ impl Machine {
             None if run.due_at.take_if(|at| *at <= now).is_some() => {
                 let detail = match newly_failing {
                     Some(name) if run.has_started => format!("the collector's {name} has stayed unhealthy"),
-                    _ => format!("the collector has not started within {} s", self.rules.patience_ms / 1000),
+                    _ => format!("the collector has not started within {} s", self.rules.health_timeout_ms / 1000),
                 };
                 self.fail(now, &Failure(Fault::Exited, detail));
             }

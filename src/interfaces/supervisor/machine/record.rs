@@ -1,15 +1,15 @@
 //! The state that the supervisor must remember across a power cut.
 
-use ampora_packaging::{Choice, SyntaxError};
+use ampora_packaging::{CollectorChoice, SyntaxError};
 use ampora_proto::wire::{AgentRemoteConfig, RemoteConfigStatus};
 
-/// An offered configuration. Its file [`Choice::FILE_NAME`], if present, names the package of the collector to run. The
-/// default value stands for the host's own files and collector.
+/// An offered configuration. Its file [`CollectorChoice::FILE_NAME`], if present, names the package of the collector to
+/// run. The default value stands for the host's own files and collector.
 pub(crate) type RemoteConfig = AgentRemoteConfig;
 
 /// Returns the package that a configuration asks for, or `None` for the host's own collector.
-pub(crate) fn choice_of(remote_config: &RemoteConfig) -> Result<Option<Choice>, SyntaxError> {
-    let file = remote_config.config.as_ref().and_then(|files| files.config_map.get(Choice::FILE_NAME));
+pub(crate) fn choice_of(remote_config: &RemoteConfig) -> Result<Option<CollectorChoice>, SyntaxError> {
+    let file = remote_config.config.as_ref().and_then(|files| files.config_map.get(CollectorChoice::FILE_NAME));
     file.map(|file| String::from_utf8_lossy(&file.body).parse()).transpose()
 }
 

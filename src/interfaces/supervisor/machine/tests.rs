@@ -6,13 +6,13 @@ use ampora_proto::wire::{AgentConfigFile, AgentConfigMap};
 
 use super::*;
 
-const RULES: Rules = Rules { apply_ms: 5_000, patience_ms: 30_000, takes_packages: true };
+const RULES: Rules = Rules { apply_ms: 5_000, health_timeout_ms: 30_000, takes_packages: true };
 const END: BootTime = BootTime::from_ms(200_000);
 
 /// Returns a configuration with a package of its own. The name is its hash, and says how its collector behaves.
 fn remote_config(name: &'static str) -> RemoteConfig {
     let body = format!("# {name}@1.0.0 {}", "0".repeat(64)).into();
-    let config_map = [(Choice::FILE_NAME.to_owned(), AgentConfigFile { body, ..Default::default() })].into();
+    let config_map = [(CollectorChoice::FILE_NAME.to_owned(), AgentConfigFile { body, ..Default::default() })].into();
     RemoteConfig { config: Some(AgentConfigMap { config_map }), config_hash: name.into() }
 }
 

@@ -12,7 +12,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ampora_packaging::{Choice, Digest, Fault, Signature};
+use ampora_packaging::{CollectorChoice, Digest, Fault, Signature};
 use ampora_proto::wire::{
     DownloadableFile, PackageAvailable, PackageDownloadDetails, PackageStatus, PackageStatusEnum, PackageStatuses,
     PackagesAvailable,
@@ -68,12 +68,12 @@ impl Packages {
         Self { settings, trust, directory, stored, offer: None, failures: BTreeMap::new(), active: None }
     }
 
-    pub(crate) fn stored(&self) -> Vec<Choice> {
+    pub(crate) fn stored(&self) -> Vec<CollectorChoice> {
         self.stored.iter().map(choice_of).collect()
     }
 
     /// Returns the program of a package, or the host's own.
-    pub(crate) fn program(&self, choice: Option<&Choice>) -> Result<Program, Failure> {
+    pub(crate) fn program(&self, choice: Option<&CollectorChoice>) -> Result<Program, Failure> {
         let Some(choice) = choice else { return Ok(Program { path: self.settings.executable.clone(), content: None }) };
         let stored = self.stored.iter().find(|signature| choice_of(signature) == *choice);
         let missing = || Failure(Fault::Checksum, format!("the host has no trusted copy of {}", choice.package));
@@ -82,7 +82,7 @@ impl Packages {
     }
 
     /// Deletes a package whose program is damaged.
-    pub(crate) fn discard(&mut self, choice: &Choice, failure: &Failure) {
+    pub(crate) fn discard(&mut self, choice: &CollectorChoice, failure: &Failure) {
         if self.stored.extract_if(.., |signature| choice_of(signature) == *choice).count() > 0 {
             remove(&folder_of(&self.directory, choice));
             self.failures.insert(choice.package.to_string(), failure.clone());
@@ -114,7 +114,7 @@ impl Packages {
     }
 
     /// Deletes what is neither offered nor `needed`, and begins the next download.
-    pub(crate) fn reconcile(&mut self, needed: &[Choice]) {
+    pub(crate) fn reconcile(&mut self, needed: &[CollectorChoice]) {
         let Some(offer) = &self.offer else { return };
         let offered: Vec<_> =
             offer.packages.iter().filter_map(|(name, package)| offered_choice(name, package)).collect();
@@ -187,7 +187,7 @@ impl Packages {
 
     pub(crate) fn statuses(&self) -> PackageStatuses {
         let mut packages = BTreeMap::<String, PackageStatus>::new();
-        for Choice { package, file } in self.stored() {
+        for CollectorChoice { package, file } in self.stored() {
             let status = packages.entry(package.to_string()).or_default();
             status.agent_has_version = package.version().to_string();
             status.agent_has_hash = package.hash(file).0.to_vec().into();
@@ -221,25 +221,25 @@ impl Packages {
 }
 
 /// Checks that the host could still run a stored package under `trust`, which has new keys or a new minimum version.
-pub(crate) fn check_trust(storage: &Path, choice: &Choice, trust: &Trust) -> Result<(), Failure> {
+pub(crate) fn check_trust(storage: &Path, choice: &CollectorChoice, trust: &Trust) -> Result<(), Failure> {
     let signatures = read_text(&folder_of(&storage.join("packages"), choice).join(SIGNATURE));
     signatures.map_or(Ok(()), |signatures| trust.verify(choice, signatures.as_bytes()).map(drop))
 }
 
-fn choice_of(signature: &Signature) -> Choice {
-    Choice { package: signature.manifest.package.clone(), file: signature.manifest.file.sha256 }
+fn choice_of(signature: &Signature) -> CollectorChoice {
+    CollectorChoice { package: signature.manifest.package.clone(), file: signature.manifest.file.sha256 }
 }
 
-fn offered_choice(name: &str, offered: &PackageAvailable) -> Option<Choice> {
+fn offered_choice(name: &str, offered: &PackageAvailable) -> Option<CollectorChoice> {
     let file = Digest(offered.file.as_ref()?.content_hash[..].try_into().ok()?);
-    Some(Choice { package: name.parse().ok()?, file })
+    Some(CollectorChoice { package: name.parse().ok()?, file })
 }
 
-fn folder_of(directory: &Path, choice: &Choice) -> PathBuf {
+fn folder_of(directory: &Path, choice: &CollectorChoice) -> PathBuf {
     directory.join(format!("{}_{}", choice.package, choice.file))
 }
 
-fn partial_folder_of(directory: &Path, choice: &Choice) -> PathBuf {
+fn partial_folder_of(directory: &Path, choice: &CollectorChoice) -> PathBuf {
     folder_of(directory, choice).with_added_extension("partial")
 }
 

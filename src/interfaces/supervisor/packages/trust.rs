@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use ampora_packaging::{Choice, Fault, Platform, PublicKey, Signature};
+use ampora_packaging::{CollectorChoice, Fault, Platform, PublicKey, Signature};
 use anyhow::{Result, ensure};
 use semver::Version;
 
@@ -42,7 +42,7 @@ impl Trust {
     }
 
     /// Returns the first of `signatures` (one per line) that allows the host to run the package `choice`.
-    pub(super) fn verify(&self, choice: &Choice, signatures: &[u8]) -> Result<Signature, Failure> {
+    pub(super) fn verify(&self, choice: &CollectorChoice, signatures: &[u8]) -> Result<Signature, Failure> {
         let untrusted = |detail| Failure(Fault::Untrusted, detail);
         if let Some(minimum) = self.min_version.as_ref().filter(|minimum| choice.package.version() < minimum) {
             return Err(untrusted(format!("the host takes no version below {minimum}")));

@@ -15,7 +15,7 @@ use ampora_fleet::records::{Principal, ReleaseReason};
 use ampora_ids::InstanceUid;
 use ampora_opamp::{
     AgentConnection, AgentHandler, AuthFailure, BadExport, Certified, ClientInfo, CloseReason, CredentialRequest,
-    Denial, ExportKind, Exporter, MessageReply, Push, RetryAfter,
+    Denial, ExportKind, ExportSender, MessageReply, Push, RetryAfter,
 };
 use ampora_proto::frame::{self, Incoming, Malformed, MalformedReason};
 use ampora_proto::session::{ConnectionKey, full_state_request};
@@ -77,7 +77,7 @@ impl AgentEndpoint {
 impl AgentHandler for AgentEndpoint {
     type Connection = AgentSocket;
 
-    fn certify(&self, chain: &[CertificateDer<'_>]) -> Certified {
+    fn identify_certificate(&self, chain: &[CertificateDer<'_>]) -> Certified {
         let fleet = &self.server.node.consensus.view().fleet;
         ampora_credentials::certify(fleet, chain, self.server.node.clock.wall_time()).map_err(CertificateRefusal::text)
     }
@@ -150,7 +150,7 @@ impl AgentHandler for AgentEndpoint {
         }
     }
 
-    fn exporter(&self, client: IpAddr, headers: &HeaderMap) -> Option<Exporter> {
+    fn authenticate_export(&self, client: IpAddr, headers: &HeaderMap) -> Option<ExportSender> {
         authentication::exporter(&self.server.node, client, headers)
     }
 
@@ -158,12 +158,12 @@ impl AgentHandler for AgentEndpoint {
         self.server.offers.package_store.get()
     }
 
-    fn wants(&self, sender: &Exporter, kind: ExportKind) -> bool {
+    fn wants(&self, sender: &ExportSender, kind: ExportKind) -> bool {
         kind != ExportKind::Tap || flow::is_tap_open(&self.server.flow, sender)
     }
 
-    fn export(&self, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), BadExport> {
-        flow::take(&self.server.flow, sender, kind, credential::erase(body))
+    fn export(&self, sender: &ExportSender, kind: ExportKind, body: Bytes) -> Result<(), BadExport> {
+        flow::receive_export(&self.server.flow, sender, kind, credential::erase(body))
     }
 
     async fn poll(&self, peer: ClientInfo, body: Bytes) -> Result<MessageReply, RetryAfter> {
@@ -264,7 +264,7 @@ impl AgentSocket {
             }
             self.uncharged_work += ARRIVAL_WORK_BYTES;
             if !self.agents.is_empty() {
-                self.server.reports.batches.hurry();
+                self.server.reports.batches.skip_gathering();
             }
             if self.make_room() { Ok(incoming) } else { Err(too_many_agents(incoming.uid)) }
         });

@@ -23,7 +23,7 @@ use prost::Message as _;
 
 use super::outgoing::{self, EncodedMessage, acknowledgement, encode};
 use crate::identity::enrollment::{self, EnrollError};
-use crate::identity::uids::{self, Arrival, MessageRoute};
+use crate::identity::uids::{self, IdentifiedMessage, MessageRoute};
 use crate::identity::{issuance, shared_uid};
 use crate::offers::{Offers, bridges, connection_settings, delivery, desired};
 use crate::ownership::claims::{self, ClaimStatus};
@@ -135,7 +135,7 @@ fn handle_clean(
     let sent_uid = incoming.uid;
     frames::count_received(message_kind(&incoming.message));
     match uids::identify(&server.identities, source, incoming) {
-        Ok(arrival) => serve(server, source, attached_agent, Arrival { is_withheld, ..arrival }, false),
+        Ok(arrival) => serve(server, source, attached_agent, IdentifiedMessage { is_withheld, ..arrival }, false),
         Err(why) => {
             let reply = enrollment::error_reply(&server.node, source, sent_uid, EnrollError::Refused(why));
             Reply::without_session(source, &reply)
@@ -150,7 +150,7 @@ fn serve(
     server: &Arc<AgentServer>,
     source: &MessageSource,
     mut attached_agent: Option<Arc<Agent>>,
-    mut arrival: Arrival,
+    mut arrival: IdentifiedMessage,
     is_retry: bool,
 ) -> Reply {
     let sent_uid = arrival.incoming.uid;
@@ -240,7 +240,7 @@ async fn prepare(
     server: &Arc<AgentServer>,
     source: &MessageSource,
     agent: &Arc<Agent>,
-    arrival: &mut Arrival,
+    arrival: &mut IdentifiedMessage,
 ) -> Result<(), EncodedMessage> {
     let uid = arrival.incoming.uid;
     let transport = source.transport();
@@ -287,7 +287,7 @@ fn process(
     source: &MessageSource,
     agent: &Arc<Agent>,
     mut state: MutexGuard<'_, ConnectionState>,
-    mut arrival: Arrival,
+    mut arrival: IdentifiedMessage,
     mut now: BootTime,
 ) -> Reply {
     let uid = agent.uid;
@@ -352,7 +352,7 @@ fn run_session(
     reports: &Reports,
     source: &MessageSource,
     state: &mut ConnectionState,
-    arrival: Arrival,
+    arrival: IdentifiedMessage,
     may_deliver: bool,
     now: BootTime,
 ) -> MessageOutcome {

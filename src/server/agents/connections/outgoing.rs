@@ -60,7 +60,7 @@ pub async fn build(
     let mut body = None;
     if let Some(hash) = outgoing.offer {
         let loaded = load_offer(server, agent, hash).await;
-        match loaded.map(|files| destination.complete_reader(&files).unwrap_or(files)) {
+        match loaded.map(|files| destination.fill_placeholders(&files).unwrap_or(files)) {
             Ok(encoded) if fits_size_limit(&server.node, &outgoing.message, &encoded) => body = Some(encoded),
             Ok(encoded) => {
                 outgoing.offer = None;
@@ -85,7 +85,7 @@ pub async fn build(
         // A metrics reader in the configuration files replaces the offered one, so the files must be sent again with
         // the same URL and credential.
         body = destination
-            .complete_reader(&files)
+            .fill_placeholders(&files)
             .filter(|completed| fits_size_limit(&server.node, &outgoing.message, completed));
     }
     frame_message(agent, source.transport(), outgoing, body.as_ref(), telemetry)

@@ -16,7 +16,7 @@ use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Export, Reading, decode_instance_id, decode_logs, decode_metrics};
 use ampora_ids::{InstanceUid, NodeId};
-use ampora_opamp::{BadExport, ExportKind, ExportOrigin, Exporter};
+use ampora_opamp::{BadExport, ExportKind, ExportOrigin, ExportSender};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -95,7 +95,7 @@ impl Intake {
     }
 
     /// Reserves memory for an export that is sent to another node. If there is none, counts the export as dropped.
-    pub(super) fn room_to(
+    pub(super) fn reserve_in_flight(
         &self,
         node: NodeId,
         kind: ExportKind,
@@ -128,8 +128,13 @@ fn charged_bytes(sample: &Export) -> usize {
 
 /// Handles an export. If it carries a credential that Ampora offered to an agent, it is attributed to that agent,
 /// whatever its content says.
-pub(crate) fn take(flow: &Arc<Flow>, sender: &Exporter, kind: ExportKind, body: Bytes) -> Result<(), BadExport> {
-    if !flow.intake.work.admits(&sender.quota_key, body.len().max(SAMPLE_BYTES_MIN), flow.node.clock.boot_time()) {
+pub(crate) fn receive_export(
+    flow: &Arc<Flow>,
+    sender: &ExportSender,
+    kind: ExportKind,
+    body: Bytes,
+) -> Result<(), BadExport> {
+    if !flow.intake.work.try_charge(&sender.quota_key, body.len().max(SAMPLE_BYTES_MIN), flow.node.clock.boot_time()) {
         return Err(BadExport::Overload);
     }
     let uid = match &sender.origin {
@@ -149,8 +154,8 @@ pub(crate) fn take(flow: &Arc<Flow>, sender: &Exporter, kind: ExportKind, body: 
                 }
             }
         },
-        ExportKind::Tap => taps::take(flow, sender, uid, &body)?,
-        ExportKind::Volume => volume::take(flow, sender, uid, body)?,
+        ExportKind::Tap => taps::receive_export(flow, sender, uid, &body)?,
+        ExportKind::Volume => volume::receive_export(flow, sender, uid, body)?,
         ExportKind::Logs => {
             take_lines(flow, uid, &sender.quota_key, decode_logs(body).map_err(|_| BadExport::Malformed)?)
         }
@@ -175,9 +180,9 @@ fn named_agent(node: &LocalNode, principal: Option<&Principal>, body: &Bytes) ->
         Some(Principal::Token(id)) => fleet.search(Some(&selector)).enrolled_with(id).step(None, NAMESAKES_MAX).agents,
         None => fleet.search(Some(&selector)).step(None, NAMESAKES_MAX).agents,
     };
-    let candidates = named
-        .into_iter()
-        .filter(|agent| !agent.reports_own_metrics() && principal.is_none_or(|by| fleet.opens(agent.uid, &by.proof())));
+    let candidates = named.into_iter().filter(|agent| {
+        !agent.reports_own_metrics() && principal.is_none_or(|by| fleet.is_valid_proof(agent.uid, &by.proof()))
+    });
     candidates.max_by_key(|agent| fleet.session_valid(agent)).map(|agent| agent.uid).ok_or(BadExport::OtherAgent)
 }
 
@@ -198,7 +203,7 @@ fn take_lines(flow: &Arc<Flow>, uid: InstanceUid, quota_key: &QuotaKey, mut line
         None => count_exports(ExportOutcome::NoOwner, 1),
         Some(node) if node == flow.node.id => flow.logs.append(uid, lines, flow.node.clock.wall_time()),
         Some(node) => {
-            let permit = flow.intake.room_to(node, ExportKind::Logs, quota_key, LINES_BYTES);
+            let permit = flow.intake.reserve_in_flight(node, ExportKind::Logs, quota_key, LINES_BYTES);
             forward(flow, node, Message::Lines(uid, lines), Vec::from_iter(permit));
         }
     }
@@ -225,7 +230,7 @@ pub(super) async fn drive(flow: &Arc<Flow>, stop: &CancellationToken) {
                         let bytes = charged_bytes(&sample);
                         Some((
                             (uid, sample),
-                            flow.intake.room_to(node, ExportKind::Metrics, queued.quota_key(), bytes)?,
+                            flow.intake.reserve_in_flight(node, ExportKind::Metrics, queued.quota_key(), bytes)?,
                         ))
                     });
                     let (samples, permits) = admitted.unzip();
@@ -281,7 +286,7 @@ mod tests {
         let queued = (0..20_000).filter(|number| push("hostile", *number)).count();
         assert!(queued > QUEUE_MAX * 8 / 10 && push("quiet", 0), "{queued}");
         for kind in [ExportKind::Metrics, ExportKind::Logs] {
-            let room = |team, number| intake.room_to(NodeId(2), kind, &sender(team, number), LINES_BYTES);
+            let room = |team, number| intake.reserve_in_flight(NodeId(2), kind, &sender(team, number), LINES_BYTES);
             let held = Vec::from_iter((0..100).filter_map(|number| room("hostile", number)));
             assert!(held.len() < 32 && room("quiet", 0).is_some());
         }

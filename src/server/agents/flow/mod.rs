@@ -18,7 +18,7 @@ mod taps;
 mod tracks;
 mod volume;
 
-pub(crate) use self::intake::take;
+pub(crate) use self::intake::receive_export;
 pub use self::messages::{Message, Reply, ask, evidence, serve};
 pub use self::outlets::difference;
 pub use self::state::{Flow, drive};

@@ -18,7 +18,7 @@ use crate::sessions::StuckQueue;
 ///
 /// Until the files of the open rollout have been read, the offer is withheld, but the status is `Stuck` and not `Held`,
 /// so the rollout planner does not know of it.
-pub(super) fn judge(
+pub(super) fn stuck_status(
     flow: &Flow,
     fleet: &Fleet,
     agent: &AgentRecord,

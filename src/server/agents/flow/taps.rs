@@ -9,7 +9,7 @@ use ampora_fleet::records::Sample;
 use ampora_fleet::state::Fleet;
 use ampora_flow::{MAX_POINTS, TapPoint};
 use ampora_ids::InstanceUid;
-use ampora_opamp::{BadExport, ExportKind, ExportOrigin, Exporter};
+use ampora_opamp::{BadExport, ExportKind, ExportOrigin, ExportSender};
 use ampora_samples::Batch;
 use bytes::Bytes;
 
@@ -24,13 +24,13 @@ const BATCH_RECORDS_MAX: usize = 2000;
 const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
 /// Returns the tap points in the header of an export, if they are well-formed.
-pub(super) fn points(sender: &Exporter) -> Option<Vec<TapPoint>> {
+pub(super) fn points(sender: &ExportSender) -> Option<Vec<TapPoint>> {
     let points: Vec<TapPoint> = serde_json::from_slice(sender.points.as_ref()?.as_bytes()).ok()?;
     (points.len() <= MAX_POINTS && points.iter().all(TapPoint::is_within_limits)).then_some(points)
 }
 
 /// Returns `true` if the batch of a tap is wanted. Otherwise, counts the refusal in a metric.
-pub(crate) fn is_tap_open(flow: &Flow, sender: &Exporter) -> bool {
+pub(crate) fn is_tap_open(flow: &Flow, sender: &ExportSender) -> bool {
     let fleet = &flow.node.consensus.view().fleet;
     let agent = if let ExportOrigin::Asked(uid) = sender.origin { fleet.agent(uid) } else { None };
     let outcome =
@@ -55,7 +55,12 @@ fn samples_wanting<'a>(flow: &Flow, fleet: &'a Fleet, uid: InstanceUid, point: &
 }
 
 /// Removes the values of secrets from a batch, measures it, and passes it to the nodes of the samples that want it.
-pub(super) fn take(flow: &Arc<Flow>, sender: &Exporter, uid: InstanceUid, body: &[u8]) -> Result<(), BadExport> {
+pub(super) fn receive_export(
+    flow: &Arc<Flow>,
+    sender: &ExportSender,
+    uid: InstanceUid,
+    body: &[u8],
+) -> Result<(), BadExport> {
     let point = points(sender).and_then(|mut points| points.pop()).ok_or(BadExport::Malformed)?;
     let batch = Batch::decode_first(point.signal, body, BATCH_RECORDS_MAX, BATCH_BYTES_MAX);
     let mut batch = batch.map_err(|_| BadExport::Malformed)?;
@@ -72,7 +77,7 @@ pub(super) fn take(flow: &Arc<Flow>, sender: &Exporter, uid: InstanceUid, body: 
     let samples = samples_wanting(flow, fleet, uid, &point);
     let request = Bytes::from(if samples.is_empty() { Vec::new() } else { batch.encode() });
     for sample in samples {
-        let permit = flow.intake.room_to(sample.node, ExportKind::Tap, &sender.quota_key, request.len());
+        let permit = flow.intake.reserve_in_flight(sample.node, ExportKind::Tap, &sender.quota_key, request.len());
         let message = Message::Tapped(Arc::clone(&sample.id), point.clone(), request.clone());
         intake::forward(flow, sample.node, message, Vec::from_iter(permit));
     }

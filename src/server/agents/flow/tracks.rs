@@ -115,7 +115,9 @@ impl Watched {
 
     /// Tells the track whether the process of the latest export runs the agent's rollback target (is *proven*).
     fn update_proven(&mut self, fleet: &Fleet, agent: &AgentRecord) {
-        self.track.set_proven(self.process.as_ref().is_none_or(|process| fleet.is_proven_on(agent, process.offer)));
+        self.track.set_proven(
+            self.process.as_ref().is_none_or(|process| fleet.is_offer_of_rollback_target(agent, process.offer)),
+        );
     }
 
     /// Returns the start of the current process, if it runs a revision that the agent was offered at `since` or later.
@@ -184,7 +186,7 @@ impl Watched {
         }
         let topology = &self.process.as_ref()?.outlets.topology;
         let stuck: Vec<_> = self.track.stuck_exporters(now).filter(|id| topology.has_memory_queue(id)).collect();
-        (!stuck.is_empty()).then(|| queues::judge(flow, fleet, agent, topology, &stuck))
+        (!stuck.is_empty()).then(|| queues::stuck_status(flow, fleet, agent, topology, &stuck))
     }
 
     /// Adds the rates of the configured receivers. Receivers that another receiver creates at run time come and go, so
@@ -352,7 +354,7 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_flow: bool) -> (Digest, Obse
         });
     }
     queues::tell_sessions(flow, &queues);
-    if digest.figures.is_out_of_names() {
+    if digest.figures.is_at_destination_limit() {
         digest.figures = sum_with_shared_names(tracks, fleet, digest.statuses.iter().map(|(uid, _)| *uid), now);
     }
     digest.figures.note_teams(fleet);
@@ -372,7 +374,7 @@ pub(super) fn sum(flow: &Flow, uids: &[InstanceUid], with_hour: bool) -> (Figure
             points.iter().filter(|point| point.at + 60_000 <= now).for_each(|point| hour.add(1, point));
         });
     }
-    if figures.is_out_of_names() {
+    if figures.is_at_destination_limit() {
         figures = sum_with_shared_names(&flow.tracks, &flow.node.consensus.view().fleet, uids.iter().copied(), now);
     }
     (figures, hour)

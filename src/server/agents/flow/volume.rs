@@ -10,7 +10,7 @@ use ampora_flow::volume::{Ledger, OTHER, Place, Size, Window};
 use ampora_flow::{MAX_NAME_BYTES, TapPoint, decode_counts};
 use ampora_ids::InstanceUid;
 use ampora_index::flow::Answer;
-use ampora_opamp::{BadExport, Exporter};
+use ampora_opamp::{BadExport, ExportSender};
 use ampora_samples::Batch;
 use ampora_time::WallTime;
 use bytes::Bytes;
@@ -86,7 +86,12 @@ fn service_name(bytes: &[u8]) -> &str {
 }
 
 /// Adds an export of counts.
-pub(super) fn take(flow: &Flow, sender: &Exporter, uid: InstanceUid, body: Bytes) -> Result<(), BadExport> {
+pub(super) fn receive_export(
+    flow: &Flow,
+    sender: &ExportSender,
+    uid: InstanceUid,
+    body: Bytes,
+) -> Result<(), BadExport> {
     let points = taps::points(sender).ok_or(BadExport::Malformed)?;
     let fleet = &flow.node.consensus.view().fleet;
     let now = flow.node.clock.wall_time();

@@ -9,7 +9,7 @@ use ampora_credentials::AgentSecret;
 use ampora_fleet::outcome::EnrollmentRefusal;
 use ampora_fleet::records::{AgentIdentity, EnrollmentToken, Principal, Proof};
 use ampora_fleet::state::Fleet;
-use ampora_opamp::{AuthFailure, Certified, ExportOrigin, Exporter};
+use ampora_opamp::{AuthFailure, Certified, ExportOrigin, ExportSender};
 use http::{HeaderMap, header};
 
 use super::Identities;
@@ -41,19 +41,19 @@ pub(crate) fn authenticate(
 
 /// Returns the sender of an export; `None` if it has no valid credential. Failures do not count toward the limit of
 /// attempts, because the collector of a forgotten agent would lock out its own supervisor.
-pub(crate) fn exporter(node: &LocalNode, client: IpAddr, headers: &HeaderMap) -> Option<Exporter> {
+pub(crate) fn exporter(node: &LocalNode, client: IpAddr, headers: &HeaderMap) -> Option<ExportSender> {
     let fleet = &node.consensus.view().fleet;
     let needs_token = node.settings.needs_token;
     if let Some(offered) = bearer_token(headers).filter(|text| text.starts_with(credential::PREFIX)) {
         let uid = credential::verify(fleet, offered, needs_token)?;
         let quota_key = fleet.quota_key(Some(uid), None, Some(client));
         let points = headers.get(ampora_flow::POINTS_HEADER).cloned();
-        return Some(Exporter { origin: ExportOrigin::Asked(uid), quota_key, points });
+        return Some(ExportSender { origin: ExportOrigin::Asked(uid), quota_key, points });
     }
     let principal = needs_token.then(|| principal_of(fleet, headers, None)).transpose().ok()?;
     let agent = principal.as_ref().and_then(Principal::identity).map(|identity| identity.agent);
     let quota_key = fleet.quota_key(agent, principal.as_ref(), Some(client));
-    Some(Exporter { origin: ExportOrigin::Unasked { principal, client }, quota_key, points: None })
+    Some(ExportSender { origin: ExportOrigin::Unasked { principal, client }, quota_key, points: None })
 }
 
 /// Returns the principal of a request.

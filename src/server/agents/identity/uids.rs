@@ -33,7 +33,7 @@ const REQUEST_INSTANCE_UID: u64 = 0x1;
 
 /// A decoded message with the facts that identify its sender.
 #[derive(Debug)]
-pub(crate) struct Arrival {
+pub(crate) struct IdentifiedMessage {
     pub(crate) incoming: Incoming,
     /// The uid that replaces the one in the message. It is sent to the agent in the reply.
     pub(crate) new_uid: Option<InstanceUid>,
@@ -47,7 +47,7 @@ pub(crate) struct Arrival {
     pub(crate) is_withheld: bool,
 }
 
-impl Arrival {
+impl IdentifiedMessage {
     /// Returns the uid under which the message is served.
     pub(crate) fn uid(&self) -> InstanceUid {
         self.new_uid.unwrap_or(self.incoming.uid)
@@ -86,7 +86,7 @@ pub(crate) fn identify(
     identities: &Identities,
     source: &MessageSource,
     incoming: Incoming,
-) -> Result<Arrival, EnrollmentRefusal> {
+) -> Result<IdentifiedMessage, EnrollmentRefusal> {
     let uid = incoming.uid;
     let requests_uid = incoming.message.flags & REQUEST_INSTANCE_UID != 0;
     let check = |uid| enrollment::barred(&identities.node, source, uid).map_or(Ok(()), Err);
@@ -109,7 +109,7 @@ pub(crate) fn identify(
     };
     let description = incoming.message.agent_description.as_ref();
     let fingerprint = description.map(|reported| attributes::fingerprint(&attributes::merged(reported)));
-    Ok(Arrival { incoming, new_uid, fingerprint, parts: None, certificate: None, is_withheld: false })
+    Ok(IdentifiedMessage { incoming, new_uid, fingerprint, parts: None, certificate: None, is_withheld: false })
 }
 
 /// Decides whether the source's connection may use the uid, and if so links the agent to that connection.
@@ -117,7 +117,7 @@ pub(crate) fn route(
     identities: &Identities,
     source: &MessageSource,
     state: &mut ConnectionState,
-    arrival: &Arrival,
+    arrival: &IdentifiedMessage,
     now: BootTime,
 ) -> MessageRoute {
     let uid = arrival.uid();

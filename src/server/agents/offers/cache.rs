@@ -14,7 +14,7 @@ use ampora_collector::variables;
 use ampora_fleet::records::{AgentRecord, HashKey, RevisionSpec, RevisionSpecRef, TapShape};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
-use ampora_packaging::Choice;
+use ampora_packaging::CollectorChoice;
 use ampora_proto::config::{self, Files, decode_files};
 use ampora_proto::frame::encode_offer;
 use ampora_raft::Consensus;
@@ -172,7 +172,7 @@ fn fill(
         // Check here too, because this combination of parts may never have been previewed.
         let hosts_of = |name: &str| secrets.get(name).map_or(&[][..], |(hosts, _)| *hosts);
         template.check_hosts(hosts_of).map_err(OfferError::Unrenderable)?;
-        if let Some((key, origin)) = template.endpoint_labels().find(|(key, _)| agent.only_reports(key)) {
+        if let Some((key, origin)) = template.endpoint_labels().find(|(key, _)| agent.is_label_only_reported(key)) {
             return Err(OfferError::Unrenderable(CompositionError::ReportedEndpoint(origin, key.to_owned())));
         }
     }
@@ -199,7 +199,7 @@ pub(super) fn find_spec<'a>(fleet: &'a Fleet, agent: &AgentRecord, hash: ConfigH
 async fn load(
     layers: Vec<Layer>,
     tap: Option<TapShape>,
-    choice: Option<Choice>,
+    choice: Option<CollectorChoice>,
     shared_hash: Option<ConfigHash>,
     consensus: &Consensus,
 ) -> Result<Prepared, OfferError> {
@@ -230,9 +230,9 @@ async fn load(
 }
 
 /// Encodes an offer. With a `choice`, adds the file that names the collector package to run.
-fn encode(files: &Files, hash: ConfigHash, choice: Option<&Choice>) -> Bytes {
+fn encode(files: &Files, hash: ConfigHash, choice: Option<&CollectorChoice>) -> Bytes {
     let choice = choice.map(|choice| config::File {
-        name: Choice::FILE_NAME.to_owned(),
+        name: CollectorChoice::FILE_NAME.to_owned(),
         content_type: String::new(),
         body: choice.to_string().into(),
     });

@@ -49,7 +49,7 @@ pub(crate) fn note_message(state: &mut ConnectionState, message: &wire::AgentToS
         // Repeat an offer only when the reported hash changes, so that an agent that ignores the offer does not get it
         // forever.
         if std::mem::replace(&mut state.settings.reported, reported) != reported && state.settings.offered != reported {
-            state.session.doubt_telemetry();
+            state.session.repeat_telemetry_offer();
         }
     }
 }

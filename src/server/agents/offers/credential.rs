@@ -73,7 +73,7 @@ fn basis(fleet: &Fleet, uid: InstanceUid, presented: Option<&Principal>) -> Stri
 fn valid_bases(fleet: &Fleet, uid: InstanceUid) -> impl Iterator<Item = String> {
     let own = fleet.credential(uid).into_iter().flat_map(|credential| credential.proofs().cloned());
     let shared = fleet.enrollment(uid).and_then(|enrollment| enrollment.token.clone()).map(Proof::Token);
-    own.chain(shared).filter(move |proof| fleet.opens(uid, proof)).map(|proof| basis_of(&proof))
+    own.chain(shared).filter(move |proof| fleet.is_valid_proof(uid, proof)).map(|proof| basis_of(&proof))
 }
 
 /// Returns the basis of a proof. A renewed certificate has the same key and so the same basis, which spares its

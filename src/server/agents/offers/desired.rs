@@ -103,6 +103,6 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
     }
     let telemetry = own_telemetry::desired(&sessions.node, fleet, record.uid, state, desired.version.as_ref());
     state.session.set_telemetry(telemetry);
-    state.session.set_desired_shared(desired_hash.map(|hash| sessions.share(hash)));
+    state.session.set_desired_shared(desired_hash.map(|hash| sessions.intern_hash(hash)));
     is_unassigned
 }

@@ -124,13 +124,13 @@ impl Destination {
 
     /// Replaces the placeholders for the URL and the credential in an encoded offer of files. They occur in the metrics
     /// reader, the taps and the counters; see [`own_metrics`]. Returns `None` if the files have no placeholder.
-    pub(crate) fn complete_reader(&self, offer: &Bytes) -> Option<Bytes> {
+    pub(crate) fn fill_placeholders(&self, offer: &Bytes) -> Option<Bytes> {
         memmem::find(offer, own_metrics::CREDENTIAL.as_bytes())?;
         let mut message = wire::ServerToAgent::decode(offer.clone()).ok()?;
         let maps = message.remote_config.iter_mut().filter_map(|remote| remote.config.as_mut());
         for file in maps.flat_map(|map| map.config_map.values_mut()) {
             if let Ok(text) = std::str::from_utf8(&file.body) {
-                file.body = own_metrics::complete(text, &self.url, &self.credential).into();
+                file.body = own_metrics::fill_placeholders(text, &self.url, &self.credential).into();
             }
         }
         Some(message.encode_to_vec().into())
@@ -143,7 +143,7 @@ impl Destination {
     }
 
     /// Returns the URL of a download, and the headers with which the agent may use it.
-    pub(super) fn access(&self, path: &str) -> (String, Option<wire::Headers>) {
+    pub(super) fn download_request(&self, path: &str) -> (String, Option<wire::Headers>) {
         (format!("{}{path}", self.current_url.as_ref().unwrap_or(&self.url)), Some(self.headers()))
     }
 

@@ -10,7 +10,7 @@ use ampora_base::observability::names;
 use ampora_fleet::records::{AgentRecord, PackageFile, PackageState};
 use ampora_fleet::state::{Basis, Desired, Fleet, PackageNeed};
 use ampora_opamp::PACKAGES_PATH;
-use ampora_packaging::{Choice, Digest};
+use ampora_packaging::{CollectorChoice, Digest};
 use ampora_proto::session::Outgoing;
 use ampora_proto::wire;
 use bytes::Bytes;
@@ -97,7 +97,10 @@ pub(crate) fn begin_downloads(sessions: &Sessions) {
 }
 
 /// Iterates over the chosen packages that still exist, each with its file.
-fn stored<'a>(fleet: &'a Fleet, choices: &'a [Choice]) -> impl Iterator<Item = (&'a Choice, &'a PackageFile)> {
+fn stored<'a>(
+    fleet: &'a Fleet,
+    choices: &'a [CollectorChoice],
+) -> impl Iterator<Item = (&'a CollectorChoice, &'a PackageFile)> {
     choices.iter().filter_map(|choice| {
         let files = &fleet.package(&choice.package.to_string())?.files;
         Some((choice, files.iter().find(|file| file.sha256 == choice.file.0)?))
@@ -105,7 +108,7 @@ fn stored<'a>(fleet: &'a Fleet, choices: &'a [Choice]) -> impl Iterator<Item = (
 }
 
 /// Returns `all_packages_hash`. It covers the signatures, but neither the order nor any URL (C-219, C-235).
-fn hash_of_all(fleet: &Fleet, choices: &[Choice]) -> [u8; 32] {
+fn hash_of_all(fleet: &Fleet, choices: &[CollectorChoice]) -> [u8; 32] {
     let sorted: BTreeMap<_, _> =
         stored(fleet, choices).map(|(choice, file)| (choice.package.hash(choice.file), file)).collect();
     let add = |digest: Sha256, (hash, file): (Digest, &PackageFile)| {
@@ -120,10 +123,10 @@ pub(crate) fn complete(node: &LocalNode, destination: &Destination, agent: &Agen
     let fleet = &node.consensus.view().fleet;
     let choices = agent.with(|state| state.packages.clone()).unwrap_or_default();
     offer.all_packages_hash = hash_of_all(fleet, &choices).to_vec().into();
-    for (Choice { package, file: sha256 }, file) in stored(fleet, &choices) {
+    for (CollectorChoice { package, file: sha256 }, file) in stored(fleet, &choices) {
         let (download_url, headers) = match &node.settings.mirror_url {
             Some(mirror) => (format!("{mirror}/{}", file.name), None),
-            None => destination.access(&format!("{PACKAGES_PATH}{sha256}/{}", file.name)),
+            None => destination.download_request(&format!("{PACKAGES_PATH}{sha256}/{}", file.name)),
         };
         let content_hash = Bytes::copy_from_slice(&sha256.0);
         let signature = file.signatures.join("\n").into();

@@ -39,7 +39,7 @@ fn transition(owner: &Owner, uid: InstanceUid, state: &mut ConnectionState, even
         && state.ownership.fence() == Some(grant.fence)
         && (!grant.created || !grant.reported || owner.reports.bodies.is_dropping())
     {
-        owner.reports.arrivals.lock().insert(uid);
+        owner.reports.awaiting_bodies.lock().insert(uid);
     }
     if !state.ownership.is_connected() {
         state.last_seen = state.silent_since();

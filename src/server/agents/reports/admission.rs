@@ -108,14 +108,14 @@ pub(crate) async fn admit_socket(reports: &Reports, quota_key: &QuotaKey) -> boo
     let is_log_behind =
         || reports.batches.is_congested() && reports.batches.has_backlog(quota_key) && reports.node.may_act();
     let admission = &reports.admission;
-    let is_full = || reports.history.needs_relief_from(quota_key.team()) || is_log_behind();
+    let is_full = || reports.history.should_slow_admission_for(quota_key.team()) || is_log_behind();
     admission.pass_crowd(quota_key).await && admission.line.pass(quota_key, TURN_MAX, is_full).await
 }
 
 /// Delays the next batch if it has claims, and history is behind.
 pub(super) async fn delay_claims(reports: &Reports) {
-    if reports.history.needs_relief() && reports.batches.has_claims() {
-        wait_for_room(CLAIM_DELAY_MAX, || reports.history.needs_relief()).await;
+    if reports.history.should_slow_admission() && reports.batches.has_claims() {
+        wait_for_room(CLAIM_DELAY_MAX, || reports.history.should_slow_admission()).await;
     }
 }
 

@@ -177,7 +177,7 @@ impl ReportedBodies {
 
     /// Returns whether a body is stored. If so, only a sweep deletes it from now on, even if the agent that reported it
     /// replaces it.
-    pub fn retain(&self, hash: BodyHash) -> bool {
+    pub fn pin_if_stored(&self, hash: BodyHash) -> bool {
         self.retain_if(hash, || self.inner.files.contains(hash))
     }
 

@@ -30,11 +30,11 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
     let work = async {
         loop {
-            let arrivals = reports.arrivals.lock().clone();
+            let arrivals = reports.awaiting_bodies.lock().clone();
             tokio::time::sleep(ARRIVAL_DELAY).await;
             let mut unreachable = BTreeSet::new();
             for uid in arrivals {
-                let is_waiting = reports.arrivals.lock().remove(&uid);
+                let is_waiting = reports.awaiting_bodies.lock().remove(&uid);
                 if is_waiting {
                     collect(&reports, uid, &mut unreachable).await;
                 }
@@ -82,7 +82,7 @@ pub(super) fn completes_move(reports: &Reports, uid: InstanceUid, update: &Agent
     let record = owned_record(&reports.node, uid).filter(|record| record.body_node != reports.node.id);
     let is_complete = record.is_some_and(|record| missing_bodies(reports, &record, update).is_empty());
     if is_complete {
-        reports.arrivals.lock().remove(&uid);
+        reports.awaiting_bodies.lock().remove(&uid);
     }
     is_complete
 }
@@ -102,7 +102,7 @@ fn missing_bodies(reports: &Reports, record: &AgentRecord, update: &AgentUpdate)
         if update.health.is_none() { record.health.as_ref().and_then(|health| health.body) } else { None },
         if update.components.is_none() && !has_other_components { record.profile.components } else { None },
     ];
-    kept.into_iter().flatten().filter(|hash| !reports.bodies.retain(*hash)).collect()
+    kept.into_iter().flatten().filter(|hash| !reports.bodies.pin_if_stored(*hash)).collect()
 }
 
 /// Fetches a body from an agent's `body_node`, or else from any other live node, because the bodies of an agent that

@@ -72,12 +72,12 @@ pub(super) fn share(reports: &Reports, source: &MessageSource, uid: InstanceUid,
 fn has_own_list(reports: &Reports, uid: InstanceUid, hash: &[u8]) -> bool {
     let view = reports.node.consensus.view();
     let record = view.fleet.agent_record(uid).filter(|record| record.profile.components_hash.as_deref() == Some(hash));
-    record.and_then(|record| record.profile.components).is_some_and(|list| reports.bodies.retain(list))
+    record.and_then(|record| record.profile.components).is_some_and(|list| reports.bodies.pin_if_stored(list))
 }
 
 fn shared_list(reports: &Reports, source: &MessageSource, uid: InstanceUid, hash: &[u8]) -> Option<BodyHash> {
     let list = reports.known_components.get(&(source.quota_key(&reports.node, Some(uid)), hash.to_vec()));
-    list.filter(|list| reports.bodies.retain(*list))
+    list.filter(|list| reports.bodies.pin_if_stored(*list))
 }
 
 #[cfg(test)]

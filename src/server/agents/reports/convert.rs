@@ -257,8 +257,10 @@ fn redacted_excerpt(text: &str, bytes_max: usize) -> Arc<str> {
 
 /// Redacts a name, and keeps its beginning. Selectors compare names, so only a likely secret is removed.
 fn redacted_prefix(text: &str, bytes_max: usize) -> Cow<'_, str> {
-    let text =
-        ampora_redact::text_at(truncate_bytes(text, REDACTION_INPUT_BYTES_MAX), ampora_redact::Certainty::Likely);
+    let text = ampora_redact::text_with_threshold(
+        truncate_bytes(text, REDACTION_INPUT_BYTES_MAX),
+        ampora_redact::Certainty::Likely,
+    );
     if text.len() <= bytes_max { text } else { truncate_bytes(&text, bytes_max).to_owned().into() }
 }
 

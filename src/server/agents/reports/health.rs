@@ -1,7 +1,7 @@
 //! Extracts what the root of a health tree does not show: the failing components, and the ready pods of the collectors
 //! that a bridge (of the Kubernetes operator) manages.
 
-use ampora_fleet::records::{Condition, ErrorFingerprint, Health, is_error_status, pods};
+use ampora_fleet::records::{Condition, ErrorFingerprint, Health, is_error_status, parse_pod_counts};
 use ampora_proto::wire::ComponentHealth;
 
 /// Adds to `root`, the summary of a tree's root, what only the tree's components show.
@@ -21,7 +21,7 @@ pub(super) fn with_components(root: Health, tree: &ComponentHealth) -> Health {
 /// the status of a collector shows a crash loop, because such pods count as running.
 fn collector_pods(tree: &ComponentHealth) -> Option<(u32, u32)> {
     let collectors = tree.component_health_map.values().filter_map(|collector| {
-        let (ready, desired) = pods(&collector.status)?;
+        let (ready, desired) = parse_pod_counts(&collector.status)?;
         // While a Deployment surges, all desired pods are ready, although the new pod may never start. An unhealthy
         // collector therefore counts as at least one pod short.
         Some((ready.min(desired.saturating_sub((!collector.healthy).into())), desired))

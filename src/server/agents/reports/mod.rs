@@ -48,7 +48,7 @@ pub struct Reports {
     /// The lists of components that agents need not send again.
     known_components: KnownComponents,
     /// Agents that this node has claimed, and whose bodies it may lack.
-    pub(crate) arrivals: Mutex<BTreeSet<InstanceUid>>,
+    pub(crate) awaiting_bodies: Mutex<BTreeSet<InstanceUid>>,
     /// New sockets that wait until the node can record their agents.
     pub(crate) admission: SocketQueue,
 }
@@ -64,7 +64,7 @@ impl Reports {
             history,
             bodies,
             known_components: KnownComponents::default(),
-            arrivals: Mutex::default(),
+            awaiting_bodies: Mutex::default(),
             admission: SocketQueue::default(),
         }
     }

@@ -24,7 +24,7 @@ use ampora_flow::Export;
 use ampora_ids::{InstanceUid, ValueId};
 use ampora_proto::wire::{self, any_value::Value};
 use ampora_raft::View;
-use ampora_secrets::{Contents, REFERENCE_START, Search};
+use ampora_secrets::{DecryptedSecrets, REFERENCE_START, Search};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
@@ -46,7 +46,7 @@ const WITHHELD: &str = "withheld, because it may hold a secret that the node can
 
 /// Cleans the reports of one agent.
 pub(crate) struct Scrub {
-    contents: Arc<Contents>,
+    contents: Arc<DecryptedSecrets>,
     withholds: bool,
     view: Arc<View>,
     uid: InstanceUid,
@@ -387,7 +387,7 @@ fn may_be_ahead_of_node(
 }
 
 /// Returns `true` if an agent may have been given a value that this node cannot read.
-fn may_have_unreadable(fleet: &Fleet, contents: &Contents, uid: InstanceUid) -> bool {
+fn may_have_unreadable(fleet: &Fleet, contents: &DecryptedSecrets, uid: InstanceUid) -> bool {
     let is_unreadable = |id: ValueId| contents.value(id).is_none();
     let may_offer = |group: &Arc<Group>| {
         group.assigned.iter().chain(&group.settled).flat_map(RevisionSpecRef::secret_values).any(is_unreadable)

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ampora_base::net::limits::QuotaKey;
 use ampora_fleet::records::{AgentUpdate, Description, Principal, Transport};
 use ampora_ids::{Fence, InstanceUid, RolloutId};
-use ampora_packaging::Choice;
+use ampora_packaging::CollectorChoice;
 use ampora_proto::identity::Holder;
 pub use ampora_proto::identity::{OTHER_NODE, POLLS};
 use ampora_proto::session::{ConnectionKey, DeliveryId, DeliveryRefusal, Session, StoredState};
@@ -52,7 +52,7 @@ pub struct ConnectionState {
     pub(crate) settings: KnownSettings,
     /// The packages that the session offers, each with the hash of its file. Most agents take none.
     #[expect(clippy::box_collection, reason = "the box takes 8 bytes per session instead of 24")]
-    pub(crate) packages: Option<Box<Vec<Choice>>>,
+    pub(crate) packages: Option<Box<Vec<CollectorChoice>>>,
     /// The agent's latest address.
     pub client: Option<IpAddr>,
     /// The latest description, until it is committed to the fleet.

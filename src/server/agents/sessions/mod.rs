@@ -131,7 +131,7 @@ impl Sessions {
     }
 
     /// Returns a hash whose memory the sessions with the same desired configuration share.
-    pub(crate) fn share(&self, ConfigHash(hash): ConfigHash) -> SharedHash {
+    pub(crate) fn intern_hash(&self, ConfigHash(hash): ConfigHash) -> SharedHash {
         let mut hashes = self.hashes.lock();
         let shared = hashes.entry(hash[0]).or_default();
         if **shared != hash {

@@ -7,7 +7,7 @@ use ampora_api_types::apply::{PlannedChange, PlannedKind};
 use ampora_api_types::checks::{Finding, Severity};
 use ampora_api_types::configurations::NewVersion;
 use ampora_api_types::problem::ProblemDetail;
-use ampora_collector::files::holds_for_part;
+use ampora_collector::files::is_valid_after_merge;
 use ampora_fleet::proposal::{CreateVersion, Edit, ExpectedResourceVersion};
 use ampora_fleet::records::RevisionSpecRef;
 use ampora_fleet::state::Fleet;
@@ -20,7 +20,7 @@ use super::differences::{file_differences, planned_put};
 use super::{Planner, locate_error};
 use crate::files::{reject_redacted, validate_files};
 use crate::names::validate_name;
-use crate::settings::escalate_for_users;
+use crate::settings::escalate_for_groups_using;
 use crate::versions::{Upload, file_metadata, hash_files, is_stored, read_files, synopsis};
 use crate::{ChangeError, hidden};
 
@@ -47,7 +47,7 @@ impl Planner<'_> {
         let name = validate_name(name, "")?;
         let team = requested.team.clone().or_else(|| self.before.fleet.scope().cloned());
         let Upload { files, comment, allow_empty } = Upload::of(requested)?;
-        let files = self.visible(files).await?;
+        let files = self.redact_for_caller(files).await?;
         let existing = self.with_versions.fleet.configuration(&name).cloned();
         let newest = existing.as_ref().map_or(0, |existing| existing.newest);
         let expected = ExpectedResourceVersion::of(existing.as_ref().map(|existing| u64::from(existing.newest)));
@@ -75,7 +75,7 @@ impl Planner<'_> {
         }
         planned.findings = validate_files(&files, allow_empty).await?;
         if self.merged.contains(&*name) {
-            planned.findings.retain(holds_for_part);
+            planned.findings.retain(is_valid_after_merge);
         }
         let was_run = self.was_run(&files);
         if !allow_errors && !was_run {
@@ -103,10 +103,14 @@ impl Planner<'_> {
 
     /// Turns warnings about the settings in the new versions into errors, depending on the collectors of the agents
     /// that get them. Those agents are known only once the groups are planned.
-    pub(super) async fn judge_settings(&mut self, after: &Fleet, allow_errors: bool) -> Result<(), ChangeError> {
+    pub(super) async fn escalate_setting_warnings(
+        &mut self,
+        after: &Fleet,
+        allow_errors: bool,
+    ) -> Result<(), ChangeError> {
         for AddedVersion { change_index, name, number, files, was_run } in &self.added {
             let planned = &mut self.result.changes[*change_index];
-            escalate_for_users(after, name, Some(*number), &mut planned.findings).await;
+            escalate_for_groups_using(after, name, Some(*number), &mut planned.findings).await;
             if !allow_errors && !was_run {
                 refuse_errors(planned, files).map_err(locate_error(PlannedKind::Configuration, &planned.name))?;
             }
@@ -133,14 +137,14 @@ impl Planner<'_> {
         if self.request.new_files.len() >= STAGED_BODIES_MAX {
             return Err(ChangeError::invalid("", format!("one request can create {STAGED_BODIES_MAX} versions")));
         }
-        let hash = if self.context.hides_secrets { hidden::hash(fleet, files) } else { hash };
+        let hash = if self.context.hides_secrets { hidden::preview_hash(fleet, files) } else { hash };
         self.context.stage(&mut self.with_versions, hash, files)?;
         self.request.new_files.insert(hash, files.clone());
         Ok(hash)
     }
 
     /// Redacts the files if the caller may not see secrets, so that comparisons and checks reveal none.
-    pub(super) async fn visible(&mut self, files: Files) -> Result<Files, ChangeError> {
+    pub(super) async fn redact_for_caller(&mut self, files: Files) -> Result<Files, ChangeError> {
         if !self.context.hides_secrets {
             return Ok(files);
         }
@@ -149,11 +153,11 @@ impl Planner<'_> {
         Ok(files)
     }
 
-    /// Like [`Self::visible`], for the stored or new files with this hash.
+    /// Like [`Self::redact_for_caller`], for the stored or new files with this hash.
     pub(super) async fn visible_version(&mut self, hash: ConfigHash) -> Result<Files, ChangeError> {
         match self.request.new_files.get(&hash) {
             Some(files) => Ok(files.clone()),
-            None => self.visible(read_files(self.context.bodies, hash).await?).await,
+            None => self.redact_for_caller(read_files(self.context.bodies, hash).await?).await,
         }
     }
 }

@@ -61,7 +61,7 @@ pub fn plan<'a>(
         let deleted = if declared.prune { planner.unlisted_groups() } else { Vec::new() };
         let planned = planner.plan_groups(groups, &deleted).await;
         let mut planned = planned.map_err(|error| locate_in_groups(&listed_groups, error))?;
-        planner.judge_settings(&planned.after.fleet, declared.allow_errors).await?;
+        planner.escalate_setting_warnings(&planned.after.fleet, declared.allow_errors).await?;
         if declared.prune {
             planner.check_assigned_are_listed(&planned.after.fleet)?;
             prune_configurations(&planned.after.fleet, source, &planner.listed, &mut planner.result);

@@ -72,7 +72,7 @@ impl Planner<'_> {
             let equal = versions.iter().filter(|version| version.hash == hash).map(|version| version.number);
             return Ok(equal.min_by_key(|found| *found != number));
         }
-        let files = self.visible(files).await?;
+        let files = self.redact_for_caller(files).await?;
         versions.sort_by_key(|version| (version.number != number, Reverse(version.number)));
         versions.truncate(COMPARED_MAX);
         for version in versions {

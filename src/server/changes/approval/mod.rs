@@ -22,15 +22,15 @@ use futures_util::future::BoxFuture;
 use serde_json::json;
 
 pub(crate) use self::routes::{NewRoutes, new_routes};
-use crate::content::{Additions, Values, describe};
+use crate::content::{Additions, VariableVisibility, describe};
 use crate::effect::Comparison;
-use crate::planning::measure;
+use crate::planning::compute_impact;
 use crate::policies::evaluate_change;
 use crate::render::Renderer;
 use crate::{ChangeContext, ChangeError, Planned};
 
 /// The request for a change, before it is proposed.
-pub(crate) struct Draft {
+pub(crate) struct PendingRequest {
     title: String,
     comment: Arc<str>,
     /// The description, still without the effect.
@@ -39,7 +39,7 @@ pub(crate) struct Draft {
     pub(crate) secret: Option<[u8; 32]>,
 }
 
-impl Draft {
+impl PendingRequest {
     pub(crate) async fn new(
         comparison: &Comparison<'_>,
         impact: &Impact,
@@ -75,7 +75,7 @@ impl ChangeContext<'_> {
             let (after, _) = self.apply_to_copy(view, &change.clone().into())?;
             let comparison = Comparison::new(&view.fleet, &after.fleet, change);
             let no_files = BTreeMap::new();
-            let (impact, ..) = measure(&comparison, &after.fleet, None).await;
+            let (impact, ..) = compute_impact(&comparison, &after.fleet, None).await;
             let mut effect = Effect {
                 approval: stored.approval.clone(),
                 replays: stored.replays.clone(),
@@ -84,12 +84,13 @@ impl ChangeContext<'_> {
             let mut renderer = Renderer::new(self, &after.fleet, &no_files);
             let routes = new_routes(&mut renderer, &comparison).await;
             let switches = switches(&comparison, &impact, true);
-            let additions = describe(self.bodies, &comparison, &switches, &no_files, Values::Shown, &mut effect).await;
+            let additions =
+                describe(self.bodies, &comparison, &switches, &no_files, VariableVisibility::Shown, &mut effect).await;
             effect.policies = evaluate_change(self, &comparison, (&impact, &additions), &no_files).await?;
             // The warnings of the checks depend on nothing that can change while the request is open.
             let warnings: Vec<_> = stored.notes.iter().filter(|note| !effect.notes.contains(note)).cloned().collect();
             effect.notes.extend(warnings);
-            let draft = Draft::new(&comparison, &impact, &effect, &additions, &routes, Arc::default()).await;
+            let draft = PendingRequest::new(&comparison, &impact, &effect, &additions, &routes, Arc::default()).await;
             Ok(Description { effect, ..draft.description })
         })
     }
@@ -105,7 +106,7 @@ impl Planned {
     /// Returns the summary with which the change has to be requested; `None` if it may be made at once. `named` are
     /// the people whom the requester's JWT names.
     pub fn summary(&self, named: Vec<Arc<str>>) -> Option<ChangeSummary> {
-        let Draft { title, comment, description, .. } = self.draft.as_ref()?;
+        let PendingRequest { title, comment, description, .. } = self.draft.as_ref()?;
         Some(ChangeSummary {
             fingerprint: self.request_fingerprint()?,
             title: truncate_bytes(title, DETAIL_BYTES_MAX).into(),

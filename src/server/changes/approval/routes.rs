@@ -54,7 +54,9 @@ impl Reader<'_, '_> {
         for (index, reference) in new.specs().enumerate() {
             let spec = comparison.after.revision_spec(reference.id)?;
             let earlier = if index == 0 { assigned } else { Some(spec) };
-            for LayerChange { had, wanted } in possible::steps(earlier.map(|earlier| (old, &**earlier)), (new, spec))? {
+            for LayerChange { had, wanted } in
+                possible::layer_changes(earlier.map(|earlier| (old, &**earlier)), (new, spec))?
+            {
                 if had.as_ref() == Some(&wanted) {
                     continue;
                 }

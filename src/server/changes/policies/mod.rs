@@ -12,7 +12,7 @@ use ampora_collector::composition::Layer;
 use ampora_fleet::records::{FileRules, Group, LayerSource, Policy, RevisionSpec};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
-use ampora_policy::{Facts, group_value};
+use ampora_policy::{GroupFacts, group_value};
 use ampora_proto::config::Files;
 use ampora_rollouts::impact::PartSet;
 use futures_util::future::BoxFuture;
@@ -20,7 +20,7 @@ use futures_util::future::BoxFuture;
 pub(crate) use self::of_change::{audit_edits, evaluate_change};
 use self::reader::{PolicyInput, Reader};
 use crate::drafts::{Draft, JUDGED_MAX};
-use crate::in_use::{Members, layers_of, stored};
+use crate::in_use::{Members, layers_of, resolve_spec};
 use crate::possible::{self, LayerChange};
 use crate::{Bodies, ChangeError, hidden};
 
@@ -42,8 +42,8 @@ pub fn present_violations<'a>(
         for group in groups {
             if reader.reaches(group) {
                 let mut input = PolicyInput::new(facts(group));
-                if let Some(spec) = fleet.target_spec(group).and_then(|target| stored(fleet, target)) {
-                    input.add(possible::steps(None, (group, &spec)), &in_use(fleet, group, &spec).await);
+                if let Some(spec) = fleet.target_spec(group).and_then(|target| resolve_spec(fleet, target)) {
+                    input.add(possible::layer_changes(None, (group, &spec)), &in_use(fleet, group, &spec).await);
                 }
                 found.extend(
                     reader.evaluate(input).await?.into_iter().map(|violation| Violation { denies: false, ..violation }),
@@ -68,21 +68,22 @@ pub fn violations_of_draft<'a>(
     draft: Draft<'a>,
 ) -> BoxFuture<'a, Result<Vec<Violation>, ChangeError>> {
     Box::pin(async move {
-        let hash = hidden::hash(fleet, draft.files);
+        let hash = hidden::preview_hash(fleet, draft.files);
         let new_files = BTreeMap::from([(hash, draft.files.clone())]);
         let mut reader = Reader::new(bodies, &new_files, fleet.policies(None).cloned().collect(), draft.hides_secrets);
-        let of_team = Facts { team: fleet.scope().cloned(), ..Facts::default() };
-        let mut input =
-            PolicyInput::new(group.map_or(of_team, |group| Facts {
-                earlier: Some(group_value(group, group.collector())),
-                ..facts(group)
-            }));
+        let of_team = GroupFacts { team: fleet.scope().cloned(), ..GroupFacts::default() };
+        let mut input = PolicyInput::new(group.map_or(of_team, |group| GroupFacts {
+            earlier: Some(group_value(group, group.collector())),
+            ..facts(group)
+        }));
         let source = LayerSource { rules: FileRules::LATEST, ..LayerSource::fixed(hash, hash) };
         let variables = group.map(|group| group.variables.clone()).unwrap_or_default();
         let own = Layer { name: String::new(), source, variables, overrides: false };
         let is_replaced = |layer: &Layer| layer.name.split('@').next() == Some(draft.configuration);
         let mut steps = Vec::new();
-        if let Some((group, spec)) = group.and_then(|group| Some((group, stored(fleet, fleet.target_spec(group)?)?))) {
+        if let Some((group, spec)) =
+            group.and_then(|group| Some((group, resolve_spec(fleet, fleet.target_spec(group)?)?)))
+        {
             for had in in_use(fleet, group, &spec).await.into_iter().filter(|layers| layers.iter().any(is_replaced)) {
                 let layer = |layer: &Layer| {
                     if is_replaced(layer) { Layer { overrides: layer.overrides, ..own.clone() } } else { layer.clone() }
@@ -98,12 +99,12 @@ pub fn violations_of_draft<'a>(
     })
 }
 
-fn facts(group: &Group) -> Facts {
-    Facts {
+fn facts(group: &Group) -> GroupFacts {
+    GroupFacts {
         name: Arc::clone(&group.name),
         team: group.team.clone(),
         group: Some(group_value(group, group.collector())),
-        ..Facts::default()
+        ..GroupFacts::default()
     }
 }
 

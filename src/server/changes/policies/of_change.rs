@@ -9,7 +9,7 @@ use ampora_fleet::proposal::Edit;
 use ampora_fleet::records::{AgentRecord, Group, RevisionSpec};
 use ampora_fleet::state::limits::AUDITED_VIOLATIONS_MAX;
 use ampora_ids::ConfigHash;
-use ampora_policy::{Facts, change_value, group_value};
+use ampora_policy::{GroupFacts, change_value, group_value};
 use ampora_proto::config::Files;
 use ampora_rollouts::impact::Impact;
 
@@ -17,7 +17,7 @@ use super::reader::{PolicyInput, Reader};
 use super::{facts, in_use};
 use crate::content::Additions;
 use crate::effect::Comparison;
-use crate::in_use::stored;
+use crate::in_use::resolve_spec;
 use crate::possible::{self, LayerChange};
 use crate::{ChangeContext, ChangeError};
 
@@ -38,15 +38,18 @@ pub(crate) async fn evaluate_change(
     let their_groups = labelled.iter().filter_map(|agent| Some(&after.group_of(agent)?.name));
     let names: BTreeSet<_> = comparison.groups.iter().chain(entered.iter().copied()).chain(their_groups).collect();
     let mut found = Vec::new();
-    for group in names.into_iter().filter_map(|name| after.followed_group(name)) {
+    for group in names.into_iter().filter_map(|name| after.own_or_teamless_group(name)) {
         if !reader.reaches(group) {
             continue;
         }
         // To agents that move in, all violations of the group are new, so compare with no earlier state.
-        let old =
-            if entered.contains(&group.name) { None } else { before.followed_group(&group.name).map(Arc::as_ref) };
+        let old = if entered.contains(&group.name) {
+            None
+        } else {
+            before.own_or_teamless_group(&group.name).map(Arc::as_ref)
+        };
         let change = Some(change(context, &group.name, impact, additions));
-        let facts = Facts { change, earlier: old.map(|old| earlier_value(old, group)), ..facts(group) };
+        let facts = GroupFacts { change, earlier: old.map(|old| earlier_value(old, group)), ..facts(group) };
         let is_edited = facts.earlier != facts.group;
         let mut input = PolicyInput::new(facts);
         let has_steps = if labelled.is_empty() {
@@ -99,12 +102,12 @@ async fn add_steps_of_group(
     is_edited: bool,
 ) -> bool {
     let Comparison { before, after, .. } = *comparison;
-    let Some(target) = after.target_spec(new).and_then(|target| stored(after, target)) else { return false };
+    let Some(target) = after.target_spec(new).and_then(|target| resolve_spec(after, target)) else { return false };
     // The revision before the latest is the settled one while the latest is blocked or being rolled out.
     let goes_back = old.and_then(Group::spec_before).is_some_and(|spec| spec.id == target.reference.id);
-    let had = old.and_then(|old| stored(before, before.target_spec(old)?));
+    let had = old.and_then(|old| resolve_spec(before, before.target_spec(old)?));
     let had = if goes_back { Some(&target) } else { had.as_ref() };
-    let has_new_parts = old.is_some_and(|old| !new.temporary.iter().all(|part| old.has_granted(part)));
+    let has_new_parts = old.is_some_and(|old| !new.temporary.iter().all(|part| old.has_temporary_part(part)));
     // A temporary part is also merged into the revisions that agents still have, or return to.
     let mut others: Vec<_> = if has_new_parts { new.specs().collect() } else { Vec::new() };
     // An agent that moves in may get the settled revision first.
@@ -112,13 +115,13 @@ async fn add_steps_of_group(
         others.extend(new.settled.as_ref());
     }
     let others = others.into_iter().filter(|spec| spec.id != target.reference.id);
-    let others: Vec<_> = others.filter_map(|spec| stored(after, spec)).collect();
+    let others: Vec<_> = others.filter_map(|spec| resolve_spec(after, spec)).collect();
     input.facts.keeps_files = !has_new_parts && had.is_some_and(|had| has_same_parts(had, &target));
     if input.facts.keeps_files && !is_edited {
         return false;
     }
     for (had, spec) in [(had, &target)].into_iter().chain(others.iter().map(|other| (Some(other), other))) {
-        input.add(possible::steps(old.zip(had), (new, spec)), &in_use(after, new, spec).await);
+        input.add(possible::layer_changes(old.zip(had), (new, spec)), &in_use(after, new, spec).await);
     }
     true
 }
@@ -143,7 +146,7 @@ fn steps_of_agent(
     stays_in_group: bool,
 ) -> Vec<LayerChange> {
     let Comparison { before, after, .. } = *comparison;
-    let specs = after.target_spec(group).into_iter().chain(&group.settled).filter_map(|spec| stored(after, spec));
+    let specs = after.target_spec(group).into_iter().chain(&group.settled).filter_map(|spec| resolve_spec(after, spec));
     let mut steps = Vec::new();
     for (spec, with_temporary) in specs.flat_map(|spec| [(spec.clone(), false), (spec, true)]) {
         let layers = |agent: &AgentRecord| {

@@ -10,7 +10,7 @@ use ampora_collector::composition::{Composition, CompositionError, Layer};
 use ampora_collector::parts::MergeError;
 use ampora_fleet::records::{Group, Policy};
 use ampora_ids::ConfigHash;
-use ampora_policy::{Facts, Files as Judged, PolicyEvaluator};
+use ampora_policy::{Files as Judged, GroupFacts, PolicyEvaluator};
 use ampora_proto::config::Files;
 use ampora_redact::REPLACEMENT;
 
@@ -23,7 +23,7 @@ const JUDGED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The input for evaluating policies on one group.
 pub(super) struct PolicyInput {
-    pub(super) facts: Facts,
+    pub(super) facts: GroupFacts,
     /// The layers of each possible agent before and after the change, and whether a current member gets the new layers.
     steps: Vec<(LayerChange, bool)>,
     /// What is evaluated in place of the steps that were left out because of a limit.
@@ -31,7 +31,7 @@ pub(super) struct PolicyInput {
 }
 
 impl PolicyInput {
-    pub(super) fn new(facts: Facts) -> Self {
+    pub(super) fn new(facts: GroupFacts) -> Self {
         Self { facts, steps: Vec::new(), fallback: Judged::None }
     }
 
@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
         }
         let evaluator = self.evaluator.take().unwrap_or_else(|| PolicyEvaluator::new(self.policies.iter().cloned()));
         let task = heavy(move || (run(&evaluator, input, &read), evaluator));
-        let (mut found, evaluator) = task.await.map_err(ChangeError::unchecked)?;
+        let (mut found, evaluator) = task.await.map_err(ChangeError::check_failed)?;
         self.evaluator = Some(evaluator);
         if has_hidden_values {
             for violation in &mut found {

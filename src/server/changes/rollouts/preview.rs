@@ -51,7 +51,7 @@ pub(crate) async fn agents_by_stage(fleet: &Fleet, record: &Rollout) -> Vec<Vec<
     let stages = record.staged_plan().map_or(&[][..], |plan| &plan.stages);
     let mut coverage = Coverage::default();
     visit_members(fleet, &record.group, |agent| {
-        if agent.takes_part(&record.to) && !is_unchanged(fleet, record, agent) {
+        if agent.can_join_rollout(&record.to) && !is_unchanged(fleet, record, agent) {
             coverage.add_uncovered(stages, record.to.hash, agent, fleet.session_valid(agent));
         }
     })

@@ -5,4 +5,4 @@ mod uses;
 
 pub use self::put::SecretRequest;
 pub use self::uses::outdated_secrets;
-pub(crate) use self::uses::{Values, WARNINGS_MAX, check_invited, key_warning, resolve, warnings};
+pub(crate) use self::uses::{SecretValues, WARNINGS_MAX, check_foreign_rollouts, key_warning, resolve, warnings};

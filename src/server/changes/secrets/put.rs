@@ -12,7 +12,7 @@ use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::SECRET_BYTES_MAX;
 use ampora_raft::View;
 use ampora_redact::REPLACEMENT;
-use ampora_secrets::{Contents, Vault};
+use ampora_secrets::{DecryptedSecrets, Vault};
 use futures_util::future::BoxFuture;
 
 use crate::groups::normalize_addresses;
@@ -100,7 +100,7 @@ impl SecretRequest {
             }
             // Only a dry run gets here. It must not create the cluster's key, so it uses a throwaway key.
             let vault = Vault::default();
-            let keyring = vault.new_keyring(&view.fleet).map_err(ChangeError::unchecked)?;
+            let keyring = vault.new_keyring(&view.fleet).map_err(ChangeError::check_failed)?;
             let (view, _) = context.apply_to_copy(view, &keyring.into())?;
             let context = ChangeContext { secrets: vault.contents(&view.fleet), ..context.clone() };
             context.plan(&view, self.to_change(&context, &view.fleet)?).await
@@ -108,7 +108,7 @@ impl SecretRequest {
     }
 
     /// Returns a keyed digest of all values; `None` if the request has none.
-    fn digest(&self, contents: &Contents, fleet: &Fleet) -> Result<Option<[u8; 32]>, ChangeError> {
+    fn digest(&self, contents: &DecryptedSecrets, fleet: &Fleet) -> Result<Option<[u8; 32]>, ChangeError> {
         let values: Vec<_> =
             self.secrets.iter().map(|secret| secret.body.value.as_deref().unwrap_or_default().as_bytes()).collect();
         // The byte 0xff never occurs in UTF-8, so it separates the values unambiguously.

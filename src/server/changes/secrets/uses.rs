@@ -60,13 +60,13 @@ fn at_line(line: usize, detail: &str) -> ProblemDetail {
 
 /// The values that a revision uses, each with its text if this node can read it.
 #[derive(Clone, Default)]
-pub(crate) struct Values(Vec<(Arc<SecretValue>, Option<Arc<str>>)>);
+pub(crate) struct SecretValues(Vec<(Arc<SecretValue>, Option<Arc<str>>)>);
 
 /// The labels in the endpoints that get a secret, and warnings about values that lack the form which their settings
 /// expect.
 type Findings = (Vec<(String, Origin)>, Vec<String>);
 
-impl Values {
+impl SecretValues {
     pub(crate) fn of(context: &ChangeContext<'_>, fleet: &Fleet, spec: &RevisionSpecRef) -> Self {
         let ids: BTreeSet<_> = spec.secret_values().collect();
         let values = ids.into_iter().filter_map(|id| fleet.secret_value(id));
@@ -103,7 +103,7 @@ impl Values {
 
 /// Refuses a rollout of another cluster that gives a group a further secret. That cluster controls the group's agents, and
 /// could read the value.
-pub(crate) fn check_invited(comparison: &Comparison<'_>) -> Result<(), ChangeError> {
+pub(crate) fn check_foreign_rollouts(comparison: &Comparison<'_>) -> Result<(), ChangeError> {
     for rollout in comparison.started.iter().filter(|rollout| rollout.cluster.is_some()) {
         let own = comparison.before.group(&rollout.group).into_iter();
         let own: Vec<_> = own.flat_map(|group| group.assigned.iter().chain(&group.settled)).collect();

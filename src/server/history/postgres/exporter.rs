@@ -119,7 +119,7 @@ async fn export_loop(mut context: ExportContext) {
         let now = context.clock.boot_time();
         if now >= latest_state_requested_at + LATEST_STATE_INTERVAL_MS {
             latest_state_requested_at = now;
-            exporter.settle();
+            exporter.make_latest_due();
         }
         match export_flushed(&context, &mut exporter, &mut checks).await {
             Ok(()) => {
@@ -142,7 +142,7 @@ async fn export_loop(mut context: ExportContext) {
         }
     }
     // Export the rest now, because a node that is being replaced never starts again.
-    exporter.settle();
+    exporter.make_latest_due();
     if let Err(error) = export_flushed(&context, &mut exporter, &mut checks).await {
         tracing::warn!(reason = error_reason(&*error), "the last history events stay in the spool");
     }

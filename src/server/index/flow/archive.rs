@@ -114,7 +114,7 @@ impl Archive {
             }
             for subject in subjects {
                 owners.entry(subject).or_insert_with_key(|subject| {
-                    shares[subject.kind()].hold(&quota_key, 1);
+                    shares[subject.kind()].force_take(&quota_key, 1);
                     quota_key.party()
                 });
             }

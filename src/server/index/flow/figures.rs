@@ -109,7 +109,7 @@ impl Figures {
 
     /// Returns whether the limit of distinct destinations is reached. Further ones are summed under
     /// `OTHER_DESTINATIONS`.
-    pub fn is_out_of_names(&self) -> bool {
+    pub fn is_at_destination_limit(&self) -> bool {
         self.sums.destinations().len() >= MAX_DESTINATIONS
     }
 

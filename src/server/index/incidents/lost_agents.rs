@@ -30,7 +30,7 @@ struct Loss<'a> {
     since: WallTime,
     /// The number of agents that are still connected.
     connected: usize,
-    /// Whether the silence detection (`Watches`) has found the group without connected agents.
+    /// Whether the silence detection (`SilenceWatches`) has found the group without connected agents.
     is_silent: bool,
     pending_ms: u64,
 }

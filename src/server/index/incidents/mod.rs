@@ -1,8 +1,9 @@
 //! Finds the problems that need a person, and raises one alert for each cause. All incidents and their notifications
 //! come from these alerts.
 //!
-//! Each node evaluates the alert rules on its index, the cluster's data flow and its [`Watches`], which gives [`Alerts`].
-//! One node lets a [`Recorder`] compare them with the incidents in the fleet. See `docs/adr/2026-12-29-incidents.md`.
+//! Each node evaluates the alert rules on its index, the cluster's data flow and its [`SilenceWatches`], which gives
+//! [`Alerts`]. One node lets a [`Recorder`] compare them with the incidents in the fleet. See
+//! `docs/adr/2026-12-29-incidents.md`.
 
 mod agent_rules;
 mod cluster;
@@ -24,7 +25,7 @@ use ampora_time::WallTime;
 
 pub use self::recorder::Recorder;
 use self::survey::AgentSurvey;
-pub use self::watches::Watches;
+pub use self::watches::SilenceWatches;
 use crate::flow::{ClusterFlow, Figures};
 use crate::index::AgentIndex;
 use crate::state::StateContext;
@@ -60,7 +61,7 @@ struct AlertContext<'a> {
     /// The figures of `cluster_flow`, without those of a group whose name another team has taken since.
     figures: Figures,
     survey: &'a AgentSurvey<'a>,
-    watches: &'a Watches,
+    watches: &'a SilenceWatches,
     now: WallTime,
     /// How long most alerts are pending: as long as an agent must be unhealthy before it counts toward a gate.
     pending_ms: u64,
@@ -76,7 +77,12 @@ impl AlertContext<'_> {
 impl Alerts {
     /// Evaluates all rules, and updates the silence detection in `watches`. Visits every agent of the index, which must
     /// have the agents of all teams.
-    pub fn find(index: &AgentIndex, cluster_flow: &ClusterFlow, watches: &mut Watches, state: StateContext) -> Self {
+    pub fn find(
+        index: &AgentIndex,
+        cluster_flow: &ClusterFlow,
+        watches: &mut SilenceWatches,
+        state: StateContext,
+    ) -> Self {
         let survey = AgentSurvey::of(index, state);
         watches.observe(&index.fleet, cluster_flow, &survey, state.wall_time);
         let context = AlertContext {

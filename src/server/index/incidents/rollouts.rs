@@ -88,7 +88,7 @@ fn blocked_alert(fleet: &Fleet, group: &Group, blocked: &BlockedRevision) -> Ale
         is_error: counts.stranded > 0,
         title: format!("{name} could not roll out {}", revision_name(fleet, name, spec)).into(),
         detail: sentences([Some(quoted_reason(&blocked.reason())), aftermath, summary]),
-        message: Some(ampora_redact::shared(&blocked.message)),
+        message: Some(ampora_redact::arc_str(&blocked.message)),
         figure: if blocked.failures > 0 { agents(blocked.failures as usize).into() } else { Arc::default() },
         baseline: if counts.agents > 0 {
             format!("of {}", number(counts.agents as usize)).into()
@@ -96,7 +96,11 @@ fn blocked_alert(fleet: &Fleet, group: &Group, blocked: &BlockedRevision) -> Ale
             Arc::default()
         },
         agents: blocked.failures,
-        filter: if counts.hurt() > 0 { cause.map(|rollout| format!("failed_in={}", rollout.id).into()) } else { None },
+        filter: if counts.failed_or_unhealthy() > 0 {
+            cause.map(|rollout| format!("failed_in={}", rollout.id).into())
+        } else {
+            None
+        },
         rollout: cause.map(|rollout| rollout.id),
         since: blocked.since,
         ..of_spec(name, spec, AlertCode::RevisionBlocked)
@@ -117,10 +121,10 @@ fn paused_alert(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> 
     let paused = Alert {
         title: format!("A gate has paused {group} {name}").into(),
         detail: sentences([Some(quoted_reason(&rollout.reason)), summary.clone()]),
-        message: Some(ampora_redact::shared(&rollout.reason)),
+        message: Some(ampora_redact::arc_str(&rollout.reason)),
         figure: agents(counts.confirmed as usize).into(),
         baseline: format!("of {} have it", number(counts.agents as usize)).into(),
-        agents: counts.hurt(),
+        agents: counts.failed_or_unhealthy(),
         filter: Some(format!("offered_in={}", rollout.id).into()),
         rollout: Some(rollout.id),
         since: rollout.changed_at,

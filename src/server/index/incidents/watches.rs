@@ -23,7 +23,7 @@ const PRESENT: Activity = Activity::Active { rate: 1e9, age_ms: 0 };
 
 /// The watches of all groups. A group has at most about 40.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Watches {
+pub struct SilenceWatches {
     observed_at: WallTime,
     groups: BTreeMap<Arc<str>, GroupWatch>,
     /// The time since which this process has observed without a gap. Before that, the watches are as they were last saved.
@@ -81,7 +81,7 @@ fn presence(is_present: bool) -> Activity {
     if is_present { PRESENT } else { Activity::Idle }
 }
 
-impl Watches {
+impl SilenceWatches {
     /// Returns `true` if there is nothing to remember.
     pub fn is_empty(&self) -> bool {
         self.groups.is_empty()
@@ -153,7 +153,7 @@ impl Watches {
             watch.forget_sources_dropped_on_purpose(fleet, group, now);
         }
         self.groups.retain(|_, watch| {
-            watch.sources.retain(|_, source| !source.is_over(now));
+            watch.sources.retain(|_, source| !source.is_expired(now));
             !watch.sources.is_empty()
         });
     }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use ampora_fleet::records::{AgentRecord, CapabilityNames, Description, DescriptionFields, LabelFields, Profile};
-use ampora_redact::{hides_part_of, labelled, shared, text};
+use ampora_redact::{arc_str, hides_part_of, labelled, text};
 
 /// Returns a record as viewers see it, for a record that may not be in the index.
 pub fn redacted(record: &Arc<AgentRecord>) -> Arc<AgentRecord> {
@@ -40,16 +40,16 @@ pub(super) fn redact_record(record: &AgentRecord, previous: Option<&AgentRecord>
         *profile = redact_profile(profile).into();
     }
     for text in health.iter_mut().flat_map(|health| [&mut health.status, &mut health.last_error]) {
-        *text = shared(text);
+        *text = arc_str(text);
     }
     if hides_part_of(&config.error) {
-        Arc::make_mut(config).error = shared(&record.config.error);
+        Arc::make_mut(config).error = arc_str(&record.config.error);
     }
     if record.attempt().is_some_and(|attempt| attempt.failure.is_some())
         && let Some(failure) =
             Arc::make_mut(rollout_history).attempt.as_mut().and_then(|attempt| attempt.failure.as_mut())
     {
-        failure.message = shared(&failure.message);
+        failure.message = arc_str(&failure.message);
     }
     (redacted != *record).then(|| Arc::new(redacted))
 }
@@ -57,9 +57,9 @@ pub(super) fn redact_record(record: &AgentRecord, previous: Option<&AgentRecord>
 fn redact_profile(profile: &Profile) -> Profile {
     let Profile { server_labels, custom_capabilities, components_hash, components, packages } = profile;
     Profile {
-        server_labels: server_labels.iter().map(|(key, value)| (shared(key), labelled(key, value).into())).collect(),
+        server_labels: server_labels.iter().map(|(key, value)| (arc_str(key), labelled(key, value).into())).collect(),
         custom_capabilities: CapabilityNames {
-            names: custom_capabilities.names.iter().map(shared).collect(),
+            names: custom_capabilities.names.iter().map(arc_str).collect(),
             has_more: custom_capabilities.has_more,
         },
         components_hash: components_hash.clone(),

@@ -52,7 +52,7 @@ impl AgentHandler for HoldingHandler {
         ActiveTeams::default()
     }
 
-    fn certify(&self, _: &[rustls::pki_types::CertificateDer<'_>]) -> Certified {
+    fn identify_certificate(&self, _: &[rustls::pki_types::CertificateDer<'_>]) -> Certified {
         unreachable!()
     }
 
@@ -77,11 +77,11 @@ impl AgentHandler for HoldingHandler {
 
     fn poll_deferred(&self, _: &str, _: Duration) {}
 
-    fn exporter(&self, _: IpAddr, _: &HeaderMap) -> Option<Exporter> {
+    fn authenticate_export(&self, _: IpAddr, _: &HeaderMap) -> Option<ExportSender> {
         unreachable!()
     }
 
-    fn export(&self, _: &Exporter, _: ExportKind, _: Bytes) -> Result<(), BadExport> {
+    fn export(&self, _: &ExportSender, _: ExportKind, _: Bytes) -> Result<(), BadExport> {
         unreachable!()
     }
 }

@@ -93,7 +93,7 @@ impl Exporter {
     }
 
     /// Makes the next steps write the latest state of all streams, even if fewer than `latest_events` are pending.
-    pub fn settle(&mut self) {
+    pub fn make_latest_due(&mut self) {
         for state in self.stream_states.values_mut() {
             state.lagging_steps = self.limits.lagging_steps_max;
         }

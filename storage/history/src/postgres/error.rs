@@ -13,7 +13,7 @@ pub enum Error {
     Url(String),
     /// The file of certificate authorities cannot be used.
     #[error("the certificate authorities in {} (sslrootcert) cannot be used", path.display())]
-    Authorities {
+    CaFile {
         /// The file.
         path: PathBuf,
         source: io::Error,
@@ -133,7 +133,7 @@ impl Error {
             Self::Unavailable { .. } | Self::Timeout { .. } | Self::Full { .. } | Self::Migrating { .. } => true,
             Self::Query { code, .. } => is_transient_state(code),
             Self::Url(_)
-            | Self::Authorities { .. }
+            | Self::CaFile { .. }
             | Self::TlsSettings(_)
             | Self::Refused { .. }
             | Self::Tls { .. }
@@ -198,7 +198,7 @@ impl Error {
             // a primary that became a replica still responds, but rejects all writes
             Self::Query { code, .. } => *code == SqlState::READ_ONLY_SQL_TRANSACTION || code.code().starts_with("57P"),
             Self::Url(_)
-            | Self::Authorities { .. }
+            | Self::CaFile { .. }
             | Self::TlsSettings(_)
             | Self::Refused { .. }
             | Self::Tls { .. }

@@ -103,7 +103,7 @@ impl Postgres {
     /// Checks the options. Does not connect.
     ///
     /// # Errors
-    /// Fails with [`Error::Url`], [`Error::Authorities`] or [`Error::TlsSettings`] if a URL or the TLS settings
+    /// Fails with [`Error::Url`], [`Error::CaFile`] or [`Error::TlsSettings`] if a URL or the TLS settings
     /// cannot be used.
     pub fn new(options: &Options) -> Result<Self, Error> {
         let server = |url: &str, role| Server::new(url, role, options);
@@ -273,7 +273,7 @@ pub struct PooledConnection {
 
 impl PooledConnection {
     /// Returns whether the connection is to the primary or the replica.
-    pub fn target(&self) -> ServerRole {
+    pub fn role(&self) -> ServerRole {
         self.usage.role
     }
 
@@ -344,7 +344,7 @@ pub struct Transaction<'a> {
 
 impl Transaction<'_> {
     /// Returns whether the transaction runs on the primary or the replica.
-    pub fn target(&self) -> ServerRole {
+    pub fn role(&self) -> ServerRole {
         self.usage.role
     }
 

@@ -73,8 +73,8 @@ fn full_verifier(
 
 /// Reads the certificates of a file. It must contain at least one.
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let unusable = |source: io::Error| Error::Authorities { path: path.to_owned(), source };
-    let bytes = std::fs::File::open(path).and_then(|file| ampora_files::read_unmarked(file, FILE_BYTES_MAX));
+    let unusable = |source: io::Error| Error::CaFile { path: path.to_owned(), source };
+    let bytes = std::fs::File::open(path).and_then(|file| ampora_files::read_without_bom(file, FILE_BYTES_MAX));
     let bytes = bytes.map_err(unusable)?;
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     let parsed = parsed.map_err(|error| unusable(io::Error::other(error.to_string())))?;

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::io;
 
-use super::format::{Entry, Name};
+use super::format::{Entry, SegmentName};
 use super::open::Spool;
 
 /// A search in progress. It is invalid once one of its segments is rewritten by anyone else.
@@ -35,7 +35,7 @@ struct Found {
 /// A segment that is being searched.
 #[derive(Debug)]
 pub(super) struct SegmentCursor {
-    pub(super) name: Name,
+    pub(super) name: SegmentName,
     /// The first row that has not been read.
     next_row: u32,
     /// The live events that were read ahead, with their rows, last one first.

@@ -33,7 +33,7 @@ const _: () = assert!(DOCUMENT_BYTES_MAX < RECORD_BYTES_MAX as usize);
 
 /// Identifies a segment. Names are sorted from the oldest segment to the newest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Name {
+pub(super) struct SegmentName {
     /// The number of the stream within this spool.
     pub(super) ordinal: u64,
     /// The number of the first event that was appended to the segment.
@@ -41,7 +41,7 @@ pub(super) struct Name {
     pub(super) stream: Stream,
 }
 
-impl Name {
+impl SegmentName {
     pub(super) fn file_name(&self) -> String {
         let ordinal = self.ordinal;
         let seq = self.first_seq;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::directory::{Directory, SpoolFile};
 use super::format::{self, Fields};
-use super::segment::Hidden;
+use super::segment::DeletionCutoff;
 use crate::event::StreamId;
 
 /// A length above this is damaged. The codec encodes no value of more than 1 MiB.
@@ -46,7 +46,7 @@ pub(super) struct Marks {
     generation: u64,
     pub(super) sent: Vec<(StreamId, SentCursor)>,
     /// The stream and first number of each segment with hidden events.
-    pub(super) hidden: Vec<(StreamId, u64, Hidden)>,
+    pub(super) hidden: Vec<(StreamId, u64, DeletionCutoff)>,
 }
 
 /// The two files.
@@ -82,7 +82,7 @@ impl MarkFiles {
     pub(super) fn write(
         &mut self,
         sent: Vec<(StreamId, SentCursor)>,
-        hidden: Vec<(StreamId, u64, Hidden)>,
+        hidden: Vec<(StreamId, u64, DeletionCutoff)>,
     ) -> io::Result<()> {
         self.generation += 1;
         let marks = Marks { generation: self.generation, sent, hidden };

@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 
 use super::directory::{Directory, SpoolFile};
 use super::draft::Draft;
-use super::format::{Name, Summary};
+use super::format::{SegmentName, Summary};
 use super::marks::{MarkFiles, SentCursor};
 use super::remove::REWRITE_FILE;
-use super::segment::{Hidden, Reader, Segment, log_unreadable};
+use super::segment::{DeletionCutoff, Reader, Segment, log_unreadable};
 use super::shrink::{ShrinkResult, ShrinkState};
 use crate::event::StreamId;
 
@@ -135,7 +135,7 @@ impl Spool {
         limits: SpoolLimits,
     ) -> io::Result<Self> {
         let files = directory.list()?;
-        let mut names: Vec<Name> = files.iter().filter_map(|file| Name::parse(file)).collect();
+        let mut names: Vec<SegmentName> = files.iter().filter_map(|file| SegmentName::parse(file)).collect();
         names.sort_unstable();
         if names.iter().any(|name| name.stream.id == stream) {
             return Err(io::Error::new(
@@ -198,7 +198,7 @@ impl Spool {
         }
     }
 
-    fn load(&self, writer: &mut WriteState, name: Name) -> io::Result<()> {
+    fn load(&self, writer: &mut WriteState, name: SegmentName) -> io::Result<()> {
         let file = match self.directory.open(&name.file_name(), false) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return self.delete(writer, name);
@@ -277,14 +277,14 @@ impl Spool {
     }
 
     /// Returns the names of the segments that `select` accepts, oldest first.
-    pub(super) fn names(&self, select: &dyn Fn(&Segment) -> bool) -> Vec<Name> {
+    pub(super) fn names(&self, select: &dyn Fn(&Segment) -> bool) -> Vec<SegmentName> {
         let segments = self.segments.read();
         let selected = segments.iter().filter(|segment| select(segment));
         selected.map(|segment| segment.name).collect()
     }
 
     /// Opens a segment. Returns `None` if it was deleted, and fails if it is not loaded.
-    pub(super) fn reader(&self, name: Name) -> io::Result<Option<Reader>> {
+    pub(super) fn reader(&self, name: SegmentName) -> io::Result<Option<Reader>> {
         // The file is opened under the lock, so that a rewrite cannot replace it and leave the summary outdated.
         let segments = self.segments.read();
         let Some(segment) = position(&segments, name).map(|at| segments[at].clone()) else {
@@ -304,7 +304,7 @@ impl Spool {
     }
 
     /// Changes what is known about a segment, unless it was deleted.
-    pub(super) fn update(&self, name: Name, change: impl FnOnce(&mut Segment)) {
+    pub(super) fn update(&self, name: SegmentName, change: impl FnOnce(&mut Segment)) {
         let mut segments = self.segments.write();
         if let Some(at) = position(&segments, name) {
             change(&mut segments[at]);
@@ -328,7 +328,7 @@ impl Spool {
         let exists = |id: StreamId| streams.iter().any(|stream| stream.id == id);
         writer.sent.retain(|(id, _)| exists(*id));
         let hidden = (self.segments.read().iter())
-            .filter(|segment| segment.hidden != Hidden::default())
+            .filter(|segment| segment.hidden != DeletionCutoff::default())
             .map(|segment| (segment.name.stream.id, segment.name.first_seq, segment.hidden))
             .collect();
         writer.mark_files.write(writer.sent.clone(), hidden)?;
@@ -339,12 +339,12 @@ impl Spool {
     }
 }
 
-pub(super) fn position(segments: &[Segment], name: Name) -> Option<usize> {
+pub(super) fn position(segments: &[Segment], name: SegmentName) -> Option<usize> {
     segments.binary_search_by_key(&name, |segment| segment.name).ok()
 }
 
 /// Reads the summary of a segment. If it has none, keeps its intact records and seals it.
-fn read_segment(opened: Arc<dyn SpoolFile>, name: Name) -> io::Result<Segment> {
+fn read_segment(opened: Arc<dyn SpoolFile>, name: SegmentName) -> io::Result<Segment> {
     let file = name.file_name();
     if let Some(summary) = Summary::read(&*opened)? {
         return Ok(Segment::new(name, summary, None));

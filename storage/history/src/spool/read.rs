@@ -5,7 +5,7 @@ use std::io;
 
 use ampora_ids::BodyHash;
 
-use super::format::Name;
+use super::format::SegmentName;
 use super::open::Spool;
 use super::segment::{Reader, log_unreadable};
 use crate::event::{Document, SpooledEvent, StreamId};
@@ -131,7 +131,7 @@ impl Spool {
     }
 
     /// Rewrites a segment without its damaged events.
-    fn repair(&self, name: Name) -> io::Result<()> {
+    fn repair(&self, name: SegmentName) -> io::Result<()> {
         let mut writer = self.writer.lock();
         self.rewrite(&mut writer, name, &|_, _| true)?;
         self.sync_directory(&mut writer)

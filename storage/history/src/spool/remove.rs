@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use ampora_time::WallTime;
 
 use super::draft::{Draft, Numbered};
-use super::format::{Entry, Name, Summary};
+use super::format::{Entry, SegmentName, Summary};
 use super::open::{Spool, WriteState, position};
 use super::segment::{Reader, Segment};
 use super::shrink::ShrinkState;
@@ -111,7 +111,7 @@ impl Spool {
     }
 
     /// Counts the live events of a segment, and deletes it if there are none. Returns by how much the count fell.
-    pub(super) fn recount(&self, writer: &mut WriteState, name: Name) -> io::Result<u64> {
+    pub(super) fn recount(&self, writer: &mut WriteState, name: SegmentName) -> io::Result<u64> {
         let Some(reader) = self.reader(name)? else {
             return Ok(0);
         };
@@ -133,7 +133,7 @@ impl Spool {
         Ok(reader.segment.live_events.saturating_sub(live.events).into())
     }
 
-    pub(super) fn delete(&self, writer: &mut WriteState, name: Name) -> io::Result<()> {
+    pub(super) fn delete(&self, writer: &mut WriteState, name: SegmentName) -> io::Result<()> {
         writer.is_directory_changed = true;
         self.directory.remove(&name.file_name())?;
         self.segments.write().retain(|segment| segment.name != name);
@@ -148,7 +148,7 @@ impl Spool {
     pub(super) fn rewrite(
         &self,
         writer: &mut WriteState,
-        name: Name,
+        name: SegmentName,
         keep: &dyn Fn(u32, &Entry) -> bool,
     ) -> io::Result<Option<Removed>> {
         self.flush_locked(writer)?;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::directory::SpoolFile;
 use super::draft::Draft;
-use super::format::{self, DOCUMENT_ROW_BYTES, EVENT_ROW_BYTES, Entry, Fields, Name, Record, Summary};
+use super::format::{self, DOCUMENT_ROW_BYTES, EVENT_ROW_BYTES, Entry, Fields, Record, SegmentName, Summary};
 use crate::event::{Document, Event, EventKind};
 
 /// Number of rows that are read at a time. They fit into 4 KiB.
@@ -18,7 +18,7 @@ pub(super) const ROWS_PER_READ: u32 = 64;
 
 /// The cutoffs below which events of a segment are logically deleted, but still in its file. This type is stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Hidden {
+pub(super) struct DeletionCutoff {
     /// The events up to this number are deleted because they were exported.
     pub(super) upto_seq: u64,
     /// The events before this time are expired.
@@ -28,9 +28,9 @@ pub(super) struct Hidden {
 /// A segment. Its events are *live* unless they are hidden.
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
-    pub(super) name: Name,
+    pub(super) name: SegmentName,
     pub(super) summary: Summary,
-    pub(super) hidden: Hidden,
+    pub(super) hidden: DeletionCutoff,
     pub(super) live_events: u32,
     /// The time of the oldest live event.
     pub(super) live_oldest_at: WallTime,
@@ -41,11 +41,11 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    pub(super) fn new(name: Name, summary: Summary, draft: Option<Arc<Draft>>) -> Self {
+    pub(super) fn new(name: SegmentName, summary: Summary, draft: Option<Arc<Draft>>) -> Self {
         Self {
             name,
             summary,
-            hidden: Hidden::default(),
+            hidden: DeletionCutoff::default(),
             live_events: summary.events,
             live_oldest_at: summary.oldest_at,
             draft,
@@ -54,7 +54,7 @@ impl Segment {
     }
 
     /// Returns a segment whose file has not been read yet. None of its events has a number above `last_seq_max`.
-    pub(super) fn unloaded(name: Name, hidden: Hidden, last_seq_max: u64) -> Self {
+    pub(super) fn unloaded(name: SegmentName, hidden: DeletionCutoff, last_seq_max: u64) -> Self {
         let summary = Summary { last_seq: last_seq_max, ..Summary::default() };
         Self { hidden, is_loaded: false, ..Self::new(name, summary, None) }
     }
@@ -65,7 +65,7 @@ impl Segment {
 }
 
 /// Logs a read error that the caller does not return.
-pub(super) fn log_unreadable(name: Name, error: &io::Error) {
+pub(super) fn log_unreadable(name: SegmentName, error: &io::Error) {
     let file = name.file_name();
     tracing::warn!(file, %error, "cannot read a history file");
 }

@@ -6,7 +6,7 @@
 use std::io;
 
 use super::collapse::{Search, SegmentCursor};
-use super::format::Name;
+use super::format::SegmentName;
 use super::marks::SentCursor;
 use super::open::{Spool, WriteState};
 use super::remove::Removed;
@@ -57,7 +57,7 @@ pub(super) enum ShrinkState {
     /// Removing the superseded events from these segments, last one first.
     Collapsing(Vec<SegmentCursor>),
     /// Removing the segments after this one, except for the events that may be on their way to a sink.
-    Dropping(Option<Name>),
+    Dropping(Option<SegmentName>),
 }
 
 impl Spool {
@@ -179,7 +179,7 @@ impl Spool {
     }
 
     /// Removes the oldest segment after `after`, except for its events in flight.
-    fn drop_next(&self, writer: &mut WriteState, after: Option<Name>) -> io::Result<ShrinkState> {
+    fn drop_next(&self, writer: &mut WriteState, after: Option<SegmentName>) -> io::Result<ShrinkState> {
         let names = self.names(&|segment| {
             let sent = writer.sent(segment.name.stream.id);
             let is_all_in_flight =

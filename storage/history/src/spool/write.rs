@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use ampora_time::WallTime;
 
 use super::draft::{Draft, Numbered};
-use super::format::Name;
+use super::format::SegmentName;
 use super::open::{Spool, WriteState};
 use super::segment::Segment;
 use crate::event::{DOCUMENT_BYTES_MAX, Document, EVENT_BYTES_MAX, Event};
@@ -50,14 +50,14 @@ impl Spool {
     }
 
     /// Returns the draft of the current stream, if it has one.
-    pub(super) fn current_draft(&self) -> Option<(Name, Arc<Draft>)> {
+    pub(super) fn current_draft(&self) -> Option<(SegmentName, Arc<Draft>)> {
         let segments = self.segments.read();
         let last = segments.iter().rfind(|segment| segment.name.stream == self.current)?;
         Some((last.name, last.draft.clone()?))
     }
 
     /// Returns the draft to append to. Starts a new one if there is none or if it is full.
-    fn draft_with_room(&self, writer: &mut WriteState, first_seq: u64) -> io::Result<(Name, Arc<Draft>)> {
+    fn draft_with_room(&self, writer: &mut WriteState, first_seq: u64) -> io::Result<(SegmentName, Arc<Draft>)> {
         if let Some((name, draft)) = self.current_draft() {
             let summary = draft.summary();
             let is_full = summary.file_bytes() >= self.limits.segment_bytes || summary.events >= SEGMENT_EVENTS;
@@ -66,7 +66,7 @@ impl Spool {
             }
             self.seal(writer)?;
         }
-        let name = Name { ordinal: self.current_ordinal, first_seq, stream: self.current };
+        let name = SegmentName { ordinal: self.current_ordinal, first_seq, stream: self.current };
         writer.is_directory_changed = true;
         let draft = Arc::new(Draft::create(&*self.directory, &name.file_name())?);
         let mut segments = self.segments.write();

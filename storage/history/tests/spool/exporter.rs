@@ -144,10 +144,10 @@ fn settle_writes_the_pending_latest_state_at_once() {
     let latest_cursor = || sink.tables.lock().cursors(StreamId(1)).latest;
     while step(&mut exporter, &spool, &sink).unwrap().more {}
     assert_eq!(latest_cursor(), 0);
-    exporter.settle();
+    exporter.make_latest_due();
     while step(&mut exporter, &spool, &sink).unwrap().more {}
     assert_eq!((latest_cursor(), spool.events()), (3, 0));
-    // `settle` takes effect only once, so the next event does not update the latest state immediately
+    // `make_latest_due` takes effect only once, so the next event does not update the latest state immediately
     append_and_flush(&spool, 1);
     while step(&mut exporter, &spool, &sink).unwrap().more {}
     assert_eq!(latest_cursor(), 3);

@@ -113,7 +113,7 @@ fn check_threads(policy: ShrinkPolicy) {
         lost += writer.join().unwrap();
     });
     let is_drained = (0..1000).any(|_| {
-        exporter.settle();
+        exporter.make_latest_due();
         let step = export(&mut exporter, spool, &sink);
         exported += step.exported;
         !step.more

@@ -44,7 +44,7 @@ async fn role_of_reader(postgres: &Postgres) -> ServerRole {
     let transaction = reader.connection.begin(Purpose::Read).await.unwrap();
     let rows = transaction.query("role", "SELECT pg_is_in_recovery()", &[]).await.unwrap();
     let target = if rows[0].get(0) { ServerRole::Replica } else { ServerRole::Primary };
-    assert_eq!(transaction.target(), target);
+    assert_eq!(transaction.role(), target);
     target
 }
 
@@ -200,5 +200,5 @@ async fn readers_use_the_primary_if_there_is_no_replica() {
     settings.read_url = Some(database.url.clone());
     let postgres = Postgres::new(&settings).unwrap();
     assert_eq!(check_replica(&postgres).await, ReplicaState::Fresh);
-    assert_eq!(postgres.reader().await.unwrap().connection.target(), ServerRole::Replica);
+    assert_eq!(postgres.reader().await.unwrap().connection.role(), ServerRole::Replica);
 }

@@ -149,7 +149,7 @@ fn config_state(input: &mut Input<'_>) -> Result<ConfigState, CodecError> {
         reported_hash: input.read()?,
         status: input.read()?,
         failed_hash: input.read()?,
-        error: with_present_fault(input.read()?),
+        error: with_renamed_error_kind(input.read()?),
         sent_hash: input.read()?,
         pipelines: input.read()?,
         is_failure_retracted: false,
@@ -192,12 +192,12 @@ fn failure(input: &mut Input<'_>) -> Result<Failure, CodecError> {
     let gate = input.read()?;
     let hash = input.read()?;
     let at = input.read()?;
-    let message = with_present_fault(input.read()?);
+    let message = with_renamed_error_kind(input.read()?);
     Ok(Failure { gate, hash, at, error_class: ErrorClass::of(&message), message })
 }
 
 /// Updates an error of `ampora-supervisor`. Such an error begins with its kind, and one kind has been renamed.
-pub(super) fn with_present_fault(error: Arc<str>) -> Arc<str> {
+pub(super) fn with_renamed_error_kind(error: Arc<str>) -> Arc<str> {
     match error.strip_prefix("way_back_failed: ") {
         Some(detail) => format!("rollback_failed: {detail}").into(),
         None => error,

@@ -72,7 +72,8 @@ fn a_revision_whose_parts_had_the_old_rules_is_refused_by_name() {
         let source = ampora_fleet::records::LayerSource { rules, ..base.clone() };
         let part = Part { configuration: "extra".into(), version: 1, source, selector: None, overrides: false };
         let mut revision = Arc::unwrap_or_clone(Arc::clone(&revision));
-        revision.spec.reference = reference.made_of(base, vec![part], ampora_fleet::records::HashKey::default());
+        revision.spec.reference =
+            reference.with_files_and_parts(base, vec![part], ampora_fleet::records::HashKey::default());
         Row::Revision(Arc::new(revision))
     };
     assert_eq!(obstacle_in(&with_part(FileRules::Second)), None);
@@ -96,7 +97,7 @@ fn a_revision_whose_parts_had_the_old_rules_is_refused_by_name() {
 
 #[test]
 fn the_error_of_a_failed_rollback_gets_its_present_kind() {
-    let converted = |error: &str| layouts::with_present_fault(error.into());
+    let converted = |error: &str| layouts::with_renamed_error_kind(error.into());
     assert_eq!(&*converted("way_back_failed: no state"), "rollback_failed: no state");
     assert_eq!(&*converted("exited: way_back_failed: no state"), "exited: way_back_failed: no state");
 }

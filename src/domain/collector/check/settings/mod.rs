@@ -13,7 +13,7 @@ use ampora_api_types::settings::{SettingKind, SettingType};
 use ampora_redact::REPLACEMENT;
 
 use self::scalar::Scalar;
-use super::advice::advice;
+use super::advice::did_you_mean;
 use super::findings::{Findings, shorten};
 use super::outline::{Id, Outline};
 use super::{FINDINGS_MAX, Unchecked};
@@ -153,7 +153,7 @@ impl<'a> Checker<'a> {
         }
         self.unknown_count += 1;
         let known: Vec<_> = object.settings.keys().map(String::as_str).collect();
-        let advice = advice(name, &known).map_or_else(String::new, |advice| format!(": {advice}"));
+        let advice = did_you_mean(name, &known).map_or_else(String::new, |advice| format!(": {advice}"));
         let message = format!("{} has no setting {name:?}{advice}", self.place());
         self.findings.warning(UNKNOWN_SETTING, key.location, &[&self.path[..], &[name]].concat(), message);
     }

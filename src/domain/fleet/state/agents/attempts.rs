@@ -107,7 +107,7 @@ impl Fleet {
     fn note_unrenderable(&self, agent: &mut AgentRecord, new: &Unrenderable) {
         let is_current = self.desired(agent).version.is_some_and(|spec| agent.hash_of(&spec) == new.hash);
         let reason: Arc<str> = truncate_bytes(&new.reason, TEXT_BYTES_MAX).into();
-        if is_current && !Self::blame_overlay(agent, Arc::clone(&reason)) {
+        if is_current && !Self::fail_overlay(agent, Arc::clone(&reason)) {
             let known = &mut Arc::make_mut(&mut agent.rollout_history).unrenderable;
             let newest_first = [Unrenderable { reason, ..*new }].into_iter().chain(known.iter().cloned());
             *known = newest_first.take(UNRENDERABLE_MAX).collect();
@@ -115,11 +115,11 @@ impl Fleet {
     }
 
     /// Records, in a copy of the fleet that is used for a preview, that an offer cannot be rendered for an agent.
-    pub fn foresee_unrenderable(&mut self, uid: InstanceUid, offer: Unrenderable) {
+    pub fn note_unrenderable_in_preview(&mut self, uid: InstanceUid, offer: Unrenderable) {
         if let Some(mut agent) = self.agents.get(&uid).map(|agent| AgentRecord::clone(agent)) {
             let known = &mut Arc::make_mut(&mut agent.rollout_history).unrenderable;
             *known = known.iter().cloned().chain([offer]).collect();
-            self.agents.suppose(agent);
+            self.agents.put_in_memory(agent);
         }
     }
 
@@ -296,7 +296,7 @@ impl Fleet {
     /// Returns `true` if the offer is that of the agent's rollback target, now or when its last attempt began. Offers
     /// are compared instead of revisions, because the rollback target can be a revision that changed nothing for the
     /// agent.
-    pub fn is_proven_on(&self, agent: &AgentRecord, offer: Option<Offer>) -> bool {
+    pub fn is_offer_of_rollback_target(&self, agent: &AgentRecord, offer: Option<Offer>) -> bool {
         let mut rollback_targets =
             [self.rollback_target_of(agent)].into_iter().chain(agent.attempt().map(|attempt| attempt.rollback_target));
         rollback_targets.any(|rollback_target| self.offer_to(agent, rollback_target) == offer)
@@ -339,7 +339,7 @@ impl Fleet {
             attempt.timed_out_at = if is_unhealthy { attempt.timed_out_at.or(Some(now)) } else { None };
         } else if has_failed {
             Self::fail(&mut attempt, agent, hash, Gate::Failed, now);
-        } else if is_watched && Self::keeps_exiting(&attempt, agent) {
+        } else if is_watched && Self::has_too_many_episodes(&attempt, agent) {
             Self::fail(&mut attempt, agent, hash, Gate::Unhealthy, now);
         }
         (attempt != *stored).then_some(attempt)
@@ -352,7 +352,7 @@ impl Fleet {
 
     /// Stores a changed agent. A new failure or a new rollback target is also recorded in the rollout that counts the
     /// agent.
-    pub(in crate::state) fn put_followed_agent(
+    pub(in crate::state) fn put_agent_and_update_rollout(
         &mut self,
         cx: &mut Context<'_>,
         before: &AgentRecord,
@@ -410,20 +410,20 @@ impl Fleet {
             let spec = self.revision_specs.get(&attempt.spec);
             let hash = spec.map_or(ConfigHash([0; 32]), |spec| before.hash_of(&spec.reference));
             Self::fail(attempt, &before, hash, gate, cx.fleet_time);
-            self.put_followed_agent(cx, &before, agent);
+            self.put_agent_and_update_rollout(cx, &before, agent);
         }
     }
 
     /// Clears an agent's failed attempt and its rendering errors, so that the revision is offered again when an
     /// operator pushes the configuration. This may change the agent's row.
-    pub(in crate::state) fn forgive(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
+    pub(in crate::state) fn clear_failed_attempt(&mut self, cx: &mut Context<'_>, uid: InstanceUid) {
         // The files may have been refused for the hosts of a secret, which can change without a new revision.
         if let Some(before) =
             self.agents.get(&uid).filter(|agent| !agent.rollout_history.unrenderable.is_empty()).cloned()
         {
             let mut agent = (*before).clone();
             Arc::make_mut(&mut agent.rollout_history).unrenderable = Box::default();
-            self.put_followed_agent(cx, &before, agent);
+            self.put_agent_and_update_rollout(cx, &before, agent);
         }
         if let Some(before) = self.agents.get(&uid).filter(|agent| self.desired(agent).has_failed()).cloned() {
             let mut agent = (*before).clone();
@@ -431,7 +431,7 @@ impl Fleet {
             let rollout_history = Arc::make_mut(&mut agent.rollout_history);
             rollout_history.spec = rollback_target;
             rollout_history.attempt = None;
-            self.put_followed_agent(cx, &before, agent);
+            self.put_agent_and_update_rollout(cx, &before, agent);
         }
     }
 }

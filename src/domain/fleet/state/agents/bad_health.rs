@@ -79,7 +79,7 @@ impl Fleet {
 
     /// Returns `true` if the agent has become unhealthy too often. Failing components are left to the planner, because
     /// agents on the previous revision may have the same failures.
-    pub(super) fn keeps_exiting(attempt: &Attempt, agent: &AgentRecord) -> bool {
+    pub(super) fn has_too_many_episodes(attempt: &Attempt, agent: &AgentRecord) -> bool {
         let has_failing_components = agent.health.as_ref().is_some_and(|health| health.components.names_components());
         attempt.bad_health.episodes >= EPISODES_MAX && agent.is_unhealthy() && !has_failing_components
     }
@@ -142,7 +142,7 @@ impl Fleet {
 
     /// Starts or stops the clock of an agent's bad health, because its session begins or ends. Time without a session
     /// does not count, and neither does a session that ended with its node at an unknown time.
-    pub(in crate::state) fn time_health(&self, now: FleetTime, agent: &mut AgentRecord, is_connecting: bool) {
+    pub(in crate::state) fn update_health_clock(&self, now: FleetTime, agent: &mut AgentRecord, is_connecting: bool) {
         let Some(stored) =
             agent.attempt().filter(|attempt| attempt.failure.is_none()).map(|attempt| attempt.bad_health)
         else {
@@ -169,7 +169,7 @@ impl Fleet {
     }
 
     /// Forgets how often an agent that shuts down without an error has been unhealthy. The duration still counts.
-    pub(in crate::state) fn excuse_restart(agent: &mut AgentRecord) {
+    pub(in crate::state) fn reset_episodes_after_clean_stop(agent: &mut AgentRecord) {
         let is_clean = agent.health.as_ref().is_none_or(|health| health.last_error.is_empty())
             || agent.condition() == Condition::Starting;
         if is_clean

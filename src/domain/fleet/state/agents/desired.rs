@@ -293,7 +293,7 @@ impl Fleet {
             } else {
                 // The agent skipped the revision before this attempt, and must not get it in a rollback.
                 let was_skipped = ![attempt.rollback_target, agent.rollout_history.spec].contains(&Some(spec.id));
-                was_skipped && agent.has_refused(spec) && self.is_given_up(agent, attempt)
+                was_skipped && agent.has_failed_to_apply(spec) && self.is_given_up(agent, attempt)
             };
             has_failed && !is_retried
         })

@@ -19,8 +19,8 @@ pub(super) const REMEMBER_ROWS: usize = 2;
 impl Fleet {
     /// Returns the row of a forgotten agent, unless its team has been deleted since.
     fn forgotten_agent(&self, uid: InstanceUid) -> Option<&Arc<ForgottenAgent>> {
-        let row = self.forgotten.follow(&uid)?;
-        let has_team = |name| self.teams.follow(name).is_some_and(|team| team.created <= row.removed);
+        let row = self.forgotten.get_own_or_teamless(&uid)?;
+        let has_team = |name| self.teams.get_own_or_teamless(name).is_some_and(|team| team.created <= row.removed);
         team_in(&row.labels).is_none_or(has_team).then_some(row)
     }
 
@@ -38,12 +38,12 @@ impl Fleet {
             removed: cx.index,
         };
         self.drop_forgotten(cx, uid);
-        if !row.was_protected && row.labels_of_people().next().is_none() {
+        if !row.was_protected && row.operator_labels().next().is_none() {
             return;
         }
         let team_of = |uid| team_in(&self.forgotten.get(&uid)?.labels).cloned();
         if self.derived.forgotten.len() >= VACANT_ENROLLMENTS_MAX
-            && let Some(displaced) = self.derived.forgotten.most_dispensable(team_of)
+            && let Some(displaced) = self.derived.forgotten.next_to_evict(team_of)
         {
             self.drop_forgotten(cx, displaced);
         }
@@ -70,7 +70,7 @@ impl Fleet {
             last_change: wall_time,
         };
         if let Some(row) = self.forgotten_agent(uid) {
-            Arc::make_mut(&mut record.profile).server_labels = row.labels_of_people().cloned().collect();
+            Arc::make_mut(&mut record.profile).server_labels = row.operator_labels().cloned().collect();
             let history = Arc::make_mut(&mut record.rollout_history);
             history.was_protected = row.was_protected;
             history.team_since = row.team_since;
@@ -80,7 +80,7 @@ impl Fleet {
 
     /// Returns a placeholder record for a forgotten agent, and those of its labels that come from its token or rule.
     /// Returns `None` if the agent has a description again.
-    pub(in crate::state) fn recall(&self, uid: InstanceUid) -> Option<(AgentRecord, &Labels)> {
+    pub(in crate::state) fn forgotten_record(&self, uid: InstanceUid) -> Option<(AgentRecord, &Labels)> {
         let row = self.forgotten_agent(uid)?;
         if self.agent(uid).is_some() {
             return None;
@@ -95,7 +95,7 @@ impl Fleet {
 
     /// Iterates over placeholder records, without a description, of the forgotten agents.
     pub fn forgotten_agents(&self) -> impl Iterator<Item = AgentRecord> {
-        self.forgotten.values().filter_map(|row| Some(self.recall(row.agent)?.0))
+        self.forgotten.values().filter_map(|row| Some(self.forgotten_record(row.agent)?.0))
     }
 
     /// Builds the index of forgotten agents after the rows were loaded.
@@ -112,6 +112,6 @@ impl Fleet {
 
 /// Returns the key by which rows are evicted: oldest first, and rows with labels from operators last.
 fn eviction_key_of(row: &ForgottenAgent) -> EvictionKey {
-    let keep_longer_bit = u64::from(row.labels_of_people().next().is_some()) << 63;
+    let keep_longer_bit = u64::from(row.operator_labels().next().is_some()) << 63;
     (Arc::clone(&row.account), keep_longer_bit | row.removed, row.agent)
 }

@@ -76,7 +76,7 @@ impl Fleet {
         let mut shares = Shares::new(LOG_STREAMS_MAX, SHARE_PERCENT);
         let quota_key = self.quota_key(Some(agent), None, None);
         for stream in self.log_streams().filter(|stream| now < stream.until) {
-            shares.hold(&self.quota_key(Some(stream.agent), None, None), 1);
+            shares.force_take(&self.quota_key(Some(stream.agent), None, None), 1);
         }
         let refusal = || limit_reached("log streams of one team or token", shares.held_by(quota_key.team()));
         shares.has_room(&quota_key, 1).then_some(()).ok_or_else(refusal)

@@ -109,7 +109,7 @@ impl Fleet {
     ) -> Result<Vec<RolloutId>, Rejection> {
         let team = request.requester.team.as_ref();
         if let Some(team) = team {
-            self.permit(team, &change.clone().into())?;
+            self.check_team_access(team, &change.clone().into())?;
         }
         let mut acting = cx.on_behalf_of(&request.requester.actor, team);
         let (after, _) = self.try_change(&mut acting, change)?;

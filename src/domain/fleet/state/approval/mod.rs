@@ -85,7 +85,7 @@ impl Fleet {
     /// # Errors
     /// Fails if one of these groups does not belong to the team.
     pub fn check_approver(&self, request: &ChangeRequest, team: Option<&Arc<str>>) -> Result<(), ApprovalRejection> {
-        let is_foreign = |name| self.groups.follow(name).is_some_and(|group| group.team.as_ref() != team);
+        let is_foreign = |name| self.groups.get_own_or_teamless(name).is_some_and(|group| group.team.as_ref() != team);
         if team.is_some() && request.groups.iter().any(is_foreign) {
             Err(ApprovalRejection::OtherOwner)
         } else {
@@ -174,7 +174,7 @@ impl Fleet {
         if request.expires_at <= now {
             return Some(Ending::Expired);
         }
-        let digest = self.whole().digest_of(&request.preconditions, request.team.as_ref());
+        let digest = self.unfiltered().digest_of(&request.preconditions, request.team.as_ref());
         (digest != request.preconditions.digest).then_some(Ending::Outdated)
     }
 

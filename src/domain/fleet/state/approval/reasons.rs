@@ -17,8 +17,8 @@ use crate::state::Fleet;
 impl Fleet {
     /// Returns the sorted reasons why a change needs approval. `self` is the fleet after the change.
     pub fn approval_reasons(&self, before: &Self, change: &Change) -> Vec<ApprovalReason> {
-        let before = before.whole();
-        let after = self.whole();
+        let before = before.unfiltered();
+        let after = self.unfiltered();
         let protected: Vec<_> = before.groups.values().filter(|group| group.approval != Approval::None).collect();
         if protected.is_empty() {
             return Vec::new();
@@ -105,7 +105,7 @@ impl Fleet {
     /// Returns `true` if the group `new` is assigned files that `old` was not, or a temporary part for longer.
     pub fn has_other_files(&self, old: &Group, new: &Group) -> bool {
         new.assigned.as_ref().is_some_and(|new| old.assigned.as_ref().is_none_or(|old| old.hash != new.hash))
-            || !new.temporary.iter().all(|temporary| old.has_granted(temporary))
+            || !new.temporary.iter().all(|temporary| old.has_temporary_part(temporary))
     }
 
     /// Returns the value of the secret `name` that may go to hosts to which it could not go in `before`.
@@ -134,7 +134,7 @@ fn only_ends_parts_or_taps(old: &Group, new: &Group) -> bool {
     let Group { resource_version, changed_at, .. } = *new;
     let temporary = new.temporary.clone();
     let changed_by = Arc::clone(&new.changed_by);
-    new.temporary.iter().all(|temporary| old.has_granted(temporary))
+    new.temporary.iter().all(|temporary| old.has_temporary_part(temporary))
         && *new
             == Group {
                 temporary,
@@ -176,7 +176,7 @@ impl Group {
     }
 
     /// Returns `true` if the group has this temporary part, with the same end time or a later one.
-    pub fn has_granted(&self, part: &TemporaryPart) -> bool {
+    pub fn has_temporary_part(&self, part: &TemporaryPart) -> bool {
         self.temporary.iter().any(|own| own.equals_except_end(part) && part.until <= own.until)
     }
 }

@@ -66,7 +66,7 @@ impl RequestChange {
     /// If the change is too large.
     pub fn split(self, id: u128) -> Result<(Vec<StageEdits>, Self), Rejection> {
         let other_bytes = encoded_bytes(&(&self.summary, &self.person, &self.token));
-        let (parts, change) = self.change.split_beside(other_bytes, id)?;
+        let (parts, change) = self.change.split_reserving(other_bytes, id)?;
         Ok((parts, Self { change, ..self }))
     }
 

@@ -164,7 +164,7 @@ impl Fleet {
             } else if let Some(released) = &mut agent.released {
                 released.last_sequence = None;
             }
-            self.time_health(cx.fleet_time, &mut agent, false);
+            self.update_health_clock(cx.fleet_time, &mut agent, false);
             if agent.reports_status() {
                 Arc::make_mut(&mut agent.rollout_history).is_unverified = true;
             } else if agent.config.sent_hash.is_some() {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::roll_out::Cause;
-use super::{Assign, Edit, ExpectedResourceVersion, PutGroup, Session};
+use super::{Assign, ChangeState, Edit, ExpectedResourceVersion, PutGroup};
 use crate::effect::Effect;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
@@ -28,7 +28,7 @@ struct Switches {
 impl Fleet {
     /// Detects renames. A new group counts as renamed if all its agents come from one group that the same change
     /// deletes.
-    pub(super) fn note_renames(&self, session: &mut Session<'_>, edits: &[&Edit]) {
+    pub(super) fn note_renames(&self, session: &mut ChangeState<'_>, edits: &[&Edit]) {
         for arrival in session.arrivals.values().filter(|arrival| self.groups.get(&arrival.group).is_none()) {
             let source = arrival.only_source.as_ref().filter(|source| {
                 edits.iter().any(|edit| matches!(edit, Edit::DeleteGroup { name, .. } if name == *source))
@@ -41,7 +41,7 @@ impl Fleet {
     pub(super) fn put_group(
         &mut self,
         cx: &mut Context<'_>,
-        session: &mut Session<'_>,
+        session: &mut ChangeState<'_>,
         put: &PutGroup,
     ) -> Result<(), Rejection> {
         check_limits(put)?;
@@ -170,7 +170,7 @@ impl Fleet {
     pub(super) fn delete_group(
         &mut self,
         cx: &mut Context<'_>,
-        session: &mut Session<'_>,
+        session: &mut ChangeState<'_>,
         name: &Arc<str>,
         resource_version: Option<ExpectedResourceVersion>,
     ) -> Result<(), Rejection> {
@@ -186,7 +186,7 @@ impl Fleet {
     pub(super) fn roll_back_group(
         &mut self,
         cx: &mut Context<'_>,
-        session: &mut Session<'_>,
+        session: &mut ChangeState<'_>,
         name: &Arc<str>,
         resource_version: Option<ExpectedResourceVersion>,
         to: Option<&Assign>,
@@ -206,7 +206,7 @@ impl Fleet {
         let open = self.open_rollout(name).filter(|open| open.is_active() && !open.is_group_rollback).cloned();
         if let Some(open) = open.filter(|open| leads_to(open.from.as_ref())) {
             self.check_not_revoked(name, open.from.as_ref())?;
-            self.take_over(cx, open.id);
+            self.end_remote_control(cx, open.id);
             self.roll_back_for_operator(cx, AuditAction::GroupRollback, &open);
             return Ok(());
         }
@@ -269,7 +269,7 @@ impl Fleet {
     pub(super) fn retry_group(
         &mut self,
         cx: &mut Context<'_>,
-        session: &mut Session<'_>,
+        session: &mut ChangeState<'_>,
         name: &Arc<str>,
         resource_version: Option<ExpectedResourceVersion>,
     ) -> Result<(), Rejection> {

@@ -69,7 +69,7 @@ impl Fleet {
 
     /// Takes the control of a rollout away from an invited cluster. If the rest of the edit reports an audit record,
     /// that record replaces this function's.
-    pub(super) fn take_over(&mut self, cx: &mut Context<'_>, id: RolloutId) {
+    pub(super) fn end_remote_control(&mut self, cx: &mut Context<'_>, id: RolloutId) {
         let mut regions = Regions::clone(&self.regions);
         if regions.invitations.values_mut().any(|invitation| invitation.rollouts.remove(&id)) {
             cx.audit(AuditAction::RolloutTakeOver, &id, Json::Null, Json::Null);

@@ -35,7 +35,7 @@ use crate::proposal::{Command, ProposerKind};
 use crate::records::{AuditAction, Explanation, Group, Variables};
 
 /// The working state while one change is applied.
-struct Session<'a> {
+struct ChangeState<'a> {
     change: &'a Change,
     /// The fleet before the change.
     before: &'a Fleet,
@@ -49,7 +49,7 @@ struct Session<'a> {
     violations: Vec<&'a [(Arc<str>, Arc<str>)]>,
 }
 
-impl<'a> Session<'a> {
+impl<'a> ChangeState<'a> {
     /// Collects the edits that only annotate other edits, such as arrivals and the comment.
     fn new(change: &'a Change, before: &'a Fleet, edits: &[&'a Edit]) -> Result<Self, Rejection> {
         let mut arrivals = BTreeMap::new();
@@ -118,7 +118,7 @@ impl Fleet {
         if edits.len() > EDITS_MAX {
             return Err(limit_reached("edits in one change", EDITS_MAX));
         }
-        let mut session = Session::new(change, before, &edits)?;
+        let mut session = ChangeState::new(change, before, &edits)?;
         self.check_invited(change, &edits)?;
         self.note_renames(&mut session, &edits);
         let mut audited = Vec::new();
@@ -132,7 +132,7 @@ impl Fleet {
         let changed = self.changed_groups(before);
         for name in &changed {
             let renamed = session.intents.get(name).and_then(|intent| intent.renames.as_deref());
-            self.number_spec(cx, before, (name, renamed), &session.explanation);
+            self.update_revisions(cx, before, (name, renamed), &session.explanation);
         }
         self.roll_out(cx, &mut session)?;
         if !session.explanation.comment.is_empty() {
@@ -162,7 +162,7 @@ impl Fleet {
     }
 
     /// Returns the team that owns all groups which a change concerns, and that therefore sees its records.
-    fn team_of_change(&self, session: &Session<'_>, changed: &[Arc<str>]) -> Option<Arc<str>> {
+    fn team_of_change(&self, session: &ChangeState<'_>, changed: &[Arc<str>]) -> Option<Arc<str>> {
         let names = changed.iter().chain(session.intents.keys());
         let mut teams = names.map(|name| self.group(name).or(session.before.group(name))?.team.as_ref());
         let first = teams.next()??;
@@ -173,11 +173,11 @@ impl Fleet {
     fn audit_change(
         &mut self,
         cx: &mut Context<'_>,
-        session: &Session<'_>,
+        session: &ChangeState<'_>,
         changed: &[Arc<str>],
         is_effective: bool,
     ) -> Result<(), Rejection> {
-        let Session { change, before, .. } = *session;
+        let ChangeState { change, before, .. } = *session;
         let team = self.team_of_change(session, changed);
         let has_records = self.audit() != before.audit();
         if has_records && session.explanation != Explanation::default() {
@@ -240,7 +240,7 @@ impl Fleet {
         self.append_audit_record(cx);
     }
 
-    fn edit(&mut self, cx: &mut Context<'_>, session: &mut Session<'_>, edit: &Edit) -> Result<(), Rejection> {
+    fn edit(&mut self, cx: &mut Context<'_>, session: &mut ChangeState<'_>, edit: &Edit) -> Result<(), Rejection> {
         match edit {
             Edit::CreateVersion(version) => version.create(self, cx).map(drop),
             Edit::PutGroup(put) => self.put_group(cx, session, put),

@@ -24,7 +24,7 @@ impl Fleet {
         if base.template != found.template || !parts.iter().all(|part| self.has_part(part)) {
             return Err(Rejection::ChangeOutdated);
         }
-        Ok(found.made_of(base.clone(), parts.clone(), self.meta.hash_key))
+        Ok(found.with_files_and_parts(base.clone(), parts.clone(), self.meta.hash_key))
     }
 
     /// Checks the temporary parts of a group that has the revision `assigned`.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::edit_group::assign;
 use super::roll_out::Cause;
-use super::{Edit, Session};
+use super::{ChangeState, Edit};
 use crate::outcome::Rejection;
 use crate::records::{AuditAction, BlockedRevision, Group, RevisionSpec, RevisionSpecRef, Rollout, RolloutState};
 use crate::state::Fleet;
@@ -30,7 +30,7 @@ impl Fleet {
     pub(super) fn renew_secret(
         &mut self,
         cx: &mut Context<'_>,
-        session: &mut Session<'_>,
+        session: &mut ChangeState<'_>,
         name: &Arc<str>,
     ) -> Result<(), Rejection> {
         // The first edit of a group renews all its secrets, and leaves nothing for the others.
@@ -43,7 +43,7 @@ impl Fleet {
     fn renew_secrets(
         &mut self,
         cx: &mut Context<'_>,
-        session: &mut Session<'_>,
+        session: &mut ChangeState<'_>,
         name: &Arc<str>,
         secrets: &[&Arc<str>],
     ) -> Result<(), Rejection> {
@@ -120,7 +120,7 @@ impl Fleet {
     /// also changes anything else.
     fn rely_on_open_rollout(
         &self,
-        session: &mut Session<'_>,
+        session: &mut ChangeState<'_>,
         group: &Group,
         secrets: &[&Arc<str>],
         renew: impl Fn(&RevisionSpecRef) -> RevisionSpecRef,
@@ -148,7 +148,7 @@ impl Fleet {
     /// the operator has not named it. `renew` gives a revision the current values.
     fn unrelated_rollout(
         &self,
-        session: &Session<'_>,
+        session: &ChangeState<'_>,
         group: &Group,
         renew: impl Fn(&RevisionSpecRef) -> RevisionSpecRef,
     ) -> Option<&Arc<Rollout>> {
@@ -159,7 +159,7 @@ impl Fleet {
     }
 
     /// Returns `true` if the change revokes the value that a revision has for one of the secrets.
-    fn revokes(&self, session: &Session<'_>, spec: &RevisionSpecRef, secrets: &[&Arc<str>]) -> bool {
+    fn revokes(&self, session: &ChangeState<'_>, spec: &RevisionSpecRef, secrets: &[&Arc<str>]) -> bool {
         let mut values = secrets.iter().filter_map(|secret| spec.secret(secret));
         values.any(|id| session.before.may_offer_value(id) && !self.may_offer_value(id))
     }

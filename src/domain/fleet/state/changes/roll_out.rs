@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_ids::RolloutId;
 
-use super::{Arrival, Change, Session};
+use super::{Arrival, Change, ChangeState};
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::records::{
@@ -73,7 +73,7 @@ impl Situation<'_> {
 
 impl Fleet {
     /// Brings the rollout of each edited group in line with the group.
-    pub(super) fn roll_out(&mut self, cx: &mut Context<'_>, session: &mut Session<'_>) -> Result<(), Rejection> {
+    pub(super) fn roll_out(&mut self, cx: &mut Context<'_>, session: &mut ChangeState<'_>) -> Result<(), Rejection> {
         // Deleted groups come last, because a renamed group takes their rollouts over.
         let (kept, deleted): (Vec<_>, Vec<_>) =
             session.intents.iter().partition(|(name, _)| self.groups.get(*name).is_some());

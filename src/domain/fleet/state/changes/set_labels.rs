@@ -18,7 +18,7 @@ use crate::state::limits::{
     SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX,
 };
 use crate::state::sizes::record_bytes;
-use crate::state::teams::note_team;
+use crate::state::teams::reset_history_if_team_changed;
 use crate::state::tokens::create_enrollment_token::labels_fit;
 
 /// Replaces the labels that operators gave an agent.
@@ -68,7 +68,7 @@ impl SetLabels {
             after,
         );
         cx.audit_subject(fleet.agent_subject(self.agent));
-        note_team(cx, &stored, &mut agent);
+        reset_history_if_team_changed(cx, &stored, &mut agent);
         fleet.cancel_foreign_deliveries(cx, &agent)?;
         fleet.note_own_move(&stored, &mut agent);
         agent.last_change = cx.wall_time;

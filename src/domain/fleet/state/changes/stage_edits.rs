@@ -47,11 +47,11 @@ impl Change {
     /// # Errors
     /// If the change needs more than [`CHANGE_PARTS_MAX`] parts.
     pub fn split(self, id: u128) -> Result<(Vec<StageEdits>, Self), Rejection> {
-        self.split_beside(0, id)
+        self.split_reserving(0, id)
     }
 
     /// Like [`Self::split`], for a change that shares its entry with `other_bytes`.
-    pub(in crate::state) fn split_beside(
+    pub(in crate::state) fn split_reserving(
         mut self,
         other_bytes: usize,
         id: u128,

@@ -45,7 +45,7 @@ impl Fleet {
         use {RolloutCommand as Do, RolloutState as Is};
         let rollout = Arc::unwrap_or_clone(self.rollout(id).cloned().ok_or(Rejection::UnknownRollout(id))?);
         if change.cluster.is_none() && matches!(command, Do::Pause | Do::RollBack) {
-            self.take_over(cx, id);
+            self.end_remote_control(cx, id);
         }
         match (command, rollout.state) {
             (Do::Pause, Is::Paused)
@@ -94,7 +94,7 @@ impl Fleet {
         let is_own = |open: &Rollout| cx.team.is_none() || open.to.team.as_ref() == cx.team;
         let open: Vec<_> = self.open_rollouts().filter(|open| open.is_under_way() && is_own(open)).cloned().collect();
         for rollout in open {
-            self.take_over(cx, rollout.id);
+            self.end_remote_control(cx, rollout.id);
             if rollout.state == RolloutState::Running {
                 self.pause(cx, (*rollout).clone());
             }

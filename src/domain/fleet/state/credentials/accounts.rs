@@ -62,7 +62,8 @@ impl Fleet {
         let rules =
             self.enrollment_rules(None).map(|rule| Account { name: &rule.name, is_rule: true, labels: &rule.labels });
         let in_use = (&self.derived.credentialed_count).into_iter().map(|(id, _)| id);
-        let mut missing: BTreeSet<_> = in_use.filter(|id| self.enrollment_tokens.follow(*id).is_none()).collect();
+        let mut missing: BTreeSet<_> =
+            in_use.filter(|id| self.enrollment_tokens.get_own_or_teamless(*id).is_none()).collect();
         let count = missing.len();
         let revoked = self.credentials().filter_map(move |credential| {
             let id = credential.source.token().filter(|id| missing.remove(id))?;

@@ -52,7 +52,7 @@ impl Fleet {
     }
 
     /// Returns `true` if the proof (a token, secret or key) is valid and authenticates this agent.
-    pub fn opens(&self, agent: InstanceUid, proof: &Proof) -> bool {
+    pub fn is_valid_proof(&self, agent: InstanceUid, proof: &Proof) -> bool {
         match (self.credentials.get(&agent), proof) {
             (Some(credential), _) => self.check_proof(credential, proof).is_ok(),
             (None, Proof::Token(id)) => {
@@ -64,16 +64,17 @@ impl Fleet {
 
     /// Returns `true` if an agent was revoked, or its credential has ended, so that it cannot connect.
     pub fn is_locked_out(&self, agent: InstanceUid) -> bool {
-        self.credential(agent).is_some_and(|credential| credential.revoked_at.is_some() || !self.is_backed(credential))
+        self.credential(agent)
+            .is_some_and(|credential| credential.revoked_at.is_some() || !self.has_rule_and_team(credential))
     }
 
     /// Returns `true` unless the rule or the team of a credential has been deleted. A new rule or team with the same
     /// name does not make the credential valid again.
-    pub fn is_backed(&self, credential: &Credential) -> bool {
+    pub fn has_rule_and_team(&self, credential: &Credential) -> bool {
         let has_source = match &credential.source {
             CredentialSource::Token(_) | CredentialSource::Unknown => true,
             CredentialSource::Rule(name) => {
-                self.enrollment_rules.follow(name).is_some_and(|rule| rule.created <= credential.granted)
+                self.enrollment_rules.get_own_or_teamless(name).is_some_and(|rule| rule.created <= credential.granted)
             }
         };
         let has_team = |name| self.teams.get(name).is_some_and(|team| team.created <= credential.granted);
@@ -86,7 +87,7 @@ impl Fleet {
             return self.check_proof(stored.ok_or(EnrollmentRefusal::Ended)?, &identity.proof);
         };
         self.check_grant(identity.agent, grant)?;
-        match stored.filter(|stored| self.is_backed(stored)) {
+        match stored.filter(|stored| self.has_rule_and_team(stored)) {
             Some(stored)
                 if stored.proof != identity.proof || stored.labels == self.labels_from(identity.agent, grant) =>
             {
@@ -121,7 +122,7 @@ impl Fleet {
         agent: InstanceUid,
         grant: &'a RuleGrant,
     ) -> &'a [(Arc<str>, Arc<str>)] {
-        let stored = self.credentials.get(&agent).filter(|stored| self.is_backed(stored));
+        let stored = self.credentials.get(&agent).filter(|stored| self.has_rule_and_team(stored));
         match stored {
             Some(stored) if self.would_need_approval(agent, &grant.labels) => &stored.labels,
             Some(_) | None => &grant.labels,
@@ -139,7 +140,7 @@ impl Fleet {
             Proof::Absent => return Err(EnrollmentRefusal::Ended),
             Proof::Token(_) | Proof::Secret(_) | Proof::Key(_) | Proof::ForeignCertificate => {}
         }
-        if !is_known || !self.is_backed(credential) {
+        if !is_known || !self.has_rule_and_team(credential) {
             return Err(EnrollmentRefusal::Ended);
         }
         let is_first_use = credential.previous.is_some() && credential.proof == *proof;

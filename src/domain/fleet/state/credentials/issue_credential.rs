@@ -120,7 +120,7 @@ impl IssueCredential {
         if stored.is_none() && fleet.credentials.len() >= ENROLLMENTS_MAX {
             return Err(EnrollmentRefusal::AgentLimit);
         }
-        let stored = stored.filter(|stored| fleet.is_backed(stored));
+        let stored = stored.filter(|stored| fleet.has_rule_and_team(stored));
         let rule_grant = if let Some(EnrollmentGrant::Rule(grant)) = &self.grant { Some(grant) } else { None };
         rule_grant.map(|grant| fleet.check_grant(agent, grant)).transpose()?;
         if let Some(stored) = stored.filter(|stored| stored.proof == self.proof) {
@@ -133,14 +133,14 @@ impl IssueCredential {
 
         let token_proof =
             if let Some(EnrollmentGrant::Token(id)) = &self.grant { Some(Proof::Token(id.clone())) } else { None };
-        let valid_proof = self.presented.iter().chain(&token_proof).find(|proof| fleet.opens(agent, proof));
+        let valid_proof = self.presented.iter().chain(&token_proof).find(|proof| fleet.is_valid_proof(agent, proof));
         let mut charged_token = None;
         let (source, labels) = match (&self.grant, valid_proof) {
             (Some(EnrollmentGrant::Rule(grant)), _) => {
                 (CredentialSource::Rule(Arc::clone(&grant.rule)), fleet.labels_from(agent, grant).to_vec())
             }
             (Some(EnrollmentGrant::Token(id)), _)
-                if !token_proof.as_ref().is_some_and(|proof| fleet.opens(agent, proof)) =>
+                if !token_proof.as_ref().is_some_and(|proof| fleet.is_valid_proof(agent, proof)) =>
             {
                 let token = fleet.enrollment_token(id).ok_or(EnrollmentRefusal::Revoked)?;
                 let is_bound = stored.is_some() || fleet.live_enrollment(agent).is_some();

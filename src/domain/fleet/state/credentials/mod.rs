@@ -28,7 +28,7 @@ impl Fleet {
     /// Returns the credential of an agent. If the fleet has a team filter, the uid must come from a record that the
     /// team sees.
     pub fn credential(&self, agent: InstanceUid) -> Option<&Arc<Credential>> {
-        self.credentials.follow(&agent)
+        self.credentials.get_own_or_teamless(&agent)
     }
 
     /// Iterates over the credentials, sorted by uid.
@@ -97,7 +97,7 @@ impl Fleet {
             Some(_) => {}
             None => {
                 if self.derived.absent_credentials.len() >= VACANT_ENROLLMENTS_MAX
-                    && let Some(displaced) = self.most_dispensable_credential()
+                    && let Some(displaced) = self.credential_to_evict()
                 {
                     self.take_credential(cx, displaced);
                 }

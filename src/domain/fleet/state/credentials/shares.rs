@@ -35,15 +35,15 @@ impl Fleet {
         let own = self.derived.team_sizes.get(team).map_or(0, |size| *size as usize);
         let others = self.agent_records_len().saturating_sub(own);
         let mut shares = Shares::new(agents_max as usize, AGENTS_PERCENT);
-        shares.hold(&QuotaKey::default(), others);
+        shares.force_take(&QuotaKey::default(), others);
         own < shares.share_of(team) || others == 0 && self.teams.len() == 1
     }
 
     /// Returns the credential to evict among those without an agent record: the oldest of the team and account that
     /// have the most. A flood of agents from one account thus evicts only that account's credentials.
-    pub(in crate::state) fn most_dispensable_credential(&self) -> Option<InstanceUid> {
+    pub(in crate::state) fn credential_to_evict(&self) -> Option<InstanceUid> {
         let team_of = |uid| team_in(&self.credentials.get(&uid)?.labels).cloned();
-        self.derived.absent_credentials.most_dispensable(team_of)
+        self.derived.absent_credentials.next_to_evict(team_of)
     }
 }
 

@@ -73,7 +73,7 @@ impl Fleet {
         for temporary in group.into_iter().flat_map(|group| &group.temporary) {
             let is_new =
                 due.len() < OVERLAY_PARTS_MAX && due.iter().all(|other| !other.part.adds_same_as(&temporary.part));
-            if is_new && temporary.part.applies_to(agent) && agent.lacks_for(&temporary.part.source).is_none() {
+            if is_new && temporary.part.applies_to(agent) && agent.missing_label_for(&temporary.part.source).is_none() {
                 due.push(temporary);
             }
         }
@@ -93,7 +93,7 @@ impl Fleet {
     /// Returns `true` if an agent has refused the files that it should run, and its temporary parts are not the cause.
     pub fn is_failing(&self, agent: &AgentRecord) -> bool {
         agent.rollout_history.overlay.as_ref().is_some_and(|overlay| overlay.was_failing)
-            || self.desired(agent).version.is_some_and(|spec| agent.has_refused(&spec) && !agent.runs(&spec))
+            || self.desired(agent).version.is_some_and(|spec| agent.has_failed_to_apply(&spec) && !agent.runs(&spec))
     }
 
     /// Iterates over the agents whose overlay has parts or a tap, in the order of their UIDs.
@@ -137,16 +137,18 @@ impl Fleet {
             attempt.bad_health.expects_restart = true;
         }
         // An earlier failure with the same parts must not count against this attempt.
-        if agent.has_active_overlay() && self.desired(&agent).version.is_some_and(|spec| agent.has_refused(&spec)) {
+        if agent.has_active_overlay()
+            && self.desired(&agent).version.is_some_and(|spec| agent.has_failed_to_apply(&spec))
+        {
             Arc::make_mut(&mut agent.config).clear_failure();
         }
         self.follow_overlay(&mut agent);
-        self.put_followed_agent(cx, &before, agent);
+        self.put_agent_and_update_rollout(cx, &before, agent);
     }
 
     /// Withdraws the temporary parts from an agent that has failed with `error`. The parts are suspected first: if the
     /// revision is at fault, it fails again without them. Returns `false` if the agent has no such parts.
-    pub(in crate::state) fn blame_overlay(agent: &mut AgentRecord, error: Arc<str>) -> bool {
+    pub(in crate::state) fn fail_overlay(agent: &mut AgentRecord, error: Arc<str>) -> bool {
         let has_parts = agent.has_active_overlay();
         if has_parts && let Some(overlay) = &mut Arc::make_mut(&mut agent.rollout_history).overlay {
             Arc::make_mut(overlay).failure = Some(error);
@@ -171,9 +173,9 @@ impl Fleet {
         }
         if overlay.is_empty() && is_confirmed {
             Arc::make_mut(&mut agent.rollout_history).overlay = None;
-        } else if agent.has_refused(&spec) && (!overlay.parts.is_empty() || agent.tap_in(&spec).is_some()) {
+        } else if agent.has_failed_to_apply(&spec) && (!overlay.parts.is_empty() || agent.tap_in(&spec).is_some()) {
             let error = Arc::clone(&agent.config.error);
-            Self::blame_overlay(agent, error);
+            Self::fail_overlay(agent, error);
         }
     }
 }

@@ -50,7 +50,7 @@ impl Fleet {
 
     /// Gives the group's assigned spec a revision number after a change, and removes old revisions. `renamed` is the
     /// deleted group whose place this group takes, and whose revisions it inherits.
-    pub(in crate::state) fn number_spec(
+    pub(in crate::state) fn update_revisions(
         &mut self,
         cx: &mut Context<'_>,
         before: &Self,

@@ -61,18 +61,21 @@ impl Fleet {
     /// Returns the rollout that is responsible for an attempt: the one that made the offer, or the latest that
     /// continues it.
     pub fn rollout_of(&self, attempt: &Attempt) -> Option<&Arc<Rollout>> {
-        let offering_rollout = self.rollouts.follow(&attempt.rollout?)?;
+        let offering_rollout = self.rollouts.get_own_or_teamless(&attempt.rollout?)?;
         if offering_rollout.state != RolloutState::Replaced {
             return Some(offering_rollout);
         }
-        let latest =
-            self.rollouts.follow(&offering_rollout.continues)?.continued_by.and_then(|id| self.rollouts.follow(&id));
+        let latest = self
+            .rollouts
+            .get_own_or_teamless(&offering_rollout.continues)?
+            .continued_by
+            .and_then(|id| self.rollouts.get_own_or_teamless(&id));
         latest.filter(|latest| latest.has_made(attempt)).or(Some(offering_rollout))
     }
 
     /// Returns the open rollout of a group.
     pub fn open_rollout(&self, group: &str) -> Option<&Arc<Rollout>> {
-        self.rollouts.follow(self.derived.open_rollouts.get(group)?)
+        self.rollouts.get_own_or_teamless(self.derived.open_rollouts.get(group)?)
     }
 
     /// The open rollouts of all groups, sorted by name.

@@ -14,7 +14,7 @@ use crate::state::limits::{STOP_REASON_BYTES_MAX, STOPPED_TEAMS_MAX};
 impl Fleet {
     /// Returns the record that withholds a revision of a group from a member, because of the member's team.
     pub fn stop_for(&self, group: &Group, agent: &AgentRecord, spec: RevisionSpecId) -> Option<&StoppedTeam> {
-        self.rollouts.follow(&group.rollout?)?.stop_of(agent.team(), spec)
+        self.rollouts.get_own_or_teamless(&group.rollout?)?.stop_of(agent.team(), spec)
     }
 
     /// Returns the teams that do not get the revision which is assigned to a group.

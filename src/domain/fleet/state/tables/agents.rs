@@ -103,12 +103,12 @@ impl Agents {
         record: AgentRecord,
     ) -> (Option<Arc<AgentRecord>>, Arc<AgentRecord>) {
         cx.dirty(RowKey::Agent(record.uid));
-        self.suppose(record)
+        self.put_in_memory(record)
     }
 
     /// Like [`Self::put`], but does not mark the row for writing. Call it directly only on a copy of the fleet that is
     /// never stored.
-    pub(in crate::state) fn suppose(
+    pub(in crate::state) fn put_in_memory(
         &mut self,
         mut record: AgentRecord,
     ) -> (Option<Arc<AgentRecord>>, Arc<AgentRecord>) {
@@ -148,7 +148,7 @@ impl Agents {
     }
 
     /// Returns the key of a row whose record names a different uid.
-    pub(super) fn misfiled(&self) -> Option<RowKey> {
+    pub(super) fn find_key_mismatch(&self) -> Option<RowKey> {
         let mut slots = self.slots_after(None);
         slots
             .find(|(uid, slot)| self.at(*slot).is_some_and(|agent| agent.uid != *uid))

@@ -57,7 +57,7 @@ pub(super) struct TeamFilter {
 pub(in crate::state) struct Table<R: Record>(Lookup<R::Key, Arc<R>>, Option<Arc<TeamFilter>>);
 
 /// A [`Table`] whose records do not contain their keys.
-pub(super) type Keyless<R> = Table<R>;
+pub(super) type ExternalKeyTable<R> = Table<R>;
 
 impl<R: Record> Default for Table<R> {
     fn default() -> Self {
@@ -83,7 +83,7 @@ impl<R: Record + HasAudience> Table<R> {
     }
 
     /// Like [`Self::get`], but also finds a record without a team. The key must come from a record that the team sees.
-    pub(in crate::state) fn follow(&self, key: &R::Key) -> Option<&Arc<R>> {
+    pub(in crate::state) fn get_own_or_teamless(&self, key: &R::Key) -> Option<&Arc<R>> {
         self.0.get(key).filter(|record| self.is_visible(record) || record.audience() == Audience::NoTeam)
     }
 
@@ -159,7 +159,7 @@ impl<R: Record + HasAudience> Table<R> {
     }
 
     /// Returns the key of a row whose record names a different key, according to `key_of`.
-    pub(super) fn misfiled(&self, key_of: fn(&R) -> R::Key) -> Option<RowKey> {
+    pub(super) fn find_key_mismatch(&self, key_of: fn(&R) -> R::Key) -> Option<RowKey> {
         let (key, _) = self.iter().find(|(key, record)| key_of(record) != **key)?;
         Some(R::row_key(key.clone()))
     }

@@ -129,8 +129,8 @@ macro_rules! tables {
             }
 
             /// Returns the key of the first row whose record contains a different key.
-            pub(super) fn first_misfiled_row(&self) -> Option<RowKey> {
-                [$(declare::misfiled!($container, self.$field $($(, $part)+)?)),+].into_iter().flatten().next()
+            pub(super) fn first_key_mismatch(&self) -> Option<RowKey> {
+                [$(declare::find_key_mismatch!($container, self.$field $($(, $part)+)?)),+].into_iter().flatten().next()
             }
 
             /// Returns the noun of the first table that is marked as `user_data` and has a row.
@@ -147,19 +147,19 @@ macro_rules! tables {
 }
 
 /// Finds a row whose record contains a different key. Only the records of `Agents` and of a `Table` contain their keys.
-macro_rules! misfiled {
+macro_rules! find_key_mismatch {
     (Agents, $table:expr, $part:ident) => {
-        $table.misfiled()
+        $table.find_key_mismatch()
     };
     (Table, $table:expr, $part:ident) => {
-        $table.misfiled(|record| Clone::clone(&record.$part))
+        $table.find_key_mismatch(|record| Clone::clone(&record.$part))
     };
     (Table, $table:expr, $($part:ident),+) => {
-        $table.misfiled(|record| ($(Clone::clone(&record.$part)),+))
+        $table.find_key_mismatch(|record| ($(Clone::clone(&record.$part)),+))
     };
     ($container:ident, $table:expr $(, $part:ident)*) => {
         None
     };
 }
 
-pub(super) use {misfiled, tables};
+pub(super) use {find_key_mismatch, tables};

@@ -18,7 +18,7 @@ use ampora_ids::{ChangeRequestId, ConfigHash, DispatchId, InstanceUid, NodeId, R
 use bytes::Bytes;
 
 pub(super) use self::agents::Agents;
-use self::containers::{Keyless, OnDisk, Required, Single, Table};
+use self::containers::{ExternalKeyTable, OnDisk, Required, Single, Table};
 use crate::proposal::StageEdits;
 use crate::records::*;
 
@@ -32,7 +32,7 @@ declare::tables! {
     /// A configuration with the list of its versions.
     3 configurations: Table<Configuration> as Configuration(name: Arc<str>), parts: 130, user_data: "configurations";
     /// The metadata of a *body*: the uploaded files of a configuration version.
-    4 bodies: Keyless<BodyMeta> as BodyMeta(hash: ConfigHash), parts: 1;
+    4 bodies: ExternalKeyTable<BodyMeta> as BodyMeta(hash: ConfigHash), parts: 1;
     /// One uploaded chunk of a body.
     5 body_parts: OnDisk<Bytes> as BodyPart(hash: ConfigHash, part: u16), parts: 65;
     /// A group with its variables.
@@ -44,7 +44,7 @@ declare::tables! {
     /// A bearer token for the REST API.
     9 tokens: Table<Token> as Token(id: Arc<str>), parts: 1;
     /// The outcome of a request with an idempotency key.
-    10 idempotency_keys: Keyless<IdempotencyRow> as Idempotency(key: Arc<str>), parts: 22;
+    10 idempotency_keys: ExternalKeyTable<IdempotencyRow> as Idempotency(key: Arc<str>), parts: 22;
     /// The head of the audit chain.
     11 audit_head: Single<AuditHead> as AuditHead, parts: 1;
     /// One entry of the audit log.
@@ -58,7 +58,7 @@ declare::tables! {
     /// The settings for rollouts.
     16 rollout_rules: Single<RolloutRules> as RolloutRules, parts: 1;
     /// The liveness lease of a node.
-    17 liveness: Keyless<Liveness> as Liveness(node: NodeId), parts: 1, on_restore: clear;
+    17 liveness: ExternalKeyTable<Liveness> as Liveness(node: NodeId), parts: 1, on_restore: clear;
     /// A named lease.
     18 leases: Table<Lease> as Lease(name: Arc<str>), parts: 1, on_restore: clear;
     /// The total time for which the cluster had no leader.
@@ -70,27 +70,28 @@ declare::tables! {
     /// The node ids that have been used, and the grace period after an election.
     22 cluster_head: Single<ClusterHead> as ClusterHead, parts: 1;
     /// The fact that a node was demoted or removed.
-    23 member_notes: Keyless<MemberNote> as MemberNote(node: NodeId), parts: 1, on_restore: clear;
+    23 member_notes: ExternalKeyTable<MemberNote> as MemberNote(node: NodeId), parts: 1, on_restore: clear;
     /// The log entries that members have confirmed.
     24 log_progress: Single<LogProgress> as LogProgress, parts: 1, on_restore: clear;
     /// One group's move to a revision.
     25 rollouts: Table<Rollout> as Rollout(id: RolloutId), parts: 20;
     /// The browser sessions of an API token or a person. Their users may have signed out since a backup was taken.
-    26 browser_sessions: Keyless<BrowserSessions> as BrowserSessions(holder: Arc<str>), parts: 1, on_restore: clear;
+    26 browser_sessions: ExternalKeyTable<BrowserSessions> as BrowserSessions(holder: Arc<str>),
+        parts: 1, on_restore: clear;
     /// A connected agent that has missed its heartbeats.
-    27 silences: Keyless<Silence> as Silence(agent: InstanceUid), parts: 1;
+    27 silences: ExternalKeyTable<Silence> as Silence(agent: InstanceUid), parts: 1;
     /// The links to other clusters.
     28 regions: Single<Regions> as Regions, parts: 40, user_data: "regions";
     /// The last scheduled backup.
     29 last_backup: Single<LastBackup> as LastBackup, parts: 1, on_restore: clear;
     /// What a group runs: a version with its parts and variables. Groups can share it.
-    30 revision_specs: Keyless<RevisionSpec> as RevisionSpec(id: RevisionSpecId), parts: 7;
+    30 revision_specs: ExternalKeyTable<RevisionSpec> as RevisionSpec(id: RevisionSpecId), parts: 7;
     /// Some edits of a change that is too large for one entry, and has not taken effect yet.
     31 staged_edits: Table<StageEdits> as StagedEdits(change: u128, part: u16), parts: 65, on_restore: clear;
     /// The stream of an agent's own log. It may have ended.
     32 log_streams: Table<LogStream> as LogStream(agent: InstanceUid), parts: 1, on_restore: clear;
     /// A secret, under [`Secret::key`].
-    33 secrets: Keyless<Secret> as Secret(key: Arc<str>), parts: 1, user_data: "secrets";
+    33 secrets: ExternalKeyTable<Secret> as Secret(key: Arc<str>), parts: 1, user_data: "secrets";
     /// An encrypted value of a secret.
     34 secret_values: Table<SecretValue> as SecretValue(id: ValueId), parts: 6;
     /// The encrypted keys of the values.
@@ -118,13 +119,13 @@ declare::tables! {
     /// What is kept of a removed agent: its server labels, and whether changes to it needed approval.
     63 forgotten: Table<ForgottenAgent> as Forgotten(agent: InstanceUid), parts: 2;
     /// A revision spec as numbered by one group, under [`Revision::key`].
-    64 revisions: Keyless<Revision> as Revision(key: Arc<str>), parts: 8;
+    64 revisions: ExternalKeyTable<Revision> as Revision(key: Arc<str>), parts: 8;
     /// A problem that needs a person, such as data loss.
     65 incidents: Table<Incident> as Incident(id: u64), parts: 140;
     /// A rule that warns about a change, or refuses it.
     66 policies: Table<Policy> as Policy(name: Arc<str>), parts: 3, user_data: "policies";
     /// A directory managed by `ampora apply`, and the objects that it owns, under [`ApplySource::key`].
-    67 sources: Keyless<ApplySource> as Source(key: Arc<str>), parts: 61;
+    67 sources: ExternalKeyTable<ApplySource> as Source(key: Arc<str>), parts: 61;
     /// The sampling components that stay installed on some agents of a group.
     68 taps: Table<GroupTaps> as Taps(group: Arc<str>), parts: 1;
     /// The metadata of a telemetry capture. The captured data stays in one node's memory.

@@ -24,15 +24,15 @@ impl Fleet {
     }
 
     /// Returns the fleet without a team filter.
-    pub(super) fn whole(&self) -> Self {
+    pub(super) fn unfiltered(&self) -> Self {
         let mut fleet = self.clone();
         fleet.set_scope(None);
         fleet
     }
 
     /// Returns a group that agents of the team can be members of, even if it belongs to no team.
-    pub fn followed_group(&self, name: &Arc<str>) -> Option<&Arc<Group>> {
-        self.groups.follow(name)
+    pub fn own_or_teamless_group(&self, name: &Arc<str>) -> Option<&Arc<Group>> {
+        self.groups.get_own_or_teamless(name)
     }
 
     /// Returns the team to which the fleet is [narrowed](Self::narrowed).
@@ -122,7 +122,7 @@ pub(super) fn check_same_team(
 
 /// Resets the rollout history of an agent whose team differs from that in `before`, so that it cannot be rolled back to
 /// a revision of its former team.
-pub(super) fn note_team(cx: &Context<'_>, before: &AgentRecord, agent: &mut AgentRecord) {
+pub(super) fn reset_history_if_team_changed(cx: &Context<'_>, before: &AgentRecord, agent: &mut AgentRecord) {
     if before.team() != agent.team() {
         agent.rollout_history = Arc::new(RolloutHistory {
             is_unverified: before.rollout_history.is_unverified,

@@ -19,7 +19,7 @@ struct TeamAccess<'a> {
 
 impl Fleet {
     /// Rejects a proposal of a team that concerns anything outside it. The objects of others appear not to exist.
-    pub(in crate::state) fn permit(&self, team: &Arc<str>, proposal: &Proposal) -> Result<(), Rejection> {
+    pub(in crate::state) fn check_team_access(&self, team: &Arc<str>, proposal: &Proposal) -> Result<(), Rejection> {
         require(self.team(team).is_some(), || Rejection::UnknownTeam(Arc::clone(team)))?;
         let proposal = if let Proposal::ByOperator(wrapper) = proposal { &wrapper.proposal } else { proposal };
         TeamAccess { whole: self, own: self.narrowed(team) }.proposal(proposal)

@@ -139,7 +139,7 @@ fn the_previous_proof_works_until_the_new_one_is_used() {
     // The host loses the first replacement, and asks for another.
     log.accept(rotation(1, 7, 8));
     log.accept(rotation(1, 7, 9));
-    let opens = |log: &Log| [7, 8, 9].map(|proof| log.fleet.opens(uid(1), &secret(proof)));
+    let opens = |log: &Log| [7, 8, 9].map(|proof| log.fleet.is_valid_proof(uid(1), &secret(proof)));
     assert_eq!(opens(&log), [true, false, true]);
     log.connect_as(1, holder(1, 9));
     assert_eq!(opens(&log), [false, false, true]);
@@ -218,7 +218,7 @@ fn the_account_with_the_most_unused_credentials_makes_room() {
     for (agent, token) in [(1, "a"), (3, "b"), (2, "b")] {
         log.accept(exchange(agent, 7, token));
     }
-    assert_eq!(log.fleet.most_dispensable_credential(), Some(uid(3)));
+    assert_eq!(log.fleet.credential_to_evict(), Some(uid(3)));
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn a_later_rule_or_team_of_the_same_name_revives_no_credential() {
     log.accept(exchange(1, 7, "a"));
     log.accept(put_rule("x"));
     log.accept(IssueCredential { grant: Some(EnrollmentGrant::Rule(grant(&log.fleet))), ..exchange(2, 7, "") });
-    let opens = |log: &Log| [1, 2].map(|agent| log.fleet.opens(uid(agent), &secret(7)));
+    let opens = |log: &Log| [1, 2].map(|agent| log.fleet.is_valid_proof(uid(agent), &secret(7)));
     assert_eq!(opens(&log), [true, true]);
 
     log.revoke("a");
@@ -339,7 +339,7 @@ fn a_team_with_many_tokens_displaces_only_its_own_unused_credentials_and_enrollm
         log.try_enroll(agent + 10, token);
         log.accept(ForgetAgent { agent: uid(agent + 10), fence: None });
     }
-    let displaced = [log.fleet.most_dispensable_credential(), log.fleet.evictable_enrollment()];
+    let displaced = [log.fleet.credential_to_evict(), log.fleet.evictable_enrollment()];
     assert_eq!(displaced, [5, 15].map(|n| Some(uid(n))));
 }
 

@@ -117,9 +117,9 @@ impl Fleet {
             return changes_team(agent.team(), granted);
         }
         // The history of a forgotten agent remains.
-        let has_credential = self.credentials.get(&uid).is_some_and(|credential| self.is_backed(credential));
+        let has_credential = self.credentials.get(&uid).is_some_and(|credential| self.has_rule_and_team(credential));
         (has_credential || self.live_enrollment(uid).is_some()) && team != granted
-            || self.recall(uid).is_some_and(|(agent, granted)| changes_team(agent.team(), team_in(granted)))
+            || self.forgotten_record(uid).is_some_and(|(agent, granted)| changes_team(agent.team(), team_in(granted)))
     }
 
     /// Returns `true` if an operator would need approval to give a known agent the labels that it gets by enrolling.
@@ -135,7 +135,7 @@ impl Fleet {
             !self.approval_reasons_for_labels(agent, &enrolled).is_empty()
         };
         self.agent(uid).is_some_and(|agent| needs_approval(agent, self.granted_labels(uid)))
-            || self.recall(uid).is_some_and(|(agent, granted)| needs_approval(&agent, granted))
+            || self.forgotten_record(uid).is_some_and(|(agent, granted)| needs_approval(&agent, granted))
     }
 
     /// The number of agents that came with a token and were not removed. `agents.max_per_token` limits it.
@@ -181,7 +181,7 @@ impl Fleet {
     /// while that exists.
     pub fn token_labels(&self, agent: InstanceUid) -> &[(Arc<str>, Arc<str>)] {
         match self.credential(agent) {
-            Some(credential) if self.is_backed(credential) => &credential.labels,
+            Some(credential) if self.has_rule_and_team(credential) => &credential.labels,
             Some(_) => &[],
             None => self.live_enrollment(agent).map_or(&[][..], |enrollment| &enrollment.labels),
         }

@@ -8,7 +8,7 @@ use super::listeners::parse_origin;
 use crate::config::{
     Secret,
     key::section,
-    syntax::{flag, parsed, path, seconds, secret, text, whole},
+    syntax::{flag, integer, parsed, path, seconds, secret, text},
 };
 
 section! {
@@ -17,7 +17,7 @@ section! {
         /// Time between scheduled backups. A backup counts as old after twice this time.
         interval as interval_seconds: Duration = Duration::from_hours(6) => seconds(1..=604_800);
         /// Number of scheduled backups of this cluster that are kept.
-        keep: u32 = 28 => whole("number", 1..=900);
+        keep: u32 = 28 => integer("number", 1..=900);
         /// Existing directory for scheduled backups, shared by all nodes.
         directory: Option<PathBuf> => path().optional();
         /// The bucket to which backups are uploaded.

@@ -7,7 +7,7 @@ use crate::config::{
     Secret, check_cluster_name,
     key::{DisplayValue, section},
     raw::RawValue,
-    syntax::{Syntax, list, path, seconds, secret, text, whole},
+    syntax::{Syntax, integer, list, path, seconds, secret, text},
 };
 
 /// The upper limit of the times in `agents.*`: ten years. A larger value is probably in the wrong unit.
@@ -33,10 +33,10 @@ section! {
     AgentsSection {
         /// Maximum number of agents in the cluster. Further agents replace disconnected ones, or receive UNAVAILABLE
         /// and are counted.
-        max: u32 = 1_000_000 => whole("number", 1..=10_000_000);
+        max: u32 = 1_000_000 => integer("number", 1..=10_000_000);
         /// Maximum number of agents per enrollment token, so that one token cannot exhaust `agents.max`. Further agents
         /// replace disconnected ones, or receive UNAVAILABLE and are counted.
-        max_per_token: Option<u32> = Some(800_000) => whole("number", 1..=10_000_000).optional();
+        max_per_token: Option<u32> = Some(800_000) => integer("number", 1..=10_000_000).optional();
         /// Time after which a disconnected agent is removed; at most a day if it never had a configuration or a label.
         /// 0 disables removal.
         forget_after as forget_after_seconds: Option<Duration> => seconds(0..=AGENT_SECONDS_MAX)
@@ -54,7 +54,7 @@ section! {
     RolloutSection {
         /// Number of failing agents that blocks a version in a group until an operator retries it. A
         /// settled version must also fail on 5 % of the connected agents.
-        block_after_failures: u32 = 3 => whole("number", 1..=1_000);
+        block_after_failures: u32 = 3 => integer("number", 1..=1_000);
         /// Time that slow start waits for an agent to confirm. After it, the agent leaves the batch without enlarging
         /// the next one.
         confirm_timeout as confirm_timeout_seconds: Duration = Duration::from_secs(60) => seconds(1..=86_400);
@@ -81,9 +81,9 @@ section! {
         /// Random text that all seeds share. It allows joining the cluster and reading all its data.
         secret: Option<Secret<String>> => secret(&format!("text, ≥ {SECRET_BYTES_MIN} bytes"), check_cluster_secret);
         /// Size of the log retained for lagging members. A member that is further behind receives a snapshot.
-        log_max_bytes: u64 = 512 * 1024 * 1024 => whole("bytes", LOG_BYTES_MIN..=LOG_BYTES_MAX);
+        log_max_bytes: u64 = 512 * 1024 * 1024 => integer("bytes", LOG_BYTES_MIN..=LOG_BYTES_MAX);
         /// Number of log entries retained for lagging members, unless `cluster.log_max_bytes` is reached first.
-        log_max_entries: u64 = 100_000 => whole("number", 1_000..=10_000_000);
+        log_max_entries: u64 = 100_000 => integer("number", 1_000..=10_000_000);
     }
 }
 
@@ -126,7 +126,7 @@ fn cluster_name() -> Syntax<String> {
 }
 
 fn odd_number(low: u32, high: u32) -> Syntax<u32> {
-    whole("odd number", low..=high).checked(move |number| {
+    integer("odd number", low..=high).checked(move |number| {
         if number.is_multiple_of(2) {
             return Err(format!("expected an odd number from {low} to {high}, found `{number}`"));
         }

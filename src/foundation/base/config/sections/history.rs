@@ -7,7 +7,7 @@ use crate::config::{
     Secret,
     key::section,
     postgres_url::{Address, PostgresTls},
-    syntax::{choice, milliseconds, secret, whole},
+    syntax::{choice, integer, milliseconds, secret},
 };
 
 /// The longest retention period: a hundred years.
@@ -25,7 +25,7 @@ section! {
         /// Read replica for the dashboard and history queries, used while it lags by at most 10 s.
         read_url: Option<Secret<String>> => secret("URL", check_postgres_url);
         /// Maximum number of connections from this node to the primary, and to the replica.
-        max_pool_size: u32 = 20 => whole("number", 1..=1_000);
+        max_pool_size: u32 = 20 => integer("number", 1..=1_000);
         /// TLS mode. If unset, `sslmode` of the URL applies; loopback and Unix sockets default to no TLS.
         tls: Option<PostgresTls> => choice().or("`verify-full` off loopback");
     }
@@ -36,9 +36,9 @@ section! {
     HistorySection {
         /// Maximum disk usage of this node's spool. Usage may briefly exceed it by about 10 MiB, or by a few percent
         /// under heavy load.
-        spool_max_bytes: u64 = 1024 * 1024 * 1024 => whole("bytes", SPOOL_BYTES_MIN..=u64::MAX);
+        spool_max_bytes: u64 = 1024 * 1024 * 1024 => integer("bytes", SPOOL_BYTES_MIN..=u64::MAX);
         /// Days after which status history is deleted.
-        retention_days: u32 = 30 => whole("days", 1..=RETENTION_DAYS_MAX);
+        retention_days: u32 = 30 => integer("days", 1..=RETENTION_DAYS_MAX);
     }
 }
 
@@ -46,7 +46,7 @@ section! {
     /// The retention of audit records.
     AuditSection {
         /// Days after which audit records are deleted.
-        retention_days: u32 = 365 => whole("days", 1..=RETENTION_DAYS_MAX);
+        retention_days: u32 = 365 => integer("days", 1..=RETENTION_DAYS_MAX);
     }
 }
 

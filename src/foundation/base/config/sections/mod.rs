@@ -21,7 +21,7 @@ pub use self::{
     listeners::{AdminSection, MetricsSection, PeerSection, TlsSection},
     node::{LogFormat, LogSection, NodeSection},
     notifications::NotificationsSection,
-    oidc::{OidcSection, check_issuer, is_protected},
+    oidc::{OidcSection, check_issuer, is_https_or_loopback},
     opamp::{Auth, OpampSection, USUAL_HEARTBEAT_INTERVAL},
     packages::PackagesSection,
     replay::ReplaySection,

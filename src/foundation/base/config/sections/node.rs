@@ -6,7 +6,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::config::{
     key::section,
-    syntax::{Syntax, choice, parsed, path, seconds, text, whole},
+    syntax::{Syntax, choice, integer, parsed, path, seconds, text},
 };
 
 /// Maximum duration of an orderly shutdown. Orchestrators kill a process much earlier.
@@ -25,13 +25,13 @@ section! {
     /// Identity, data directory and limits of a node.
     NodeSection {
         /// Raft node id.
-        id: Option<u64> => whole("number", 1..=u64::MAX).or("chosen at the first start, then kept");
+        id: Option<u64> => integer("number", 1..=u64::MAX).or("chosen at the first start, then kept");
         /// Display name of this node.
         name: Option<String> => node_name().or("host name");
         /// Directory for all persistent data of this node. Only one process can use it at a time.
         data_dir: PathBuf = "./ampora-data".into() => path();
         /// Agents cannot open new connections while the process uses more than 90 % of this memory.
-        memory_limit_bytes: Option<u64> => whole("bytes", MEMORY_LIMIT_BYTES_MIN..=u64::MAX).optional();
+        memory_limit_bytes: Option<u64> => integer("bytes", MEMORY_LIMIT_BYTES_MIN..=u64::MAX).optional();
         /// After SIGTERM the process ends within this time.
         drain as drain_seconds: Duration = Duration::from_secs(30) => seconds(0..=DRAIN_SECONDS_MAX);
     }

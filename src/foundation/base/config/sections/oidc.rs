@@ -50,7 +50,7 @@ pub fn check_issuer(text: &str) -> Result<(), String> {
     let is_plain = |url: &Url| {
         url.username().is_empty() && url.password().is_none() && url.query().is_none() && url.fragment().is_none()
     };
-    let is_valid = Url::parse(text).is_ok_and(|url| is_protected(&url) && is_plain(&url));
+    let is_valid = Url::parse(text).is_ok_and(|url| is_https_or_loopback(&url) && is_plain(&url));
     if is_valid && text.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(());
     }
@@ -59,6 +59,6 @@ pub fn check_issuer(text: &str) -> Result<(), String> {
 
 /// Returns whether nobody on the network can read or forge an exchange with `url`: it uses HTTPS or stays on this
 /// machine.
-pub fn is_protected(url: &Url) -> bool {
+pub fn is_https_or_loopback(url: &Url) -> bool {
     url.scheme() == "https" || (url.scheme() == "http" && has_loopback_host(url))
 }

@@ -5,17 +5,17 @@ use url::Url;
 use crate::config::{
     key::section,
     raw::RawValue,
-    syntax::{parsed, whole},
+    syntax::{integer, parsed},
 };
 
 section! {
     /// The limits and the source of downloads.
     PackagesSection {
         /// Number of this node's agents that download a package at the same time. The others wait for their turn.
-        concurrent_downloads: u32 = 32 => whole("number", 1..=1_000);
+        concurrent_downloads: u32 = 32 => integer("number", 1..=1_000);
         /// Bytes per second that this node sends for all downloads together, so that they leave room for heartbeats and
         /// for the other nodes.
-        bytes_per_second: u64 = 100_000_000 => whole("bytes", 10_000..=100_000_000_000);
+        bytes_per_second: u64 = 100_000_000 => integer("bytes", 10_000..=100_000_000_000);
         /// URL of a folder from which hosts download the files instead, under the names that `ampora admin packages show`
         /// lists. Hosts send it no token, and verify each file all the same.
         mirror_url: Option<String> => parsed("URL", parse_mirror).or("the nodes");

@@ -49,7 +49,7 @@ impl SharedWork {
     }
 
     /// Returns whether work that cannot be delayed may be done now. The work is charged only if it may.
-    pub fn admits(&self, quota_key: &QuotaKey, bytes: usize, now: BootTime) -> bool {
+    pub fn try_charge(&self, quota_key: &QuotaKey, bytes: usize, now: BootTime) -> bool {
         self.add(quota_key, bytes, now, false) == 0
     }
 
@@ -90,7 +90,7 @@ mod tests {
         assert_eq!([1, 2, 3, 4].map(|token| pause_ms(key("hostile", token))), [0, 0, 1_000, 2_000]);
         assert_eq!((0..9).map(|_| pause_ms(key("hostile", 5))).max(), Some(5_000));
         assert_eq!([key("quiet", 0), QuotaKey::account("no team")].map(pause_ms), [0, 0]);
-        assert!(!work.admits(&key("hostile", 6), 1_000, BootTime::from_ms(5_000)));
-        assert!(work.admits(&key("hostile", 6), 1_000, BootTime::from_ms(5_001)));
+        assert!(!work.try_charge(&key("hostile", 6), 1_000, BootTime::from_ms(5_000)));
+        assert!(work.try_charge(&key("hostile", 6), 1_000, BootTime::from_ms(5_001)));
     }
 }

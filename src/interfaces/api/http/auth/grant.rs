@@ -66,9 +66,9 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
         role: if is_change && operator.is_some() { Role::Operator } else { Role::Viewer },
         actor: actor_name(operator, &name),
         person: None,
-        responsible: None,
-        named: Vec::new(),
-        token: format!("{TOKEN_PREFIX}{name}").into(),
+        responsible_person: None,
+        jwt_person_names: Vec::new(),
+        token_id: format!("{TOKEN_PREFIX}{name}").into(),
         team: None,
         credential: Credential::Region,
     })
@@ -76,7 +76,7 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
 
 /// Returns the name of the caller if it is another cluster.
 pub(crate) fn calling_cluster(caller: &Caller) -> Option<Arc<str>> {
-    let name = caller.token.strip_prefix(TOKEN_PREFIX)?;
+    let name = caller.token_id.strip_prefix(TOKEN_PREFIX)?;
     (caller.credential == Credential::Region).then(|| name.into())
 }
 

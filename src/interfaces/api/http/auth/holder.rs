@@ -24,14 +24,14 @@ pub(crate) struct Holder {
 impl Holder {
     /// Returns the token with this secret.
     pub(crate) fn with_secret(api: &Api, secret: &str) -> Option<Self> {
-        let fleet = api.whole().backend.view().fleet;
+        let fleet = api.unfiltered().backend.view().fleet;
         let hash = secrets::hash(secret);
         Self::of_token(api, &fleet, fleet.token(&hash).filter(|token| secrets::equal(&token.hash, &hash))?)
     }
 
     /// Returns the token or the person with this ID.
     pub(crate) fn with_id(api: &Api, id: &str) -> Option<Self> {
-        let fleet = api.whole().backend.view().fleet;
+        let fleet = api.unfiltered().backend.view().fleet;
         match fleet.person(id) {
             Some(person) => Some(Self::of_person(person, fleet.binding_of(person)?)),
             None => Self::of_token(api, &fleet, fleet.token_with_id(id)?),
@@ -40,7 +40,7 @@ impl Holder {
 
     /// Returns the person with this ID in a team, or in the whole cluster, if a binding gives the person a role there.
     pub(crate) fn in_team(api: &Api, id: &str, team: Option<&str>) -> Option<Self> {
-        let fleet = api.whole().backend.view().fleet;
+        let fleet = api.unfiltered().backend.view().fleet;
         let person = fleet.person(id)?;
         Some(Self::of_person(
             person,
@@ -50,7 +50,7 @@ impl Holder {
 
     /// Returns the highest role that the person with this ID has in each team, and in the whole cluster.
     pub(crate) fn roles(api: &Api, id: &str) -> BTreeMap<Option<Arc<str>>, Role> {
-        let fleet = api.whole().backend.view().fleet;
+        let fleet = api.unfiltered().backend.view().fleet;
         let mut roles = BTreeMap::new();
         let Some(person) = fleet.person(id) else { return roles };
         for binding in fleet.role_bindings(None).filter(|binding| binding.admits(person)) {
@@ -64,9 +64,9 @@ impl Holder {
         let caller = Caller {
             actor: Arc::clone(person.name.text()),
             person: Some(person.name.clone()),
-            responsible: Some(person.name.clone()),
-            named: Vec::new(),
-            token: Arc::clone(&person.id),
+            responsible_person: Some(person.name.clone()),
+            jwt_person_names: Vec::new(),
+            token_id: Arc::clone(&person.id),
             role: binding.role,
             team: binding.team.clone(),
             credential: Credential::Token,
@@ -78,9 +78,9 @@ impl Holder {
         let caller = Caller {
             actor: Arc::clone(token.owner.as_ref().map_or(&token.name, |owner| owner.text())),
             person: token.owner.clone(),
-            responsible: token.owner.as_ref().or(token.creator.as_ref()).cloned(),
-            named: Vec::new(),
-            token: Arc::clone(&token.id),
+            responsible_person: token.owner.as_ref().or(token.creator.as_ref()).cloned(),
+            jwt_person_names: Vec::new(),
+            token_id: Arc::clone(&token.id),
             role: token.role,
             team: token.team.clone(),
             credential: Credential::Token,
@@ -91,6 +91,6 @@ impl Holder {
     }
 
     pub(crate) fn id(&self) -> &Arc<str> {
-        &self.caller.token
+        &self.caller.token_id
     }
 }

@@ -48,7 +48,7 @@ impl VerifiedJwt {
         let verifying = issuers.verify(&jwt, jwt.alleged_issuer(), &audiences, moment(api));
         let verified = Self(Arc::new(ask_issuer(api, client, verifying).await?.map_err(|refusal| refused(&refusal))?));
         if verified.caller(api).is_none() {
-            return Err(refused(&unbound(&verified.0)));
+            return Err(refused(&describe_unmatched_claims(&verified.0)));
         }
         Ok(verified)
     }
@@ -69,9 +69,16 @@ impl VerifiedJwt {
             actor: printable(truncate_bytes(subject, ACTOR_BYTES_MAX)).into(),
             person: None,
             // GitLab names the person who has started a job.
-            responsible: claims.text("user_email").and_then(PersonName::parse).or_else(|| person_name(&fleet, claims)),
-            named: claims.alleged_names().filter_map(PersonName::parse).chain(person_name(&fleet, claims)).collect(),
-            token: format!("binding:{}", binding.name).into(),
+            responsible_person: claims
+                .text("user_email")
+                .and_then(PersonName::parse)
+                .or_else(|| person_name(&fleet, claims)),
+            jwt_person_names: claims
+                .alleged_names()
+                .filter_map(PersonName::parse)
+                .chain(person_name(&fleet, claims))
+                .collect(),
+            token_id: format!("binding:{}", binding.name).into(),
             role: binding.role,
             team: binding.team.clone(),
             credential: Credential::Jwt,
@@ -119,7 +126,7 @@ pub(crate) async fn ask_issuer<T>(
 
 /// Describes claims that no role binding matches. Lists the names of the claims, which help to write a binding, but not
 /// their values, which may be private.
-pub(crate) fn unbound(claims: &Claims) -> String {
+pub(crate) fn describe_unmatched_claims(claims: &Claims) -> String {
     let names = claims.names().collect::<Vec<_>>().join(", ");
     let dropped = claims.unverified_email().map_or("", |_| "; `email` does not count without `email_verified`");
     format!(

@@ -50,12 +50,12 @@ pub struct Caller {
     pub person: Option<PersonName>,
     /// The same as `person`, or else the person who is known to be behind the program: the creator of its token, or the
     /// person whom its JWT names. This person cannot approve the caller's change requests.
-    pub responsible: Option<PersonName>,
+    pub responsible_person: Option<PersonName>,
     /// All the names of a person in the caller's JWT, verified or not. Nobody with one of these names can approve the
     /// caller's change requests.
-    pub(crate) named: Vec<PersonName>,
+    pub(crate) jwt_person_names: Vec<PersonName>,
     /// The ID of the token, or of the person, binding or cluster that takes its place. Names are not unique.
-    pub token: Arc<str>,
+    pub token_id: Arc<str>,
     pub role: Role,
     /// The team to which the role is confined; `None` for the whole cluster.
     pub team: Option<Arc<str>>,
@@ -88,7 +88,7 @@ pub(crate) enum Credential {
 impl Caller {
     /// Returns the party that is charged for the caller's use of shared limits.
     pub(crate) fn quota_key(&self) -> QuotaKey {
-        QuotaKey::account(Arc::clone(&self.token)).in_team(self.team.clone())
+        QuotaKey::account(Arc::clone(&self.token_id)).in_team(self.team.clone())
     }
 
     /// Returns `true` for a browser session that began without a quorum. Such a session is stored only on this node and
@@ -132,7 +132,7 @@ pub(crate) async fn authenticate(api: &Api, request: &mut Request) -> Result<Cal
 /// # Errors
 /// 401 without valid credentials, 429 after too many invalid tokens, 403 for a cross-origin write.
 pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Caller, Problem> {
-    let api = api.whole();
+    let api = api.unfiltered();
     if let Some(caller) = find_caller(api, request)? {
         return Ok(caller);
     }

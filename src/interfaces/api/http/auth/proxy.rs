@@ -33,9 +33,9 @@ pub(super) fn proxy_user<B>(api: &Api, request: &http::Request<B>) -> Result<Opt
     Ok(Some(Caller {
         actor: user.into(),
         person: PersonName::parse(user),
-        responsible: PersonName::parse(user),
-        named: Vec::new(),
-        token: format!("proxy-{}", hex::encode(&ampora_base::access::secrets::hash(user)[..8])).into(),
+        responsible_person: PersonName::parse(user),
+        jwt_person_names: Vec::new(),
+        token_id: format!("proxy-{}", hex::encode(&ampora_base::access::secrets::hash(user)[..8])).into(),
         role,
         team: None,
         credential: Credential::Proxy,

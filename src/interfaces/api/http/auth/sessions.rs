@@ -50,7 +50,7 @@ impl Author {
         let origin = Origin {
             actor: Arc::clone(&caller.actor),
             team: caller.team.clone(),
-            request_id: format!("{}{TOKEN_SEPARATOR}{}", self.request_id.0, caller.token).into(),
+            request_id: format!("{}{TOKEN_SEPARATOR}{}", self.request_id.0, caller.token_id).into(),
             idempotency: None,
             trace: None,
         };
@@ -91,7 +91,7 @@ impl SessionScope {
         change: BrowserChange,
     ) -> Result<u64, ProposeError> {
         if self == SessionScope::Node {
-            let fleet = api.whole().backend.view().fleet;
+            let fleet = api.unfiltered().backend.view().fleet;
             let now = self.now(api);
             let mut by_holder = api.local_sessions.lock();
             by_holder.retain(|(id, hash), _| match hash {

@@ -82,9 +82,9 @@ fn draft(record: &AgentRecord, reported: &[ReportedFile], threshold: Certainty) 
         let file = &reported[index];
         let content_type = match &*file.content_type {
             "" => ampora_collector::content_type(&file.name, true).into(),
-            _ => ampora_redact::shared(&file.content_type),
+            _ => ampora_redact::arc_str(&file.content_type),
         };
-        AdoptedFile { body, content_type, name: ampora_redact::shared(&file.name) }
+        AdoptedFile { body, content_type, name: ampora_redact::arc_str(&file.name) }
     });
     let adoption =
         Adoption { files: files.collect(), gaps: adopted.gaps, secrets: adopted.secrets, warnings: adopted.warnings };

@@ -80,7 +80,7 @@ pub(super) fn describe(fleet: &Fleet, uid: InstanceUid, now: WallTime) -> Option
     };
     let state = if credential.revoked_at.is_some() {
         CredentialState::Revoked
-    } else if !fleet.is_backed(credential) {
+    } else if !fleet.has_rule_and_team(credential) {
         CredentialState::Ended
     } else if credential.expires_at.is_some_and(|at| at <= now) {
         CredentialState::Expired

@@ -30,9 +30,9 @@ const POSITION_BYTES: usize = 8 + 16 + 8;
 /// The revisions that an agent may have been offered, by the hash of its offer, each with the start of its rollout.
 /// Versions with equal files share a hash, so each list begins with the rollouts of the agent's group, newest first.
 #[derive(Default)]
-pub(crate) struct Offers(BTreeMap<String, Vec<(WallTime, DesiredVersion)>>);
+pub(crate) struct VersionsByHash(BTreeMap<String, Vec<(WallTime, DesiredVersion)>>);
 
-impl Offers {
+impl VersionsByHash {
     pub(crate) fn of(fleet: &Fleet, agent: &AgentRecord) -> Self {
         let desired = fleet.desired(agent);
         let mut rollouts: Vec<_> = fleet.rollouts(None).collect();
@@ -68,7 +68,7 @@ pub(super) fn parse_body(item: &Item) -> Value {
     body
 }
 
-pub(crate) fn history_item(item: Item, offers: &Offers) -> HistoryItem {
+pub(crate) fn history_item(item: Item, offers: &VersionsByHash) -> HistoryItem {
     let body = parse_body(&item);
     let hash = if item.kind == EventKind::ConfigStatus { body["hash"].as_str() } else { None };
     let version = hash.and_then(|hash| offers.version(hash, item.position.at));
@@ -117,7 +117,7 @@ pub(super) async fn history(
     }
     let fleet = view.fleet.clone();
     let items = heavy(move || {
-        let offers = fleet.agent(agent).map(|record| Offers::of(&fleet, record)).unwrap_or_default();
+        let offers = fleet.agent(agent).map(|record| VersionsByHash::of(&fleet, record)).unwrap_or_default();
         items.into_iter().map(|item| history_item(item, &offers)).collect()
     });
     Ok(Json(HistoryList {

@@ -57,9 +57,9 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "agents",
     text: "Agents, their reports and their configuration state.",
     team_routes: &[routes, credential::routes, super::flow::routes, super::summary::routes, super::events::routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[PathParameter {
-        place: "{uid}",
+        path_suffix: "{uid}",
         text: "The instance uid of an agent.",
         example: "018f6b1c-7a5d-7c3e-9b2a-4d5e6f708192",
         schema: || json!({"type": "string", "format": "uuid"}),

@@ -58,7 +58,7 @@ impl RawAccess {
             (true, Err(_)) => (None, Some(STANDARD.encode(&file.body))),
         };
         let [content_type, name] = [&file.content_type, &file.name]
-            .map(|text| if self.is_raw() { text.clone() } else { ampora_redact::shared(text) });
+            .map(|text| if self.is_raw() { text.clone() } else { ampora_redact::arc_str(text) });
         EffectiveFile { body, body_base64, content_type, name }
     }
 
@@ -73,7 +73,7 @@ impl RawAccess {
 /// Applies the current redaction rules to a copy that an older version of Ampora may have stored.
 pub(super) fn redacted_again(mut config: EffectiveConfig) -> EffectiveConfig {
     for file in &mut config.files {
-        file.name = ampora_redact::shared(&file.name);
+        file.name = ampora_redact::arc_str(&file.name);
         if let Some(body) = &mut file.body {
             *body = ampora_redact::body(body.as_bytes());
         }

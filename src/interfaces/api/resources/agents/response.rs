@@ -121,8 +121,8 @@ impl<'a> AgentPresenter<'a> {
             custom_capabilities_truncated: record.has_more_custom_capabilities(),
             health: record.health.as_ref().map(|health| AgentHealth {
                 healthy: health.healthy,
-                status: ampora_redact::shared(&health.status),
-                last_error: ampora_redact::shared(&health.last_error),
+                status: ampora_redact::arc_str(&health.status),
+                last_error: ampora_redact::arc_str(&health.last_error),
                 component: self.api.state::<FaultCache>().get(record),
                 hint: failure::health_hint(record.uid, health),
                 since: rfc3339(health.since),
@@ -151,7 +151,7 @@ impl<'a> AgentPresenter<'a> {
         if role > Role::Viewer {
             return labels.cloned().collect();
         }
-        labels.map(|(key, value)| (ampora_redact::shared(key), ampora_redact::labelled(key, value).into())).collect()
+        labels.map(|(key, value)| (ampora_redact::arc_str(key), ampora_redact::labelled(key, value).into())).collect()
     }
 
     fn config(&self, record: &AgentRecord, state: AgentState) -> AgentConfig {
@@ -162,7 +162,7 @@ impl<'a> AgentPresenter<'a> {
             if reason == ConfigCondition::CannotRender { failure::render_error(record, &desired) } else { None };
         let error: Arc<str> = match &render_error {
             Some(error) => error.message.as_str().into(),
-            None => ampora_redact::shared(config_error(record, version, desired.has_failed())),
+            None => ampora_redact::arc_str(config_error(record, version, desired.has_failed())),
         };
         let error_code = if reason == ConfigCondition::Failed {
             failure::failure_code(record, &desired)
@@ -171,7 +171,8 @@ impl<'a> AgentPresenter<'a> {
         };
         let is_error_current = reason == ConfigCondition::CannotRender
             || desired.has_failed()
-            || version.is_none_or(|version| record.has_refused(version) || record.download_error(version).is_some());
+            || version
+                .is_none_or(|version| record.has_failed_to_apply(version) || record.download_error(version).is_some());
         let lacks_key = |spec| {
             record.secrets_of(spec).next().is_some() && self.api.backend.vault().missing_key(&self.view.fleet).is_some()
         };

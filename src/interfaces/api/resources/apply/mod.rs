@@ -34,7 +34,7 @@ use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::route::Route;
 use crate::http::run_change::{NotApplied, Plannable};
-use crate::resources::secret_guessing::{authorize_change, group_selectors};
+use crate::resources::secret_guessing::{authorize_change_selectors, group_selectors};
 use crate::resources::secrets::key::prepare_to_encrypt;
 
 /// The multiplier for the usual limit on request bodies. This request holds many versions, so it may have 8 MiB.
@@ -100,7 +100,7 @@ async fn apply(
     }
     let selectors = state.groups.iter().flat_map(|(name, group)| group_selectors(group, &format!("/groups/{name}")));
     let selectors = selectors.collect();
-    authorize_change(&api, selectors, write.caller.role).await?;
+    authorize_change_selectors(&api, selectors, write.caller.role).await?;
     let mut declared = Declared::new(&api.backend.view().fleet, state, query, write.caller.role)?;
     if declared.query.is_dry_run() {
         declared.leave_out_groups(&api, &write).await?;

@@ -32,7 +32,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "audit",
     text: "The hash-chained record of changes.",
     team_routes: &[routes],
-    routes: &[chain_routes],
+    cluster_routes: &[chain_routes],
     parameters: &[],
 };
 

@@ -18,7 +18,9 @@ use axum::extract::State;
 use serde_json::json;
 
 use crate::Api;
-use crate::http::approval::{approver, check_policies, may_withdraw, request_body, reviewed_body, state_name};
+use crate::http::approval::{
+    approver, check_policies, describe_change_request, may_withdraw, reviewed_body, state_name,
+};
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest, invalid_parameter};
 use crate::http::paging::PageRequest;
 use crate::http::problem::{Code, Problem};
@@ -29,7 +31,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "change requests",
     text: "Changes that wait for the approval of a second person.",
     team_routes: &[routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[PathParameter::number("change-requests/{id}", "The ID of a change request.", "214")],
 };
 
@@ -84,7 +86,7 @@ async fn list(
         page.take(view.fleet.change_requests(before).filter(is_wanted), |request| request.id.0.to_be_bytes());
     let mut items = Vec::new();
     for request in requests {
-        let mut item = request_body(&api, request, &read.caller)?;
+        let mut item = describe_change_request(&api, request, &read.caller)?;
         item.effect.diffs.clear();
         items.push(item);
         tokio::task::consume_budget().await;
@@ -135,7 +137,7 @@ async fn decide(
     }
     let wanted = answer.ending();
     let ending = write.propose(api, DecideRequest { id, answer, comment }).await?;
-    let body = request_body(api, &*api.change_request(id)?, &write.caller)?;
+    let body = describe_change_request(api, &*api.change_request(id)?, &write.caller)?;
     if ending != wanted {
         let reason = body
             .decision

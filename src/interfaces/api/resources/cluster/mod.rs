@@ -37,7 +37,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "cluster",
     text: "Membership, leadership and snapshots.",
     team_routes: &[],
-    routes: &[
+    cluster_routes: &[
         routes,
         join::routes,
         join_tokens::routes,
@@ -68,7 +68,7 @@ async fn show(State(api): State<Api>, QueryParams(NoQuery {}): QueryParams<NoQue
     let view = api.backend.view();
     let status = api.backend.status();
     let progress = api.backend.progress().await;
-    let unreachable = api.backend.unreachable();
+    let unreachable = api.backend.unreachable_members();
     let progress = progress.unwrap_or_default();
     let ids = member_ids(&view, &status);
     let nodes = ids.into_iter().map(|id| {

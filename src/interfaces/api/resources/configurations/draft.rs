@@ -14,7 +14,7 @@ use ampora_changes::names::parse_selector;
 use ampora_changes::policies::violations_of_draft;
 use ampora_changes::settings::{escalate_for_group, escalate_for_selected};
 use ampora_collector::check::{FINDINGS_MAX, Unchecked, undefined_secrets, undefined_variables};
-use ampora_collector::files::{CheckedFiles, describe_finding, holds_for_part, limit_findings};
+use ampora_collector::files::{CheckedFiles, describe_finding, is_valid_after_merge, limit_findings};
 use ampora_collector::settings::TABLE;
 use ampora_fleet::records::Role;
 use ampora_fleet::state::Fleet;
@@ -119,7 +119,7 @@ async fn check(
         }
     }
     if scope.part || group.and_then(|group| group.assigned.as_ref()).is_some_and(|spec| !spec.parts().is_empty()) {
-        checked.report.findings.retain(holds_for_part);
+        checked.report.findings.retain(is_valid_after_merge);
     }
     Ok(checked)
 }

@@ -24,12 +24,12 @@ use ampora_api_types::paging::PageQuery;
 use ampora_base::tasks::heavy;
 use ampora_changes::files::{reject_redacted, validate_files};
 use ampora_changes::names::validate_name;
-use ampora_changes::settings::escalate_for_users;
+use ampora_changes::settings::escalate_for_groups_using;
 use ampora_changes::sources;
 use ampora_changes::versions::{
     Upload, file_metadata, find_configuration, find_version, hash_files, read_files, synopsis,
 };
-use ampora_collector::files::holds_for_part;
+use ampora_collector::files::is_valid_after_merge;
 use ampora_collector::variables;
 use ampora_fleet::outcome::StoredVersion;
 use ampora_fleet::proposal::{CreateVersion, NoteVersionRead};
@@ -225,9 +225,9 @@ async fn create(
     let (Upload { files, comment, allow_empty }, team) = upload::parse_upload(&write, query)?;
     let mut findings = validate_files(&files, allow_empty).await?;
     if is_merged(&api.backend.view().fleet, &name) {
-        findings.retain(holds_for_part);
+        findings.retain(is_valid_after_merge);
     }
-    escalate_for_users(&api.backend.view().fleet, &name, None, &mut findings).await;
+    escalate_for_groups_using(&api.backend.view().fleet, &name, None, &mut findings).await;
     reject_redacted(&api, &api.backend.view().fleet, &name, &files).await?;
     let current_newest = api.backend.view().fleet.configuration(&name).map(|existing| existing.newest.into());
     let expected_newest = precondition::expected_resource_version(&write.headers, current_newest)?;

@@ -30,7 +30,7 @@ pub(crate) fn configuration_summary(
         .find(|version| version.number == configuration.newest)
         .or(configuration.versions.last());
     ConfigurationSummary {
-        comment: newest.map_or_else(|| "".into(), |version| ampora_redact::shared(&version.comment)),
+        comment: newest.map_or_else(|| "".into(), |version| ampora_redact::arc_str(&version.comment)),
         failures: version_failures(fleet, Some(&configuration.name)).take(FAILURES_MAX).collect(),
         hash: newest.map(|version| version.hash.to_string()),
         matches: Vec::new(),
@@ -78,7 +78,7 @@ pub(super) fn version_body(name: &Arc<str>, version: &Version, role: Role) -> re
         size: (role > Role::Viewer).then_some(file.size),
     });
     rest::Version {
-        comment: ampora_redact::shared(&version.comment),
+        comment: ampora_redact::arc_str(&version.comment),
         created_at: rfc3339(version.created_at),
         created_by: version.created_by.clone(),
         files: files.collect(),

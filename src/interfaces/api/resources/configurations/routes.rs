@@ -20,11 +20,11 @@ pub(in crate::resources) const RESOURCE: Resource = Resource {
     tag: "configurations",
     text: "Named containers of immutable versions.",
     team_routes: &[routes, starters::routes, crate::resources::apply::routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[
         PathParameter::NAME,
         PathParameter {
-            place: "{version}",
+            path_suffix: "{version}",
             text: "A version number, starting at 1, or `newest`.",
             example: "newest",
             schema: || json!({"type": "string", "pattern": "^([1-9][0-9]{0,8}|newest)$"}),

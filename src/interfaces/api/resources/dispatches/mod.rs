@@ -42,7 +42,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "dispatches",
     text: "Restarts, pushes and custom messages to agents, and their deliveries.",
     team_routes: &[routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[PathParameter::number("{id}", "The number of a dispatch.", "1")],
 };
 

@@ -67,8 +67,8 @@ fn action_body(action: &DispatchAction) -> rest::DispatchAction {
         DispatchAction::PushConfig => rest::DispatchAction { push_config: Some(Empty {}), ..empty },
         DispatchAction::CustomMessage { capability, message_type, .. } => rest::DispatchAction {
             custom_message: Some(CustomMessage {
-                capability: ampora_redact::shared(capability),
-                r#type: ampora_redact::shared(message_type),
+                capability: ampora_redact::arc_str(capability),
+                r#type: ampora_redact::arc_str(message_type),
             }),
             ..empty
         },

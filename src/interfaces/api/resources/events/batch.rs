@@ -191,7 +191,9 @@ impl BatchBuilder<'_> {
         let changed_rollouts: Vec<_> = new.changed_rollouts(old).into_iter().filter_map(|id| new.rollout(id)).collect();
         // A group shows the failures of its latest rollout, although they are not part of its record.
         let recounted = changed_rollouts.iter().filter(|record| {
-            old.rollout(record.id).is_some_and(|before| before.progress.counts.hurt() != record.progress.counts.hurt())
+            old.rollout(record.id).is_some_and(|before| {
+                before.progress.counts.failed_or_unhealthy() != record.progress.counts.failed_or_unhealthy()
+            })
         });
         let mut names = new.changed_groups(old);
         names.extend(recounted.map(|record| Arc::clone(&record.group)));

@@ -118,7 +118,7 @@ fn reason(status: FlowStatus, report: Option<&Report>) -> Option<String> {
 
 fn receiver(rates: &ReceiverRates) -> ReceiverFlow {
     ReceiverFlow {
-        id: ampora_redact::shared(&rates.id),
+        id: ampora_redact::arc_str(&rates.id),
         signal: signal_name(rates.signal),
         accepted: rounded(rates.accepted),
         refused: rounded(rates.refused),
@@ -127,7 +127,7 @@ fn receiver(rates: &ReceiverRates) -> ReceiverFlow {
 
 fn processor(rates: &ProcessorRates) -> ProcessorFlow {
     ProcessorFlow {
-        id: ampora_redact::shared(&rates.id),
+        id: ampora_redact::arc_str(&rates.id),
         signal: signal_name(rates.signal),
         incoming: rounded(rates.passed + rates.filtered),
         outgoing: rounded(rates.passed),
@@ -139,9 +139,9 @@ fn exporter(rates: &ExporterRates) -> ExporterFlow {
     let (sent, unconfirmed) =
         if rates.delivery == Delivery::Unconfirmed { (0.0, rates.sent) } else { (rates.sent, 0.0) };
     ExporterFlow {
-        id: ampora_redact::shared(&rates.id),
+        id: ampora_redact::arc_str(&rates.id),
         signal: signal_name(rates.signal),
-        destination: rates.destination.as_ref().map(ampora_redact::shared),
+        destination: rates.destination.as_ref().map(ampora_redact::arc_str),
         sent: rounded(sent),
         unconfirmed: rounded(unconfirmed),
         failed: rounded(rates.failed),

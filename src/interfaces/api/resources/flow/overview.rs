@@ -156,7 +156,7 @@ impl Overview {
                     self.at_destination(&figures.queues, tiers, name, signal).max_by(|a, b| a.0.total_cmp(&b.0));
                 let trend = self.trends.get(name).into_iter().flatten();
                 rows.push(DestinationFlow {
-                    name: ampora_redact::shared(name),
+                    name: ampora_redact::arc_str(name),
                     signal: signal_name(signal),
                     sent: rounded(sum.rates.sent),
                     failed: rounded(sum.rates.failed),
@@ -202,7 +202,7 @@ impl Overview {
             edges.entry((from, group.unwrap_or(destination), group.is_some())).or_default().merge(sums);
         }
         let rows = edges.iter().flat_map(|((from, to, to_group), sums)| {
-            let to = if *to_group { Arc::clone(to) } else { ampora_redact::shared(to) };
+            let to = if *to_group { Arc::clone(to) } else { ampora_redact::arc_str(to) };
             self.listed(sums).map(move |(signal, sum)| FlowEdge {
                 from: Arc::clone(from),
                 to: Arc::clone(&to),

@@ -95,7 +95,7 @@ fn note(groups: &BTreeSet<&Arc<str>>, predicate: &str) -> Option<String> {
 fn table(rows: Rows<'_>) -> Vec<VolumeRow> {
     let rows = rows.into_iter().map(|((signal, destination, service), rates)| VolumeRow {
         service: service.cloned(),
-        destination: ampora_redact::shared(destination),
+        destination: ampora_redact::arc_str(destination),
         signal: signal.into(),
         groups: Vec::from_iter(rates.iter().map(|(group, _)| Arc::clone(group)).collect::<BTreeSet<_>>()),
         records_per_second: rounded(rates.iter().map(|(_, rate)| rate.records).sum()),

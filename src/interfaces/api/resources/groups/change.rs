@@ -24,7 +24,7 @@ use crate::http::precondition;
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::find_group;
 use crate::http::run_change::{ChangeOutcome, NotApplied, run_change};
-use crate::resources::secret_guessing::{authorize_change, group_selectors};
+use crate::resources::secret_guessing::{authorize_change_selectors, group_selectors};
 
 /// `PUT /groups/{name}`.
 pub(super) async fn put(
@@ -35,7 +35,7 @@ pub(super) async fn put(
 ) -> Result<Response, NotApplied> {
     let name = validate_name(&name, "/path/name")?;
     let mut body: PutGroup = write.json()?;
-    authorize_change(&api, group_selectors(&body, ""), write.caller.role).await?;
+    authorize_change_selectors(&api, group_selectors(&body, ""), write.caller.role).await?;
     let query =
         query.with_max_affected(body.max_affected).with_plan_overrides(body.skip_plan.take(), body.replaces.take());
     let query = query.with_skip_approval(body.skip_approval.take());

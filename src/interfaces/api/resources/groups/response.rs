@@ -40,7 +40,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         disconnected: counts.disconnected,
         dry_run: None,
         effect: None,
-        failed: of_assigned.map_or(0, |latest| latest.progress.counts.hurt() as usize),
+        failed: of_assigned.map_or(0, |latest| latest.progress.counts.failed_or_unhealthy() as usize),
         latest_rollout: latest.map(|latest| latest.id.to_string()),
         matched: counts.matched,
         name: group.name.clone(),
@@ -111,7 +111,7 @@ fn current_batch(rollout: &Rollout) -> Option<SlowStartBatch> {
     let batch = rollout.stages.last()?;
     Some(SlowStartBatch {
         agents: rollout.stages.iter().map(|batch| batch.size).fold(0, u32::saturating_add),
-        failed: rollout.progress.counts.hurt() as usize,
+        failed: rollout.progress.counts.failed_or_unhealthy() as usize,
         opened_at: rfc3339(batch.opened_at),
     })
 }

@@ -16,7 +16,7 @@ pub(in crate::resources) const RESOURCE: Resource = Resource {
     tag: "groups",
     text: "Sets of agents and their assigned versions.",
     team_routes: &[routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[PathParameter::NAME],
 };
 

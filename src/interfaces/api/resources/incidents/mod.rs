@@ -31,7 +31,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "incidents",
     text: "Whatever needs a person.",
     team_routes: &[routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[],
 };
 

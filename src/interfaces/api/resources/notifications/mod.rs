@@ -38,7 +38,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "notifications",
     text: "Receivers of messages about rollouts, lost data and lost nodes.",
     team_routes: &[routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[PathParameter::NAME],
 };
 

@@ -31,9 +31,9 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "onboarding",
     text: "Instructions for connecting agents.",
     team_routes: &[routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[PathParameter {
-        place: "{kind}",
+        path_suffix: "{kind}",
         text: "The kind of agent.",
         example: "supervisor",
         schema: || json!({"type": "string", "enum": AgentKind::ALL}),

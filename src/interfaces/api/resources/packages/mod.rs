@@ -36,12 +36,12 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "packages",
     text: "The collectors that groups can give their hosts.",
     team_routes: &[reads],
-    routes: &[writes],
+    cluster_routes: &[writes],
     parameters: &[
         PathParameter { example: "otelcol-contrib", ..PathParameter::NAME },
         PathParameter::opaque("{version}", "A semantic version.", "0.164.0"),
         PathParameter {
-            place: "{platform}",
+            path_suffix: "{platform}",
             text: "The operating system and the architecture, under the names that Go has for them.",
             example: "linux-amd64",
             schema: || json!({"type": "string", "pattern": "^[a-z0-9]+-[a-z0-9]+$"}),

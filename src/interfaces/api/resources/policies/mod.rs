@@ -35,7 +35,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "policies",
     text: "Rules that warn about a change of a group, or refuse it.",
     team_routes: &[routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[PathParameter::NAME],
 };
 
@@ -143,7 +143,7 @@ async fn describe(
     let groups = only.map_or_else(|| fleet.groups(None).collect(), |group| vec![group]);
     let violations = present_violations(api, &BTreeMap::new(), fleet, policies.clone(), groups).await?;
     // An administrator needs the exact text to edit a policy.
-    let shown = |text: &Arc<str>| if role == Role::Admin { Arc::clone(text) } else { ampora_redact::shared(text) };
+    let shown = |text: &Arc<str>| if role == Role::Admin { Arc::clone(text) } else { ampora_redact::arc_str(text) };
     let described = policies.iter().map(|policy| rest::Policy {
         name: Arc::clone(&policy.name),
         expression: shown(&policy.expression),

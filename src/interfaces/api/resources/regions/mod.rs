@@ -32,7 +32,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "regions",
     text: "Other clusters, and their invitations.",
     team_routes: &[],
-    routes: &[manage::routes, invitations::routes],
+    cluster_routes: &[manage::routes, invitations::routes],
     parameters: &[PathParameter::NAME],
 };
 

@@ -36,7 +36,7 @@ pub(super) const RESOURCE: Resource = Resource {
     text: "Rules that give roles to people who sign in at the identity provider, and to bearers of JWTs.",
     team_routes: &[reading_routes],
     // A binding decides who belongs to which team, and which issuers the nodes call.
-    routes: &[writing_routes],
+    cluster_routes: &[writing_routes],
     parameters: &[PathParameter::NAME],
 };
 

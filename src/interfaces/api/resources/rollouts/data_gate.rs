@@ -32,7 +32,7 @@ pub(super) fn data_body(fleet: &Fleet, check: &DataCheck) -> rest::DataCheck {
         text: ampora_redact::text(&judgment.text).into_owned(),
         at: rfc3339(check.at),
         signal: loss.map(|loss| signal_name(loss.signal)),
-        place: loss.and_then(|loss| loss.destination.as_ref().or(loss.component.as_ref())).map(ampora_redact::shared),
+        place: loss.and_then(|loss| loss.destination.as_ref().or(loss.component.as_ref())).map(ampora_redact::arc_str),
         may_be_intended: loss.is_some_and(|loss| loss.cause.may_be_intended()),
         new: DataSide {
             examples: check.examples.clone(),

@@ -16,7 +16,7 @@ pub(in crate::resources) const RESOURCE: Resource = Resource {
     tag: "rollouts",
     text: "Changes of a group from one version to another.",
     team_routes: &[routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[PathParameter::number("{id}", "The number of a rollout.", "1042")],
 };
 

@@ -18,7 +18,7 @@ use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::Problem;
 use crate::http::run_change::{ChangeOutcome, NotApplied, run_change};
 use crate::resources::regions;
-use crate::resources::secret_guessing::{authorize_change, stage_selectors};
+use crate::resources::secret_guessing::{authorize_change_selectors, stage_selectors};
 
 /// `POST /rollouts`.
 pub(super) async fn start(
@@ -35,7 +35,12 @@ pub(super) async fn start(
     if let Some(region) = form.region.clone().filter(|region| **region != *api.own_region()) {
         return Ok(regions::start_rollout(&api, &region, form, query, &write).await?);
     }
-    authorize_change(&api, stage_selectors(form.stages.as_deref().unwrap_or_default(), ""), write.caller.role).await?;
+    authorize_change_selectors(
+        &api,
+        stage_selectors(form.stages.as_deref().unwrap_or_default(), ""),
+        write.caller.role,
+    )
+    .await?;
     request.safeguards.on_missing = OnMissing::of(form.allow_missing);
     Ok(start_response(&api, run_change(&api, &write, &request, query.is_dry_run()).await?).await?)
 }

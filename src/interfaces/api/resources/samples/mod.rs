@@ -46,7 +46,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "samples",
     text: "Real records from the taps of a group, and replays of them. One node keeps a sample in its memory for an hour.",
     team_routes: &[routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[PathParameter::NAME, PathParameter::opaque("samples/{id}", "The ID of a sample.", "3f9a02c1")],
 };
 
@@ -166,7 +166,7 @@ async fn describe(api: &Api, fleet: &Fleet, mut samples: Vec<Arc<Sample>>) -> Ve
 fn body(api: &Api, fleet: &Fleet, sample: &Sample, figures: Option<BTreeMap<TapPoint, PointFigures>>) -> rest::Sample {
     let is_open = sample.takes_records(api.backend.now().fleet_time);
     let state = figures.as_ref().map(|_| if is_open { SampleState::Open } else { SampleState::Closed });
-    let names = |names: &[Arc<str>]| names.iter().map(ampora_redact::shared).collect();
+    let names = |names: &[Arc<str>]| names.iter().map(ampora_redact::arc_str).collect();
     let point = |(point, PointFigures { records, bytes, sensitive }): (TapPoint, _)| SamplePoint {
         exit: point.is_exit(),
         components: names(&point.components),

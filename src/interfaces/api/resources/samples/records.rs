@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_api_types::samples::{MergedConfig, NewSampleExport, RecordList, RecordQuery, SampleExport};
-use ampora_changes::replays::Stack;
+use ampora_changes::replays::ReplayLayers;
 use ampora_fleet::proposal::{SampleUse, UseSample};
 use ampora_fleet::records::Role;
 use ampora_fleet::state::limits::SAMPLE_RECORDS_MAX;
@@ -17,7 +17,7 @@ use super::find;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::problem::{Code, Problem};
-use crate::http::replay::run;
+use crate::http::replay::run_heavy;
 
 const COUNT_DEFAULT: usize = 200;
 
@@ -43,12 +43,15 @@ pub(super) async fn list(
         Some(exporter) => point.is_exit() && point.components.iter().any(|id| **id == *exporter),
     };
     let batches = api.batches(&sample, is_wanted).await?;
-    let page = run(move || {
+    let page = run_heavy(move || {
         let input = Input::new(batches);
         let later = input.records().filter(|record| record.number > after.unwrap_or(0));
         let matching: Vec<_> =
             later.filter(|record| sensitive != Some(true) || !record.sensitive().is_empty()).collect();
-        RecordList { total: matching.len(), items: matching.into_iter().take(count).map(Record::shown).collect() }
+        RecordList {
+            total: matching.len(),
+            items: matching.into_iter().take(count).map(Record::to_masked_api_record).collect(),
+        }
     });
     Ok(Json(page.await?))
 }
@@ -73,7 +76,7 @@ pub(super) async fn export(
     let mut configs = Vec::new();
     for config in wanted {
         let running = (&**fleet.existing_group(&sample.group)?, None);
-        let stack = Stack::of((&api, &BTreeMap::new()), &fleet, running, &sample.taps).await?;
+        let stack = ReplayLayers::of((&api, &BTreeMap::new()), &fleet, running, &sample.taps).await?;
         let stack = stack.changed(&api, &fleet, config).await?;
         let files = stack.merge().await?;
         let files = files.iter().map(|file| (file.name.clone(), String::from_utf8_lossy(&file.body).into_owned()));
@@ -83,7 +86,7 @@ pub(super) async fn export(
     write.submit_audited_step(&api, UseSample { id: Arc::clone(&sample.id), purpose }.into()).await?;
     let batches = api.batches(&sample, |point| !point.is_exit()).await?;
     let mut file = SampleFile { group: Some(Arc::clone(&sample.group)), batches };
-    let lines = run(move || {
+    let lines = run_heavy(move || {
         if !raw {
             file.batches.iter_mut().for_each(sensitive::disguise);
         }

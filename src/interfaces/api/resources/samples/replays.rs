@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ampora_api_types::paging::NoQuery;
 use ampora_api_types::replays::{NewReplay, Replay, SavingList};
 use ampora_api_types::samples::MEASURE;
-use ampora_changes::replays::Stack;
+use ampora_changes::replays::ReplayLayers;
 use ampora_fleet::proposal::{SampleUse, UseSample};
 use ampora_fleet::records::Sample;
 use ampora_proto::config::{File, Files};
@@ -18,11 +18,12 @@ use super::find;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::problem::Problem;
-use crate::http::replay::{run, subject};
+use crate::http::replay::{merge_for_replay, run_heavy};
 
-async fn running(api: &Api, sample: &Sample) -> Result<Stack, Problem> {
+async fn running(api: &Api, sample: &Sample) -> Result<ReplayLayers, Problem> {
     let fleet = api.backend.view().fleet;
-    Ok(Stack::of((api, &BTreeMap::new()), &fleet, (fleet.existing_group(&sample.group)?, None), &sample.taps).await?)
+    Ok(ReplayLayers::of((api, &BTreeMap::new()), &fleet, (fleet.existing_group(&sample.group)?, None), &sample.taps)
+        .await?)
 }
 
 pub(super) async fn replay(
@@ -57,15 +58,15 @@ pub(super) async fn savings(
     let sample = find(&api, &id).await?;
     read.audit(&api, UseSample { id: Arc::clone(&sample.id), purpose: SampleUse::Read }).await?;
     let stack = running(&api, &sample).await?;
-    let files = subject(&stack).await?;
+    let files = merge_for_replay(&stack).await?;
     let (_replay_permit, collector, input) = api.begin_replay(&sample, &stack).await?;
     let with_part = |name: String, part: String| {
         let file = File { name: String::new(), content_type: "text/yaml".to_owned(), body: part.into() };
         let stack = Files::new(vec![file]).map(|files| stack.with(name, files, None));
-        async move { subject(&stack.ok()?).await.ok() }
+        async move { merge_for_replay(&stack.ok()?).await.ok() }
     };
     let tried = collector.try_savings(&input, &files, with_part).await?;
-    let savings = run(move || {
+    let savings = run_heavy(move || {
         let confirmed = tried.into_iter().filter_map(|(proposal, tried)| proposal.confirmed(tried.report(None).ok()?));
         confirmed.collect::<Vec<_>>()
     });

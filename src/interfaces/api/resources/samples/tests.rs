@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ampora_api_types::replays::ReplayConfig;
-use ampora_changes::replays::Stack;
+use ampora_changes::replays::ReplayLayers;
 use ampora_changes::taps::TapSearch;
 use ampora_fleet::proposal::{MoveSamples, SampleStep, Step};
 use ampora_fleet::records::{AgentUpdate, ConfigStatus, ReleaseReason};
@@ -116,7 +116,8 @@ async fn a_replay_replaces_the_named_version_although_another_group_has_the_same
     app.set_group("test", group).await;
     app.upload_version("edge", &PIPELINE.replace("a.example", "b.example")).await;
     let (fleet, no_files) = (app.memory.view().fleet, BTreeMap::new());
-    let running = Stack::of((&app.api, &no_files), &fleet, (fleet.group("prod").unwrap(), None), &[]).await.unwrap();
+    let running =
+        ReplayLayers::of((&app.api, &no_files), &fleet, (fleet.group("prod").unwrap(), None), &[]).await.unwrap();
     let config = ReplayConfig { name: Some("edge".into()), version: Some(2), part: true, ..ReplayConfig::default() };
     let files = running.changed(&app.api, &fleet, config).await.unwrap().merge().await.unwrap();
     assert!(files.iter().any(|file| String::from_utf8_lossy(&file.body).contains("b.example")));

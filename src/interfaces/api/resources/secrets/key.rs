@@ -115,7 +115,7 @@ async fn prepare(api: &Api, fleet: Fleet) -> Result<PutKeyring, Problem> {
         }
         Problem::new(Code::SecretsKeyFile, error)
     })?;
-    api.backend.spread_key(keyring.key).await.map_err(|nodes| {
+    api.backend.distribute_key(keyring.key).await.map_err(|nodes| {
         let nodes: Vec<_> = nodes.iter().map(ToString::to_string).collect();
         let detail = format!("the new secrets key has not reached these nodes: {}", nodes.join(", "));
         Problem::new(Code::SecretsKeyMissing, detail)

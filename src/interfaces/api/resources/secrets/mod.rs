@@ -39,7 +39,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "secrets",
     text: "Values that agents get and no response contains.",
     team_routes: &[routes],
-    routes: &[key::routes],
+    cluster_routes: &[key::routes],
     parameters: &[PathParameter::NAME],
 };
 

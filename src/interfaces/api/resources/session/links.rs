@@ -117,7 +117,7 @@ async fn issue_link(
             return Err(Problem::new(Code::Forbidden, "users of a proxy sign in at the proxy"));
         }
     };
-    let holder = Holder::with_id(api, &caller.token).ok_or_else(|| unauthenticated(auth::INVALID_TOKEN))?;
+    let holder = Holder::with_id(api, &caller.token_id).ok_or_else(|| unauthenticated(auth::INVALID_TOKEN))?;
     let left_ms = left_ms.min(session_lifetime_ms(api, &holder));
     let make_change = |hash, now| {
         BrowserChange::CreateLink(LoginLink {
@@ -129,7 +129,7 @@ async fn issue_link(
     };
     let expires_at = rfc3339(api.backend.now().wall_time + LINK_LIFETIME_MS);
     let team = (caller.team != holder.caller.team).then(|| caller.team.clone().unwrap_or_default());
-    let holder = Holder::in_team(api, &caller.token, caller.team.as_deref()).unwrap_or(holder);
+    let holder = Holder::in_team(api, &caller.token_id, caller.team.as_deref()).unwrap_or(holder);
     let author = Author { holder, request_id, client };
     let mut ticket = issue_ticket(api, &author, parent.map(|(scope, _)| scope), make_change).await?;
     ticket.team = team;

@@ -57,7 +57,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "session",
     text: "Sessions of the dashboard and of the command line.",
     team_routes: &[routes, links::routes, provider::routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[],
 };
 
@@ -201,7 +201,7 @@ async fn sign_out(
 ) -> Result<Response, Problem> {
     let clearing_cookie = ticket::cookie(&api, &url, "", 0)?;
     if let Credential::Session { scope, hash, .. } = caller.credential
-        && let Some(holder) = Holder::with_id(&api, &caller.token)
+        && let Some(holder) = Holder::with_id(&api, &caller.token_id)
     {
         let author = Author { holder, request_id, client };
         let result = scope.store_change(&api, &author, BrowserChange::SignOut(hash)).await;
@@ -248,7 +248,7 @@ fn session_lifetime_ms(api: &Api, holder: &Holder) -> u64 {
 
 fn describe_session(api: &Api, caller: &Caller, via: Authentication) -> Session {
     let left_ms = if let Credential::Session { left_ms, .. } = caller.credential { Some(left_ms) } else { None };
-    let roles = Some(Holder::roles(api, &caller.token)).filter(|roles| roles.len() > 1).unwrap_or_default();
+    let roles = Some(Holder::roles(api, &caller.token_id)).filter(|roles| roles.len() > 1).unwrap_or_default();
     Session {
         choices: roles.into_iter().map(|(team, role)| TeamRole { role: role_name(role), team }).collect(),
         expires_at: left_ms.map(|left_ms| rfc3339(api.backend.now().wall_time + left_ms)),

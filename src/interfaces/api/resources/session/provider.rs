@@ -21,7 +21,7 @@ use serde_json::json;
 use super::{ANONYMOUS_BODY_ERRORS, SESSION_LIFETIME_MS, is_outage, issue_ticket, read_anonymous_body};
 use crate::Api;
 use crate::http::auth::holder::Holder;
-use crate::http::auth::jwt::{ask_issuer, log_refusal, moment, person_name, unbound};
+use crate::http::auth::jwt::{ask_issuer, describe_unmatched_claims, log_refusal, moment, person_name};
 use crate::http::auth::sessions::{Author, SessionScope};
 use crate::http::auth::ticket::Ticket;
 use crate::http::auth::{self, Access, unauthenticated};
@@ -95,7 +95,7 @@ pub(super) async fn finish(
     let binding = fleet.binding_of(&person);
     let earlier = Holder::with_id(api, &person.id);
     let Some(binding) = binding else {
-        log_refusal(client, &unbound(&claims));
+        log_refusal(client, &describe_unmatched_claims(&claims));
         let asks_for_email = |binding: &Arc<RoleBinding>| {
             binding.issuer == person.issuer && binding.claims.iter().any(|(name, _)| &**name == "email")
         };

@@ -41,7 +41,7 @@ pub(super) fn routes() -> Vec<Route> {
 pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> FleetSummary {
     let fleet = &index.fleet;
     let nodes = cluster::member_ids(&View::from(index), status);
-    let unreachable = api.backend.unreachable();
+    let unreachable = api.backend.unreachable_members();
     // Without a quorum, the log cannot record that a node is down, so also treat unreachable nodes as down.
     let is_down = |id: &_| fleet.node(*id).is_none_or(|node| !node.live) || !status.quorum && unreachable.contains(id);
     let backup_overdue = if api.team().is_none() { BackupAge::of(api).and_then(BackupAge::overdue) } else { None };

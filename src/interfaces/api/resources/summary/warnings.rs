@@ -63,7 +63,7 @@ fn of_pause(fleet: &Fleet, rollout: &Rollout) -> Warning {
     let Rollout { to, group, .. } = rollout;
     let text = format!("The rollout of {} to {group} is paused", group_revision(fleet, group, to).short_name());
     Warning {
-        message: (!rollout.reason.is_empty()).then(|| ampora_redact::shared(&rollout.reason)),
+        message: (!rollout.reason.is_empty()).then(|| ampora_redact::arc_str(&rollout.reason)),
         groups: vec![Arc::clone(group)],
         ..warning(WarningCode::RolloutPaused, text, rollout.changed_at)
     }

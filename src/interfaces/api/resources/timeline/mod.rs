@@ -29,7 +29,7 @@ use crate::http::paging::{PageKey, PageRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::Resource;
 use crate::http::route::{Route, VIEWER};
-use crate::resources::agents::history::{Offers, history_error, history_item};
+use crate::resources::agents::history::{VersionsByHash, history_error, history_item};
 use crate::resources::groups::require_known_group;
 
 /// The most events that one incident has.
@@ -49,8 +49,13 @@ const REPORTS_MAX: u16 = 1000;
 /// The assumed maximum clock skew between two leaders, by which the times of audit records can be out of order.
 const SKEW_MS: u64 = 60_000;
 
-pub(super) const RESOURCE: Resource =
-    Resource { tag: "timeline", text: "What happened when.", team_routes: &[routes], routes: &[], parameters: &[] };
+pub(super) const RESOURCE: Resource = Resource {
+    tag: "timeline",
+    text: "What happened when.",
+    team_routes: &[routes],
+    cluster_routes: &[],
+    parameters: &[],
+};
 
 fn routes() -> Vec<Route> {
     vec![
@@ -137,7 +142,7 @@ async fn list(
     };
     let mut others = other_events(&api, fleet, &filter, cursor.below, page.limit).await?;
     let agent = filter.agent.and_then(|uid| fleet.agent(uid));
-    let offers = agent.map(|agent| Offers::of(fleet, agent)).unwrap_or_default();
+    let offers = agent.map(|agent| VersionsByHash::of(fleet, agent)).unwrap_or_default();
     let mut audit = AuditReader::new(&api, fleet, filter.since);
     let mut items = Vec::new();
     let has_more = loop {

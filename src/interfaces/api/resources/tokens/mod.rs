@@ -33,7 +33,7 @@ pub(super) const RESOURCE: Resource = Resource {
     tag: "tokens",
     text: "Credentials for this API.",
     team_routes: &[routes],
-    routes: &[],
+    cluster_routes: &[],
     parameters: &[PathParameter::TOKEN_ID],
 };
 
@@ -86,7 +86,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response,
         expires_at_wall: expiry.wall_time,
         created_by: None,
         owner,
-        creator: write.caller.responsible.clone(),
+        creator: write.caller.responsible_person.clone(),
     };
     let created = write.propose(&api, CreateToken { token }).await?;
     let mut body = to_body(&api.backend.view(), now, &created);

@@ -25,7 +25,7 @@ use crate::http::resource::Resource;
 use crate::http::route::Route;
 
 pub(super) const RESOURCE: Resource =
-    Resource { tag: "about", text: "This document.", team_routes: &[routes], routes: &[], parameters: &[] };
+    Resource { tag: "about", text: "This document.", team_routes: &[routes], cluster_routes: &[], parameters: &[] };
 
 fn routes() -> Vec<Route> {
     vec![

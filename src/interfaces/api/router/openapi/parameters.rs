@@ -13,7 +13,7 @@ use crate::http::route::HeaderSpec;
 pub(super) fn describe_path(path: &str, known: &[PathParameter]) -> Vec<Value> {
     let describe = |(end, _): (usize, &str)| {
         let (_, name) = path[..end].rsplit_once('{')?;
-        let parameter = known.iter().find(|parameter| path[..=end].ends_with(parameter.place))?;
+        let parameter = known.iter().find(|parameter| path[..=end].ends_with(parameter.path_suffix))?;
         Some(json!({
             "name": name, "in": "path", "required": true, "description": parameter.text,
             "schema": (parameter.schema)(), "example": parameter.example,

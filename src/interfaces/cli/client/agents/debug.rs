@@ -14,7 +14,7 @@ use crate::CliError;
 use crate::client::args::parse_name;
 use crate::client::cells::cell;
 use crate::client::effect::{self, Run};
-use crate::client::groups::parts::{end_in, with_parts};
+use crate::client::groups::parts::{timestamp_after, with_parts};
 use crate::client::naming::{AgentName, parse_agent_name};
 use crate::client::output::Renderers;
 use crate::client::problem::Refusal;
@@ -51,7 +51,8 @@ pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(),
     let selector = Some(format!("name=\"{}\"", agent.name.replace('\\', "\\\\").replace('"', "\\\"")));
     let is_default = args.part == DEBUG_PART;
     let part = if is_default { debug_part(group.team.as_deref()) } else { args.part };
-    let part = Part { name: part, version: None, selector, r#override: true, until: Some(end_in(args.seconds)) };
+    let part =
+        Part { name: part, version: None, selector, r#override: true, until: Some(timestamp_after(args.seconds)) };
     let mut parts = group.parts;
     let text = if args.end {
         let is_same_temporary_part = |existing: &Part| {

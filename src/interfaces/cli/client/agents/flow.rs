@@ -4,7 +4,9 @@ use ampora_api_types::flow::{AgentFlow, FlowState};
 
 use crate::client::cells::{age, cell, optional, spaced, yes_no};
 use crate::client::flow::SWITCH_HINT;
-use crate::client::flow::numbers::{active, delivered, rate, rate_of, share, size, with_rates};
+use crate::client::flow::numbers::{
+    delivered, mebibytes, rate, rate_with_share, share, signals_with_traffic, with_rates,
+};
 use crate::client::output::Renderers;
 use crate::client::table::Table;
 use crate::client::text::{RenderOptions, card};
@@ -19,25 +21,25 @@ pub(super) fn state_text(flow: &AgentFlow) -> String {
 }
 
 fn text(flow: &AgentFlow, options: &RenderOptions) -> String {
-    let signals: Vec<_> = flow.signals.iter().flat_map(active).collect();
+    let signals: Vec<_> = flow.signals.iter().flat_map(signals_with_traffic).collect();
     let signals = Table::new(&signals, options).column("SIGNAL", |(signal, _)| signal);
     let receivers = Table::new(&flow.receivers, options)
         .column("RECEIVER", |receiver| &receiver.id)
         .column("SIGNAL", |receiver| receiver.signal)
         .column("ACCEPTED", |receiver| rate(receiver.accepted))
-        .column("REFUSED", |receiver| rate_of(receiver.refused, receiver.accepted + receiver.refused));
+        .column("REFUSED", |receiver| rate_with_share(receiver.refused, receiver.accepted + receiver.refused));
     let processors = Table::new(&flow.processors, options)
         .column("PROCESSOR", |processor| &processor.id)
         .column("SIGNAL", |processor| processor.signal)
         .column("IN", |processor| rate(processor.incoming))
         .column("OUT", |processor| rate(processor.outgoing))
-        .column("FILTERED", |processor| rate_of(processor.filtered, processor.incoming));
+        .column("FILTERED", |processor| rate_with_share(processor.filtered, processor.incoming));
     let exporters = Table::new(&flow.exporters, options)
         .column("EXPORTER", |exporter| &exporter.id)
         .column("SIGNAL", |exporter| exporter.signal)
         .column("DESTINATION", |exporter| optional(exporter.destination.as_ref()))
         .column("SENT", |exporter| delivered(exporter.sent, exporter.unconfirmed))
-        .column("FAILED", |exporter| rate_of(exporter.failed, exporter.sent + exporter.failed))
+        .column("FAILED", |exporter| rate_with_share(exporter.failed, exporter.sent + exporter.failed))
         .column("QUEUE", |exporter| optional(exporter.queue_share.map(share)))
         .column("LOSING", |exporter| if exporter.unconfirmed > 0.0 { "unknown" } else { yes_no(exporter.losing) });
     [
@@ -56,7 +58,7 @@ fn summary_lines(flow: &AgentFlow, options: &RenderOptions) -> Vec<(&'static str
     lines.extend(flow.reason.as_ref().map(|reason| ("reason", cell(reason))));
     lines.extend(flow.region.as_ref().map(|region| ("cluster", cell(region))));
     lines.extend(flow.at.as_ref().map(|at| ("last report", age(at, options.now))));
-    lines.extend(flow.memory_bytes.map(|bytes| ("memory", size(bytes))));
+    lines.extend(flow.memory_bytes.map(|bytes| ("memory", mebibytes(bytes))));
     lines.extend(flow.cpu_cores.map(|cores| ("processor", format!("{} of a core", share(cores)))));
     if flow.state == FlowState::Losing.into() {
         lines.push(("hint", "`ampora agents logs AGENT` shows the collector's own explanation".to_owned()));

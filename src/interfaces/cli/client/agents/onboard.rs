@@ -17,7 +17,7 @@ use crate::client::cells::cell;
 use crate::client::naming::list_agents;
 use crate::client::output::{Renderers, print_note, warn_of_no_effect};
 use crate::client::text::{RenderOptions, escape_lines};
-use crate::client::{ClientError, CommandContext, enrollment, read_token};
+use crate::client::{ClientError, CommandContext, enrollment, read_trimmed};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -115,7 +115,7 @@ async fn put_rule(context: &CommandContext, onboarding: &Onboarding, keys: Optio
     let mut rule = onboarding.rule.clone().ok_or_else(note)?;
     // `rule.command` already has `--keys` if the stored rule has keys.
     if let (Some(jwt), Some(path)) = (&mut rule.body.jwt, keys)
-        && jwt.keys.replace(read_token(&path)?.into()).is_none()
+        && jwt.keys.replace(read_trimmed(&path)?.into()).is_none()
     {
         rule.command += " --keys=FILE";
     }

@@ -16,7 +16,7 @@ use crate::client::naming::node_id;
 use crate::client::output::{Renderers, print_note};
 use crate::client::text::card;
 use crate::client::times::parse_seconds;
-use crate::client::token_file::read_token;
+use crate::client::token_file::read_trimmed;
 
 /// Arguments of `cluster join-token`.
 #[derive(Debug, clap::Args)]
@@ -97,7 +97,7 @@ pub(super) async fn create_join_token(context: &CommandContext, args: &TokenArgs
 }
 
 pub(super) async fn join(context: &CommandContext, args: JoinArgs) -> Result<(), CliError> {
-    let body = Join { discard: args.discard, peer_address: args.peer, token: read_token(&args.token_file)? };
+    let body = Join { discard: args.discard, peer_address: args.peer, token: read_trimmed(&args.token_file)? };
     context.show(&context.client.call(JOIN_CLUSTER.call().body(&body)).await?, JOIN_ACCEPTED)
 }
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ampora_api_types::client::Reply;
-use ampora_replay::{Collector, Subject};
+use ampora_replay::{Collector, NamedFiles};
 use ampora_samples::expected::Output;
 use ampora_text::counted;
 use ampora_time::WallTime;
@@ -176,7 +176,7 @@ async fn run_case(collector: &Collector, args: &TestArgs, path: &Path, case: &mu
 
 /// Finds the files for a sample: the file of its name, or else a group or configuration in a directory of `apply`, or
 /// else the only YAML file near it. `group` is the one that the sample names.
-fn find_subject(directory: &Path, sample: &Path, group: Option<&str>) -> Result<Subject, ClientError> {
+fn find_subject(directory: &Path, sample: &Path, group: Option<&str>) -> Result<NamedFiles, ClientError> {
     let of_file = |path: &PathBuf| subject(path.display().to_string(), [(String::new(), upload::read(path)?)]);
     if let Some(own) = ["yaml", "yml"].map(|it| sample.with_extension(it)).iter().find(|path| path.is_file()) {
         return of_file(own);
@@ -185,7 +185,7 @@ fn find_subject(directory: &Path, sample: &Path, group: Option<&str>) -> Result<
     let names = [folder.file_name().and_then(|it| it.to_str()), group, sample.file_stem().and_then(|it| it.to_str())];
     for root in [directory.to_owned(), directory.join("..")] {
         if let Some((name, files)) = offline::merged_files(&root, &Vec::from_iter(names.into_iter().flatten()))? {
-            return Ok(Subject { name, files });
+            return Ok(NamedFiles { name, files });
         }
     }
     for folder in [folder, directory] {

@@ -14,7 +14,7 @@ use clap::builder::NonEmptyStringValueParser;
 use serde_json::Value;
 
 use super::layout::{CONFIGURATIONS, GROUPS, Layout};
-use super::reading::{Reading, violation_text};
+use super::reading::{DirectoryContent, violation_text};
 use super::{error_at, group_file, invalid, parse_directory};
 use crate::args::ConnectionArgs;
 use crate::client::args::parse_name;
@@ -90,8 +90,8 @@ const RESULT: Renderers<ApplyResult> = Renderers {
 
 impl ApplyArgs {
     /// Reads a directory, and adds the command's options to the resulting request.
-    pub(super) fn read(&self, directory: &Path) -> Result<Reading, CliError> {
-        let mut reading = Reading::of(directory, self.secrets.as_deref())?;
+    pub(super) fn read(&self, directory: &Path) -> Result<DirectoryContent, CliError> {
+        let mut reading = DirectoryContent::of(directory, self.secrets.as_deref())?;
         for version in reading.request.configurations.values_mut() {
             version.comment = self.effect.comment.clone().unwrap_or_default();
             version.allow_empty = self.allow_empty;
@@ -146,7 +146,7 @@ fn has_work(plan: &ApplyResult) -> bool {
 pub(super) async fn apply(
     context: &CommandContext,
     args: &ApplyArgs,
-    Reading { layout, request, commit, unused }: &Reading,
+    DirectoryContent { layout, request, commit, unused }: &DirectoryContent,
     last_printed_plan: &mut Option<Value>,
 ) -> Result<ApplyResult, CliError> {
     // Leave out `--max-affected`, so that even an effect that exceeds the limit is printed.

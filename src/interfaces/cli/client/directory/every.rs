@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::apply::{ApplyArgs, apply};
-use super::reading::Reading;
+use super::reading::DirectoryContent;
 use crate::args::ConnectionArgs;
 use crate::client::cells::cell;
 use crate::client::error::ClientError;
@@ -76,7 +76,7 @@ async fn repeat(
             let context = CommandContext { client, output: output_settings(connection, process) };
             match apply(&context, args, &reading, &mut last_printed_plan).await {
                 Err(CliError::Client(ClientError::Call(CallError::NeedsApproval(request)))) => {
-                    change_requests::verdict(&context, &request.body)?;
+                    change_requests::ensure_applied(&context, &request.body)?;
                 }
                 result => drop(result?),
             }
@@ -106,7 +106,7 @@ async fn repeat(
     }
 }
 
-fn read(args: &ApplyArgs) -> Result<Reading, CliError> {
+fn read(args: &ApplyArgs) -> Result<DirectoryContent, CliError> {
     let directory = args.directory.canonicalize().map_err(input::read_error(&args.directory))?;
     let mut reading = args.read(&directory)?;
     if reading.request.prune && (reading.request.groups.is_empty() || reading.request.configurations.is_empty()) {

@@ -114,10 +114,10 @@ impl Layout {
 
     /// Returns the entries that `apply` ignores although they look like definitions: YAML and JSON files, and folders
     /// that contain such files.
-    pub(super) fn unread(&self) -> Vec<PathBuf> {
+    pub(super) fn ignored_definitions(&self) -> Vec<PathBuf> {
         let own = [&ADMIN_FOLDERS[..], &[content_types::FILE_NAME]].concat();
-        let of_teams = self.teams.values().flat_map(|folder| unread(folder, &[]));
-        unread(&self.directory, &own).into_iter().chain(of_teams).collect()
+        let of_teams = self.teams.values().flat_map(|folder| ignored_definitions(folder, &[]));
+        ignored_definitions(&self.directory, &own).into_iter().chain(of_teams).collect()
     }
 
     /// Returns the paths of the files of all configurations.
@@ -135,7 +135,7 @@ impl Layout {
 }
 
 /// Returns the definitions in `directory`, apart from its configurations, its groups and the entries `known`.
-fn unread(directory: &Path, known: &[&str]) -> Vec<PathBuf> {
+fn ignored_definitions(directory: &Path, known: &[&str]) -> Vec<PathBuf> {
     let visible = |folder: &Path| {
         let entries = fs::read_dir(folder).into_iter().flatten().flatten().take(ENTRIES_MAX);
         let named = entries.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()));

@@ -10,11 +10,11 @@ use ampora_collector::parts::{self, MergeError, Part};
 use ampora_collector::variables;
 use ampora_fleet::records::FileRules;
 use ampora_fleet::selector::Selector;
-use ampora_policy::{Facts, Files as PolicyInput, PolicyEvaluator, described_group};
+use ampora_policy::{Files as PolicyInput, GroupFacts, PolicyEvaluator, group_value_from_fields};
 use ampora_proto::config::{File, Files};
 
 use super::layout::{self, Layout, POLICIES, Paths};
-use super::reading::{Reading, read_all, violation_text};
+use super::reading::{DirectoryContent, read_all, violation_text};
 use super::{error_at, group_file, invalid};
 use crate::CliError;
 use crate::client::configs::upload;
@@ -32,7 +32,12 @@ pub(in crate::client) struct Judgment {
 }
 
 impl Judgment {
-    fn add(&mut self, evaluator: &PolicyEvaluator, facts: &Facts, combinations: impl Iterator<Item = Combination>) {
+    fn add(
+        &mut self,
+        evaluator: &PolicyEvaluator,
+        facts: &GroupFacts,
+        combinations: impl Iterator<Item = Combination>,
+    ) {
         let mut case = evaluator.case(facts);
         for Combination { files, is_in_use } in combinations {
             case.evaluate(&files, || PolicyInput::None, is_in_use);
@@ -53,14 +58,14 @@ pub(in crate::client) fn judge_files(directory: &Path, files: &Files) -> Result<
     judgment.not_checked.extend(of_teams.map(|(name, _)| format!("the policy {name}, which belongs to a team")));
     let merged = parts::merge("", files, &[]).map_or(PolicyInput::None, PolicyInput::Merged);
     let combination = Combination { files: merged, is_in_use: true };
-    judgment.add(&parse_policies(directory, policies, &paths)?, &Facts::default(), [combination].into_iter());
+    judgment.add(&parse_policies(directory, policies, &paths)?, &GroupFacts::default(), [combination].into_iter());
     Ok(judgment)
 }
 
 /// Evaluates policies on each group in a directory of `apply`. `directory` may also be its folder `policies`.
 pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliError> {
     let directory = if directory.ends_with(POLICIES) { &directory.join("..") } else { directory };
-    let Reading { layout, request, .. } = Reading::of(directory, None)?;
+    let DirectoryContent { layout, request, .. } = DirectoryContent::of(directory, None)?;
     let evaluator = parse_policies(directory, request.policies, &layout.objects[POLICIES])?;
     let mut judgment = Judgment::default();
     for (name, group) in &request.groups {
@@ -76,8 +81,9 @@ pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliE
             .map(|package| [&*package.name, &package.version])
             .next()
             .unwrap_or_default();
-        let value = Some(described_group([name, team, selector, approval, plan], collector));
-        let facts = Facts { name: name.as_str().into(), team: group.team.clone(), group: value, ..Facts::default() };
+        let value = Some(group_value_from_fields([name, team, selector, approval, plan], collector));
+        let facts =
+            GroupFacts { name: name.as_str().into(), team: group.team.clone(), group: value, ..GroupFacts::default() };
         match read_layers(&layout, group, &layout.groups[name])? {
             Some(layers) => judgment.add(&evaluator, &facts, combinations(&layers).into_iter()),
             None => {

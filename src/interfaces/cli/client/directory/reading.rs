@@ -28,7 +28,7 @@ use crate::client::secrets;
 const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The content of a directory at one moment.
-pub(super) struct Reading {
+pub(super) struct DirectoryContent {
     pub(super) layout: Layout,
     pub(super) request: ApplyRequest,
     /// The commit from which the directory comes, if it is known.
@@ -37,15 +37,17 @@ pub(super) struct Reading {
     pub(super) unused: Vec<(String, &'static str)>,
 }
 
-impl Reading {
+impl DirectoryContent {
     /// Reads a directory, and the values in the directory of `secrets`.
     pub(super) fn of(directory: &Path, secrets: Option<&Path>) -> Result<Self, CliError> {
         let layout = Layout::read(directory)?;
         if layout.files().all(|path| Some(path) == layout.content_types.as_ref()) {
             return Err(invalid(directory, format!("there are no files in {CONFIGURATIONS}/ or {GROUPS}/")).into());
         }
-        let unread =
-            layout.unread().into_iter().map(|path| (path.display().to_string(), "apply reads no such file or folder"));
+        let unread = layout
+            .ignored_definitions()
+            .into_iter()
+            .map(|path| (path.display().to_string(), "apply reads no such file or folder"));
         let mut unused: Vec<_> = unread.collect();
         let mut request = ApplyRequest {
             configurations: read_configurations(&layout)?,

@@ -10,7 +10,7 @@ use ampora_api_types::sentences::enumerated;
 use ampora_api_types::volume::{SHOW_VOLUME, VolumeBy, VolumeQuery};
 use ampora_text::counted;
 
-use self::numbers::{active, delivered, rate, rate_of, share, with_rates};
+use self::numbers::{delivered, rate, rate_with_share, share, signals_with_traffic, with_rates};
 use super::args::{WatchArgs, one_of, parse_name};
 use super::cells::{age, cell, joined, optional};
 use super::output::Renderers;
@@ -67,7 +67,7 @@ pub(super) async fn run(context: &CommandContext, args: FlowArgs) -> Result<(), 
 }
 
 fn text(flow: &FleetFlow, options: &RenderOptions) -> String {
-    let signals: Vec<_> = active(&flow.signals).collect();
+    let signals: Vec<_> = signals_with_traffic(&flow.signals).collect();
     let signals = Table::new(&signals, options).column("SIGNAL", |(signal, _)| signal);
     [
         card(&summary_lines(flow, options)),
@@ -84,10 +84,10 @@ fn summary_lines(flow: &FleetFlow, options: &RenderOptions) -> Vec<(&'static str
     let off_text = if off > 0 { format!("; flow is off for {off}") } else { String::new() };
     let mut lines = vec![("reporting", format!("{reporting} of {}{off_text}", agents_text(total)))];
     if reporting > 0 {
-        let filtered: f64 = active(&flow.signals).map(|(_, rates)| rates.filtered).sum();
+        let filtered: f64 = signals_with_traffic(&flow.signals).map(|(_, rates)| rates.filtered).sum();
         let is_unconfirmed = cannot_be_judged > 0;
         let data = match losing {
-            0 if active(&flow.signals).next().is_none() => "nothing flows".to_owned(),
+            0 if signals_with_traffic(&flow.signals).next().is_none() => "nothing flows".to_owned(),
             0 if is_unconfirmed => {
                 format!("no loss is known, but the delivery of {} cannot be judged", agents_text(cannot_be_judged))
             }
@@ -119,7 +119,8 @@ fn summary_lines(flow: &FleetFlow, options: &RenderOptions) -> Vec<(&'static str
 /// Formats one row for each group and signal with traffic, in the order in which data passes through the groups.
 fn groups_table(flow: &FleetFlow, options: &RenderOptions) -> String {
     let groups = flow.groups.iter();
-    let mut rows: Vec<_> = groups.flat_map(|group| active(&group.signals).map(move |rates| (group, rates))).collect();
+    let mut rows: Vec<_> =
+        groups.flat_map(|group| signals_with_traffic(&group.signals).map(move |rates| (group, rates))).collect();
     rows.sort_by_key(|(group, _)| group.tier);
     let table = Table::new(&rows, options)
         .clusters(flow.incomplete.is_some(), |(group, _)| group.region.as_ref())
@@ -146,7 +147,7 @@ fn destinations_table(flow: &FleetFlow, options: &RenderOptions) -> String {
         .column("DESTINATION", |destination| &destination.name)
         .column("SIGNAL", |destination| destination.signal)
         .column("SENT", |destination| delivered(destination.sent, destination.unconfirmed))
-        .column("FAILED", |destination| rate_of(destination.failed, destination.sent + destination.failed))
+        .column("FAILED", |destination| rate_with_share(destination.failed, destination.sent + destination.failed))
         .column("AGENTS", |destination| destination.agents)
         .column("LOSING", losing)
         .column("QUEUE", |destination| optional(destination.fullest_queue.as_ref().map(|queue| share(queue.share))))

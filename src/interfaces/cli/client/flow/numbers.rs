@@ -32,7 +32,7 @@ pub(in crate::client) fn bytes(bytes: f64) -> String {
 }
 
 /// Formats the memory of a process, such as `203 MiB`.
-pub(in crate::client) fn size(bytes: u64) -> String {
+pub(in crate::client) fn mebibytes(bytes: u64) -> String {
     format!("{} MiB", bytes.div_ceil(1 << 20))
 }
 
@@ -45,7 +45,7 @@ pub(in crate::client) fn share(share: f64) -> String {
 }
 
 /// Formats a rate, followed by its share of `whole` unless one of them is zero.
-pub(in crate::client) fn rate_of(part: f64, whole: f64) -> String {
+pub(in crate::client) fn rate_with_share(part: f64, whole: f64) -> String {
     if part > 0.0 && whole > 0.0 { format!("{} ({})", rate(part), share(part / whole)) } else { rate(part) }
 }
 
@@ -68,7 +68,7 @@ fn rounded(value: f64, decimals: usize) -> String {
 }
 
 /// Returns the signals that have any traffic, with their rates.
-pub(in crate::client) fn active(signals: &SignalRates) -> impl Iterator<Item = (Signal, &Rates)> {
+pub(in crate::client) fn signals_with_traffic(signals: &SignalRates) -> impl Iterator<Item = (Signal, &Rates)> {
     let all = Signal::ALL.iter().map(|&signal| (signal, signals.of(signal)));
     all.filter(|(_, rates)| rates.accepted + rates.refused + rates.sent + rates.failed > 0.0)
 }
@@ -79,10 +79,10 @@ pub(in crate::client) fn with_rates<'a, T>(table: Table<'a, T>, rates: impl Fn(&
     let cells = |text: fn(Rates) -> String| move |item: &T| text(rates(item));
     table
         .column("ACCEPTED", cells(|rates| rate(rates.accepted)))
-        .column("FILTERED", cells(|rates| rate_of(rates.filtered, rates.accepted)))
+        .column("FILTERED", cells(|rates| rate_with_share(rates.filtered, rates.accepted)))
         .column("SENT", cells(|rates| delivered(rates.sent, rates.unconfirmed)))
-        .column("FAILED", cells(|rates| rate_of(rates.failed, rates.sent + rates.failed)))
-        .column("REFUSED", cells(|rates| rate_of(rates.refused, rates.accepted + rates.refused)))
+        .column("FAILED", cells(|rates| rate_with_share(rates.failed, rates.sent + rates.failed)))
+        .column("REFUSED", cells(|rates| rate_with_share(rates.refused, rates.accepted + rates.refused)))
         .column("QUEUE", cells(|rates| optional(rates.queue_share.map(share))))
 }
 
@@ -95,7 +95,7 @@ mod tests {
         let rates = [0.0, 0.004, 0.5, 12.34, 100.0, 900.4, 999.6, 9_700.0, 120_400.0, 1_080_000.0].map(rate);
         let expected = ["0", "< 0.1/s", "0.5/s", "12.3/s", "100/s", "900/s", "1 k/s", "9.7 k/s", "120 k/s", "1.08 M/s"];
         assert_eq!(rates, expected);
-        assert_eq!([512, 212_400_000].map(size), ["1 MiB", "203 MiB"]);
+        assert_eq!([512, 212_400_000].map(mebibytes), ["1 MiB", "203 MiB"]);
     }
 
     #[test]

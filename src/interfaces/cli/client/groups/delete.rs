@@ -34,7 +34,7 @@ impl DeleteArgs {
     /// Returns whether the deletion would cut a rollout short or leave agents unmanaged, and no option allows that.
     pub(super) fn needs_confirmation(&self, effect: &Effect) -> bool {
         let mut cut_short = effect.ends.iter().filter(|ended| ended.state != RolloutState::Succeeded);
-        let ends_rollout = cut_short.any(|ended| !self.overrides.names(&ended.rollout));
+        let ends_rollout = cut_short.any(|ended| !self.overrides.replaces_rollout(&ended.rollout));
         let leaves_unmanaged = effect.unmanaged > 0 && self.effect.max_affected.is_none();
         !self.yes && (ends_rollout || leaves_unmanaged)
     }

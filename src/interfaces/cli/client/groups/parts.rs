@@ -38,7 +38,7 @@ fn parse_part(text: &str) -> Result<Part, String> {
 }
 
 /// Returns the time `seconds` from now in RFC 3339, for the `until` of a temporary part.
-pub(in crate::client) fn end_in(seconds: u64) -> String {
+pub(in crate::client) fn timestamp_after(seconds: u64) -> String {
     rfc3339(SystemClock.wall_time() + seconds.saturating_mul(1000))
 }
 
@@ -83,7 +83,7 @@ impl PartArgs {
             return Err(ClientError::Usage(format!("the group has no part {unknown}")));
         }
         parts.retain(|part| !self.unset.contains(&part.name));
-        let until = self.seconds.map(end_in);
+        let until = self.seconds.map(timestamp_after);
         let added = self.part.iter().map(|part| Part { until: until.clone(), ..part.clone() });
         body.parts = Some(with_parts(parts, added.collect()));
         Ok(Some(group.map_or(Precondition::Absent, |group| Precondition::At(group.resource_version))))

@@ -21,7 +21,7 @@ use super::contexts::file::{Context, Contexts};
 use super::dashboard::OpenArgs;
 use super::error::ClientError;
 use super::output::print_note;
-use super::token_file::read_token;
+use super::token_file::read_trimmed;
 use super::{CommandContext, with_settings};
 use crate::args::{ClientArgs, ConnectionArgs};
 use crate::{CliError, ProcessContext, print};
@@ -52,7 +52,7 @@ pub(crate) fn login(args: LoginArgs, leading_args: ConnectionArgs, process: &Pro
     let LoginArgs { address, paste, token_file, open, connection } = args;
     let connection = connection.or(leading_args);
     let (name, mut saved) = choose_context(address, &connection.client, process)?;
-    saved.token = token_file.as_deref().map(read_token).transpose()?.or_else(|| connection.client.token.clone());
+    saved.token = token_file.as_deref().map(read_trimmed).transpose()?.or_else(|| connection.client.token.clone());
     let settings = connect::from_context(&name, &saved, ClientArgs::default())?;
     let SessionToken { session, token } = with_settings(settings, &connection, process, async |context| {
         if let Some(token) = saved.token.clone() {

@@ -23,7 +23,7 @@ use super::output::{Renderers, print_note};
 use super::table::Table;
 use super::text::RenderOptions;
 use super::times::parse_seconds;
-use super::token_file::read_token;
+use super::token_file::read_trimmed;
 use super::{CommandContext, watch};
 use crate::CliError;
 
@@ -144,7 +144,7 @@ pub(super) async fn run(context: &CommandContext, command: RegionsCommand) -> Re
     match command {
         RegionsCommand::Invite(args) => invite(context, args).await,
         RegionsCommand::Add { name, token_file } => {
-            let call = ADD_REGION.call().body(&NewRegion { name: name.into(), token: read_token(&token_file)? });
+            let call = ADD_REGION.call().body(&NewRegion { name: name.into(), token: read_trimmed(&token_file)? });
             context.show(&client.call(call).await?, ADDED)
         }
         RegionsCommand::List(args) => {

@@ -40,7 +40,7 @@ pub(super) async fn run(context: &CommandContext, args: AdvanceArgs) -> Result<(
             return context.show(&seen, DETAILS);
         }
         None if !args.yes => {
-            if let Some(what) = watch_cut_short(&seen.body) {
+            if let Some(what) = early_advance_warning(&seen.body) {
                 bulk::ask(context, what, &format!("--stage {current} or --yes"))?;
             }
         }
@@ -65,7 +65,7 @@ pub(super) fn stage_index(rollout: &Rollout) -> Option<i8> {
 
 /// Returns a warning if advancing would end a stage before its agents have answered or its soak time is over. Returns
 /// `None` if the rollout only waits for an operator or for its start, or if the node would refuse to advance it.
-pub(super) fn watch_cut_short(rollout: &Rollout) -> Option<String> {
+pub(super) fn early_advance_warning(rollout: &Rollout) -> Option<String> {
     if ![RolloutState::Running, RolloutState::Soaking, RolloutState::Waiting].contains(&rollout.state) {
         return None;
     }

@@ -7,7 +7,7 @@ use ampora_api_types::rollouts::{Gate, Rollout, RolloutState};
 use uuid::Uuid;
 
 use crate::client::cells::{cell, joined, spaced};
-use crate::client::flow::numbers::{active, with_rates};
+use crate::client::flow::numbers::{signals_with_traffic, with_rates};
 use crate::client::table::Table;
 use crate::client::text::{RenderOptions, agents_text};
 
@@ -99,7 +99,7 @@ pub(super) fn table(rollout: &Rollout, options: &RenderOptions) -> String {
     // If either revision has traffic of a signal, both get a row, because a rate of zero may be the loss.
     let has_traffic = |signal: &&Signal| {
         let all = [new, old].into_iter().flat_map(|side| side.before.iter().chain([&side.signals]));
-        all.flat_map(active).any(|(other, _)| other == **signal)
+        all.flat_map(signals_with_traffic).any(|(other, _)| other == **signal)
     };
     let rows = Signal::ALL.iter().filter(has_traffic);
     let rows: Vec<_> =

@@ -179,9 +179,9 @@ fn advance_asks_only_before_it_cuts_a_watch_short() {
     ] {
         let mut rollout = Rollout { state, ..staged() };
         rollout.stages[0].state = stage_state;
-        assert_eq!(advance::watch_cut_short(&rollout).is_some(), asks, "{rollout:?}");
+        assert_eq!(advance::early_advance_warning(&rollout).is_some(), asks, "{rollout:?}");
     }
-    assert!(advance::watch_cut_short(&Rollout { state: RolloutState::Running, ..rollout() }).is_some());
+    assert!(advance::early_advance_warning(&Rollout { state: RolloutState::Running, ..rollout() }).is_some());
 }
 
 #[test]

@@ -9,7 +9,7 @@ use ampora_api_types::replays::{NewReplay, Outcome, REPLAY_SAMPLE, ReplayConfig,
 use ampora_api_types::samples::{EXPORT_SAMPLE, NewSampleExport};
 use ampora_collector::parts::{self, Part};
 use ampora_proto::config::{File, Files};
-use ampora_replay::{Collector, Launcher, ReplayError, Subject};
+use ampora_replay::{Collector, Launcher, NamedFiles, ReplayError};
 use ampora_samples::{Input, SampleFile};
 use ampora_time::WallTime;
 use http::StatusCode;
@@ -103,7 +103,7 @@ fn parse_sample(name: &str, text: &str) -> Result<(Option<Arc<str>>, Arc<Input>)
 pub(in crate::client) fn subject(
     name: String,
     bodies: impl IntoIterator<Item = (String, Vec<u8>)>,
-) -> Result<Subject, ClientError> {
+) -> Result<NamedFiles, ClientError> {
     let files =
         bodies.into_iter().map(|(name, body)| File { name, content_type: "text/yaml".to_owned(), body: body.into() });
     let invalid = |message: String| ClientError::InvalidFiles(escape(&format!("{name}: {message}")).into_owned());
@@ -112,7 +112,7 @@ pub(in crate::client) fn subject(
         .iter()
         .try_for_each(|file| ampora_collector::yaml::read(&file.body).map(drop))
         .map_err(|error| invalid(error.to_string()))?;
-    Ok(Subject { name, files })
+    Ok(NamedFiles { name, files })
 }
 
 pub(in crate::client) async fn run(
@@ -167,7 +167,7 @@ fn requested_configs(args: &ReplayArgs) -> Result<[Option<ReplayConfig>; 2], Cli
 }
 
 /// The records, the files to try, and those to compare with.
-type Prepared = (Arc<Input>, Subject, Option<Subject>);
+type Prepared = (Arc<Input>, NamedFiles, Option<NamedFiles>);
 
 async fn download(context: &CommandContext, args: &ReplayArgs) -> Result<Prepared, CliError> {
     let [config, against] = requested_configs(args)?;
@@ -198,7 +198,7 @@ async fn read_locally(context: Option<&CommandContext>, args: &ReplayArgs) -> Re
     Ok((read_sample(Path::new(&args.sample))?.1, new, old))
 }
 
-async fn read_config(context: Option<&CommandContext>, name: &str) -> Result<Subject, ClientError> {
+async fn read_config(context: Option<&CommandContext>, name: &str) -> Result<NamedFiles, ClientError> {
     let context = match context {
         Some(context) if !is_file(name) => context,
         _ => return subject(name.to_owned(), [(String::new(), upload::read(Path::new(name))?)]),

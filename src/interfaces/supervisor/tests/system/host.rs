@@ -7,7 +7,7 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use ampora_packaging::keys::SigningKey;
-use ampora_packaging::{Choice, Manifest, Platform, archive};
+use ampora_packaging::{CollectorChoice, Manifest, Platform, archive};
 use ampora_proto::wire::{
     AgentConfigFile, AgentConfigMap, AgentRemoteConfig, DownloadableFile, Header, Headers, PackageAvailable,
     PackageStatus, PackageStatusEnum, PackagesAvailable, RemoteConfigStatuses, ServerToAgent,
@@ -235,9 +235,12 @@ impl Drop for Host {
 
 /// Returns a configuration that has this line as a comment and as its hash.
 pub(crate) fn remote_config(line: &str, package: Option<&Package>) -> AgentRemoteConfig {
-    let choice = package.map(|it| Choice { package: it.manifest.package.clone(), file: it.manifest.file.sha256 });
-    let files =
-        choice.map(|choice| (Choice::FILE_NAME, choice.to_string())).into_iter().chain([("", format!("# {line}"))]);
+    let choice =
+        package.map(|it| CollectorChoice { package: it.manifest.package.clone(), file: it.manifest.file.sha256 });
+    let files = choice
+        .map(|choice| (CollectorChoice::FILE_NAME, choice.to_string()))
+        .into_iter()
+        .chain([("", format!("# {line}"))]);
     let files =
         files.map(|(name, body)| (name.to_owned(), AgentConfigFile { body: body.into(), ..Default::default() }));
     AgentRemoteConfig {

@@ -52,7 +52,7 @@ pub struct Issuance {
 impl Issuance {
     pub(super) fn new(now: BootTime) -> Self {
         let rate = Mutex::new(SharedRate::new(ISSUES_PER_SECOND, SHARE_PERCENT, now));
-        let issuers = Issuers::within(OwnCluster::default());
+        let issuers = Issuers::in_kubernetes(OwnCluster::default());
         Self { keys: OnceLock::new(), issuers, rate, founding: tokio::sync::Mutex::default() }
     }
 }

@@ -58,7 +58,7 @@ impl Batcher {
     }
 
     /// Notes that a gateway is about to wait for a claim. The next batch does not wait for more operations.
-    pub(crate) fn hurry(&self) {
+    pub(crate) fn skip_gathering(&self) {
         self.holds_up_gateway.store(true, Ordering::Relaxed);
     }
 

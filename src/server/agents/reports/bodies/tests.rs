@@ -110,7 +110,7 @@ fn a_body_that_is_replaced_while_it_waits_is_not_written() {
     let agent = BodyReporter::new(InstanceUid::from_u128(1), QuotaKey::default(), None, BootTime::ZERO);
     let hashes = [1, 2, 3, 4].map(|number| put(&bodies, &agent, BodyKind::Health, vec![number].into()).unwrap());
     // Another agent's record refers to the second body.
-    assert!(bodies.retain(hashes[1]));
+    assert!(bodies.pin_if_stored(hashes[1]));
     let ReportedBodies { inner, jobs } = bodies;
     drop(jobs);
     run_jobs(&inner, &receiver);

@@ -51,7 +51,7 @@ impl Fleet {
         }
         let fence = self.next_fence();
         let mut agent = stored.map_or_else(|| self.new_record(uid, owner.node, cx.wall_time), Arc::unwrap_or_clone);
-        self.time_health(cx.fleet_time, &mut agent, true);
+        self.update_health_clock(cx.fleet_time, &mut agent, true);
         self.note_return(cx.fleet_time, &mut agent);
         agent.session = Some(SessionRecord { node: owner.node, epoch: owner.epoch, fence, transport });
         agent.released = None;
@@ -59,7 +59,7 @@ impl Fleet {
         let updated = first_report.and_then(|report| Some((report, with_report(&agent, owner, report, cx.wall_time)?)));
         if let Some((report, mut updated)) = updated {
             self.update_rollout_state(cx.fleet_time, &agent, report, &mut updated);
-            self.put_followed_agent(cx, &agent, updated);
+            self.put_agent_and_update_rollout(cx, &agent, updated);
         } else {
             self.put_agent(cx, agent);
             cx.effect(Effect::AgentChanged { uid, may_change_desired: created });

@@ -12,7 +12,7 @@ use crate::records::{AgentRecord, Credential, CredentialSource, Enrollment, Prin
 use crate::state::Fleet;
 use crate::state::context::Context;
 use crate::state::sizes::record_bytes;
-use crate::state::teams::note_team;
+use crate::state::teams::reset_history_if_team_changed;
 use crate::state::tokens::create_enrollment_token::labels_fit;
 use crate::state::tokens::enrollment::{EnrollmentCheck, EnrollmentLimits};
 
@@ -71,7 +71,7 @@ impl Fleet {
 
     /// Returns the credential that an agent has once it has connected as `principal`; `None` if it shares a token.
     fn credential_in_use(&self, cx: &Context<'_>, agent: InstanceUid, principal: &Principal) -> Option<Credential> {
-        let stored = self.credentials.get(&agent).filter(|stored| self.is_backed(stored));
+        let stored = self.credentials.get(&agent).filter(|stored| self.has_rule_and_team(stored));
         let proof = principal.proof();
         if stored.is_some_and(|stored| stored.proof != proof) {
             return stored.map(|stored| (**stored).clone());
@@ -106,7 +106,7 @@ impl Fleet {
             self.granted_labels(before.uid),
             labels,
         );
-        note_team(cx, &before, &mut record);
+        reset_history_if_team_changed(cx, &before, &mut record);
         self.note_own_move(&before, &mut record);
         record.last_change = cx.wall_time;
         let loses_team = before.is_described() && before.team() != record.team();

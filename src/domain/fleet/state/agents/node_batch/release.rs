@@ -30,9 +30,9 @@ impl Fleet {
             return OpOutcome::NotOwner;
         }
         let mut agent = (**agent).clone();
-        self.time_health(cx.fleet_time, &mut agent, false);
+        self.update_health_clock(cx.fleet_time, &mut agent, false);
         if reason == ReleaseReason::Goodbye {
-            Self::excuse_restart(&mut agent);
+            Self::reset_episodes_after_clean_stop(&mut agent);
         }
         agent.session = None;
         agent.released = Some(Box::new(Released { reason, at: cx.fleet_time, wall_time: cx.wall_time, last_sequence }));

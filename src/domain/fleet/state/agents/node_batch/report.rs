@@ -58,7 +58,7 @@ impl Fleet {
             return OpOutcome::TooLarge;
         }
         agent.last_change = cx.wall_time;
-        self.put_followed_agent(cx, &stored, agent);
+        self.put_agent_and_update_rollout(cx, &stored, agent);
         OpOutcome::Done
     }
 }

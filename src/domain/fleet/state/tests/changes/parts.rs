@@ -43,7 +43,7 @@ fn files_stay_proven_through_a_revision_that_changes_nothing_for_the_agent() {
     assert!(log.step(Step::End));
     log.assign_part(part(2, "*"));
     log.update(3, AgentUpdate { sent_hash: log.desired_hash(3), ..AgentUpdate::default() });
-    let is_proven = |offer| log.fleet.is_proven_on(log.agent(3), offer);
+    let is_proven = |offer| log.fleet.is_offer_of_rollback_target(log.agent(3), offer);
     assert_eq!([earlier, log.fleet.given_offer(log.agent(3))].map(is_proven), [true, false]);
 }
 
