@@ -73,7 +73,8 @@ impl<'a> TemplateFile<'a> {
             }
             column += self.text[std::mem::replace(&mut counted_to, offset)..offset].chars().count();
             let RawReference { kind, name, default, range } = written;
-            let columns = column..column + range.len();
+            let width = self.text[offset..].char_indices().take_while(|(index, _)| *index < range.len()).count();
+            let columns = column..column + width;
             Reference { kind, name: name.to_owned(), has_default: default.is_some(), place, columns }
         };
         self.all().into_iter().map(describe).collect()

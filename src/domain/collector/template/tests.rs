@@ -179,6 +179,12 @@ fn the_first_step_leaves_labels_and_secrets_as_references() {
 }
 
 #[test]
+fn the_columns_of_a_reference_count_characters() {
+    let found = references(&file("é: ${ampora:v:-éé} x\n", "text/yaml"));
+    assert_eq!(found[0].columns, 4..19);
+}
+
+#[test]
 fn the_size_of_the_result_is_limited() {
     let value = "x".repeat(8192);
     for reference in ["${ampora:v}", "${ampora:label.v}"] {

@@ -204,7 +204,7 @@ fn warn_of_unread(source: &SourceArgs, reason: &str) {
 /// Fails if `--region` is still set. Commands that support the option remove it before they connect.
 fn reject_region(connection: &ConnectionArgs) -> Result<(), CliError> {
     if connection.client.region.is_some() {
-        return Err(CliError::Usage("--region applies only to status, agents, groups and rollouts"));
+        return Err(CliError::Usage("--region applies only to status, agents, flow, groups and rollouts"));
     }
     Ok(())
 }

@@ -257,6 +257,7 @@ pub(super) fn is_unchanged(before: &Group, after: &Group) -> bool {
         && before.priority == after.priority
         && before.configuration == after.configuration
         && before.parts == after.parts
+        && before.collector == after.collector
         && before.pace == after.pace
         && before.plan == after.plan
         && before.approval == after.approval

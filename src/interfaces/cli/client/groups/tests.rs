@@ -3,6 +3,7 @@
 use ampora_api_types::changes::{Effect, EndedRollout};
 use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{Pace, SlowStartBatch};
+use ampora_api_types::packages::PackageVersion;
 use ampora_api_types::rollouts::RolloutState;
 use ampora_time::WallTime;
 use clap::Parser;
@@ -227,6 +228,12 @@ fn a_put_that_only_replaces_a_rollout_is_a_change() {
     let after = |ends| Group { effect: Some(Effect { ends, ..Effect::default() }), ..group() };
     assert!(is_unchanged(&group(), &after(Vec::new())));
     assert!(!is_unchanged(&group(), &after(vec![ended])));
+}
+
+#[test]
+fn a_put_that_only_sets_the_collector_is_a_change() {
+    let collector = PackageVersion { name: "otelcol".to_owned(), version: "0.164.0".to_owned() };
+    assert!(!is_unchanged(&group(), &Group { collector: Some(collector), ..group() }));
 }
 
 #[test]
