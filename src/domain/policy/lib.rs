@@ -53,9 +53,10 @@ pub fn mode_name(mode: PolicyMode) -> rest::PolicyMode {
     }
 }
 
-/// Turns a violation into a finding in `files`. If the violation's `source` is empty, it lies in `files`, and the
-/// finding marks that whole line. Otherwise the finding marks the first line. Unless `can_deny` is set, the finding is
-/// at most a warning.
+/// Turns a violation into a finding in `files`.
+///
+/// If the violation's `source` is empty, it lies in `files`, and the finding marks that whole line. Otherwise the
+/// finding marks the first line. Unless `can_deny` is set, the finding is at most a warning.
 #[must_use]
 pub fn finding(violation: &Violation, files: &ampora_proto::config::Files, can_deny: bool) -> Finding {
     let is_own = violation.source.as_deref() == Some("");

@@ -41,8 +41,10 @@ pub fn group_value_from_fields([name, team, selector, approval, plan]: [&str; 5]
     json!({"name": name, "team": team, "selector": selector, "approval": approval, "plan": plan, "collector": collector})
 }
 
-/// Returns the variable `change`. `destinations` holds three lists: the added destinations, the removed ones, and the
-/// removed ones that are known to get no data. If it is `None`, an expression that reads `change.destinations` fails.
+/// Returns the variable `change`.
+///
+/// `destinations` holds three lists: the added destinations, the removed ones, and the removed ones that are known to
+/// get no data. If it is `None`, an expression that reads `change.destinations` fails.
 #[must_use]
 pub fn change_value(agents: usize, destinations: Option<[Vec<&str>; 3]>) -> Value {
     let mut change = json!({"agents": agents});

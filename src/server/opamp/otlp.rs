@@ -102,7 +102,8 @@ impl ExportLimit {
             ExportOrigin::Asked(uid) => uid.to_string(),
             // The agent is not known until the body is decoded. Add the account, because teams may share an address.
             ExportOrigin::Unasked { principal, client } => {
-                format!("{client} {}", principal.as_ref().map(Principal::account).unwrap_or_default())
+                let account = principal.as_ref().and_then(Principal::account).cloned().unwrap_or_default();
+                format!("{client} {account}")
             }
         };
         Some(ExportPermit([of_quota_key, self.by_agent.take_many(QuotaKey::account(agent), units)?]))

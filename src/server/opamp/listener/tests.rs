@@ -45,7 +45,7 @@ impl AgentHandler for HoldingHandler {
     }
 
     fn quota_key(&self, client: &ClientInfo) -> QuotaKey {
-        QuotaKey::of(client.principal.as_ref().map(Principal::account), None)
+        QuotaKey::of(client.principal.as_ref().and_then(Principal::account).cloned(), None)
     }
 
     fn active_teams(&self) -> ActiveTeams {
