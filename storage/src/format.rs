@@ -42,6 +42,8 @@ pub(crate) fn read(path: &Path) -> io::Result<Format> {
     Ok(match level {
         Some(level) if level < Feature::Base.level() => Format::Retired,
         Some(level) if level <= Feature::newest_level() => Format::Readable,
+        // Directories from before the feature levels have a plain number.
+        None if found == "1" => Format::Retired,
         Some(_) | None => Format::Newer(found.to_owned()),
     })
 }

@@ -38,7 +38,12 @@ fn restore(settings: &[&str]) -> (TempDir, Node) {
         .succeeded();
     ampora_files::replace(&home.path().join("data/secrets.key"), read("secrets.key").as_bytes()).unwrap();
     // The backup grows older with every run of this test.
-    let lasting = ["opamp.auth=token", "agents.forget_after_seconds=0", "history.retention_days=36500"];
+    let lasting = [
+        "opamp.auth=token",
+        "agents.forget_after_seconds=0",
+        "history.retention_days=36500",
+        "audit.retention_days=36500",
+    ];
     let node = AMPORA.start_in(home.path(), &[&lasting, settings].concat());
     (home, node)
 }
