@@ -263,7 +263,7 @@ impl Consensus {
         for _ in 0..PURGE_STEPS_MAX {
             let purge_index = self.log_usage.lock().next_purge_index(purged_index);
             let purge_index = if mutants::is_active(Mutant::PurgeBeyondRows) {
-                // This mutant (a deliberate bug for tests), treats a snapshot as durable as soon as it is taken.
+                // This mutant (a deliberate bug for tests) treats a snapshot as durable as soon as it is taken.
                 self.raft.trigger().snapshot().await?;
                 Some(status.snapshot_index).filter(|index| *index > purged_index)
             } else {

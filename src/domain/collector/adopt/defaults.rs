@@ -100,7 +100,7 @@ fn restore_omitted(settings: &mut SettingValue, zeros: &SettingValue) {
     }
 }
 
-/// Removes a secret that the component does not use. A collector reports such a secret as redacted even if they are not
+/// Removes a secret that the component does not use. A collector reports such a secret as redacted even if it is not
 /// set.
 fn remove_unused_secret(type_name: &str, settings: &mut SettingValue) {
     let text = |path| settings.get(path).and_then(SettingValue::text).unwrap_or_default();
