@@ -109,8 +109,8 @@ fn unfinished_dispatch(fleet: &Fleet) -> Option<String> {
 /// Finds a rollout that has neither settled nor ended, and that does not wait for an operator. It may wait if its working
 /// agents are outnumbered, or if it suspects an outage while agents really are unhealthy.
 fn unfinished_rollout(fleet: &Fleet, agents: &[AgentState]) -> Option<String> {
-    let may_wait =
-        |it| it == Obstacle::Outnumbered || it == Obstacle::Outage && agents.iter().any(|agent| !agent.healthy);
+    let has_unhealthy_agent = agents.iter().any(|agent| !agent.healthy);
+    let may_wait = |obstacle| obstacle == Obstacle::Outnumbered || obstacle == Obstacle::Outage && has_unhealthy_agent;
     let mut unsettled =
         fleet.open_rollouts().filter(|open| open.settled_at.is_none() && *open.group != *super::UPGRADED_GROUP);
     let rollout = unsettled.find(|open| !open.progress.obstacle.is_some_and(may_wait))?;

@@ -15,7 +15,7 @@ pub const UPGRADED_GROUP: &str = "upgraded";
 
 pub(super) fn check(trace: &Trace, fleet: &Fleet) {
     let mut causes = BTreeSet::new();
-    if let Some(twin) = fleet.open_incidents().find(|it| !causes.insert(it.alert.causes.first())) {
+    if let Some(twin) = fleet.open_incidents().find(|incident| !causes.insert(incident.alert.causes.first())) {
         trace.violation("incident_once", format_args!("incident {} has the cause of another", twin.id));
     }
     let Some(group) = fleet.group(UPGRADED_GROUP) else { return };

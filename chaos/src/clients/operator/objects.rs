@@ -75,7 +75,7 @@ impl Operator {
         let mut steps = vec![IncidentStep::Open(Box::new(alert))];
         let fleet = self.clients.oracle.fleet();
         let oldest = fleet.open_incidents().last().filter(|_| self.rng.chance(300));
-        steps.extend(oldest.map(|it| IncidentStep::Close(it.id, it.alert.since)));
+        steps.extend(oldest.map(|incident| IncidentStep::Close(incident.id, incident.alert.since)));
         self.request_without_key(NoteIncidents { steps }.into()).await;
     }
 }

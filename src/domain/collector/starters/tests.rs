@@ -154,7 +154,8 @@ fn tls_is_verified_and_binds_the_key_to_its_host_unless_the_endpoint_says_http()
 fn every_destination_may_hold_its_key() {
     let StarterFile { body, secrets } = combine(&everything()).unwrap();
     let uses = crate::secrets::uses(&Files::new(vec![File { body: body.into(), ..File::default() }]).unwrap()).unwrap();
-    let accepting = all().destinations.into_iter().filter(|it| it.fields.iter().any(|field| field.name == "key"));
+    let accepting =
+        all().destinations.into_iter().filter(|destination| destination.fields.iter().any(|field| field.name == "key"));
     assert_eq!(uses.len(), accepting.count());
     for used in uses {
         let hosts = &secrets[&used.secret];

@@ -1,4 +1,4 @@
-//! What a control explains and what it does not: liars, chronic illness and the past.
+//! Tests which faults of the control excuse a new revision, with false reports, lasting errors and earlier faults.
 
 use ampora_fleet::records::ErrorFingerprint;
 

@@ -50,8 +50,9 @@ impl Host {
         (self.collector, self.status) = (None, None);
         let (mut machine, mut now, mut checked) = (Machine::new(RULES, self.disk.clone()), BootTime::ZERO, None);
         let names = self.offers.iter().copied().chain(["old", "older", "new"]);
-        let mut inputs =
-            VecDeque::from([Input::Stored(names.map(|it| choice_of(&remote_config(it)).unwrap().unwrap()).collect())]);
+        let mut inputs = VecDeque::from([Input::Stored(
+            names.map(|name| choice_of(&remote_config(name)).unwrap().unwrap()).collect(),
+        )]);
         let mut is_offered = false;
         for _ in 0..1_000 {
             let answer = self.status.as_ref().filter(|status| status.status() != Applying);

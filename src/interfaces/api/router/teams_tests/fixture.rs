@@ -207,7 +207,8 @@ fn report(app: &TestApp, uid: InstanceUid, text: &str) {
 
 /// Returns a cluster flow in which the groups of both teams have sent data, and lose some now.
 fn cluster_flow() -> ClusterFlow {
-    let (mut cluster_flow, mut traffic) = (ClusterFlow::default(), Traffic::default());
+    let mut cluster_flow = ClusterFlow::default();
+    let mut traffic = Traffic::default();
     let sums =
         PerSignal::from_fn(|_| Sum { rates: Rates { sent: 1.0, ..Rates::default() }, agents: 1, ..Sum::default() });
     for team in [OURS, THEIRS] {

@@ -112,7 +112,7 @@ fn a_batch_of_failures_in_many_rollouts_stays_within_the_row_limit() {
     }
 }
 
-/// Nobody repeats a rename, so the reports before it must not use its rows for their rollouts.
+/// A refused rename is not proposed again, so the reports before it in the batch must leave it enough rows.
 #[test]
 fn a_batch_of_failures_leaves_room_for_a_rename() {
     let count = (OPS_MAX - RENAME_ROWS - 1) as u64;

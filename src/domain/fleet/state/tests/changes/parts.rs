@@ -7,7 +7,8 @@ use crate::state::tests::restore::restored;
 
 /// Returns a version of `edge` as a part.
 fn part(version: u8, members: &str) -> Part {
-    let (source, selector) = (LayerSource::fixed(hash(version), hash(version)), Some(selector(members)));
+    let source = LayerSource::fixed(hash(version), hash(version));
+    let selector = Some(selector(members));
     Part { configuration: "edge".into(), version: version.into(), source, selector, overrides: false }
 }
 
