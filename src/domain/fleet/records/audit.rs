@@ -53,7 +53,7 @@ pub struct AuditRecord {
     pub hash: [u8; 32],
     /// The team whose members may read the record. It is not hashed, and is not exported.
     pub team: Option<Arc<str>>,
-    /// What the record is about. Like `team`, it is not hashed.
+    /// The objects that the record concerns. Like `team`, this field is not hashed.
     pub subject: AuditSubject,
 }
 

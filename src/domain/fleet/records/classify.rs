@@ -63,7 +63,7 @@ impl ErrorClass {
     }
 }
 
-/// What the status and the error of a health report say. An agent's record has room for two bytes of it.
+/// The classification of a health report's status and error. It must fit into two bytes of an agent's record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HealthClass {
     /// The texts are empty, or those of an agent that starts or stops without an error.

@@ -66,7 +66,7 @@ pub enum TaskName {
     WallTime,
 }
 
-/// What a panic in the running code means for the node.
+/// The node's reaction to a panic in the running code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PanicScope {
     /// The node must stop. The name is for the log.

@@ -123,7 +123,7 @@ impl AgentAlertRule {
     }
 }
 
-/// What the agents of one alert have in common.
+/// The rule and the error pattern that the agents of one alert share.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Trouble {
     /// The position in [`RULES`].

@@ -42,7 +42,6 @@ pub struct Alerts {
 /// An alert that is pending or firing.
 #[derive(Clone, Debug)]
 pub struct ActiveAlert {
-    /// What is wrong.
     pub alert: Alert,
     /// Whether it has lasted long enough to open an incident. A single failed export never does.
     pub is_firing: bool,
