@@ -30,7 +30,7 @@ pub(super) fn proposals() -> [Proposal; 2] {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    let states = [PackageState::Downloading(40), PackageState::Stored, PackageState::Failed("no".into())];
+    let states = [PackageState::Downloading(40), PackageState::Stored, PackageState::failed("rollback_failed: no")];
     let packages =
         AgentPackages { states: states.map(|state| ([6; 32], state)).into(), ..super::proposals::packages() };
     let mut agent = super::rows::agents().remove(0);

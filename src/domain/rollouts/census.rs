@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, Attempt, ConfigStatus, Gate, Group, RevisionSpecRef, Rollout, RolloutFailure, Transport,
+    AgentRecord, Attempt, ConfigStatus, ErrorClass, Gate, Group, RevisionSpecRef, Rollout, RolloutFailure, Transport,
     normalized_words,
 };
 use ampora_fleet::state::limits::{FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX, STAGE_NAMED_MAX};
@@ -264,7 +264,7 @@ impl Census {
         };
         let failure = attempt.and_then(|attempt| attempt.failure.as_deref());
         if let Some(failure) = failure {
-            count_message(&mut self.failures, agent.uid, &failure.message);
+            count_message(&mut self.failures, agent.uid, &failure.message, failure.error_class);
         }
         if let Some(attempt) = attempt.filter(|_| !rollout.is_active()) {
             self.returns.add(fleet, &rollout, agent, attempt);
@@ -436,11 +436,11 @@ fn runs_during_outage(agent: &AgentRecord, release: &RevisionSpecRef) -> bool {
 }
 
 /// Counts an error message. The last slot of the list has an empty message, and counts all messages without a slot.
-fn count_message(failures: &mut Vec<RolloutFailure>, agent: InstanceUid, text: &Arc<str>) {
+fn count_message(failures: &mut Vec<RolloutFailure>, agent: InstanceUid, text: &Arc<str>, error_class: ErrorClass) {
     let matching = failures.iter().position(|failure| normalized_words(&failure.message).eq(normalized_words(text)));
     if matching.is_none() && failures.len() < FAILURE_MESSAGES_MAX {
         let message = if failures.len() + 1 == FAILURE_MESSAGES_MAX { "".into() } else { Arc::clone(text) };
-        failures.push(RolloutFailure { message, agents: 0, examples: Vec::new() });
+        failures.push(RolloutFailure { message, agents: 0, examples: Vec::new(), error_class });
     }
     let position = matching.unwrap_or(failures.len() - 1);
     let failure = &mut failures[position];

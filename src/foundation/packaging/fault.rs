@@ -2,9 +2,23 @@
 
 use std::fmt::Display;
 
+use serde::{Deserialize, Serialize};
+
 /// The kind of an error of a host. Its text begins the message in a status, as in `no_space: 120 MB are free`.
+///
+/// Faults are stored, so new variants must be added at the end.
 #[derive(
-    Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString, strum::IntoStaticStr, strum::EnumIter,
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    strum::Display,
+    strum::EnumString,
+    strum::IntoStaticStr,
+    strum::EnumIter,
 )]
 #[strum(serialize_all = "snake_case")]
 pub enum Fault {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_api_types::packages::{AgentCollector, CollectorState};
-use ampora_fleet::records::{AgentRecord, CollectorFile, HostError, PackageState, RevisionSpecRef};
+use ampora_fleet::records::{AgentRecord, ClassifiedError, CollectorFile, PackageState, RevisionSpecRef};
 use ampora_fleet::state::{Desired, Reason};
 use ampora_packaging::Fault;
 
@@ -51,16 +51,16 @@ fn progress(
     spec: &RevisionSpecRef,
     file: &CollectorFile,
 ) -> Result<(CollectorState, Option<u8>), (Fault, String)> {
-    let parse_error = |message: &str, default_fault| {
-        let HostError { fault, detail } =
-            HostError::of(message).unwrap_or(HostError { fault: default_fault, detail: message });
-        (fault, detail.to_owned())
+    let describe = |error: ClassifiedError<'_>, default_fault: Fault| {
+        (error.class.fault().unwrap_or(default_fault), error.detail().to_owned())
     };
     let offered = desired.version.as_ref().filter(|spec| agent.package_in(spec) == Some(file));
     match (agent.package_state(file), failure(agent, Some(spec))) {
-        (Some(PackageState::Failed(error)), _) => Err(parse_error(error, Fault::Download)),
+        (Some(PackageState::Failed { error, error_class }), _) => {
+            Err(describe(ClassifiedError { text: error, class: *error_class }, Fault::Download))
+        }
         _ if offered.is_some_and(|spec| agent.runs(spec)) => Ok((CollectorState::Running, None)),
-        (_, Some(message)) => Err(parse_error(message, Fault::Exited)),
+        (_, Some(error)) => Err(describe(error, Fault::Exited)),
         (Some(PackageState::Stored), _) if offered.is_some() => Ok((CollectorState::Starting, None)),
         (Some(PackageState::Stored), _) => Ok((CollectorState::Stored, None)),
         (Some(PackageState::Downloading(percent)), _) if agent.session.is_some() => {
@@ -71,9 +71,9 @@ fn progress(
 }
 
 /// Returns the error with which a revision has failed on the agent.
-fn failure<'a>(agent: &'a AgentRecord, spec: Option<&RevisionSpecRef>) -> Option<&'a str> {
+fn failure<'a>(agent: &'a AgentRecord, spec: Option<&RevisionSpecRef>) -> Option<ClassifiedError<'a>> {
     let attempt = agent.attempt().filter(|attempt| spec.is_some_and(|spec| spec.id == attempt.spec))?;
-    Some(&attempt.failure.as_ref()?.message)
+    Some(attempt.failure.as_ref()?.error())
 }
 
 /// Says what an operator can do about an error.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_api_types::agents::{AgentRow, DesiredVersion, RowConfig, RowHealth};
-use ampora_fleet::records::{AgentRecord, RevisionSpecRef, Role};
+use ampora_fleet::records::{AgentRecord, ClassifiedError, RevisionSpecRef, Role};
 use ampora_fleet::state::Fleet;
 use ampora_time::timestamp::rfc3339;
 
@@ -50,8 +50,9 @@ pub fn agent_row(
             desired: agent.assignment.desired.as_ref().map(|spec| desired_version(&agent.record, spec)),
             revision_number,
             withheld: agent.assignment.withheld.as_ref().map(|spec| desired_version(&agent.record, spec)),
-            error: agent.config_error().cloned().unwrap_or_default(),
+            error: agent.config_error().map(|error| Arc::clone(error.text)).unwrap_or_default(),
         },
+        error_summary: agent.classified_error().and_then(ClassifiedError::crash_summary),
         collector: agent.assignment.collector.as_deref().cloned(),
         group: agent.assignment.group.clone(),
         labels: BTreeMap::new(),

@@ -1,9 +1,7 @@
 //! The state of an agent and of its configuration, as pure functions of the replicated fleet and the time.
 
-use std::sync::Arc;
-
 use ampora_api_types::agents::{AgentState, Condition, ConfigCondition};
-use ampora_fleet::records::{AgentRecord, Attempt, ReleaseReason, RevisionSpecRef, SessionRecord};
+use ampora_fleet::records::{AgentRecord, Attempt, ClassifiedError, ReleaseReason, RevisionSpecRef, SessionRecord};
 use ampora_fleet::state::{Desired, Fleet, Reason};
 use ampora_ids::NodeId;
 use ampora_time::{FleetTime, WallTime};
@@ -166,10 +164,15 @@ fn condition_for(reason: Reason) -> Option<ConfigCondition> {
 ///
 /// `version` is the desired one. `has_failed` is
 /// [`Desired::has_failed`]; the agent may then have reported success with its rollback target since.
-pub fn config_error<'a>(record: &'a AgentRecord, version: Option<&RevisionSpecRef>, has_failed: bool) -> &'a Arc<str> {
+pub fn config_error<'a>(
+    record: &'a AgentRecord,
+    version: Option<&RevisionSpecRef>,
+    has_failed: bool,
+) -> ClassifiedError<'a> {
     let failure = if has_failed { record.attempt().and_then(|attempt| attempt.failure.as_ref()) } else { None };
     let download_error = || record.download_error(version?);
-    failure.map(|failure| &failure.message).or_else(download_error).unwrap_or(&record.config.error)
+    let reported = ClassifiedError { text: &record.config.error, class: record.config.error_class };
+    failure.map(|failure| failure.error()).or_else(download_error).unwrap_or(reported)
 }
 
 /// Returns `true` if the agent keeps the revision of a withdrawn rollout, because there is nothing else to offer it and

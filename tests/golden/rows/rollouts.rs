@@ -141,7 +141,12 @@ pub(crate) fn plan(on_gate: GateAction) -> Arc<StagedPlan> {
 
 pub(crate) fn progress(obstacle: Option<Obstacle>) -> Progress {
     let counts = RolloutCounts { agents: 70_000, confirmed: 300, failed: 4, unhealthy: 3, silent: 2, stranded: 1 };
-    let failure = RolloutFailure { message: "no such exporter".into(), agents: 3, examples: vec![uid(1), uid(2)] };
+    let failure = RolloutFailure {
+        message: "no such exporter".into(),
+        agents: 3,
+        examples: vec![uid(1), uid(2)],
+        error_class: ErrorClass::of("exited unexpectedly\nno"),
+    };
     let stages = vec![StageProgress { counts, counted: PER_GATE, limits: PerGate::default() }];
     let data = obstacle.and_then(|obstacle| data_check(obstacle as usize));
     Progress { counts, stages, failures: vec![failure], obstacle, is_untried: true, data }
@@ -303,6 +308,7 @@ pub(super) fn rows() -> Vec<Row> {
         message: "no".into(),
         failures: 3,
         since: WallTime::from_ms(5),
+        error_class: ErrorClass::of("exited unexpectedly\nno"),
     };
     let mut rows = vec![
         Row::RevisionSpec(Arc::new(RevisionSpec { reference: spec_with_parts(), variables: variables() })),

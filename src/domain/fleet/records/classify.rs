@@ -1,7 +1,9 @@
 //! Classifies the status and error texts that supervisors, collectors and the Kubernetes operator's bridge report.
 //!
-//! The node that receives a report classifies its texts, and the class is replicated with them. Gates read only the
-//! class, so recognizing a new text does not require a higher feature level.
+//! The node that receives a report classifies its texts, and the class is replicated with them. All other code reads
+//! only the class, so recognizing a new text does not require a higher feature level.
+
+use std::sync::Arc;
 
 use ampora_packaging::Fault;
 use ampora_text::CUT;
@@ -44,22 +46,86 @@ pub enum ErrorFact {
     IncludesLog = 3,
     /// The server has left out the middle of the error.
     Shortened = 4,
+    /// The first line reports an exit, and the log that follows names no cause.
+    CauseInFirstLine = 5,
+    /// The first line reports an exit, and the last line of the log that follows is its cause.
+    CauseInLastLine = 6,
 }
 
-/// The set of facts that an error states.
+/// What an error states.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ErrorClass(u8);
+pub struct ErrorClass {
+    /// One bit for each [`ErrorFact`].
+    facts: u8,
+    fault: Option<Fault>,
+}
 
 impl ErrorClass {
     /// Classifies an error.
     pub fn of(error: &str) -> Self {
-        let stated = PHRASES.into_iter().filter(|(phrase, _)| error.contains(*phrase));
-        Self(stated.fold(0, |bits, (_, fact)| bits | (1 << (fact as u8))))
+        if error.is_empty() {
+            return Self::default();
+        }
+        let stated = PHRASES.into_iter().filter(|(phrase, _)| error.contains(*phrase)).map(|(_, fact)| fact);
+        let facts = stated.chain(locate_cause(error)).fold(0_u8, |bits, fact| bits | (1 << (fact as u8)));
+        let fault = error.split_once(": ").and_then(|(code, _)| code.parse::<Fault>().ok());
+        Self { facts, fault }
     }
 
     /// Returns `true` if the error states this fact.
     pub fn has(self, fact: ErrorFact) -> bool {
-        self.0 & (1 << (fact as u8)) != 0
+        self.facts & (1 << (fact as u8)) != 0
+    }
+
+    /// Returns the fault of the host, if `ampora-supervisor` has written the error with [`Fault::message`].
+    pub fn fault(self) -> Option<Fault> {
+        self.fault
+    }
+}
+
+/// Finds the line that explains a crash, to whose report a supervisor has appended its collector's log. The last line
+/// of that log is the cause, unless it is an ordinary log line (one that ends with JSON fields), as after `kill -9`.
+fn locate_cause(error: &str) -> Option<ErrorFact> {
+    let (first_line, log) = error.trim().split_once('\n')?;
+    if !first_line.contains(EXITED_PHRASE) {
+        return None;
+    }
+    Some(if log.ends_with('}') { ErrorFact::CauseInFirstLine } else { ErrorFact::CauseInLastLine })
+}
+
+/// A stored error, with the class that it got on arrival.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClassifiedError<'a> {
+    pub text: &'a Arc<str>,
+    pub class: ErrorClass,
+}
+
+impl<'a> ClassifiedError<'a> {
+    /// Returns the text without the code of its fault.
+    pub fn detail(self) -> &'a str {
+        let text: &'a str = self.text;
+        let detail = self.class.fault.and_then(|fault| text.strip_prefix(fault.message("").as_str()));
+        detail.unwrap_or(text)
+    }
+
+    /// Returns the line that explains a crash; `None` unless the error reports one and includes a log.
+    pub fn crash_cause(self) -> Option<&'a str> {
+        let text: &'a str = self.text;
+        let mut lines = text.trim().lines();
+        if self.class.has(ErrorFact::CauseInLastLine) {
+            lines.next_back()
+        } else if self.class.has(ErrorFact::CauseInFirstLine) {
+            lines.next()
+        } else {
+            None
+        }
+    }
+
+    /// Describes a crash in one line that begins with its [cause](Self::crash_cause).
+    pub fn crash_summary(self) -> Option<String> {
+        let cause = self.crash_cause()?;
+        let first_line = self.text.trim().lines().next()?;
+        Some(if cause == first_line { cause.to_owned() } else { format!("{cause} ({first_line})") })
     }
 }
 
@@ -96,22 +162,6 @@ impl HealthClass {
     }
 }
 
-/// An error of `ampora-supervisor` about the collector of a host.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HostError<'a> {
-    pub fault: Fault,
-    /// The text after the code of the fault.
-    pub detail: &'a str,
-}
-
-impl<'a> HostError<'a> {
-    /// Reads a message that [`Fault::message`] has written. Returns `None` for any other text.
-    pub fn of(message: &'a str) -> Option<Self> {
-        let (code, detail) = message.split_once(": ")?;
-        Some(Self { fault: code.parse().ok()?, detail })
-    }
-}
-
 /// Returns `true` if the status of a component says that it is stopping, stopped or starting.
 pub fn is_restart_status(status: &str) -> bool {
     RESTART_STATUSES.contains(&status)
@@ -128,17 +178,15 @@ pub fn is_error_status(status: &str) -> bool {
     status.contains("Error")
 }
 
-/// Returns `true` if a line of an error reports the collector's exit.
-///
-/// This decides which line a rollout quotes as its reason. That happens in `Fleet::apply`, so a change here, unlike a
-/// new entry in [`PHRASES`], needs a feature level.
-pub(super) fn reports_exit(line: &str) -> bool {
-    line.contains(EXITED_PHRASE)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const EXIT: &str = "Agent exited unexpectedly with exit code 1 while applying configuration";
+
+    fn summary_of(error: &str) -> Option<String> {
+        ClassifiedError { text: &Arc::from(error), class: ErrorClass::of(error) }.crash_summary()
+    }
 
     #[test]
     fn an_error_can_state_several_facts() {
@@ -146,15 +194,49 @@ mod tests {
         assert!(crash.has(ErrorFact::Exited) && crash.has(ErrorFact::KilledBySignal));
         assert!(!crash.has(ErrorFact::TimedOut));
         let timeout = ErrorClass::of(&format!("Config apply timeout exceeded\nCollector log tail:\n{CUT}"));
-        assert_eq!(timeout, ErrorClass(0b1_1100), "stored classes depend on these bits");
+        assert_eq!(timeout.facts, 0b1_1100, "stored classes depend on these bits");
+        assert_eq!(ErrorClass::of("exited unexpectedly\n{}").facts, 0b10_0001);
+        assert_eq!(ErrorClass::of("exited unexpectedly\nno route").facts, 0b100_0001);
         assert_eq!(ErrorClass::of("unknown setting"), ErrorClass::default());
     }
 
     #[test]
     fn the_error_of_a_host_begins_with_its_code() {
-        let message = Fault::NoSpace.message("free: 4 MB");
-        assert_eq!(HostError::of(&message), Some(HostError { fault: Fault::NoSpace, detail: "free: 4 MB" }));
-        assert_eq!(HostError::of("yaml: line 3"), None);
+        for (message, fault, detail) in [
+            (Fault::NoSpace.message("free: 4 MB"), Some(Fault::NoSpace), "free: 4 MB"),
+            ("yaml: line 3".to_owned(), None, "yaml: line 3"),
+        ] {
+            let class = ErrorClass::of(&message);
+            let text: Arc<str> = message.into();
+            assert_eq!(class.fault(), fault);
+            assert_eq!(ClassifiedError { text: &text, class }.detail(), detail);
+        }
+    }
+
+    #[test]
+    fn the_summary_of_a_crash_begins_with_its_cause() {
+        let cause = "'exporters' unknown type: \"otlpp\"";
+        for middle in ["Collector log tail:\nError: failed to get config:\n", CUT] {
+            assert_eq!(summary_of(&format!("{EXIT}\n{middle}\n{cause}\n")), Some(format!("{cause} ({EXIT})")));
+        }
+    }
+
+    #[test]
+    fn the_summary_omits_a_log_that_names_no_cause() {
+        let killed = format!("{EXIT}\n{CUT}\n{{\"msg\":\"Everything is ready\"}}\n");
+        assert_eq!(summary_of(&killed).as_deref(), Some(EXIT));
+    }
+
+    #[test]
+    fn other_errors_have_no_summary() {
+        for error in ["", EXIT, "yaml: unmarshal errors:\n  line 3: no such field", "no\nit exited unexpectedly"] {
+            assert_eq!(summary_of(error), None, "{error}");
+        }
+    }
+
+    #[test]
+    fn the_class_of_a_health_report_has_two_bytes() {
+        assert_eq!(size_of::<HealthClass>(), 2);
     }
 
     #[test]

@@ -76,7 +76,8 @@ pub use change_request::{
     RequestDecision, Requester,
 };
 pub use classify::{
-    ErrorClass, ErrorFact, HealthClass, HostError, SHUTDOWN_ERROR, is_error_status, is_restart_status, parse_pod_counts,
+    ClassifiedError, ErrorClass, ErrorFact, HealthClass, SHUTDOWN_ERROR, is_error_status, is_restart_status,
+    parse_pod_counts,
 };
 pub use cluster_head::ClusterHead;
 pub use configuration::{BodyMeta, Configuration, FileMeta, Version};

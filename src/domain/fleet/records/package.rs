@@ -10,7 +10,7 @@ use ampora_packaging::{CollectorChoice, Digest, PLATFORM_ATTRIBUTE, PackageId};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{AgentRecord, HashKey, LayerSource, RevisionSpecRef, Rollout};
+use super::{AgentRecord, ClassifiedError, ErrorClass, HashKey, LayerSource, RevisionSpecRef, Rollout};
 
 /// One version of a collector.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,8 +123,7 @@ impl AgentPackages {
     pub const ERROR_BYTES_MAX: usize = 384;
 
     pub(crate) fn is_within_limits(&self) -> bool {
-        let errors =
-            self.states.iter().map(|(_, state)| if let PackageState::Failed(error) = state { error.len() } else { 0 });
+        let errors = self.states.iter().map(|(_, state)| state.error().map_or(0, |error| error.text.len()));
         self.states.len() <= Self::STATES_MAX && errors.sum::<usize>() <= Self::ERROR_BYTES_MAX
     }
 }
@@ -137,7 +136,22 @@ pub enum PackageState {
     /// The host has verified the package, and can switch to it.
     Stored,
     /// The host has given up with this redacted error, until it is offered the package again.
-    Failed(Arc<str>),
+    Failed { error: Arc<str>, error_class: ErrorClass },
+}
+
+impl PackageState {
+    /// Creates the state of a failed package, and classifies its error.
+    pub fn failed(error: impl Into<Arc<str>>) -> Self {
+        let error: Arc<str> = error.into();
+        let error_class = ErrorClass::of(&error);
+        Self::Failed { error, error_class }
+    }
+
+    /// Returns the error with which the host has given up.
+    pub fn error(&self) -> Option<ClassifiedError<'_>> {
+        let Self::Failed { error, error_class } = self else { return None };
+        Some(ClassifiedError { text: error, class: *error_class })
+    }
 }
 
 impl RevisionSpecRef {
@@ -220,9 +234,8 @@ impl AgentRecord {
     }
 
     /// Returns the error with which the agent has failed to store the collector of a revision.
-    pub fn download_error(&self, spec: &RevisionSpecRef) -> Option<&Arc<str>> {
-        let PackageState::Failed(error) = self.package_state(self.package_in(spec)?)? else { return None };
-        Some(error)
+    pub fn download_error(&self, spec: &RevisionSpecRef) -> Option<ClassifiedError<'_>> {
+        self.package_state(self.package_in(spec)?)?.error()
     }
 
     /// Iterates over the revision that the agent was given last, and its rollback target.

@@ -11,8 +11,7 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::classify::reports_exit;
-use super::{AgentRecord, ConfigKind, Gate, HashKey, LayerSource, Part, Recipe, Synopsis};
+use super::{AgentRecord, ClassifiedError, ConfigKind, ErrorClass, Gate, HashKey, LayerSource, Part, Recipe, Synopsis};
 
 /// The message of a failure that the agent has not explained.
 pub const NO_REASON: &str = "no reason was reported";
@@ -190,6 +189,8 @@ pub struct BlockedRevision {
     pub failures: u32,
     /// Wall time at which the gate blocked it, for display.
     pub since: WallTime,
+    /// The classification of `message`, if that is an agent's own text.
+    pub error_class: ErrorClass,
 }
 
 impl BlockedRevision {
@@ -201,7 +202,8 @@ impl BlockedRevision {
             Gate::Unhealthy => "became unhealthy for too long or too often",
             Gate::Disconnected | Gate::Data => return self.message.to_string(),
         };
-        format!("{agents} {problem}: {}", summarize_error(&self.message))
+        let error = ClassifiedError { text: &self.message, class: self.error_class };
+        format!("{agents} {problem}: {}", summarize_error(error))
     }
 
     /// Returns `true` if [`Self::reason`] quotes only a part of the message.
@@ -211,12 +213,9 @@ impl BlockedRevision {
     }
 }
 
-/// Reduces an error to one line. A supervisor appends its collector's log to the report of a crash. The last line of
-/// that log is the cause, unless it is an ordinary log line (one that ends with JSON fields), as after `kill -9`.
-fn summarize_error(error: &str) -> String {
-    let error = error.trim();
-    let crash = error.split_once('\n').filter(|(first, _)| reports_exit(first));
-    let cause = crash.map(|(first, log)| log.lines().next_back().filter(|last| !last.ends_with('}')).unwrap_or(first));
-    let line = cause.unwrap_or(error).split_whitespace().collect::<Vec<_>>().join(" ");
+/// Reduces an error to one line. Of the report of a crash, only the cause remains.
+fn summarize_error(error: ClassifiedError<'_>) -> String {
+    let text: &str = error.text;
+    let line = error.crash_cause().unwrap_or(text).split_whitespace().collect::<Vec<_>>().join(" ");
     if line.len() > QUOTED_BYTES_MAX { format!("{}…", truncate_bytes(&line, QUOTED_BYTES_MAX)) } else { line }
 }

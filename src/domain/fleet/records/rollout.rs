@@ -12,7 +12,8 @@ use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Admission, Attempt, DataCheck, ExpectedDrop, Gate, GateAction, Gates, PerGate, RevisionSpecRef, Stage, StagedPlan,
+    Admission, Attempt, DataCheck, ErrorClass, ExpectedDrop, Gate, GateAction, Gates, PerGate, RevisionSpecRef, Stage,
+    StagedPlan,
 };
 
 /// One group's move to a revision: its plan, its state and its progress.
@@ -415,6 +416,8 @@ pub struct RolloutFailure {
     pub agents: u32,
     /// The first agents with this message, at most [`crate::state::limits::FAILURE_EXAMPLES_MAX`].
     pub examples: Vec<InstanceUid>,
+    /// The classification of `message`.
+    pub error_class: ErrorClass,
 }
 
 /// The settings that decide when a rollout fails and how long it waits for an agent. They apply to the whole cluster.

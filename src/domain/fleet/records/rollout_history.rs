@@ -6,7 +6,7 @@ use ampora_ids::{ConfigHash, RevisionSpecId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{ErrorClass, ErrorFingerprint, Gate, Overlay, TelemetryOffer, Unrenderable};
+use super::{ClassifiedError, ErrorClass, ErrorFingerprint, Gate, Overlay, TelemetryOffer, Unrenderable};
 
 /// What the fleet has given an agent. It belongs to the agent, and so stays true when the agent changes groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,4 +115,11 @@ pub struct Failure {
     pub message: Arc<str>,
     /// The classification of `message`, if that is the agent's own text.
     pub error_class: ErrorClass,
+}
+
+impl Failure {
+    /// Returns the message with its class.
+    pub fn error(&self) -> ClassifiedError<'_> {
+        ClassifiedError { text: &self.message, class: self.error_class }
+    }
 }

@@ -113,10 +113,19 @@ impl Planner<'_> {
                     None => self.census.failures.first().map_or(NO_REASON, |failure| &failure.message),
                 };
                 let (release, message) = (self.rollout.to.clone(), message.into());
+                let error_class = self.census.failures.first().map(|failure| failure.error_class).unwrap_or_default();
                 (
                     Some(gate),
-                    BlockedRevision { spec: release, twin: None, gate, message, failures, since: WallTime::ZERO }
-                        .reason(),
+                    BlockedRevision {
+                        spec: release,
+                        twin: None,
+                        gate,
+                        message,
+                        failures,
+                        since: WallTime::ZERO,
+                        error_class,
+                    }
+                    .reason(),
                 )
             }
             Step::Halt { gate, ref reason, .. } => (Some(gate), reason.to_string()),

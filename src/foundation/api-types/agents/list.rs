@@ -120,6 +120,11 @@ pub struct AgentRow {
     pub left: bool,
     pub health: Option<RowHealth>,
     pub config: RowConfig,
+    /// The error of `config`, or else that of `health`, as one line that begins with the cause. Omitted unless that
+    /// error reports a crash and includes the collector's log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub error_summary: Option<String>,
     /// Omitted unless the agent's group names a collector.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

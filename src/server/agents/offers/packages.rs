@@ -44,7 +44,7 @@ pub(super) fn update_session(
     let has_turn = if let Some((need, file)) = next {
         let progress = match agent.package_state(file) {
             Some(PackageState::Downloading(percent)) => Progress::Percent(*percent),
-            Some(PackageState::Failed(_)) => Progress::Failed,
+            Some(PackageState::Failed { .. }) => Progress::Failed,
             Some(PackageState::Stored) | None => Progress::Unknown,
         };
         let now = sessions.node.clock.boot_time();

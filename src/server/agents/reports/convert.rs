@@ -236,7 +236,7 @@ fn packages(statuses: &wire::PackageStatuses) -> AgentPackages {
         let percent = package.download_details.map_or(0, |details| (details.download_percent as u8).min(100));
         let state = match status {
             Ok(Installed) => PackageState::Stored,
-            Ok(InstallFailed) => PackageState::Failed(redacted_excerpt(&package.error_message, error_bytes_max)),
+            Ok(InstallFailed) => PackageState::failed(redacted_excerpt(&package.error_message, error_bytes_max)),
             Ok(Installing) => PackageState::Downloading(100),
             Ok(InstallPending | Downloading) | Err(_) => PackageState::Downloading(percent),
         };
@@ -301,6 +301,21 @@ mod tests {
             DescriptionFields { labels: Vec::new(), ..description(InstanceUid::nil(), &reported).unpack() }.pack();
         let stored = format!("{:?}", (health(&tree), config_report(&status), described));
         assert_eq!((stored.matches("@db/otel").count(), stored.contains("hunter2")), (6, false), "{stored}");
+    }
+
+    #[test]
+    fn the_error_of_a_package_is_classified_on_arrival() {
+        let package = wire::PackageStatus {
+            status: wire::PackageStatusEnum::InstallFailed.into(),
+            server_offered_hash: vec![1; 32].into(),
+            error_message: "no_space: 4 MB are free".to_owned(),
+            ..Default::default()
+        };
+        let statuses =
+            wire::PackageStatuses { packages: [("otelcol".to_owned(), package)].into(), ..Default::default() };
+        let summary = packages(&statuses);
+        let (_, state) = &summary.states[0];
+        assert_eq!(state.error().unwrap().class.fault(), Some(ampora_packaging::Fault::NoSpace));
     }
 
     /// Returns a report in which every field is oversized.

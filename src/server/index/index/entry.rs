@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_api_types::agents::{AgentState, Condition, ConfigCondition, ConfigState};
 use ampora_api_types::packages::{AgentCollector, CollectorState};
-use ampora_fleet::records::{AgentRecord, Group, RevisionSpecRef, Role};
+use ampora_fleet::records::{AgentRecord, ClassifiedError, Group, RevisionSpecRef, Role};
 use ampora_fleet::state::{Fleet, Reason};
 use ampora_ids::{InstanceUid, NodeId, RolloutId};
 
@@ -220,16 +220,24 @@ impl IndexedAgent {
     }
 
     /// Returns the agent's redacted configuration error, if its configuration has failed.
-    pub(crate) fn config_error(&self) -> Option<&Arc<str>> {
+    pub(crate) fn config_error(&self) -> Option<ClassifiedError<'_>> {
         (self.config == ConfigCondition::Failed)
             .then(|| config_error(self.redacted(), self.assignment.desired.as_ref(), self.assignment.has_failed))
     }
 
     /// Returns the agent's redacted configuration error, or else its health error.
     pub fn error(&self) -> Option<&Arc<str>> {
-        let unhealthy = self.redacted().shown_health().into_iter().filter(|health| !health.healthy);
-        let mut errors = self.config_error().into_iter().chain(unhealthy.map(|health| &health.last_error));
-        errors.find(|error| !error.is_empty())
+        self.classified_error().map(|error| error.text)
+    }
+
+    /// Returns [`Self::error`] with its class.
+    pub(crate) fn classified_error(&self) -> Option<ClassifiedError<'_>> {
+        let unhealthy = self.redacted().shown_health().filter(|health| !health.healthy);
+        let health_error = unhealthy.map(|health| ClassifiedError {
+            text: &health.last_error,
+            class: health.error_class().unwrap_or_default(),
+        });
+        self.config_error().into_iter().chain(health_error).find(|error| !error.text.is_empty())
     }
 
     /// Returns `true` if the agent lost its node and is expected to reconnect. If it does not reconnect in time, it

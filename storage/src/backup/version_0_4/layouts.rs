@@ -9,12 +9,12 @@ use std::sync::Arc;
 use ampora_fleet::records::{
     AcceptedLoss, AgentPackages, AgentRecord, AuditRecord, BadHealth, BlockedRevision, CapabilityNames, ChangeRequest,
     ConfigState, Credential, CredentialSource, Enrollment, ErrorClass, Failure, FileRules, Gate, Group, Health,
-    Incident, LabelUse, LayerSource, NO_REASON, Overlay, Preconditions, Profile, Proof, Rollout, RolloutHistory,
-    Unrenderable, UnrenderableCause,
+    Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageState, Preconditions, Profile, Proof, Rollout,
+    RolloutFailure, RolloutHistory, Unrenderable, UnrenderableCause,
 };
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
-use serde::Deserializer;
 use serde::de::{DeserializeOwned, Visitor};
+use serde::{Deserialize, Deserializer};
 
 use super::{audit, incidents};
 use crate::codec::{CodecError, CountedFields, Decoder, StructLayout, to_bytes};
@@ -63,6 +63,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         Preconditions => preconditions,
         BlockedRevision => blocked_revision,
         Rollout => rollout,
+        RolloutFailure => rollout_failure,
         RolloutHistory => rollout_history,
         LayerSource => source,
         Unrenderable => unrenderable,
@@ -222,7 +223,14 @@ fn blocked_revision(input: &mut Input<'_>) -> Result<BlockedRevision, CodecError
     let gate: Gate = input.read()?;
     let message: Arc<str> = input.read()?;
     let message = if &*message == gate.as_str() { NO_REASON.into() } else { message };
-    Ok(BlockedRevision { spec, twin, gate, message, failures: input.read()?, since: input.read()? })
+    let error_class = ErrorClass::of(&message);
+    Ok(BlockedRevision { spec, twin, gate, message, failures: input.read()?, since: input.read()?, error_class })
+}
+
+fn rollout_failure(input: &mut Input<'_>) -> Result<RolloutFailure, CodecError> {
+    let message: Arc<str> = input.read()?;
+    let error_class = ErrorClass::of(&message);
+    Ok(RolloutFailure { message, agents: input.read()?, examples: input.read()?, error_class })
 }
 
 fn bad_health(input: &mut Input<'_>) -> Result<BadHealth, CodecError> {
@@ -381,6 +389,24 @@ fn preconditions(input: &mut Input<'_>) -> Result<Preconditions, CodecError> {
     })
 }
 
+/// The error of a package had no class.
+#[derive(Deserialize)]
+enum OldPackageState {
+    Downloading(u8),
+    Stored,
+    Failed(Arc<str>),
+}
+
+impl OldPackageState {
+    fn into_present(self) -> PackageState {
+        match self {
+            Self::Downloading(percent) => PackageState::Downloading(percent),
+            Self::Stored => PackageState::Stored,
+            Self::Failed(error) => PackageState::failed(error),
+        }
+    }
+}
+
 /// Bit 32 of the number of failures was its growth flag.
 fn agent_packages(input: &mut Input<'_>) -> Result<AgentPackages, CodecError> {
     let offered_hash = input.read()?;
@@ -388,7 +414,9 @@ fn agent_packages(input: &mut Input<'_>) -> Result<AgentPackages, CodecError> {
     let pending = input.read()?;
     let stored: u64 = input.read()?;
     let failed = u32::try_from(stored & u64::from(u32::MAX)).map_err(CodecError::new)?;
-    let states = if stored > u64::from(u32::MAX) { input.read()? } else { Vec::new() };
+    let old_states: Vec<([u8; 32], OldPackageState)> =
+        if stored > u64::from(u32::MAX) { input.read()? } else { Vec::new() };
+    let states = old_states.into_iter().map(|(hash, state)| (hash, state.into_present())).collect();
     Ok(AgentPackages { offered_hash, installed, pending, failed, states })
 }
 

@@ -2,7 +2,9 @@
 //!
 //! The sample of an incident had a made-up code, which was replaced by `data_loss`.
 
-use ampora_fleet::records::{Enrollment, RevisionSpecRef, RolloutState};
+use ampora_fleet::records::{
+    AgentPackages, Enrollment, ErrorClass, PackageState, RevisionSpecRef, RolloutFailure, RolloutState,
+};
 
 use super::*;
 use crate::codec;
@@ -100,6 +102,21 @@ fn the_error_of_a_failed_rollback_gets_its_present_kind() {
     let converted = |error: &str| layouts::with_renamed_error_kind(error.into());
     assert_eq!(&*converted("way_back_failed: no state"), "rollback_failed: no state");
     assert_eq!(&*converted("exited: way_back_failed: no state"), "exited: way_back_failed: no state");
+}
+
+#[test]
+fn stored_errors_are_classified() {
+    let crash = "Agent exited unexpectedly\nno route";
+    let old = codec::to_bytes(&(crash, 3_u32, Vec::<InstanceUid>::new())).unwrap();
+    assert_eq!(decode_body::<RolloutFailure>(&old).unwrap().error_class, ErrorClass::of(crash));
+
+    // One package has failed, and its state has the tag 2.
+    let states = vec![([6_u8; 32], 2_u32, "no_space: full")];
+    let old = codec::to_bytes(&(Vec::<u8>::new(), 0_u32, 0_u32, (1_u64 << 32) + 1, states)).unwrap();
+    assert_eq!(
+        decode_body::<AgentPackages>(&old).unwrap().states,
+        [([6_u8; 32], PackageState::failed("no_space: full"))]
+    );
 }
 
 #[test]

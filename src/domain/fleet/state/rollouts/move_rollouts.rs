@@ -14,8 +14,8 @@ use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
-    AcceptedLoss, AuditAction, BlockedRevision, Gate, GateAction, NO_REASON, OpenedStage, PauseCause, Progress,
-    Rollout, RolloutPlan, RolloutState, StageState, StoppedTeam,
+    AcceptedLoss, AuditAction, BlockedRevision, ErrorClass, Gate, GateAction, NO_REASON, OpenedStage, PauseCause,
+    Progress, Rollout, RolloutPlan, RolloutState, StageState, StoppedTeam,
 };
 use crate::state::Fleet;
 use crate::state::audit::{AuditedChange, Json};
@@ -161,6 +161,8 @@ struct GateStop<'a> {
     /// The number of agents that are blamed on the revision.
     failures: u32,
     message: &'a str,
+    /// The classification of `message`, if that is an agent's own text.
+    error_class: ErrorClass,
     /// Whether the revision is blocked and rolled back. Otherwise the rollout pauses.
     rolls_back: bool,
 }
@@ -174,15 +176,17 @@ impl Fleet {
             Step::End => return self.end_rollout(cx, rollout),
             _ if !rollout.is_active() => return,
             Step::Stop { gate, agents } if may_stop(&rollout, gate) => {
-                let message = explain_stop(&rollout.progress, gate);
+                let (message, error_class) = explain_stop(&rollout.progress, gate);
                 let rolls_back = rolls_back(&rollout, gate);
-                let stop = GateStop { gate, failures: agents, message: &message, rolls_back };
+                let stop = GateStop { gate, failures: agents, message: &message, error_class, rolls_back };
                 return self.stop_at_gate(cx, rollout, stop);
             }
             Step::Halt { gate, agents, ref reason, may_roll_back } => {
                 let rolls_back = may_roll_back && rollout.on_gate() == GateAction::RollBack;
                 if rolls_back || rollout.gate.is_none() {
-                    self.stop_at_gate(cx, rollout, GateStop { gate, failures: agents, message: reason, rolls_back });
+                    let error_class = ErrorClass::default();
+                    let stop = GateStop { gate, failures: agents, message: reason, error_class, rolls_back };
+                    self.stop_at_gate(cx, rollout, stop);
                 }
                 return;
             }
@@ -255,11 +259,19 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         mut rollout: Rollout,
-        GateStop { gate, failures, message, rolls_back }: GateStop<'_>,
+        GateStop { gate, failures, message, error_class, rolls_back }: GateStop<'_>,
     ) {
         let message = truncate_bytes(message, DETAIL_BYTES_MAX).into();
         let twin = Some(rollout.to.twin()).filter(|twin| rollout.from.as_ref().is_none_or(|from| from.id != *twin));
-        let blocked = BlockedRevision { spec: rollout.to.clone(), twin, gate, message, failures, since: cx.wall_time };
+        let blocked = BlockedRevision {
+            spec: rollout.to.clone(),
+            twin,
+            gate,
+            message,
+            failures,
+            since: cx.wall_time,
+            error_class,
+        };
         // A pause for an outage blames no agent, so its message is all of its reason.
         let reason = if failures == 0 { blocked.message.to_string() } else { blocked.reason() };
         rollout.gate = Some(gate);
@@ -297,15 +309,19 @@ fn rolls_back(rollout: &Rollout, gate: Gate) -> bool {
     }
 }
 
-fn explain_stop(progress: &Progress, gate: Gate) -> String {
-    match (gate, &progress.data, progress.failures.first()) {
+/// Returns the evidence of a gate as text, and the class of that text.
+fn explain_stop(progress: &Progress, gate: Gate) -> (String, ErrorClass) {
+    let message = match (gate, &progress.data, progress.failures.first()) {
+        (Gate::Failed | Gate::Unhealthy, _, Some(most_frequent)) => {
+            return (most_frequent.message.to_string(), most_frequent.error_class);
+        }
         (Gate::Data, Some(check), _) if check.doubted_since.is_some() => {
             format!("The data gate could not clear the version in time. {}", check.judgment.text)
         }
         (Gate::Data, Some(check), _) => check.judgment.text.clone(),
-        (Gate::Failed | Gate::Unhealthy, _, Some(most_frequent)) => most_frequent.message.to_string(),
         _ => NO_REASON.to_owned(),
-    }
+    };
+    (message, ErrorClass::default())
 }
 
 /// Returns `true` if the revision may settle. No stage of an operator's plan is skipped, unless the revision replaces

@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 
 use ampora_api_types::agents::{ConfigCondition, ConfigErrorCode};
-use ampora_fleet::records::{AgentRecord, ErrorClass, ErrorFact, Gate, Health, HostError, UnrenderableCause};
+use ampora_fleet::records::{AgentRecord, ErrorClass, ErrorFact, Gate, Health, UnrenderableCause};
 use ampora_fleet::state::{Desired, Reason, SIGNAL_TEXT};
 use ampora_ids::InstanceUid;
 use ampora_index::collector::remedy;
-use ampora_index::state::{runs_expired_part, withheld};
+use ampora_index::state::{config_error, runs_expired_part, withheld};
 use ampora_packaging::Fault;
 
 /// The hint for errors that do not include the collector's log.
@@ -17,8 +17,7 @@ const COLLECTOR_LOG_HINT: &str = "the reason is in the collector's log on the ag
 
 /// Returns a hint for an agent's last health error, or an empty string if none is needed.
 pub(super) fn health_hint(uid: InstanceUid, health: &Health) -> String {
-    // The record stores no error class for an agent that starts, stops or counts pods, so derive it from the text.
-    let class = health.error_class().unwrap_or_else(|| ErrorClass::of(&health.last_error));
+    let class = health.error_class().unwrap_or_default();
     if class.has(ErrorFact::KilledBySignal) {
         SIGNAL_TEXT.to_owned()
     } else if class.has(ErrorFact::Shortened) {
@@ -56,14 +55,8 @@ fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String 
     format!("{cause}{rollback_target} (assign a corrected version, or try again with `ampora agents push {uid}`)")
 }
 
-/// Returns the stored class of the error that [`ampora_index::state::config_error`] returns.
 fn config_error_class(record: &AgentRecord, desired: &Desired) -> ErrorClass {
-    let attempt = if desired.has_failed() { record.attempt() } else { None };
-    if let Some(failure) = attempt.and_then(|attempt| attempt.failure.as_ref()) {
-        return failure.error_class;
-    }
-    let is_download_error = desired.version.as_ref().is_some_and(|version| record.download_error(version).is_some());
-    if is_download_error { ErrorClass::default() } else { record.config.error_class }
+    config_error(record, desired.version.as_ref(), desired.has_failed()).class
 }
 
 /// Explains the error of an agent that reported a configuration as failed.
@@ -152,7 +145,7 @@ fn condition_hint(
     code: Option<&ConfigErrorCode>,
 ) -> Cow<'static, str> {
     let group = desired.group.as_ref().map_or("", |group| &*group.name);
-    let fault = HostError::of(error).map(|error| error.fault);
+    let fault = config_error_class(record, desired).fault();
     let text = match condition {
         ConfigCondition::Failed
             if let Some(fault) = fault.filter(|fault| !matches!(fault, Fault::Refused | Fault::Exited)) =>
@@ -250,6 +243,16 @@ mod tests {
         let desired = Desired::default();
         assert_eq!(failure_code(&record, &desired), Some(ConfigErrorCode::SeeCollectorLog));
         assert!(failure_hint(&record, &desired, &record.config.error).contains("agent.log"));
+    }
+
+    #[tokio::test]
+    async fn the_stored_fault_decides_the_remedy() {
+        let app = crate::testing::TestApp::new();
+        let uid = app.add_agent(1, &[]);
+        let mut record = AgentRecord::clone(app.memory.view().fleet.agent(uid).unwrap());
+        std::sync::Arc::make_mut(&mut record.config).error_class = ErrorClass::of(&Fault::NoSpace.message("full"));
+        let text = Fault::Checksum.message("damaged");
+        assert_eq!(hint(ConfigCondition::Failed, &record, &Desired::default(), &text, None), remedy(Fault::NoSpace));
     }
 
     #[test]

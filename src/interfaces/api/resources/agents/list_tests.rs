@@ -193,6 +193,21 @@ async fn rows_have_the_requested_labels_and_the_failing_component() {
 }
 
 #[tokio::test]
+async fn a_row_summarizes_only_a_crash_with_a_log() {
+    for (error, expected) in [
+        ("Agent exited unexpectedly\nCollector log tail:\nno route", json!("no route (Agent exited unexpectedly)")),
+        ("refused:\nno route", Value::Null),
+    ] {
+        let app = TestApp::new();
+        let agent = app.add_agent(1, &[]);
+        app.report_health(agent, error);
+        let page = app.get("/agents?fields=row").await.ok(200);
+        assert_eq!(page["items"][0]["health"]["last_error"], error);
+        assert_eq!(page["items"][0]["error_summary"], expected);
+    }
+}
+
+#[tokio::test]
 async fn facets_ignore_their_own_condition_and_rare_values_are_summed() {
     let app = app_with_agents().await;
     let path = format!("/agents/counts?by=state,env&filter={}", encoded("env=prod, state in (healthy, stale)"));

@@ -162,7 +162,7 @@ impl<'a> AgentPresenter<'a> {
             if reason == ConfigCondition::CannotRender { failure::render_error(record, &desired) } else { None };
         let error: Arc<str> = match &render_error {
             Some(error) => error.message.as_str().into(),
-            None => ampora_redact::arc_str(config_error(record, version, desired.has_failed())),
+            None => ampora_redact::arc_str(config_error(record, version, desired.has_failed()).text),
         };
         let error_code = if reason == ConfigCondition::Failed {
             failure::failure_code(record, &desired)

@@ -130,7 +130,7 @@ async fn an_agent_shows_each_state_of_its_upgrade_and_none_outlasts_its_cause() 
     let (uid, state) = (site.agents[0], async || site.collector_of(0).await["state"].take());
     site.app.set_group("prod", collector(164)).await;
     assert_eq!(state().await, "waiting");
-    site.report(uid, PackageState::Failed(Fault::NoSpace.message("4 MB are free").into()));
+    site.report(uid, PackageState::failed(Fault::NoSpace.message("4 MB are free")));
     let failed = site.collector_of(0).await;
     assert_eq!((&failed["error"], &failed["message"]), (&json!("no_space"), &json!("4 MB are free")));
     assert!(failed["remedy"].as_str().unwrap().contains("free space"));
@@ -151,7 +151,7 @@ async fn a_slow_or_failed_download_neither_passes_nor_blocks_a_revision() {
     site.app.set_group("prod", collector(164)).await;
     site.report(site.agents[0], PackageState::Downloading(10));
     assert_eq!(site.wait(), (RolloutState::Running, Some(Obstacle::Downloading)));
-    site.report(site.agents[0], PackageState::Failed(Fault::Download.message("503").into()));
+    site.report(site.agents[0], PackageState::failed(Fault::Download.message("503")));
     assert_eq!(site.wait(), (RolloutState::Running, Some(Obstacle::DownloadFailed)));
     site.report(site.agents[0], PackageState::Stored);
     site.app.answer_offers(&site.agents, ConfigStatus::Applied, "");
@@ -187,7 +187,7 @@ async fn a_stage_without_a_member_that_takes_the_collector_gets_one() {
 async fn a_rollout_does_not_succeed_while_many_hosts_cannot_store_the_collector() {
     let site = Site::new(&["linux-amd64"; 3]).await;
     site.app.set_group("prod", collector(164)).await;
-    site.report(site.agents[0], PackageState::Failed(Fault::Untrusted.message("no key").into()));
+    site.report(site.agents[0], PackageState::failed(Fault::Untrusted.message("no key")));
     site.agents[1..].iter().for_each(|uid| site.report(*uid, PackageState::Stored));
     site.app.answer_offers(&site.agents[1..], ConfigStatus::Applied, "");
     assert_eq!(site.wait(), (RolloutState::Running, Some(Obstacle::DownloadFailed)));

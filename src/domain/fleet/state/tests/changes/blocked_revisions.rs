@@ -1,7 +1,7 @@
 //! Tests what is recorded when a gate stops a rollout.
 
 use super::*;
-use crate::records::RolloutFailure;
+use crate::records::{ErrorClass, RolloutFailure};
 use crate::state::limits::BLOCKED_REVISIONS_MAX;
 
 #[test]
@@ -9,7 +9,9 @@ fn a_gate_blocks_the_revision_and_leaves_an_audit_record() {
     for has_settled in [false, true] {
         let mut log = Log::offering();
         assert!(!has_settled || log.step(Step::Settle));
-        let failure = RolloutFailure { message: "no such exporter".into(), agents: 3, examples: vec![uid(1)] };
+        let error_class = ErrorClass::default();
+        let failure =
+            RolloutFailure { message: "no such exporter".into(), agents: 3, examples: vec![uid(1)], error_class };
         let progress = Progress { failures: vec![failure], ..Progress::default() };
         let applied = log.apply(MoveRollouts { moves: vec![RolloutMove { progress, ..log.plan_step(STOP) }] }.into());
         assert_eq!((log.blocked_versions("g"), log.desired()), (vec![2], [1; 4]));
@@ -19,6 +21,22 @@ fn a_gate_blocks_the_revision_and_leaves_an_audit_record() {
         let [record] = audit_records(&applied)[..] else { panic!("{applied:?}") };
         assert_eq!((&*record.actor, &*record.action, &*record.target), ("rollout", "group.block", "g"));
         assert!(record.after.contains("3 agents failed"), "{}", record.after);
+    }
+}
+
+#[test]
+fn the_class_of_an_error_and_not_its_wording_decides_what_a_reason_quotes() {
+    let known_crash = "Agent exited unexpectedly\nno route";
+    for (message, error_class, expected) in [
+        ("Collector has died\nno route", ErrorClass::of(known_crash), "3 agents failed: no route"),
+        (known_crash, ErrorClass::default(), "3 agents failed: Agent exited unexpectedly no route"),
+    ] {
+        let mut log = Log::offering();
+        let failure = RolloutFailure { message: message.into(), agents: 3, examples: Vec::new(), error_class };
+        let progress = Progress { failures: vec![failure], ..Progress::default() };
+        log.apply(MoveRollouts { moves: vec![RolloutMove { progress, ..log.plan_step(STOP) }] }.into());
+        assert_eq!(&*log.newest().reason, expected);
+        assert_eq!(log.fleet.blocked_revisions("g")[0].reason(), expected);
     }
 }
 
@@ -50,7 +68,9 @@ fn a_reason_is_one_line_that_names_the_problem() {
         (Gate::Disconnected, "There were 7 departures.", "There were 7 departures."),
     ] {
         let (spec, message, since) = (spec.clone(), error.into(), WallTime::ZERO);
-        let blocked = crate::records::BlockedRevision { spec, twin: None, gate, message, failures: 2, since };
+        let error_class = ErrorClass::of(error);
+        let blocked =
+            crate::records::BlockedRevision { spec, twin: None, gate, message, failures: 2, since, error_class };
         assert_eq!(blocked.reason(), expected);
         assert_eq!(blocked.is_reason_shortened(), !expected.ends_with(error), "{error}");
     }

@@ -28,7 +28,7 @@ pub(super) fn states() -> impl Strategy<Value = Vec<([u8; 32], PackageState)>> {
     let state = prop_oneof![
         any::<u8>().prop_map(PackageState::Downloading),
         Just(PackageState::Stored),
-        text().prop_map(PackageState::Failed),
+        text().prop_map(PackageState::failed),
     ];
     vec((Just([1; 32]), state), 0..3)
 }
