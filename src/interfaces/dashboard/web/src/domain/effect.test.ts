@@ -42,7 +42,7 @@ it('keeps the names of groups, shows local times, and adds the notes', () => {
   }
   expect(lines(effect)).toEqual([
     'warn: new takes 1 agent from lab.',
-    `next: prod rolls out edge@2 in stages, starting ${plannedTime(at)}.`,
+    `next: prod rolls out edge@2 in stages, starting at ${plannedTime(at)}.`,
     'warn: Data starts going to a:443.',
     'warn: Hidden values were not compared.',
     'warn: edge@3 is blocked.',

@@ -35,7 +35,7 @@ export function noteLines({ notes = [], starts }: Pick<Effect, 'notes' | 'starts
 export function effectLines({ sentences, notes, starts, changed, offline, unmanaged }: Effect): EffectLine[] {
   const affected = changed + offline + unmanaged
   const inLocalTime = (text: string) =>
-    starts.reduce((local, { starts_at: at }) => (at ? local.replace(`at ${at}`, plannedTime(at)) : local), text)
+    starts.reduce((local, { starts_at: at }) => (at ? local.replace(at, plannedTime(at)) : local), text)
   const lines = sentences
     // The first line stands out, and must not reassure while other agents are affected.
     .filter(({ kind }) => kind !== 'unchanged' || !affected)

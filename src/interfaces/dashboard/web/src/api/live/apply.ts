@@ -44,7 +44,9 @@ interface Rows {
 function changeRows(client: QueryClient, rows: Map<string, AgentRow>) {
   const changed = (old: AgentRow) => {
     const row = rows.get(old.instance_uid)
-    return row && (!IS_ALL || row.region === old.region) ? { ...old, ...row, labels: old.labels } : old
+    if (!row || (IS_ALL && row.region !== old.region)) return old
+    // An event omits the summary of an error that has none, and the old one must not remain.
+    return { ...old, ...row, error_summary: row.error_summary, labels: old.labels }
   }
   client.setQueriesData<Rows>({ queryKey: ['agents', 'page'] }, (page) =>
     page?.items.some((old) => rows.has(old.instance_uid)) ? { ...page, items: page.items.map(changed) } : undefined,
