@@ -42,13 +42,7 @@ pub fn merged(description: &wire::AgentDescription) -> Vec<Attribute<'_>> {
     let lists = [&description.non_identifying_attributes, &description.identifying_attributes];
     let by_key: BTreeMap<&str, Option<&wire::AnyValue>> =
         lists.into_iter().flatten().map(|pair| (pair.key.as_str(), pair.value.as_ref())).collect();
-    by_key
-        .into_iter()
-        .map(|(key, value)| {
-            let (text, scalar) = to_text(value);
-            Attribute { key, text, scalar }
-        })
-        .collect()
+    by_key.into_iter().map(|(key, value)| to_attribute(key, value)).collect()
 }
 
 /// Derives name, type and version from merged attributes. Empty values count as absent.
@@ -77,16 +71,17 @@ pub fn fingerprint(attributes: &[Attribute<'_>]) -> u64 {
     crate::frame::digest(&bytes)
 }
 
-/// Returns the value as text, and whether it is a scalar.
-fn to_text(value: Option<&wire::AnyValue>) -> (Cow<'_, str>, bool) {
+/// Converts the value of an attribute to text.
+fn to_attribute<'a>(key: &'a str, value: Option<&'a wire::AnyValue>) -> Attribute<'a> {
     use any_value::Value as Any;
+    let scalar = |text: Cow<'a, str>| Attribute { key, text, scalar: true };
     match value.and_then(|value| value.value.as_ref()) {
-        Some(Any::StringValue(text)) => (text.into(), true),
-        Some(Any::BoolValue(value)) => (value.to_string().into(), true),
-        Some(Any::IntValue(value)) => (value.to_string().into(), true),
-        Some(Any::DoubleValue(value)) => (value.to_string().into(), true),
+        Some(Any::StringValue(text)) => scalar(text.into()),
+        Some(Any::BoolValue(value)) => scalar(value.to_string().into()),
+        Some(Any::IntValue(value)) => scalar(value.to_string().into()),
+        Some(Any::DoubleValue(value)) => scalar(value.to_string().into()),
         Some(Any::ArrayValue(_) | Any::KvlistValue(_) | Any::BytesValue(_)) | None => {
-            (to_json(value).to_string().into(), false)
+            Attribute { key, text: to_json(value).to_string().into(), scalar: false }
         }
     }
 }

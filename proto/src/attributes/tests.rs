@@ -47,7 +47,8 @@ fn identifying_attributes_take_precedence_then_the_last_value() {
 fn every_kind_of_value_is_converted_to_text() {
     use any_value::Value as Any;
     let check = |value: Option<wire::AnyValue>, (text, is_scalar): (&str, bool)| {
-        assert_eq!(to_text(value.as_ref()), (text.into(), is_scalar));
+        let attribute = to_attribute("key", value.as_ref());
+        assert_eq!((&*attribute.text, attribute.scalar), (text, is_scalar));
     };
     check(Some(text_value("x \"y\"")), ("x \"y\"", true));
     check(Some(wrap(Any::BoolValue(true))), ("true", true));

@@ -253,7 +253,7 @@ impl<'a> GroupEvaluation<'a> {
                             let before = earlier.and_then(|earlier| {
                                 Some((earlier, old.iter().flatten().find(|old| old.name == scope.inventory.name)?))
                             });
-                            let (is_new, suspects) = compare(test, scope, before);
+                            let ClauseViolation { is_new, suspects } = compare(test, scope, before);
                             note(is_new, verdict, &|| blame(test, scope, &suspects));
                         }
                     }
@@ -290,21 +290,30 @@ impl<'a> GroupEvaluation<'a> {
     }
 }
 
-/// Returns whether the violation of a clause is new, and the entries that may cause it, changed ones first.
+/// The violation of one clause.
+struct ClauseViolation<'a> {
+    is_new: bool,
+    /// The entries that may cause it, changed ones first.
+    suspects: Vec<&'a Entry>,
+}
+
+/// Compares the violation of a clause with the state before the change.
 fn compare<'a>(
     test: PolicyClause<'_>,
     new: &Scope<'a>,
     before: Option<(&GroupContext, &Inventory)>,
-) -> (bool, Vec<&'a Entry>) {
+) -> ClauseViolation<'a> {
     let entries = &new.inventory.entries;
-    let Some((setting, old)) = before else { return (true, entries.iter().collect()) };
+    let Some((setting, old)) = before else {
+        return ClauseViolation { is_new: true, suspects: entries.iter().collect() };
+    };
     let by_path: BTreeMap<_, _> = old.entries.iter().map(|entry| (&entry.path, entry)).collect();
     let (kept, changed): (Vec<_>, Vec<_>) =
         entries.iter().partition(|entry| by_path.get(&entry.path).is_some_and(|old| old.is_like(entry)));
     let is_new = Scope::whole(setting, old).evaluate(test) == Verdict::Holds
         || !new.inventory.knows_components && !changed.is_empty()
         || break_by_themselves(test, new, changed.clone(), &new.only(Vec::new()).evaluate(test));
-    (is_new, [changed, kept].concat())
+    ClauseViolation { is_new, suspects: [changed, kept].concat() }
 }
 
 /// Returns `true` if these entries alone break a clause, and their verdict is of another kind than `empty_verdict`, the

@@ -37,6 +37,12 @@ const POD_LOGS: &str = "/var/log/pods";
 /// The feature gate with which a collector stores a checkpoint only after it has passed on the lines before it.
 const SYNCHRONOUS_LOGS_GATE: &str = "stanza.synchronousLogEmitter";
 
+struct ValidatedFallback {
+    text: String,
+    /// Whether the collector has accepted the text.
+    is_valid: bool,
+}
+
 struct Pod<'a> {
     args: &'a EnrollArgs,
     environment: &'a Environment,
@@ -44,8 +50,8 @@ struct Pod<'a> {
     /// The supervisor's file.
     path: PathBuf,
     supervisor: Option<Child>,
-    /// The text of the fallback that was validated last, and whether the collector has accepted it.
-    validated: Option<(String, bool)>,
+    /// The fallback that was validated last.
+    validated: Option<ValidatedFallback>,
 }
 
 /// Runs until a signal arrives, or fails when the supervisor ends by itself.
@@ -140,7 +146,7 @@ impl<'a> Pod<'a> {
     async fn usable_fallback(&mut self) -> Result<Option<&'a Path>, EnrollError> {
         let Some(path) = self.args.fallback.as_deref() else { return Ok(None) };
         let Ok(text) = fs::read_to_string(path) else { return Ok(None) };
-        if self.validated.as_ref().is_none_or(|(validated, _)| *validated != text) {
+        if self.validated.as_ref().is_none_or(|validated| validated.text != text) {
             let is_valid = succeeds(self.collector()?.args(["validate", "--config"]).arg(path)).await;
             if !is_valid {
                 print_note(&format!(
@@ -149,9 +155,9 @@ impl<'a> Pod<'a> {
                     path.display()
                 ));
             }
-            self.validated = Some((text, is_valid));
+            self.validated = Some(ValidatedFallback { text, is_valid });
         }
-        Ok(matches!(self.validated, Some((_, true))).then_some(path))
+        Ok(self.validated.as_ref().is_some_and(|validated| validated.is_valid).then_some(path))
     }
 
     fn collector(&self) -> Result<Command, EnrollError> {

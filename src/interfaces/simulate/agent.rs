@@ -50,6 +50,13 @@ pub(super) struct SimulatedAgent {
     started_ns: u64,
 }
 
+struct OfferOutcome {
+    /// Whether the configuration contains [`BAD_MARKER`].
+    is_bad: bool,
+    /// The encoded messages to send.
+    responses: Vec<Vec<u8>>,
+}
+
 impl SimulatedAgent {
     /// Creates agent `number`.
     pub(super) fn new(plan: &SimulationPlan, number: usize, wall_time: WallTime) -> Self {
@@ -92,9 +99,8 @@ impl SimulatedAgent {
 
     /// Applies an offer like a supervisor: APPLYING, then APPLIED with the effective configuration.
     ///
-    /// The profile decides the reaction to a bad configuration. Returns whether the configuration is bad, and the
-    /// messages to send.
-    fn apply(&mut self, profile: Profile, offer: wire::AgentRemoteConfig) -> (bool, Vec<Vec<u8>>) {
+    /// The profile decides the reaction to a bad configuration.
+    fn apply(&mut self, profile: Profile, offer: wire::AgentRemoteConfig) -> OfferOutcome {
         let files = offer.config.unwrap_or_default().config_map;
         let mut bodies: Vec<_> = files.into_iter().collect();
         bodies.sort_by(|a, b| a.0.cmp(&b.0));
@@ -102,7 +108,7 @@ impl SimulatedAgent {
         let body = body.unwrap_or_default();
         let bad = contains(&body, BAD_MARKER);
         if bad && profile == Profile::Silent {
-            return (bad, Vec::new());
+            return OfferOutcome { is_bad: bad, responses: Vec::new() };
         }
         self.config_hash = offer.config_hash;
         self.failure = if profile == Profile::Refusing { refusal(&body) } else { None };
@@ -111,7 +117,7 @@ impl SimulatedAgent {
         if self.failure.is_some() {
             let mut failed = self.sender.next_message();
             failed.remote_config_status = Some(self.status(wire::RemoteConfigStatuses::Failed));
-            return (bad, vec![encode_frame(&applying), encode_frame(&failed)]);
+            return OfferOutcome { is_bad: bad, responses: vec![encode_frame(&applying), encode_frame(&failed)] };
         }
         self.effective_body = body;
         let mut applied = self.sender.next_message();
@@ -130,7 +136,7 @@ impl SimulatedAgent {
             report.health = Some(self.health(self.healthy, "", error));
             responses.push(encode_frame(&report));
         }
-        (bad, responses)
+        OfferOutcome { is_bad: bad, responses }
     }
 
     fn health(&self, healthy: bool, status: &str, last_error: &str) -> wire::ComponentHealth {
@@ -250,7 +256,9 @@ impl Agent for SimulatedAgent {
         let mut reaction = Reaction::to(&message, &mut self.sender);
         if let Some(offer) = message.remote_config {
             let previous_hash = self.config_hash.clone();
-            (reaction.is_bad_offer, reaction.responses) = self.apply(plan.profile, offer);
+            let outcome = self.apply(plan.profile, offer);
+            reaction.is_bad_offer = outcome.is_bad;
+            reaction.responses = outcome.responses;
             reaction.reconfigured = self.failure.is_none() && self.config_hash != previous_hash;
         }
         if reaction.restarted {

@@ -19,17 +19,27 @@ use yaml_serde::Value;
 const FILE_BYTES_MAX: u64 = 8 << 20;
 const LOG_TAIL_KIB: std::ops::RangeInclusive<usize> = 4..=64;
 
-/// The keys below `capabilities`, their bits, and their defaults.
-const CAPABILITIES: [(&str, u64, bool); 9] = [
-    ("accepts_remote_config", agent::ACCEPTS_REMOTE_CONFIG | agent::REPORTS_REMOTE_CONFIG, false),
-    ("accepts_restart_command", agent::ACCEPTS_RESTART_COMMAND, false),
-    ("reports_available_components", agent::REPORTS_AVAILABLE_COMPONENTS, false),
-    ("reports_effective_config", agent::REPORTS_EFFECTIVE_CONFIG, true),
-    ("reports_health", agent::REPORTS_HEALTH, true),
-    ("reports_heartbeat", agent::REPORTS_HEARTBEAT, true),
-    ("reports_own_logs", agent::REPORTS_OWN_LOGS, false),
-    ("reports_own_metrics", agent::REPORTS_OWN_METRICS, true),
-    ("reports_own_traces", agent::REPORTS_OWN_TRACES, false),
+/// A setting below `capabilities`.
+struct Capability {
+    name: &'static str,
+    bits: u64,
+    default: bool,
+}
+
+const CAPABILITIES: [Capability; 9] = [
+    Capability {
+        name: "accepts_remote_config",
+        bits: agent::ACCEPTS_REMOTE_CONFIG | agent::REPORTS_REMOTE_CONFIG,
+        default: false,
+    },
+    Capability { name: "accepts_restart_command", bits: agent::ACCEPTS_RESTART_COMMAND, default: false },
+    Capability { name: "reports_available_components", bits: agent::REPORTS_AVAILABLE_COMPONENTS, default: false },
+    Capability { name: "reports_effective_config", bits: agent::REPORTS_EFFECTIVE_CONFIG, default: true },
+    Capability { name: "reports_health", bits: agent::REPORTS_HEALTH, default: true },
+    Capability { name: "reports_heartbeat", bits: agent::REPORTS_HEARTBEAT, default: true },
+    Capability { name: "reports_own_logs", bits: agent::REPORTS_OWN_LOGS, default: false },
+    Capability { name: "reports_own_metrics", bits: agent::REPORTS_OWN_METRICS, default: true },
+    Capability { name: "reports_own_traces", bits: agent::REPORTS_OWN_TRACES, default: false },
 ];
 
 /// Settings that ask for something that this supervisor always does.
@@ -101,7 +111,7 @@ impl Settings {
         let endpoint: Url = keys.parse("server.endpoint")?.context("server.endpoint is missing")?;
         ensure!(["ws", "wss", "http", "https"].contains(&endpoint.scheme()), "server.endpoint has an unknown scheme");
         let mut capabilities = agent::REPORTS_STATUS;
-        for (name, bits, default) in CAPABILITIES {
+        for Capability { name, bits, default } in CAPABILITIES {
             capabilities |= if keys.parse(&format!("capabilities.{name}"))?.unwrap_or(default) { bits } else { 0 };
         }
         let tail_kib: usize = keys.parse("agent.collector_crash_log_snippet_kib")?.unwrap_or_default();

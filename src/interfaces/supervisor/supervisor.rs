@@ -30,7 +30,7 @@ use crate::collector::{self, Endpoint, Event, Launch};
 use crate::composition::RuntimeParameters;
 use crate::description;
 use crate::link::{Link, new_uid};
-use crate::machine::{Effect, Failure, Input, Machine, Record, RemoteConfig, Rules, choice_of};
+use crate::machine::{CheckedConfig, Effect, Failure, Input, Machine, Record, RemoteConfig, Rules, choice_of};
 use crate::packages::{Packages, Trust};
 use crate::settings::Settings;
 use crate::storage::{DESCRIPTION, OWN_TELEMETRY, Storage, disk_failure};
@@ -236,7 +236,10 @@ impl Supervisor {
                 self.describe();
             }
         }
-        let answer = result.as_ref().map(|launch| launch.composition.has_pipelines).map_err(Failure::clone);
+        let answer = result
+            .as_ref()
+            .map(|launch| CheckedConfig { has_pipelines: launch.composition.has_pipelines })
+            .map_err(Failure::clone);
         self.checked = result.ok();
         self.handle(Input::Checked(answer));
     }

@@ -109,9 +109,9 @@ pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'
                 collector.package, rollout.group
             ));
         }
-        let (of_members, loses_offsets) = member_notes(comparison.after, rollout, collector).await;
-        notes.extend(of_members);
-        if loses_offsets
+        let of_members = member_notes(comparison.after, rollout, collector).await;
+        notes.extend(of_members.notes);
+        if of_members.loses_offsets
             && let Some(spec) = comparison.after.revision_spec(rollout.to.id)
             && stores_offsets(renderer, spec).await
         {
@@ -127,9 +127,14 @@ pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'
     notes
 }
 
-/// Returns notes about downloads and about the members that cannot be upgraded. Also returns whether any other member
-/// moves between versions with incompatible `filelog` offsets.
-async fn member_notes(fleet: &Fleet, rollout: &Rollout, collector: &Collector) -> (Vec<String>, bool) {
+struct MemberNotes {
+    notes: Vec<String>,
+    /// Whether a member that can be upgraded moves between versions with incompatible `filelog` offsets.
+    loses_offsets: bool,
+}
+
+/// Returns notes about downloads and about the members that cannot be upgraded.
+async fn member_notes(fleet: &Fleet, rollout: &Rollout, collector: &Collector) -> MemberNotes {
     let mut not_upgradable = Members::default();
     let mut without_file = BTreeMap::<Arc<str>, Members>::new();
     let mut downloads = 0;
@@ -169,7 +174,7 @@ async fn member_notes(fleet: &Fleet, rollout: &Rollout, collector: &Collector) -
             members.text()?
         ))
     });
-    (downloads.into_iter().chain(not_upgradable).chain(without_file).collect(), loses_offsets)
+    MemberNotes { notes: downloads.into_iter().chain(not_upgradable).chain(without_file).collect(), loses_offsets }
 }
 
 /// Returns `true` if one of two versions of the collector cannot read the offsets of the other.

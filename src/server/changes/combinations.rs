@@ -30,8 +30,22 @@ const NOTES_MAX: usize = 5;
 /// The maximum number of warnings about the merged files of one change.
 const WARNINGS_MAX: usize = 20;
 
-/// The cache key for the check of a combination: its layers, and whether wrong settings are errors.
-type CheckKey = (Vec<(ConfigHash, UsedSecrets, bool, FileRules)>, bool);
+/// The cache key for the check of a combination.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct CheckKey {
+    layers: Vec<LayerKey>,
+    /// If set, wrong settings are errors.
+    runs_validated_version: bool,
+}
+
+/// The properties of a layer on which a check depends.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct LayerKey {
+    hash: ConfigHash,
+    secrets: UsedSecrets,
+    overrides: bool,
+    rules: FileRules,
+}
 
 /// How thoroughly a combination is checked.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -257,10 +271,13 @@ impl Check<'_, '_> {
     }
 
     fn key(&self, layers: &[Layer]) -> CheckKey {
-        let sources = layers
-            .iter()
-            .map(|layer| (layer.source.hash, layer.source.secrets.clone(), layer.overrides, layer.source.rules));
-        (sources.collect(), self.runs_validated_version)
+        let sources = layers.iter().map(|layer| LayerKey {
+            hash: layer.source.hash,
+            secrets: layer.source.secrets.clone(),
+            overrides: layer.overrides,
+            rules: layer.source.rules,
+        });
+        CheckKey { layers: sources.collect(), runs_validated_version: self.runs_validated_version }
     }
 
     /// Merges one combination, and checks the result if it is new. Returns a note about its errors.

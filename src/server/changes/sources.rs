@@ -16,6 +16,14 @@ use crate::effect::Comparison;
 /// The maximum number of objects that an effect names as edited by hand.
 const NOTES_MAX: usize = 5;
 
+/// An object in a source's directory.
+pub struct ListedObject {
+    pub object: Object,
+    pub claim: Claim,
+    /// Whether the change that declares the object also writes it.
+    pub is_written: bool,
+}
+
 /// The source of a request, which belongs to the caller's team (`Fleet::scope`).
 #[derive(Clone, Debug)]
 pub struct NamedSource {
@@ -41,19 +49,17 @@ impl NamedSource {
 
     /// Returns the declaration that updates which objects of these `kinds` the source owns. It has no claims if nothing
     /// changes.
-    ///
-    /// `listed` has the objects in the source's directory, each with whether the same change writes it.
-    pub fn declare(&self, fleet: &Fleet, kinds: &[ObjectKind], listed: Vec<(Object, Claim, bool)>) -> Declaration {
+    pub fn declare(&self, fleet: &Fleet, kinds: &[ObjectKind], listed: Vec<ListedObject>) -> Declaration {
         let team = fleet.scope();
         let stored = fleet.source(fleet.scope(), &self.name);
-        let names: BTreeSet<_> = listed.iter().map(|(object, ..)| object).collect();
+        let names: BTreeSet<_> = listed.iter().map(|entry| &entry.object).collect();
         // Drop the listing of a pruned object, so that the source does not own a later object of that name.
         let unlisted = self.objects(fleet).filter(|(object, listing)| match listing {
             Listing::Listed(_) => kinds.contains(&object.kind) && !names.contains(object),
             Listing::Unlisted => stored.is_none_or(|source| !fleet.is_owned_by(source, object)),
         });
         let mut claims: Vec<_> = unlisted.map(|(object, _)| (object.clone(), Claim::Unlisted)).collect();
-        for (object, claim, is_written) in listed {
+        for ListedObject { object, claim, is_written } in listed {
             let is_up_to_date =
                 match (stored.and_then(|source| source.objects.get(&object)), fleet.declared_digest(team, &object)) {
                     (Some(Listing::Listed(recorded)), Some(digest)) => *recorded == digest || claim == Claim::Differs,

@@ -140,7 +140,8 @@ async fn volume_step(
             (has_arrived && now.ms_since(rollout.settled_at?) < VOLUME_AFTER_AWAITED_MS).then_some(())?;
             let window = Window::between(*arrivals.entry(rollout.id).or_insert(wall_time), wall_time)?;
             let known = noted.after.map(quality);
-            let best = (noted.before.bytes.is_some() || known.is_some_and(|quality| quality.0), window.minutes);
+            let has_bytes = noted.before.bytes.is_some() || known.is_some_and(|known| known.has_bytes);
+            let best = Quality { has_bytes, minutes: window.minutes };
             known.is_none_or(|known| known < best).then_some(())?;
             let after = figure(flow, fleet, group, window, true)
                 .await
@@ -151,9 +152,15 @@ async fn volume_step(
     Some(SampleStep::NoteVolume(Arc::clone(&group.name), revision.number, noted))
 }
 
-/// Ranks figures: one with a size in bytes is better than one without, and then a longer window is better.
-fn quality(figure: VolumeFigure) -> (bool, u32) {
-    (figure.bytes.is_some(), figure.minutes)
+/// The rank of a figure: one with a size in bytes is better than one without, and then a longer window is better.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Quality {
+    has_bytes: bool,
+    minutes: u32,
+}
+
+fn quality(figure: VolumeFigure) -> Quality {
+    Quality { has_bytes: figure.bytes.is_some(), minutes: figure.minutes }
 }
 
 /// Returns `true` if a figure should replace an earlier one of the same revision.

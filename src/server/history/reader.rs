@@ -82,6 +82,12 @@ pub struct HistoryReader {
     pub postgres_config_error: Option<String>,
 }
 
+struct PostgresPage {
+    page: PartialPage,
+    /// Whether the answering server is up to date.
+    is_fresh: bool,
+}
+
 impl HistoryReader {
     /// Returns the address of Postgres, in the form in which it appears in [`Self::last_error`].
     pub fn postgres_address(&self) -> Option<Arc<str>> {
@@ -121,8 +127,8 @@ impl HistoryReader {
         let mut complete = true;
         match postgres_result {
             None => {}
-            Some(Ok((part, is_fresh))) => {
-                parts.push(part);
+            Some(Ok(PostgresPage { page, is_fresh })) => {
+                parts.push(page);
                 complete = is_fresh;
             }
             Some(Err(reason)) => last_error = Some(reason),
@@ -192,8 +198,8 @@ impl HistoryReader {
         join_all(pages).await
     }
 
-    /// Queries Postgres, if configured. Also returns whether the answering server is up to date.
-    async fn read_postgres(&self, query: &Query) -> Option<Result<(PartialPage, bool), String>> {
+    /// Queries Postgres, if configured.
+    async fn read_postgres(&self, query: &Query) -> Option<Result<PostgresPage, String>> {
         if let Some(reason) = &self.postgres_config_error {
             return Some(Err(reason.clone()));
         }
@@ -207,7 +213,7 @@ impl HistoryReader {
             Ok((items, reader.is_fresh))
         };
         let result = with_timeout(lookup).await;
-        Some(result.map(|(items, is_fresh)| (PartialPage::new(items, limit), is_fresh)))
+        Some(result.map(|(items, is_fresh)| PostgresPage { page: PartialPage::new(items, limit), is_fresh }))
     }
 
     /// Reads a page of the fleet as it was at a given time.

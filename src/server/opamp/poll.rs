@@ -20,12 +20,18 @@ use super::reply;
 /// Larger compressed bodies are decompressed on a blocking thread, and so are those that expand to a large message.
 const DECOMPRESS_INLINE_BYTES: usize = 2 * 1024;
 
-/// Answers one poll. Also returns whether the request was malformed.
+pub(super) struct PollOutcome {
+    pub(super) response: Response<Full<Bytes>>,
+    /// Whether the request was malformed.
+    pub(super) is_malformed: bool,
+}
+
+/// Answers one poll.
 pub(super) async fn respond<A: AgentHandler>(
     shared: &OpampListener<A>,
     client: ClientInfo,
     request: Request<Incoming>,
-) -> (Response<Full<Bytes>>, bool) {
+) -> PollOutcome {
     let accepts_gzip = coding::accepts_gzip(request.headers());
     // Finding the quota key takes a lookup. A small message, such as a heartbeat, uses no budget and needs no key.
     let is_small = request.body().size_hint().upper().is_some_and(|bytes| bytes <= LARGE_BYTES as u64)
@@ -33,23 +39,23 @@ pub(super) async fn respond<A: AgentHandler>(
     let quota_key = if is_small { QuotaKey::default() } else { shared.handler.quota_key(&client) };
     let (body, _reservation) = match read_body(shared, shared.budget.reservation(quota_key), request).await {
         Ok(read) => read,
-        Err(error) => return error.into_response(),
+        Err(error) => return PollOutcome { response: error.into_response(), is_malformed: true },
     };
     let response = match shared.handler.poll(client, body).await {
         Ok(response) => response,
-        Err(RetryAfter(seconds)) => return (reply::unanswered(seconds), false),
+        Err(RetryAfter(seconds)) => return PollOutcome { response: reply::unanswered(seconds), is_malformed: false },
     };
     if response.bytes.len() > shared.limits.message_bytes_max {
         // The handler should never exceed the limit. If it does, drop the reply.
         count_rejected(RejectReason::Oversize);
         tracing::error!(bytes = response.bytes.len(), "a reply beyond the limit was not sent");
         let status = StatusCode::SERVICE_UNAVAILABLE;
-        return (reply::text(status, "the reply is too large"), false);
+        return PollOutcome { response: reply::text(status, "the reply is too large"), is_malformed: false };
     }
     let compressed = if accepts_gzip { coding::gzip(&response.bytes) } else { None };
     let is_compressed = compressed.is_some();
     let body = compressed.unwrap_or(response.bytes);
-    (reply::protobuf(body, is_compressed), response.malformed)
+    PollOutcome { response: reply::protobuf(body, is_compressed), is_malformed: response.malformed }
 }
 
 /// The reason why a request body was refused.
@@ -63,8 +69,8 @@ enum BodyError {
 }
 
 impl BodyError {
-    /// Counts the rejection and builds its response. The flag is always `true`: the request counts as malformed.
-    fn into_response(self) -> (Response<Full<Bytes>>, bool) {
+    /// Counts the rejection and builds its response.
+    fn into_response(self) -> Response<Full<Bytes>> {
         let (reason, response) = match self {
             Self::TooLarge => (
                 RejectReason::Oversize,
@@ -88,7 +94,7 @@ impl BodyError {
             }
         };
         count_rejected(reason);
-        (response, true)
+        response
     }
 }
 

@@ -157,7 +157,7 @@ async fn handle_poll<A: AgentHandler>(
             return reply::overloaded(refusal.retry_after_seconds);
         }
     }
-    let (response, is_malformed) = poll::respond(&connection.shared, info, request).await;
+    let poll::PollOutcome { response, is_malformed } = poll::respond(&connection.shared, info, request).await;
     if is_malformed {
         tracing::debug!(
             connection = connection.number,

@@ -49,10 +49,18 @@ impl<'a> RegionPage<'a> {
     }
 }
 
-/// Returns the first `limit` items as a JSON array, and whether more follow. Moves `cursor` past them.
+/// One page with the items of several regions.
+#[derive(Debug)]
+pub struct MergedPage {
+    /// A JSON array.
+    pub items: String,
+    pub has_more: bool,
+}
+
+/// Returns the first `limit` items, and moves `cursor` past them.
 ///
 /// Items with equal sort keys are ordered by the name of their region.
-pub fn merge(pages: &[(Arc<str>, RegionPage<'_>)], limit: usize, cursor: &mut Cursor) -> (String, bool) {
+pub fn merge(pages: &[(Arc<str>, RegionPage<'_>)], limit: usize, cursor: &mut Cursor) -> MergedPage {
     let mut merged_counts = vec![0; pages.len()];
     let mut items = Vec::new();
     while items.len() < limit {
@@ -69,7 +77,7 @@ pub fn merge(pages: &[(Arc<str>, RegionPage<'_>)], limit: usize, cursor: &mut Cu
     }
     let mut progress = pages.iter().zip(merged_counts);
     let has_more = progress.any(|((_, page), count)| count < page.items.len() || page.r#continue.is_some());
-    (format!("[{}]", items.join(",")), has_more)
+    MergedPage { items: format!("[{}]", items.join(",")), has_more }
 }
 
 /// Appends the field `region` to the text of a JSON object. Names of regions need no escaping.
@@ -116,7 +124,7 @@ mod tests {
                 .iter()
                 .map(|(name, body)| (name.as_str().into(), RegionPage::parse(body.as_bytes(), limit).unwrap()))
                 .collect();
-            let (items, has_more) = merge(&pages, limit, &mut cursor);
+            let MergedPage { items, has_more } = merge(&pages, limit, &mut cursor);
             for item in serde_json::from_str::<Vec<Value>>(&items).unwrap() {
                 merged.push((item["key"].as_u64().unwrap(), item["region"].as_str().unwrap().to_owned()));
             }

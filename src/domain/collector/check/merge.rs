@@ -7,9 +7,16 @@ use crate::tree::{YamlNode, YamlValue};
 /// The depth down to which paths in keys are expanded. It bounds the nesting that a long key can create.
 const PATH_DEPTH_MAX: usize = 8;
 
+/// A sort key. The order of the fields decides.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct MergeOrder<'a> {
+    is_unnamed: bool,
+    name: &'a str,
+}
+
 /// Returns the key by which supervisors order files: by name, with the unnamed file last.
-pub(crate) fn merge_order(name: &str) -> (bool, &str) {
-    (name.is_empty(), name)
+pub(crate) fn merge_order(name: &str) -> MergeOrder<'_> {
+    MergeOrder { is_unnamed: name.is_empty(), name }
 }
 
 /// Merges the trees of files, each given with its name, as a supervisor does.

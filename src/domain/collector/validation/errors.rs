@@ -101,18 +101,23 @@ fn read_validation_line<'a>(line: &str, root: &Located<'a>) -> ValidationError<'
     let line = line.strip_prefix("invalid configuration: ").unwrap_or(line);
     let by_path = line.split_once(": ").and_then(|(path, message)| Some((root.follow(path)?, message)));
     let (place, message) = by_path.unwrap_or_else(|| {
-        let section = words(line).find_map(|(word, _)| root.child(&format!("{word}s")));
+        let section = words(line).find_map(|Word { text, .. }| root.child(&format!("{text}s")));
         (section.unwrap_or_else(|| root.clone()), line)
     });
     ValidationError { place: place.narrow(message), message: message.to_owned(), is_about_key: false }
 }
 
-/// Returns the words of a message, and whether each is in double quotes.
-fn words(message: &str) -> impl Iterator<Item = (&str, bool)> {
+/// A word of a message, or all text between two double quotes.
+struct Word<'a> {
+    text: &'a str,
+    is_quoted: bool,
+}
+
+fn words(message: &str) -> impl Iterator<Item = Word<'_>> {
     let pieces = message.split('"').zip([false, true].into_iter().cycle());
     pieces.flat_map(|(piece, is_quoted)| {
         let words = piece.split(move |letter: char| !is_quoted && !letter.is_alphanumeric() && letter != '_');
-        words.filter(|word| !word.is_empty()).map(move |word| (word, is_quoted))
+        words.filter(|word| !word.is_empty()).map(move |text| Word { text, is_quoted })
     })
 }
 
@@ -168,8 +173,8 @@ impl Located<'_> {
 
     /// Descends to the settings that a message mentions.
     fn narrow(&self, message: &str) -> Self {
-        words(message).fold(self.clone(), |place, (word, is_quoted)| {
-            let found = if is_quoted { place.nearest(word) } else { place.child(word) };
+        words(message).fold(self.clone(), |place, Word { text, is_quoted }| {
+            let found = if is_quoted { place.nearest(text) } else { place.child(text) };
             found.unwrap_or(place)
         })
     }

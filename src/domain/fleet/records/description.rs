@@ -85,13 +85,17 @@ impl Label<'_> {
 impl DescriptionFields<'_> {
     /// Returns the description. Equal fields give equal strings, so descriptions are compared without unpacking them.
     pub fn pack(&self) -> Description {
-        let keys = self.labels.iter().map(|label| (&*label.key, label.scalar));
-        let values =
-            self.labels.iter().map(|label| if label.value == self.name { ("", true) } else { (&*label.value, false) });
+        let keys = self.labels.iter().map(|label| FlaggedText { text: &label.key, flag: label.scalar });
+        let values = self.labels.iter().map(|label| {
+            let is_name = label.value == self.name;
+            FlaggedText { text: if is_name { "" } else { &*label.value }, flag: is_name }
+        });
+        let name = FlaggedText { text: &self.name, flag: false };
+        let agent_type = FlaggedText { text: &self.agent_type, flag: self.truncated };
+        let agent_version = FlaggedText { text: &self.agent_version, flag: false };
         Description {
-            shape: join([(&*self.agent_type, self.truncated), (&*self.agent_version, false)].into_iter().chain(keys))
-                .into(),
-            values: join([(&*self.name, false)].into_iter().chain(values)).into(),
+            shape: join([agent_type, agent_version].into_iter().chain(keys)).into(),
+            values: join([name].into_iter().chain(values)).into(),
         }
     }
 }
@@ -99,23 +103,23 @@ impl DescriptionFields<'_> {
 impl Description {
     /// Returns `host.name`, or else `service.instance.id`, or else the uid.
     pub fn name(&self) -> &str {
-        Texts(&self.values).next().unwrap_or_default().0
+        Texts(&self.values).next().unwrap_or_default().text
     }
 
     /// Returns `service.name`.
     pub fn agent_type(&self) -> &str {
-        Texts(&self.shape).next().unwrap_or_default().0
+        Texts(&self.shape).next().unwrap_or_default().text
     }
 
     /// Returns `service.version`.
     pub fn agent_version(&self) -> &str {
-        Texts(&self.shape).nth(1).unwrap_or_default().0
+        Texts(&self.shape).nth(1).unwrap_or_default().text
     }
 
     /// Returns whether attributes were *cut*: their values were dropped because the record would have been too large.
     /// The labels still have the keys of the first few of them.
     pub fn is_truncated(&self) -> bool {
-        Texts(&self.shape).next().unwrap_or_default().1
+        Texts(&self.shape).next().unwrap_or_default().flag
     }
 
     /// Iterates over the identifying and non-identifying attributes, merged and sorted by key. Identifying ones take
@@ -123,9 +127,10 @@ impl Description {
     pub fn labels(&self) -> impl Iterator<Item = Label<'_>> + Clone {
         let mut keys = Texts(&self.shape).skip(2);
         let mut values = Texts(&self.values);
-        let (name, _) = values.next().unwrap_or_default();
+        let name = values.next().unwrap_or_default().text;
         from_fn(move || {
-            let ((key, scalar), (value, is_name)) = keys.next().zip(values.next())?;
+            let FlaggedText { text: key, flag: scalar } = keys.next()?;
+            let FlaggedText { text: value, flag: is_name } = values.next()?;
             Some(Label { key, value: if is_name { name } else { value }, scalar })
         })
     }
@@ -134,7 +139,7 @@ impl Description {
     pub fn label(&self, key: &str) -> Option<Label<'_>> {
         // Many keys are missing in most agents. Searching the shared shape first avoids reading the agent's own string
         // of values.
-        self.labels().nth(Texts(&self.shape).skip(2).position(|(own, _)| own == key)?)
+        self.labels().nth(Texts(&self.shape).skip(2).position(|own| own.text == key)?)
     }
 
     /// The labels whose values were not removed to save space.
@@ -225,14 +230,21 @@ const DIGIT_BITS: usize = 6;
 /// The bit of a character that says that the header continues.
 const MORE: u8 = 1 << DIGIT_BITS;
 
+/// One of the [`Texts`]. The meaning of the flag depends on the position of the text.
+#[derive(Clone, Copy, Default)]
+struct FlaggedText<'a> {
+    text: &'a str,
+    flag: bool,
+}
+
 /// A series of texts with a flag each. Each text follows a header: the number `2 * length + flag` as a varint of ASCII
 /// characters, lowest digit first.
 #[derive(Clone)]
 struct Texts<'a>(&'a str);
 
-fn join<'a>(texts: impl Iterator<Item = (&'a str, bool)> + Clone) -> String {
-    let mut joined = String::with_capacity(texts.clone().map(|(text, _)| text.len() + 2).sum());
-    for (text, flag) in texts {
+fn join<'a>(texts: impl Iterator<Item = FlaggedText<'a>> + Clone) -> String {
+    let mut joined = String::with_capacity(texts.clone().map(|flagged| flagged.text.len() + 2).sum());
+    for FlaggedText { text, flag } in texts {
         let mut header = 2 * text.len() + usize::from(flag);
         while header >= MORE.into() {
             joined.push((header.to_le_bytes()[0] % MORE + MORE).into());
@@ -245,7 +257,7 @@ fn join<'a>(texts: impl Iterator<Item = (&'a str, bool)> + Clone) -> String {
 }
 
 impl<'a> Iterator for Texts<'a> {
-    type Item = (&'a str, bool);
+    type Item = FlaggedText<'a>;
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
@@ -255,7 +267,7 @@ impl<'a> Iterator for Texts<'a> {
             if digit < MORE {
                 let (text, rest) = self.0.get(at + 1..)?.split_at_checked(header / 2)?;
                 self.0 = rest;
-                return Some((text, header % 2 == 1));
+                return Some(FlaggedText { text, flag: header % 2 == 1 });
             }
         }
         None

@@ -32,7 +32,7 @@ pub(crate) async fn serve_read(api: &Api, mut request: Request, next: Next) -> R
         api.note_write(&actor);
         return response;
     }
-    let (consistent, uri) = match split_consistent(request.uri()) {
+    let ParsedRead { consistent, uri } = match split_consistent(request.uri()) {
         Ok(split) => split,
         Err(problem) => return problem.into_response(),
     };
@@ -56,13 +56,18 @@ pub(crate) async fn serve_read(api: &Api, mut request: Request, next: Next) -> R
     response
 }
 
-/// Returns the value of `consistent`, and the URI without that parameter. It must be removed because handlers reject
-/// unknown parameters.
-fn split_consistent(uri: &Uri) -> Result<(bool, Uri), Problem> {
+struct ParsedRead {
+    consistent: bool,
+    /// The URI without the parameter `consistent`.
+    uri: Uri,
+}
+
+/// Takes the parameter `consistent` out of a URI, because handlers reject unknown parameters.
+fn split_consistent(uri: &Uri) -> Result<ParsedRead, Problem> {
     let query = uri.query().unwrap_or_default();
     let is_consistent_param = |part: &&str| part.split('=').next() == Some(CONSISTENT);
     if !query.split('&').any(|part| is_consistent_param(&part)) {
-        return Ok((false, uri.clone()));
+        return Ok(ParsedRead { consistent: false, uri: uri.clone() });
     }
     let mut consistent = false;
     for part in query.split('&').filter(is_consistent_param) {
@@ -87,7 +92,7 @@ fn split_consistent(uri: &Uri) -> Result<(bool, Uri), Problem> {
     // The parts come from a valid URI, so they are valid.
     parts.path_and_query = PathAndQuery::try_from(path).ok();
     let uri = Uri::from_parts(parts).unwrap_or_else(|_| uri.clone());
-    Ok((consistent, uri))
+    Ok(ParsedRead { consistent, uri })
 }
 
 #[cfg(test)]
@@ -96,7 +101,7 @@ mod tests {
 
     fn split(uri: &str) -> Option<(bool, String)> {
         let parts = split_consistent(&uri.parse().unwrap()).ok()?;
-        Some((parts.0, parts.1.to_string()))
+        Some((parts.consistent, parts.uri.to_string()))
     }
 
     #[test]

@@ -49,16 +49,20 @@ pub(super) async fn run(context: &CommandContext, args: StatusArgs) -> Result<()
     }
     let is_ready = std::cell::Cell::new(true);
     let fetch = async || {
-        let (status, is_ready_now) = fetch_status(context).await?;
-        is_ready.set(is_ready_now);
-        Ok(status)
+        let fetched = fetch_status(context).await?;
+        is_ready.set(fetched.is_ready);
+        Ok(fetched.status)
     };
     watch::show(context, args.watch, STATUS, fetch).await?;
     if is_ready.get() { Ok(()) } else { Err(ClientError::NotReady.into()) }
 }
 
-/// Returns the status, and whether the node is ready.
-async fn fetch_status(context: &CommandContext) -> Result<(Reply<Status>, bool), ClientError> {
+struct FetchedStatus {
+    status: Reply<Status>,
+    is_ready: bool,
+}
+
+async fn fetch_status(context: &CommandContext) -> Result<FetchedStatus, ClientError> {
     let client = &context.client;
     let health = client.probe(READY.call()).await?;
     // A response that is not a health report may come from a proxy, so it does not count against the node.
@@ -95,7 +99,7 @@ async fn fetch_status(context: &CommandContext) -> Result<(Reply<Status>, bool),
     // The JSON output also has the fields that this version does not know.
     status.json["ready"] = ready_json.into();
     status.json["cluster"] = cluster_json.into();
-    Ok((status, is_ready))
+    Ok(FetchedStatus { status, is_ready })
 }
 
 fn status_text(status: &Status, options: &RenderOptions) -> String {

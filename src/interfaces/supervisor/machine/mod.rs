@@ -44,6 +44,12 @@ impl Failure {
     }
 }
 
+/// A configuration that has passed its check.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CheckedConfig {
+    pub(crate) has_pipelines: bool,
+}
+
 /// An event that the state machine handles.
 #[derive(Clone, Debug)]
 pub(crate) enum Input {
@@ -54,8 +60,8 @@ pub(crate) enum Input {
     Restart,
     /// The complete list of the packages that are now stored on the host.
     Stored(Vec<CollectorChoice>),
-    /// The answer to [`Effect::Check`]: whether the configuration has a pipeline.
-    Checked(Result<bool, Failure>),
+    /// The answer to [`Effect::Check`].
+    Checked(Result<CheckedConfig, Failure>),
     /// The answer to [`Effect::Save`], which must come before any other input.
     Saved(Result<(), Failure>),
     /// The collector has reported its health. `failing` lists the types of the failing components, except exporters.
@@ -243,7 +249,7 @@ impl Machine {
         self.record.interruptions = 0;
     }
 
-    fn on_checked(&mut self, now: BootTime, result: Result<bool, Failure>) {
+    fn on_checked(&mut self, now: BootTime, result: Result<CheckedConfig, Failure>) {
         match (mem::replace(&mut self.phase, Phase::Idle), result) {
             (Phase::CheckingOffer(_), _) if self.offer.is_some() => {}
             (Phase::CheckingOffer(remote_config), Ok(_)) => {
@@ -254,7 +260,7 @@ impl Machine {
                 self.set_status(&remote_config, Failed, failure.message());
             }
             (Phase::CheckingCurrent(remote_config), _) if remote_config != self.record.current() => {}
-            (Phase::CheckingCurrent(remote_config), Ok(has_pipelines)) => {
+            (Phase::CheckingCurrent(remote_config), Ok(CheckedConfig { has_pipelines })) => {
                 if has_pipelines && remote_config == RemoteConfig::default() {
                     self.record.working = Some(remote_config);
                 }

@@ -98,7 +98,7 @@ impl Host {
                 inputs.push_back(Input::Checked(match name(&remote_config) {
                     "refused" if validates => Err(failure(Fault::Refused)),
                     "damaged" => Err(failure(Fault::Checksum)),
-                    name => Ok(!name.is_empty()),
+                    name => Ok(CheckedConfig { has_pipelines: !name.is_empty() }),
                 }));
                 *checked = Some(remote_config);
             }

@@ -252,9 +252,14 @@ pub struct AgentSocket {
     uncharged_work: usize,
 }
 
+struct HandledMessage {
+    reply: Reply,
+    malformed: bool,
+}
+
 impl AgentSocket {
-    /// Handles a decoded message. Also returns whether it was malformed.
-    fn handle_incoming(&mut self, incoming: Result<Incoming, Box<Malformed>>) -> (Reply, bool) {
+    /// Handles a decoded message.
+    fn handle_incoming(&mut self, incoming: Result<Incoming, Box<Malformed>>) -> HandledMessage {
         let mut agent = None;
         let incoming = incoming.and_then(|incoming| {
             self.is_restarting = is_restarting(&incoming.message);
@@ -273,7 +278,7 @@ impl AgentSocket {
             (Some(gateway), Ok(incoming)) if self.server.node.settings.needs_token => {
                 let Some(principal) = gateway.principal_for(&self.server.node, incoming, self.agents.len()) else {
                     let denial = enrollment::denial_reply(&self.source, incoming.uid, NO_FORWARDED_TOKEN);
-                    return (Reply::without_session(&self.source, &denial), false);
+                    return HandledMessage { reply: Reply::without_session(&self.source, &denial), malformed: false };
                 };
                 gateway.last_principal = Some(principal.clone());
                 forwarded_source =
@@ -283,7 +288,7 @@ impl AgentSocket {
             _ => &self.source,
         };
         let malformed = incoming.is_err();
-        (exchange::handle(&self.server, source, agent, incoming), malformed)
+        HandledMessage { reply: exchange::handle(&self.server, source, agent, incoming), malformed }
     }
 
     /// Returns the quota key to which the socket's last message was charged.
@@ -362,7 +367,7 @@ impl AgentConnection for AgentSocket {
             self.admitted_messages = Box::pin(self.server.reports.batches.wait_for_room(self.quota_key())).await;
         }
         self.admitted_messages = self.admitted_messages.saturating_sub(1);
-        let (reply, malformed) = {
+        let HandledMessage { reply, malformed } = {
             let incoming = frame::decode_websocket(credential::erase(payload));
             if let Some(answer) = incoming.as_ref().err().and_then(|malformed| self.answer_gateway(malformed)) {
                 return answer;

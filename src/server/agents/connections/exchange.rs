@@ -114,7 +114,7 @@ pub fn handle(
     let server = server.clone();
     let source = source.clone();
     Reply::Pending(Box::pin(async move {
-        let Some((message, is_withheld)) = cleaning.await else {
+        let Some(scrub::CleanMessage { message, is_withheld }) = cleaning.await else {
             let reply = enrollment::overload_reply(&server.node, &source, incoming.uid, SEARCH_ERROR);
             return Reply::without_session(&source, &reply).resolve().await;
         };

@@ -59,6 +59,13 @@ const NAMESAKES_MAX: usize = 256;
 /// A queued sample, with its agent and the permit for its memory.
 type QueuedSample = (InstanceUid, (Export, SharePermit));
 
+/// Identifies the exports in flight that share a memory limit.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct InFlightKey {
+    node: NodeId,
+    is_metrics: bool,
+}
+
 /// The samples that wait to be passed on.
 #[derive(Debug)]
 pub(super) struct Intake {
@@ -69,9 +76,9 @@ pub(super) struct Intake {
     /// a rollout cannot crowd out the metrics that its data gate needs.
     work: SharedWork,
     teams: ActiveTeams,
-    /// The memory limits of the exports in flight, by target node and by whether they are anything other than metrics.
-    /// A node that hangs therefore delays only the exports of its own agents.
-    in_flight: Mutex<BTreeMap<(NodeId, bool), SharedLimit>>,
+    /// The memory limits of the exports in flight. Each target node has its own, so a node that hangs delays only the
+    /// exports of its own agents.
+    in_flight: Mutex<BTreeMap<InFlightKey, SharedLimit>>,
 }
 
 impl Intake {
@@ -103,7 +110,7 @@ impl Intake {
         bytes: usize,
     ) -> Option<SharePermit> {
         let mut in_flight = self.in_flight.lock();
-        let limit = in_flight.entry((node, kind != ExportKind::Metrics));
+        let limit = in_flight.entry(InFlightKey { node, is_metrics: kind == ExportKind::Metrics });
         let permit =
             limit.or_insert_with(|| memory_limit(IN_FLIGHT_BYTES, &self.teams)).take_many(quota_key.clone(), bytes);
         if permit.is_none() {

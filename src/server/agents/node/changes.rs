@@ -57,6 +57,21 @@ pub struct SessionChanges {
     pub moved: BTreeSet<(InstanceUid, Fence)>,
 }
 
+/// The changes that concern deliveries.
+#[derive(Debug)]
+pub struct DeliveryChanges {
+    /// The agents whose deliveries have changed.
+    pub agents: AgentSet,
+    pub dispatches_changed: bool,
+}
+
+/// What has to be checked because of an effect.
+enum Work {
+    /// The desired configurations and the sessions of agents.
+    Desired,
+    Deliveries,
+}
+
 /// Unprocessed effects, grouped by the task that waits for them.
 #[derive(Debug)]
 pub struct Changes {
@@ -117,13 +132,16 @@ impl Changes {
         self.rollout.notified().await;
     }
 
-    /// Waits for delivery changes. Returns the affected agents and whether any dispatch changed.
-    pub async fn next_deliveries(&self) -> (AgentSet, bool) {
+    /// Waits for delivery changes.
+    pub async fn next_deliveries(&self) -> DeliveryChanges {
         loop {
             {
                 let mut state = self.state.lock();
                 if !state.deliveries.is_empty() || state.dispatches_changed {
-                    return (std::mem::take(&mut state.deliveries), std::mem::take(&mut state.dispatches_changed));
+                    return DeliveryChanges {
+                        agents: std::mem::take(&mut state.deliveries),
+                        dispatches_changed: std::mem::take(&mut state.dispatches_changed),
+                    };
                 }
             }
             self.deliveries.notified().await;
@@ -174,29 +192,29 @@ impl Changes {
         self.deliveries.notify_one();
     }
 
-    /// Adds an effect to the sets. Returns `(affects_desired, affects_deliveries)`.
-    fn record_effect(&self, effect: &Effect) -> (bool, bool) {
+    /// Adds an effect to the sets. Returns the kind of work that it adds.
+    fn record_effect(&self, effect: &Effect) -> Option<Work> {
         let mut state = self.state.lock();
         match effect {
             Effect::SessionMoved { uid, from, fence } if *from == self.node => {
                 state.moved.insert((*uid, *fence));
-                (true, false)
+                Some(Work::Desired)
             }
             Effect::AgentChanged { uid, may_change_desired: true } => {
                 state.desired.add(*uid);
-                (true, false)
+                Some(Work::Desired)
             }
             Effect::GroupChanged { .. } => {
                 state.desired = AgentSet::All;
-                (true, false)
+                Some(Work::Desired)
             }
             Effect::DeliveryChanged { agent, .. } => {
                 state.deliveries.add(*agent);
-                (false, true)
+                Some(Work::Deliveries)
             }
             Effect::DispatchChanged { .. } => {
                 state.dispatches_changed = true;
-                (false, true)
+                Some(Work::Deliveries)
             }
             Effect::SessionMoved { .. }
             | Effect::AgentChanged { .. }
@@ -205,7 +223,7 @@ impl Changes {
             | Effect::TokensChanged
             | Effect::LeaseChanged { .. }
             | Effect::PeersChanged
-            | Effect::RolloutChanged { .. } => (false, false),
+            | Effect::RolloutChanged { .. } => None,
         }
     }
 }
@@ -215,9 +233,11 @@ impl EffectSink for Changes {
         let mut wake_desired = false;
         let mut wake_deliveries = false;
         for effect in &effects {
-            let (affects_desired, affects_deliveries) = self.record_effect(effect);
-            wake_desired |= affects_desired;
-            wake_deliveries |= affects_deliveries;
+            match self.record_effect(effect) {
+                Some(Work::Desired) => wake_desired = true,
+                Some(Work::Deliveries) => wake_deliveries = true,
+                None => {}
+            }
             match effect {
                 Effect::TokensChanged => {
                     self.tokens.notify_one();
@@ -295,7 +315,7 @@ mod tests {
         let changes = Changes::new(NodeId(1));
         changes.fleet_replaced(9);
         assert_eq!(changes.next_desired().await.agents, AgentSet::All);
-        let (agents, dispatches_changed) = changes.next_deliveries().await;
+        let DeliveryChanges { agents, dispatches_changed } = changes.next_deliveries().await;
         assert!(agents == AgentSet::All && dispatches_changed);
         changes.next_rollout().await;
         changes.next_deliveries_work().await;

@@ -180,13 +180,13 @@ fn custom_capabilities(reported: &wire::CustomCapabilities) -> CapabilityNames {
 pub fn description(uid: InstanceUid, reported: &wire::AgentDescription) -> Description {
     let attributes = attributes::merged(reported);
     let identity = attributes::identity(&attributes, uid);
-    let (labels, truncated) = labels::select_within_limits(attributes, reported);
+    let selected = labels::select_within_limits(attributes, reported);
     let fields = DescriptionFields {
         name: redacted_prefix(&identity.name, NAME_BYTES_MAX),
         agent_type: redacted_prefix(&identity.agent_type, TYPE_BYTES_MAX),
         agent_version: redacted_prefix(&identity.agent_version, SHORT_TEXT_BYTES_MAX),
-        labels,
-        truncated,
+        labels: selected.labels,
+        truncated: selected.has_dropped,
     };
     fields.pack()
 }

@@ -20,13 +20,21 @@ const VALUE_BYTES_MAX: usize = 512;
 /// The maximum total size of the keys kept for dropped labels.
 pub const DROPPED_KEYS_BYTES_MAX: usize = 256;
 
-/// Returns the labels that fit, sorted by key, and whether any attributes were dropped.
+/// The labels that fit into the record of an agent.
+pub struct SelectedLabels<'a> {
+    /// Sorted by key.
+    pub labels: Vec<LabelFields<'a>>,
+    /// Whether any attributes were dropped.
+    pub has_dropped: bool,
+}
+
+/// Selects the labels that fit.
 ///
 /// While there is room for its key, a dropped attribute is included as a label without a value.
 pub fn select_within_limits<'a>(
     attributes: Vec<Attribute<'a>>,
     reported: &wire::AgentDescription,
-) -> (Vec<LabelFields<'a>>, bool) {
+) -> SelectedLabels<'a> {
     let identifying = reported.identifying_attributes.iter();
     let identifying: BTreeSet<&str> = identifying.map(|pair| pair.key.as_str()).collect();
     let mut ranked: Vec<_> = attributes
@@ -58,7 +66,7 @@ pub fn select_within_limits<'a>(
         }
     }
     labels.sort_by(|a, b| a.key.cmp(&b.key));
-    (labels, has_dropped)
+    SelectedLabels { labels, has_dropped }
 }
 
 #[cfg(test)]
@@ -77,7 +85,7 @@ mod tests {
 
     /// Returns the keys of the kept and of the dropped labels.
     fn split(description: &wire::AgentDescription) -> (Vec<String>, Vec<String>) {
-        let (labels, has_dropped) = select_within_limits(merged(description), description);
+        let SelectedLabels { labels, has_dropped } = select_within_limits(merged(description), description);
         assert!(labels.is_sorted_by(|a, b| a.key < b.key));
         let (cut, kept): (Vec<_>, Vec<_>) = labels.into_iter().partition(|label| !label.scalar);
         assert!(has_dropped || cut.is_empty());

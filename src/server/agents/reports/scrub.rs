@@ -55,6 +55,13 @@ pub(crate) struct Scrub {
     search: RefCell<Search>,
 }
 
+/// A message from which the values of secrets have been removed.
+pub(crate) struct CleanMessage {
+    pub(crate) message: wire::AgentToServer,
+    /// Whether its free text was withheld.
+    pub(crate) is_withheld: bool,
+}
+
 /// The result of [`clean`].
 pub(crate) enum Cleaned {
     /// The message is clean.
@@ -62,9 +69,8 @@ pub(crate) enum Cleaned {
         /// Whether its free text was withheld.
         is_withheld: bool,
     },
-    /// The message is large, and has been moved into the future. The future returns the clean message and whether its
-    /// free text was withheld, or `None` if the search has failed.
-    Later(BoxFuture<'static, Option<(wire::AgentToServer, bool)>>),
+    /// The message is large, and has been moved into the future. The future returns `None` if the search has failed.
+    Later(BoxFuture<'static, Option<CleanMessage>>),
 }
 
 /// What this node knows about an agent from its connection state.
@@ -108,7 +114,7 @@ pub(crate) fn clean(
         let job = Tasks::new().spawn_blocking(move || {
             let _turn = turn;
             scrub.message(&sessions, &mut message);
-            (message, scrub.withholds)
+            CleanMessage { message, is_withheld: scrub.withholds }
         });
         job.await.ok()
     }))

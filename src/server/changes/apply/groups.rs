@@ -20,6 +20,7 @@ use crate::groups::{group_revision, to_edit};
 use crate::names::validate_name;
 use crate::parts::DeclaredParts;
 use crate::render::Renderer;
+use crate::sources::ListedObject;
 use crate::{ChangeError, OnMissing, Planned, Safeguards, collectors};
 
 /// A declared group that differs from the fleet.
@@ -214,7 +215,8 @@ impl Planner<'_> {
         let claims = self.listed.iter().map(|object| {
             let differs = object.kind == ObjectKind::Group && skipped.contains(&object.name);
             let is_written = written.contains(object) || added.contains(object);
-            (object.clone(), if differs { Claim::Differs } else { Claim::Matches }, is_written)
+            let claim = if differs { Claim::Differs } else { Claim::Matches };
+            ListedObject { object: object.clone(), claim, is_written }
         });
         let kinds = [ObjectKind::Configuration, ObjectKind::Group];
         let mut declaration = self.source?.declare(&self.before.fleet, &kinds, claims.collect());

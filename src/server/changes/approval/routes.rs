@@ -39,10 +39,18 @@ pub(crate) async fn new_routes(renderer: &mut Renderer<'_>, comparison: &Compari
     found
 }
 
+/// The properties of a layer on which its routes depend.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct LayerKey {
+    hash: ConfigHash,
+    overrides: bool,
+    rules: FileRules,
+}
+
 /// Reads routes, and caches them for each list of layers, because groups often have the same layers.
 struct Reader<'a, 'r> {
     renderer: &'a mut Renderer<'r>,
-    cached: BTreeMap<Vec<(ConfigHash, bool, FileRules)>, Arc<Routes>>,
+    cached: BTreeMap<Vec<LayerKey>, Arc<Routes>>,
 }
 
 impl Reader<'_, '_> {
@@ -69,7 +77,10 @@ impl Reader<'_, '_> {
     }
 
     async fn routes(&mut self, layers: Vec<Layer>) -> Option<Arc<Routes>> {
-        let key: Vec<_> = layers.iter().map(|layer| (layer.source.hash, layer.overrides, layer.source.rules)).collect();
+        let key: Vec<_> = layers
+            .iter()
+            .map(|layer| LayerKey { hash: layer.source.hash, overrides: layer.overrides, rules: layer.source.rules })
+            .collect();
         if let Some(cached) = self.cached.get(&key) {
             return Some(Arc::clone(cached));
         }

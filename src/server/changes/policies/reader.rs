@@ -21,11 +21,17 @@ use crate::{Bodies, ChangeError, hidden};
 /// The maximum total size of the combinations that one reader evaluates.
 const JUDGED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// The layers of one possible agent before and after the change.
+struct PolicyStep {
+    layers: LayerChange,
+    /// Whether a current member gets the new layers.
+    is_in_use: bool,
+}
+
 /// The input for evaluating policies on one group.
 pub(super) struct PolicyInput {
     pub(super) facts: GroupFacts,
-    /// The layers of each possible agent before and after the change, and whether a current member gets the new layers.
-    steps: Vec<(LayerChange, bool)>,
+    steps: Vec<PolicyStep>,
     /// What is evaluated in place of the steps that were left out because of a limit.
     fallback: Judged,
 }
@@ -45,7 +51,7 @@ impl PolicyInput {
         let in_use: BTreeSet<_> = in_use.iter().map(|layers| hashes(layers)).collect();
         self.steps.extend(steps.into_iter().map(|step| {
             let is_in_use = in_use.contains(&hashes(&step.wanted));
-            (step, is_in_use)
+            PolicyStep { layers: step, is_in_use }
         }));
     }
 }
@@ -84,7 +90,8 @@ impl<'a> Reader<'a> {
         }
         let mut read = BTreeMap::new();
         let mut has_hidden_values = false;
-        let layers = input.steps.iter_mut().flat_map(|(step, _)| step.had.iter_mut().flatten().chain(&mut step.wanted));
+        let layers =
+            input.steps.iter_mut().flat_map(|step| step.layers.had.iter_mut().flatten().chain(&mut step.layers.wanted));
         for layer in Vec::from_iter(layers) {
             if let Entry::Vacant(vacant) = read.entry(layer.source.template) {
                 let files = self.files(layer.source.template).await?;
@@ -98,7 +105,8 @@ impl<'a> Reader<'a> {
             }
         }
         let size = |layer: &Layer| read.get(&layer.source.template).into_iter().flatten().map(|file| file.body.len());
-        match self.bytes_left.checked_sub(input.steps.iter().flat_map(|(step, _)| &step.wanted).flat_map(size).sum()) {
+        match self.bytes_left.checked_sub(input.steps.iter().flat_map(|step| &step.layers.wanted).flat_map(size).sum())
+        {
             Some(rest) => self.bytes_left = rest,
             None => {
                 let reason =
@@ -146,7 +154,7 @@ fn run(
     };
     let mut case = evaluator.case(&facts);
     case.evaluate(&fallback, || Judged::None, true);
-    for (LayerChange { had, wanted }, is_in_use) in steps {
+    for PolicyStep { layers: LayerChange { had, wanted }, is_in_use } in steps {
         if !case.is_decided() {
             case.evaluate(&merge(wanted), || had.map_or(Judged::None, merge), is_in_use);
         }

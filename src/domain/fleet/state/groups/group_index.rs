@@ -21,7 +21,12 @@ use crate::state::tables::postings::label_hash;
 const BUCKETS_MAX: usize = 64;
 
 /// The order of precedence: highest priority first, then groups with conditions, then the smallest name.
-type Rank = (Reverse<i32>, bool, Arc<str>);
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::state) struct Rank {
+    priority: Reverse<i32>,
+    selects_everyone: bool,
+    name: Arc<str>,
+}
 
 /// The groups in one bucket, in the order of precedence.
 type Candidates = Arc<BTreeMap<Rank, Arc<Group>>>;
@@ -116,7 +121,11 @@ fn excludes(one: &Expr, other: &Expr) -> bool {
 }
 
 fn rank(group: &Group) -> Rank {
-    (Reverse(group.priority), group.selector.is_everyone(), Arc::clone(&group.name))
+    Rank {
+        priority: Reverse(group.priority),
+        selects_everyone: group.selector.is_everyone(),
+        name: Arc::clone(&group.name),
+    }
 }
 
 fn add_to_hash(sum: u32, value: &str) -> u32 {

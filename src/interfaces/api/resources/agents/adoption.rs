@@ -44,7 +44,7 @@ pub(super) async fn adoption(
     let threshold = if reader.caller.role >= Role::Admin { Certainty::Likely } else { Certainty::Possible };
     let note = raw_read_note(&record, RawBody::EffectiveConfig, Some(hash));
     let drafted = heavy(move || draft(&record, &files, threshold)).await;
-    let (mut adoption, shows_hidden_values) = drafted.map_err(|error| read_error(&error))?;
+    let Draft { mut adoption, shows_hidden_values } = drafted.map_err(|error| read_error(&error))?;
     if let Some(reason) = staleness {
         adoption.warnings.insert(0, format!("the agent's report may be out of date, because {reason}"));
     }
@@ -71,8 +71,13 @@ fn staleness(record: &AgentRecord, state: AgentState) -> Option<&'static str> {
     .find_map(|(applies, reason)| applies.then_some(reason))
 }
 
-/// Returns the draft, and whether it may show values that redaction hides.
-fn draft(record: &AgentRecord, reported: &[ReportedFile], threshold: Certainty) -> (Adoption, bool) {
+struct Draft {
+    adoption: Adoption,
+    /// Whether the draft may show values that redaction hides.
+    shows_hidden_values: bool,
+}
+
+fn draft(record: &AgentRecord, reported: &[ReportedFile], threshold: Certainty) -> Draft {
     let labels = record.description.labels();
     let labels = labels.map(|label| (label.key.into(), ampora_redact::labelled(label.key, label.value).into()));
     let sources: Vec<_> = reported.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
@@ -88,5 +93,5 @@ fn draft(record: &AgentRecord, reported: &[ReportedFile], threshold: Certainty) 
     });
     let adoption =
         Adoption { files: files.collect(), gaps: adopted.gaps, secrets: adopted.secrets, warnings: adopted.warnings };
-    (adoption, adopted.shows_hidden_values)
+    Draft { adoption, shows_hidden_values: adopted.shows_hidden_values }
 }

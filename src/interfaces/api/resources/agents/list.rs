@@ -173,7 +173,7 @@ async fn list_current(api: &Api, query: &AgentListQuery, role: Role) -> Result<(
         }
         let component = api.state::<FaultCache>().get(&agent.record);
         let mut row = agent_row(agent, role, component, revision_number(&view.fleet, agent));
-        row.last_seen = Some(presenter.last_seen(&agent.record).0);
+        row.last_seen = Some(presenter.last_seen(&agent.record).time);
         row.labels.extend(labels.iter().filter_map(|key| {
             let value = Key::named(key).value(agent.visible_to(role))??;
             Some(((*key).to_owned(), value.to_owned()))

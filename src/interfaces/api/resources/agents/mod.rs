@@ -275,13 +275,18 @@ async fn from_history(
     config.ok_or_else(body_unavailable)
 }
 
-/// Returns a reported body as JSON, redacted unless `access` is raw, and whether it was truncated.
+struct ReportedJson {
+    value: Value,
+    is_truncated: bool,
+}
+
+/// Returns a reported body as JSON, redacted unless `access` is raw.
 async fn read_reported_json(
     api: &Api,
     kind: ReportedKind,
     body: ReportedBodyRef,
     access: RawAccess,
-) -> Result<(Value, bool), Problem> {
+) -> Result<ReportedJson, Problem> {
     let mut value = api
         .backend
         .reported_json(kind, body)
@@ -291,7 +296,7 @@ async fn read_reported_json(
     let task = heavy(move || {
         let is_truncated = tree::truncate(&mut value);
         access.redact_unless_raw(&mut value);
-        (value, is_truncated)
+        ReportedJson { value, is_truncated }
     });
     task.await.map_err(|error| read_error(&error))
 }
@@ -311,7 +316,8 @@ async fn health(
     let value = match health.body {
         Some(hash) => {
             let body = body_ref(&record, hash);
-            let (mut tree, is_truncated) = read_reported_json(&api, ReportedKind::Health, body, access).await?;
+            let ReportedJson { value: mut tree, is_truncated } =
+                read_reported_json(&api, ReportedKind::Health, body, access).await?;
             if is_truncated {
                 tree["truncated"] = true.into();
             }
@@ -345,9 +351,9 @@ async fn components(
     }
     let note = raw_read_note(&record, RawBody::Components, record.profile.components);
     access.audit(&api, &reader, note).await?;
-    let (components, is_truncated) = match record.profile.components {
+    let ReportedJson { value: components, is_truncated } = match record.profile.components {
         Some(hash) => read_reported_json(&api, ReportedKind::Components, body_ref(&record, hash), access).await?,
-        None => (Value::Null, false),
+        None => ReportedJson { value: Value::Null, is_truncated: false },
     };
     Ok(Json(Components {
         truncated: is_truncated.then_some(true),

@@ -31,6 +31,12 @@ pub(crate) struct AgentPresenter<'a> {
     remote_last_seen: BTreeMap<InstanceUid, LastSeen>,
 }
 
+pub(super) struct LastSeenTime {
+    /// In the format of RFC 3339.
+    pub(super) time: String,
+    pub(super) is_exact: bool,
+}
+
 impl<'a> AgentPresenter<'a> {
     /// Creates a presenter for `view` at the current time.
     pub(crate) fn new(api: &'a Api, view: &'a View) -> AgentPresenter<'a> {
@@ -63,8 +69,8 @@ impl<'a> AgentPresenter<'a> {
         self.api.backend.presence(record.uid)
     }
 
-    /// Returns the time of the agent's last message, and whether it is exact.
-    pub(super) fn last_seen(&self, record: &AgentRecord) -> (String, bool) {
+    /// Returns the time of the agent's last message, or else that of the last change of its record.
+    pub(super) fn last_seen(&self, record: &AgentRecord) -> LastSeenTime {
         let local = self.presence(record).map(|presence| presence.last_seen);
         let remote = self.remote_last_seen.get(&record.uid).map(|remote| remote.last_seen);
         // The time at which the session ended also counts as exact, unless it ended because the owner died.
@@ -72,7 +78,7 @@ impl<'a> AgentPresenter<'a> {
             .released()
             .filter(|released| record.session.is_none() && released.reason != ReleaseReason::OwnerDied);
         let exact = local.or(remote).or(released.map(|released| released.wall_time));
-        (rfc3339(exact.unwrap_or(record.last_change)), exact.is_some())
+        LastSeenTime { time: rfc3339(exact.unwrap_or(record.last_change)), is_exact: exact.is_some() }
     }
 
     /// Returns the connection state of an agent.
@@ -93,7 +99,7 @@ impl<'a> AgentPresenter<'a> {
         let valid_session = self.context.session(&self.view.fleet, record);
         let transport =
             self.presence(record).map(|presence| presence.transport).or(valid_session.map(|session| session.transport));
-        let (last_seen, last_seen_exact) = self.last_seen(record);
+        let LastSeenTime { time: last_seen, is_exact: last_seen_exact } = self.last_seen(record);
         let description = &shown.description;
         let config = self.config(record, state);
         let config_error = (config.reason == ConfigCondition::Failed.into()).then(|| config.error.to_string());

@@ -8,6 +8,7 @@ use ampora_api_types::apply::{ApplyResult, PlannedAction, PlannedChange, Planned
 use ampora_changes::ChangeContext;
 use ampora_changes::apply::{planned_deletion, planned_put};
 use ampora_changes::names::validate_name;
+use ampora_changes::sources::ListedObject;
 use ampora_fleet::proposal::{
     Claim, DeleteEnrollmentRule, DeleteNotification, DeletePolicy, DeleteRoleBinding, DeleteTeam, Edit, Proposal,
     PutEnrollmentRule, PutPolicy, PutRoleBinding, PutTeam,
@@ -84,7 +85,10 @@ impl Steps<'_> {
             };
             self.put(object).await.map_err(|problem| problem.within(&format!("/{field}/{}", object.name)))?;
         }
-        let claims = listed.into_iter().map(|object| (object, Claim::Matches, false)).collect();
+        let claims = listed
+            .into_iter()
+            .map(|object| ListedObject { object, claim: Claim::Matches, is_written: false })
+            .collect();
         let declaration = source.map(|source| source.declare(&self.view.fleet, &KINDS, claims));
         if let Some(declaration) = declaration.filter(|declaration| !declaration.claims.is_empty()) {
             self.try_proposal(Edit::Declare(declaration).into())?;

@@ -9,7 +9,7 @@ use ampora_api_types::groups::{Group, LIST_GROUPS};
 use ampora_api_types::regions::MissingRegion;
 use ampora_api_types::rollouts::{LIST_ROLLOUTS, Rollout};
 use ampora_regions::cursor::{Cursor, SEPARATOR};
-use ampora_regions::pages::{self, Position, RegionPage};
+use ampora_regions::pages::{self, MergedPage, Position, RegionPage};
 use ampora_regions::totals::{CountTotals, SummaryTotals};
 use ampora_regions::{CallError, wire};
 use axum::body::{Body, to_bytes};
@@ -182,7 +182,7 @@ pub(super) async fn list(api: &Api, scope: &Scope, local: LocalCall) -> Result<R
             .await?;
     let merge = move |answers: &ClusterAnswers| {
         let (parsed, missing) = answers.parse(|body| parse_page(body, page.limit, &target))?;
-        let (items, has_more) = pages::merge(&parsed, page.limit, &mut cursor);
+        let MergedPage { items, has_more } = pages::merge(&parsed, page.limit, &mut cursor);
         let mut body = json!({"continue": has_more.then(|| format!("{}{SEPARATOR}{cursor}", page.token(&[])))});
         if let Some(total) = parsed.iter().filter_map(|(_, part)| part.total).reduce(u64::saturating_add) {
             body["total"] = total.into();

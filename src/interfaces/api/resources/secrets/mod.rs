@@ -101,14 +101,18 @@ async fn show(
     find(&api.backend.view().fleet, query.team.as_ref(), &name).map(Json)
 }
 
-impl Plannable for SecretRequest {
-    /// Whether a secret is new.
-    type Report = bool;
+pub(crate) struct SecretReport {
+    /// Whether the request creates a secret.
+    is_new: bool,
+}
 
-    async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, bool), Problem> {
+impl Plannable for SecretRequest {
+    type Report = SecretReport;
+
+    async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, SecretReport), Problem> {
         let planned = SecretRequest::plan(self, context, view).await?;
         let is_new = planned.after.fleet.secrets(None).count() > view.fleet.secrets(None).count();
-        Ok((planned, is_new))
+        Ok((planned, SecretReport { is_new }))
     }
 }
 
@@ -121,7 +125,8 @@ async fn put(
     let name = validate_name(&name, "/path/name")?;
     let is_dry_run = query.is_dry_run();
     let request = SecretRequest::one(name, parse(&write, "the body")?, query)?;
-    let (ChangedSecrets { mut items, dry_run, effect }, is_new) = store(&api, write, &request, is_dry_run).await?;
+    let StoreOutcome { changed, is_new } = store(&api, write, &request, is_dry_run).await?;
+    let ChangedSecrets { mut items, dry_run, effect } = changed;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
     Ok((status, Json(rest::Secret { dry_run, effect: Some(effect), ..items.remove(0) })))
 }
@@ -133,7 +138,7 @@ async fn put_several(
 ) -> Result<Json<ChangedSecrets>, NotApplied> {
     let is_dry_run = query.is_dry_run();
     let request = SecretRequest::several(parse(&write, "the body needs the map secrets, in which each name")?, query)?;
-    Ok(Json(store(&api, write, &request, is_dry_run).await?.0))
+    Ok(Json(store(&api, write, &request, is_dry_run).await?.changed))
 }
 
 /// Parses a body that holds secret values. The parser's message may quote a value, so it is replaced with a list of the
@@ -145,22 +150,31 @@ fn parse<T: DeserializeOwned>(write: &WriteRequest, subject: &str) -> Result<T, 
     })
 }
 
-/// Runs a request. Returns one item for each of its secrets, and whether it has created any.
+struct StoreOutcome {
+    /// One item for each secret of the request.
+    changed: ChangedSecrets,
+    /// Whether the request has created a secret.
+    is_new: bool,
+}
+
+/// Runs a request.
 async fn store(
     api: &Api,
     mut write: WriteRequest,
     request: &SecretRequest,
     is_dry_run: bool,
-) -> Result<(ChangedSecrets, bool), NotApplied> {
+) -> Result<StoreOutcome, NotApplied> {
     if !is_dry_run {
         key::prepare_to_encrypt(api, &mut write).await?;
     }
     let (view, effect, is_new) = match run_change(api, &write, request, is_dry_run).await? {
         ChangeOutcome::DryRun(planned, _) => (planned.after, planned.effect, false),
-        ChangeOutcome::Applied(applied) => (api.backend.view(), applied.effect, applied.report == Some(true)),
+        ChangeOutcome::Applied(applied) => {
+            (api.backend.view(), applied.effect, applied.report.is_some_and(|report| report.is_new))
+        }
     };
     let items = request.names().map(|(team, name)| find(&view.fleet, team, name)).collect::<Result<_, _>>()?;
-    Ok((ChangedSecrets { items, dry_run: is_dry_run.then_some(true), effect }, is_new))
+    Ok(StoreOutcome { changed: ChangedSecrets { items, dry_run: is_dry_run.then_some(true), effect }, is_new })
 }
 
 async fn delete(

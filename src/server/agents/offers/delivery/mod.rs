@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Offers;
 use crate::node::LocalNode;
-use crate::node::changes::AgentSet;
+use crate::node::changes::{AgentSet, DeliveryChanges};
 use crate::sessions::agent::{Agent, ConnectionState};
 
 /// The maximum number of marks per log entry.
@@ -143,12 +143,13 @@ fn to_delivery_error(error: &DeliveryRefusal) -> DeliveryError {
 pub async fn drive_deliveries(offers: Arc<Offers>, stop: CancellationToken) {
     loop {
         let any_in_doubt = !offers.pending_marks.in_doubt.is_empty();
-        let (agents, dispatches_changed) = tokio::select! {
+        let DeliveryChanges { agents, dispatches_changed } = tokio::select! {
             changes = offers.node.changes.next_deliveries() => changes,
             () = tokio::time::sleep(MARK_RETRY_INTERVAL), if any_in_doubt => {
                 in_doubt::resolve_departed(&offers);
                 let unresolved = offers.pending_marks.in_doubt.all().into_iter();
-                (AgentSet::Named(unresolved.map(|(uid, _)| uid).collect()), false)
+                let agents = AgentSet::Named(unresolved.map(|(uid, _)| uid).collect());
+                DeliveryChanges { agents, dispatches_changed: false }
             }
             () = stop.cancelled() => return,
         };

@@ -169,7 +169,8 @@ fn a_large_report_waits_only_for_those_of_its_own_team() {
         assert!(tokio::time::timeout(Duration::from_millis(200), &mut cleaning).await.is_err());
         assert!(matches!(clean(sessions, uid, None, &mut message_with(VALUE)), Cleaned::Now { .. }));
         drop(own_team);
-        assert!(cleaning.await == Some((large(REFERENCE), false)));
+        let cleaned = cleaning.await.unwrap();
+        assert!(cleaned.message == large(REFERENCE) && !cleaned.is_withheld);
 
         let mut agent = TestAgent::new(nodes.node(1), 1, 1);
         agent.connect().await;
