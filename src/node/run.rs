@@ -152,7 +152,7 @@ pub async fn run(
     let data_dir = config.node.data_dir.clone();
     let certificates = ListenerCertificates::load(&config)?;
     let vault = Arc::new(Vault::open(KeyFile::of(&config))?);
-    let (log_state, stored, store) = open_data_dir(&config)?;
+    let OpenedDataDir { log_state, identity: stored, store } = open_data_dir(&config)?;
     let (listeners, operator_listeners) = BoundListeners::open(&config)?;
     let metrics = Metrics::install()?;
     let runtime = DedicatedRuntime::for_raft()?;
@@ -314,15 +314,21 @@ fn start_cluster_tasks(
     });
 }
 
-/// Opens the data directory. Returns the state of its log, the identity that it holds, and its store.
-fn open_data_dir(config: &Config) -> Result<(resume::LogState, Option<NodeIdentity>, Arc<Store>), RunError> {
+struct OpenedDataDir {
+    log_state: resume::LogState,
+    /// The identity that the directory holds.
+    identity: Option<NodeIdentity>,
+    store: Arc<Store>,
+}
+
+fn open_data_dir(config: &Config) -> Result<OpenedDataDir, RunError> {
     let data_dir = &config.node.data_dir;
     check_version(data_dir)?;
     let log_state = resume::set_aside(data_dir)?;
     let stored = NodeIdentity::read(data_dir, config.node.id)?;
     let store = Arc::new(Store::open(data_dir, &store_options())?);
     RunningNode::remove(data_dir).map_err(setup_error("node.json"))?;
-    Ok((log_state, stored, store))
+    Ok(OpenedDataDir { log_state, identity: stored, store })
 }
 
 /// Returns store options that exit the process on a disk failure and measure each flush.

@@ -117,6 +117,14 @@ pub struct Composition {
     secret_uses: OnceLock<Result<Vec<SecretUse>, Untraceable>>,
 }
 
+/// The form that one setting demands of the value of a secret.
+pub struct SecretForm<'a> {
+    /// The name of the secret.
+    pub name: &'a str,
+    pub form: Form,
+    pub origin: Origin,
+}
+
 impl Composition {
     /// Composes layers, each with its stored files. The first is the configuration. Parses all files.
     ///
@@ -215,10 +223,14 @@ impl Composition {
     }
 
     /// Returns each secret with the forms that its settings demand.
-    pub fn secret_forms(&self) -> impl Iterator<Item = (&str, Form, Origin)> {
+    pub fn secret_forms(&self) -> impl Iterator<Item = SecretForm<'_>> {
         let uses = self.secret_uses().iter().flatten();
         uses.flat_map(move |secret_use| {
-            secret_use.forms.iter().map(move |(form, place)| (&*secret_use.secret, *form, self.origin(place)))
+            secret_use.forms.iter().map(move |(form, place)| SecretForm {
+                name: &secret_use.secret,
+                form: *form,
+                origin: self.origin(place),
+            })
         })
     }
 

@@ -266,12 +266,20 @@ fn secrets_in<'a>(node: &YamlNode, secrets: &'a [SourceRange]) -> &'a [SourceRan
     }
     let SourceRange { file, end_line, end_column, .. } = node.location;
     let first = secrets.partition_point(|secret| start_of(secret) < start_of(&node.location));
-    let end = secrets.partition_point(|secret| start_of(secret) < (file, end_line, end_column));
+    let end =
+        secrets.partition_point(|secret| start_of(secret) < FilePosition { file, line: end_line, column: end_column });
     secrets.get(first..end).unwrap_or_default()
 }
 
-fn start_of(range: &SourceRange) -> (usize, usize, usize) {
-    (range.file, range.line, range.column)
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct FilePosition {
+    file: usize,
+    line: usize,
+    column: usize,
+}
+
+fn start_of(range: &SourceRange) -> FilePosition {
+    FilePosition { file: range.file, line: range.line, column: range.column }
 }
 
 /// Removes the setting whose value is at a position.

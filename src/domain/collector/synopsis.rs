@@ -118,26 +118,34 @@ pub(crate) fn parse(body: &[u8]) -> Option<YamlNode> {
 
 /// Returns the lines below a key of the outermost map of `text`, if the key stands alone on its line.
 fn block_below<'a>(text: &'a str, key: &str) -> Option<&'a str> {
-    let (outer_indent, ..) = lines_from(text, 0).next()?;
+    let outer_indent = lines_from(text, 0).next()?.indent;
     let start = memmem::find_iter(text.as_bytes(), &format!("{key}:")).find_map(|at| {
         let before = text[..at].trim_end_matches(' ');
         let starts_line = at - before.len() == outer_indent && (before.is_empty() || before.ends_with('\n'));
-        let (_, content, end) = starts_line.then(|| lines_from(text, before.len()).next())??;
+        let TextLine { content, end, .. } = starts_line.then(|| lines_from(text, before.len()).next())??;
         (content.strip_suffix(':') == Some(key)).then_some(end)
     })?;
-    let (_, _, end) = lines_from(text, start).take_while(|(indent, ..)| *indent > outer_indent).last()?;
+    let end = lines_from(text, start).take_while(|line| line.indent > outer_indent).last()?.end;
     text.get(start..end)
 }
 
-/// Returns the indentation, the content and the end of each line from an offset on, except for blanks and comments.
-fn lines_from(text: &str, mut end: usize) -> impl Iterator<Item = (usize, &str, usize)> {
+struct TextLine<'a> {
+    indent: usize,
+    /// The line without its indentation and trailing whitespace.
+    content: &'a str,
+    /// The offset at which the next line starts.
+    end: usize,
+}
+
+/// Returns the lines from an offset on, except for blanks and comments.
+fn lines_from(text: &str, mut end: usize) -> impl Iterator<Item = TextLine<'_>> {
     let first = end;
     let ends = memchr::memchr_iter(b'\n', &text.as_bytes()[first..]).map(move |at| first + at + 1);
     ends.chain([text.len()]).filter_map(move |next| {
         let line = &text[std::mem::replace(&mut end, next)..next];
         let indent = line.bytes().take_while(|byte| *byte == b' ').count();
         let content = line[indent..].trim_end();
-        (!content.is_empty() && !content.starts_with('#')).then_some((indent, content, end))
+        (!content.is_empty() && !content.starts_with('#')).then_some(TextLine { indent, content, end })
     })
 }
 

@@ -49,7 +49,7 @@ enum Target {
     /// The records with this value of a route's attribute.
     Route(&'static str, String),
     /// The logs of a service that begin with this text, or the spans or metrics with this name.
-    Message(String, String),
+    Message { service: String, text: String },
     /// A field, such as `attributes.log.file.path`.
     Attribute(String),
 }
@@ -104,10 +104,20 @@ fn targets(record: &Record, fields: &Fields) -> Vec<(Target, u64)> {
     let beginning = text_of("body")
         .map(|body| body.chars().take_while(|letter| !letter.is_ascii_digit()).take(*MESSAGE_CHARS.end()));
     let beginning = beginning.map(String::from_iter).filter(|text| MESSAGE_CHARS.contains(&text.chars().count()));
-    let message = beginning.or_else(|| text_of("name").map(str::to_owned)).map(|text| Target::Message(service, text));
+    let message =
+        beginning.or_else(|| text_of("name").map(str::to_owned)).map(|text| Target::Message { service, text });
     let route = if record.signal() == Signal::Metrics { None } else { route };
     found.extend([level, route, message].into_iter().flatten().map(|target| (target, record.bytes)));
     found
+}
+
+/// The texts of the part that drops a [`Target`].
+struct Wording {
+    /// The words of the part's name.
+    words: String,
+    title: String,
+    /// The condition or statement in OTTL.
+    ottl: String,
 }
 
 impl Target {
@@ -115,7 +125,7 @@ impl Target {
         match self {
             Self::Level(..) => SavingKind::Level,
             Self::Route(..) => SavingKind::Route,
-            Self::Message(..) => SavingKind::Message,
+            Self::Message { .. } => SavingKind::Message,
             Self::Attribute(_) => SavingKind::Attribute,
         }
     }
@@ -124,7 +134,7 @@ impl Target {
     fn is_harmless(&self) -> bool {
         let texts = match self {
             Self::Level(text, _) | Self::Route(_, text) | Self::Attribute(text) => [text, text],
-            Self::Message(service, text) => [service, text],
+            Self::Message { service, text } => [service, text],
         };
         let is_plain = |text: &str| {
             text.len() <= 200 && !text.contains(|letter: char| letter == '$' || letter == '@' || letter.is_control())
@@ -132,8 +142,7 @@ impl Target {
         texts.into_iter().all(|text| is_plain(text) && sensitive::kinds("", text).next().is_none())
     }
 
-    /// Returns the words of the part's name, its title, and its condition or statement in OTTL.
-    fn describe(&self, signal: Signal) -> (String, String, String) {
+    fn describe(&self, signal: Signal) -> Wording {
         let quoted = |text: &str| Value::from(text).to_string();
         let (records, no_error) = match signal {
             Signal::Traces => ("spans", " and status.code != STATUS_CODE_ERROR"),
@@ -154,39 +163,51 @@ impl Target {
                 let condition = format!(
                     "{from} and severity_number >= SEVERITY_NUMBER_{name} and severity_number < SEVERITY_NUMBER_{next}"
                 );
-                (format!("{name} {service}"), format!("Drop the {} logs{whose}", name.to_lowercase()), condition)
+                Wording {
+                    words: format!("{name} {service}"),
+                    title: format!("Drop the {} logs{whose}", name.to_lowercase()),
+                    ottl: condition,
+                }
             }
             Self::Route(key, route) => {
                 let condition = format!("attributes[{}] == {}{no_error}", quoted(key), quoted(route));
-                (format!("route {route}"), format!("Drop the {records} of the route {route}"), condition)
+                Wording {
+                    words: format!("route {route}"),
+                    title: format!("Drop the {records} of the route {route}"),
+                    ottl: condition,
+                }
             }
-            Self::Message(service, text) if signal == Signal::Logs => {
+            Self::Message { service, text } if signal == Signal::Logs => {
                 let (whose, from) = describe_service(service);
                 let pattern = quoted(&format!("^{}", escape(text)));
                 let title = format!("Drop the logs{whose} that begin with {}", quoted(text.trim_end()));
-                (format!("{service} {text}"), title, format!("{from} and IsMatch(body, {pattern}){no_error}"))
+                Wording {
+                    words: format!("{service} {text}"),
+                    title,
+                    ottl: format!("{from} and IsMatch(body, {pattern}){no_error}"),
+                }
             }
-            Self::Message(service, name) => {
+            Self::Message { service, text: name } => {
                 let (whose, from) = describe_service(service);
-                (
-                    format!("{service} {name}"),
-                    format!("Drop the {records} {}{whose}", quoted(name)),
-                    format!("{from} and name == {}{no_error}", quoted(name)),
-                )
+                Wording {
+                    words: format!("{service} {name}"),
+                    title: format!("Drop the {records} {}{whose}", quoted(name)),
+                    ottl: format!("{from} and name == {}{no_error}", quoted(name)),
+                }
             }
             Self::Attribute(field) => {
                 let key = field.strip_prefix("attributes.").unwrap_or(field);
-                (
-                    key.to_owned(),
-                    format!("Drop the attribute {key}"),
-                    format!("delete_key(attributes, {})", quoted(key)),
-                )
+                Wording {
+                    words: key.to_owned(),
+                    title: format!("Drop the attribute {key}"),
+                    ottl: format!("delete_key(attributes, {})", quoted(key)),
+                }
             }
         }
     }
 
     fn proposal(&self, run: &Run, signal: Signal) -> Proposal {
-        let (words, title, ottl) = self.describe(signal);
+        let Wording { words, title, ottl } = self.describe(signal);
         let words = words.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
         let mut name = ["drop"].into_iter().chain(words.take(4)).collect::<Vec<_>>().join("-").to_lowercase();
         name.truncate(60);

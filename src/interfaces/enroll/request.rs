@@ -71,10 +71,12 @@ pub(super) async fn send(
         let call = client.post(url.clone()).headers(file.headers()).header(CONTENT_TYPE, issuance::CONTENT_TYPE);
         let (error, retry_after) = match exchange(call.body(serde_json::json!(request).to_string())).await {
             Err(error) => (error.into(), None),
-            Ok((status, retry_after, body)) if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
+            Ok(HttpAnswer { status, retry_after, body })
+                if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS =>
+            {
                 (EnrollError::Unavailable(format!("the cluster answers {status}: {}", excerpt(&body))), retry_after)
             }
-            Ok((status, _, body)) => {
+            Ok(HttpAnswer { status, body, .. }) => {
                 if status == StatusCode::OK
                     && let Ok(issued) = serde_json::from_slice(&body)
                 {
@@ -111,8 +113,14 @@ pub(super) fn reason(error: &EnrollError) -> String {
     cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {}", escape(&cause.to_string())))
 }
 
-/// Returns the status, `Retry-After` and the beginning of the body.
-async fn exchange(call: reqwest::RequestBuilder) -> reqwest::Result<(StatusCode, Option<Duration>, Vec<u8>)> {
+struct HttpAnswer {
+    status: StatusCode,
+    retry_after: Option<Duration>,
+    /// The beginning of the body.
+    body: Vec<u8>,
+}
+
+async fn exchange(call: reqwest::RequestBuilder) -> reqwest::Result<HttpAnswer> {
     let mut response = call.send().await?;
     let mut body = Vec::new();
     while body.len() < ANSWER_BYTES_MAX
@@ -121,7 +129,7 @@ async fn exchange(call: reqwest::RequestBuilder) -> reqwest::Result<(StatusCode,
         body.extend_from_slice(&chunk);
     }
     let retry_after = parse_retry_after(response.headers().get(RETRY_AFTER));
-    Ok((response.status(), retry_after, body))
+    Ok(HttpAnswer { status: response.status(), retry_after, body })
 }
 
 fn client(

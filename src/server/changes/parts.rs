@@ -122,7 +122,7 @@ pub fn move_to_newest(
     let mut notes = Vec::new();
     for group in fleet.groups(None) {
         let Some(spec) = &group.assigned else { continue };
-        if !spec.versions().any(|(used, number, _)| **used == *name && number != newest) {
+        if !spec.versions().any(|used| **used.name == *name && used.number != newest) {
             continue;
         }
         if fleet.blocked_assignment(group).is_some() && !differs_only_in(name, spec, group.settled.as_ref()) {

@@ -78,7 +78,7 @@ impl ChangeContext<'_> {
         let (notes, foreseen) = combinations::check(self, &mut renderer, &request, &comparison).await?;
         let subject = outcome.group.as_ref().map(|group| &group.name).filter(|name| comparison.groups.contains(name));
         let subject = subject.and_then(|name| foreseen.group(name)).map(Arc::as_ref);
-        let (impact, matches, counts) = compute_impact(&comparison, &foreseen, subject).await;
+        let ImpactScan { impact, matches, counts } = compute_impact(&comparison, &foreseen, subject).await;
         checks::check_limits(&request, &impact)?;
         matches.check(&comparison)?;
         let mut effect = comparison.effect(self, &impact);
@@ -184,6 +184,14 @@ fn name_group(fleet: &Fleet, error: ChangeError) -> ChangeError {
     }
 }
 
+/// The result of [`compute_impact`].
+pub(crate) struct ImpactScan<'a> {
+    pub(crate) impact: Impact,
+    pub(crate) matches: StageMatches<'a>,
+    /// The counts of the subject, if there is one.
+    pub(crate) counts: Option<GroupCounts>,
+}
+
 /// Computes the impact of a change in one scan of the agents that it may affect.
 ///
 /// In `after`, the offers that cannot be rendered are marked. Also counts the agents of `subject`, which must be one of
@@ -192,7 +200,7 @@ pub(crate) async fn compute_impact<'a>(
     comparison: &Comparison<'a>,
     after: &Fleet,
     subject: Option<&Group>,
-) -> (Impact, StageMatches<'a>, Option<GroupCounts>) {
+) -> ImpactScan<'a> {
     let before = comparison.before;
     let mut impact = Impact::default();
     let mut matches = StageMatches::new(comparison);
@@ -200,7 +208,7 @@ pub(crate) async fn compute_impact<'a>(
         for agent in after.changed_agents(before).into_iter().filter_map(|uid| after.agent(uid)) {
             impact.add(before, after, agent);
         }
-        return (impact, matches, None);
+        return ImpactScan { impact, matches, counts: None };
     }
     let mut counts = GroupCounts::default();
     let mut scan = AgentScan::of_change(before, after, None);
@@ -213,5 +221,5 @@ pub(crate) async fn compute_impact<'a>(
             }
         }
     }
-    (impact, matches, subject.map(|_| counts))
+    ImpactScan { impact, matches, counts: subject.map(|_| counts) }
 }

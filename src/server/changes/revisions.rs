@@ -65,6 +65,6 @@ fn suspects<'a>(
 ) -> impl Iterator<Item = (&'a Arc<str>, u32)> {
     let stopped = fleet.rollouts(None).find(|rollout| rollout.to.id == blocked.spec.id && rollout.gate.is_some());
     let working = [stopped.and_then(|rollout| rollout.from.as_ref()), group.settled.as_ref()];
-    let versions = blocked.spec.versions().map(|(name, version, _)| (name, version));
+    let versions = blocked.spec.versions().map(|used| (used.name, used.number));
     versions.filter(move |(name, version)| !working.iter().flatten().any(|spec| spec.uses(name, *version)))
 }

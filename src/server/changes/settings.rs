@@ -23,7 +23,7 @@ pub async fn escalate_for_group(fleet: &Fleet, group: &Group, findings: &mut [Fi
 pub async fn escalate_for_groups_using(fleet: &Fleet, name: &str, version: Option<u32>, findings: &mut [Finding]) {
     let users = fleet.groups(None).filter(|group| {
         let mut used = group.assigned.iter().flat_map(RevisionSpecRef::versions);
-        used.any(|(used, number, _)| **used == *name && version.is_none_or(|version| version == number))
+        used.any(|used| **used.name == *name && version.is_none_or(|version| version == used.number))
     });
     let users: Vec<_> = users.collect();
     for group in users {

@@ -6,17 +6,24 @@ use std::sync::Arc;
 use ampora_fleet::records::{EnrollmentRule, RuleGrant};
 use ampora_fleet::state::limits::{SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX};
 
-/// Splits a text at its first placeholder: into the text before it, its name, and the text after it.
-fn split(text: &str) -> Option<(&str, &str, &str)> {
+/// The name of a placeholder, and the texts around it.
+struct SplitText<'a> {
+    before: &'a str,
+    name: &'a str,
+    after: &'a str,
+}
+
+/// Splits a text at its first placeholder.
+fn split(text: &str) -> Option<SplitText<'_>> {
     let (before, rest) = text.split_once('{')?;
     let (name, after) = rest.split_once('}')?;
-    Some((before, name, after))
+    Some(SplitText { before, name, after })
 }
 
 /// Returns the names of the placeholders in a text; `None` if one is empty, or a brace is unmatched.
 pub fn placeholders(mut text: &str) -> Option<Vec<&str>> {
     let mut names = Vec::new();
-    while let Some((before, name, after)) = split(text) {
+    while let Some(SplitText { before, name, after }) = split(text) {
         if before.contains('}') || name.is_empty() || name.contains('{') {
             return None;
         }
@@ -55,7 +62,7 @@ pub(crate) fn match_name<'a>(pattern: &'a str, name: &'a str) -> Option<BTreeMap
     for wanted in pattern.split(separator(pattern)) {
         let segment = segments.next()?;
         match split(wanted) {
-            Some((before, placeholder, after)) => {
+            Some(SplitText { before, name: placeholder, after }) => {
                 let part = segment.strip_prefix(before)?.strip_suffix(after)?;
                 parts.insert(placeholder, (!part.is_empty() && !part.contains('*')).then_some(part)?);
             }
@@ -72,7 +79,7 @@ pub fn grant<'a>(rule: &EnrollmentRule, value_of: impl Fn(&str) -> Option<&'a st
     let fill = |(key, template): &(Arc<str>, Arc<str>)| {
         let mut value = String::new();
         let mut rest = &**template;
-        while let Some((before, name, after)) = split(rest) {
+        while let Some(SplitText { before, name, after }) = split(rest) {
             value.extend([before, value_of(name)?]);
             rest = after;
         }

@@ -60,34 +60,48 @@ impl Message {
     }
 }
 
+/// The parts of a [`Message`] that depend on the subject of its notice.
+struct Wording {
+    /// The subject of the sentence. For an incident, it is the whole sentence without its full stop.
+    subject: String,
+    reason: String,
+    page: String,
+    data: Value,
+}
+
 impl From<&Notice> for Message {
     fn from(notice: &Notice) -> Self {
         let group = notice.group.as_deref();
         let predicate = predicate(notice.kind);
-        let (subject, reason, page, mut data) = match &notice.subject {
+        let Wording { subject, reason, page, mut data } = match &notice.subject {
             Subject::Incident(incident) => about_incident(incident),
-            Subject::Rollout { id, configuration, version, revision, actor, reason, confirmed, stranded } => (
-                match (group.unwrap_or_default(), revision) {
+            Subject::Rollout { id, configuration, version, revision, actor, reason, confirmed, stranded } => Wording {
+                subject: match (group.unwrap_or_default(), revision) {
                     (group, Some(RevisionName { number, summary })) => {
                         format!("{group} revision {number}: {summary}. The rollout")
                     }
                     (group, None) => format!("The rollout of {configuration}@{version} to {group}"),
                 },
-                rollout_reason(notice.kind, actor, &ampora_redact::text(reason), *confirmed, *stranded),
-                format!("/rollouts/{id}"),
-                json!({"rollout": id.to_string(), "configuration": configuration, "version": version}),
-            ),
+                reason: rollout_reason(notice.kind, actor, &ampora_redact::text(reason), *confirmed, *stranded),
+                page: format!("/rollouts/{id}"),
+                data: json!({"rollout": id.to_string(), "configuration": configuration, "version": version}),
+            },
             Subject::Node { id, name } => {
                 let is_down = notice.kind == NoticeKind::NodeDown;
                 let reason = if is_down { "it stopped renewing its liveness lease" } else { "it registered again" };
-                (format!("Node {name}"), reason.to_owned(), "/cluster".to_owned(), json!({"node": id.0, "name": name}))
+                Wording {
+                    subject: format!("Node {name}"),
+                    reason: reason.to_owned(),
+                    page: "/cluster".to_owned(),
+                    data: json!({"node": id.0, "name": name}),
+                }
             }
-            Subject::Policy { name, mode, message, actor } => (
-                format!("Policy {name}"),
-                format!("by {actor}\n{}: {}", mode.as_str(), ampora_redact::text(message)),
-                "/admin/policies".to_owned(),
-                json!({"policy": name, "mode": mode.as_str()}),
-            ),
+            Subject::Policy { name, mode, message, actor } => Wording {
+                subject: format!("Policy {name}"),
+                reason: format!("by {actor}\n{}: {}", mode.as_str(), ampora_redact::text(message)),
+                page: "/admin/policies".to_owned(),
+                data: json!({"policy": name, "mode": mode.as_str()}),
+            },
             Subject::Approval { request, groups, omitted, actor, comment, is_excerpt } => {
                 let reason = approval_reason(request.as_ref().map(|(_, title)| &**title), actor.as_deref(), comment);
                 let data = json!({"change_request": request.as_ref().map(|(id, _)| id.to_string()), "groups": groups});
@@ -101,7 +115,7 @@ impl From<&Notice> for Message {
                     Some(id) if !is_excerpt => format!("/rollouts/requests/{id}"),
                     Some(_) | None => "/timeline".to_owned(),
                 };
-                (subject, reason, page, data)
+                Wording { subject, reason, page, data }
             }
         };
         data["group"] = json!(group);
@@ -113,8 +127,7 @@ impl From<&Notice> for Message {
     }
 }
 
-/// Returns the values of `text`, `reason`, `page` and `data` for an incident.
-fn about_incident(Incident { id, alert, until, .. }: &Incident) -> (String, String, String, Value) {
+fn about_incident(Incident { id, alert, until, .. }: &Incident) -> Wording {
     let Alert { code, title, groups, agents, signals, destination, since, .. } = alert;
     let group = alert.only_group().map(|group| format!("group={group}&")).unwrap_or_default();
     let since = rfc3339(*since);
@@ -127,7 +140,7 @@ fn about_incident(Incident { id, alert, until, .. }: &Incident) -> (String, Stri
         "incident": id.to_string(), "kind": code.kind().as_str(), "severity": severity, "groups": groups, "since": since,
         "until": until.map(rfc3339), "agents": agents, "signals": signals, "destinations": destination.as_slice(),
     });
-    (text, reason, format!("/timeline?{group}since={since}"), data)
+    Wording { subject: text, reason, page: format!("/timeline?{group}since={since}"), data }
 }
 
 /// Returns the end of the sentence that begins with the subject of a notice.

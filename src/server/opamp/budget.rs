@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use ampora_base::net::limits::{ActiveTeams, FairQueue, QuotaKey, Shares};
+use ampora_base::net::limits::{ActiveTeams, FairQueue, QuotaKey, Shares, Turn};
 use parking_lot::Mutex;
 
 /// The size above which a message counts against the budget. A smaller one fits into one read from a socket, so its
@@ -138,7 +138,7 @@ impl Ledger {
     fn serve_waiting(&mut self) {
         let mut refusals = 0;
         while refusals < self.waiting.quota_key_count().min(REFUSALS_MAX)
-            && let Some((quota_key, ticket, &(bytes, _))) = self.waiting.next_turn()
+            && let Some(Turn { quota_key, key: ticket, value: &(bytes, _) }) = self.waiting.next_turn()
         {
             if self.grow(&quota_key, ticket, bytes)
                 && let Some((_, waker)) = self.waiting.remove(&quota_key, &ticket)

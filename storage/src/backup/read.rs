@@ -64,7 +64,7 @@ impl<R: Read> Reader<R> {
         if format > FORMAT {
             return Err(BackupError::NewerFormat { found: format });
         }
-        let (tag, offset, envelope) = input.read_chunk()?;
+        let RawChunk { tag, offset, envelope } = input.read_chunk()?;
         if tag != Tag::Head {
             return Err(damaged(offset, "it does not start with a header"));
         }
@@ -106,7 +106,7 @@ impl<R: Read> Reader<R> {
         if self.verified_sha256.is_some() {
             return Ok(None);
         }
-        let (tag, offset, envelope) = self.input.read_chunk()?;
+        let RawChunk { tag, offset, envelope } = self.input.read_chunk()?;
         match tag {
             Tag::Head => Err(damaged(offset, "it has a second header")),
             Tag::Rows => {
@@ -201,6 +201,14 @@ struct Input<R> {
     sha: Sha256,
 }
 
+/// A chunk whose envelope has not been decoded.
+struct RawChunk {
+    tag: Tag,
+    /// The position of the chunk in the backup.
+    offset: u64,
+    envelope: Vec<u8>,
+}
+
 impl<R: Read> Input<R> {
     /// Reads up to `length` bytes, fewer at the end of the input.
     fn read_up_to(&mut self, length: usize) -> Result<Vec<u8>, BackupError> {
@@ -223,8 +231,7 @@ impl<R: Read> Input<R> {
         BackupError::Truncated { offset: self.offset }
     }
 
-    /// Returns the tag, the position and the envelope of the next chunk.
-    fn read_chunk(&mut self) -> Result<(Tag, u64, Vec<u8>), BackupError> {
+    fn read_chunk(&mut self) -> Result<RawChunk, BackupError> {
         let offset = self.offset;
         let prefix = self.read_bytes(CHUNK_PREFIX_BYTES)?;
         let (tag, length) = match prefix.split_first() {
@@ -245,7 +252,7 @@ impl<R: Read> Input<R> {
             self.sha.update(&prefix);
             self.sha.update(&envelope);
         }
-        Ok((tag, offset, envelope))
+        Ok(RawChunk { tag, offset, envelope })
     }
 }
 

@@ -43,11 +43,18 @@ pub enum HostProblem {
     NoEndpoint,
 }
 
+struct HostUse {
+    host: String,
+    /// The host with its port, if it has one.
+    address: String,
+    place: Place,
+}
+
 /// The connections of one component.
 #[derive(Debug, Default)]
 pub(super) struct Connections {
-    /// For each endpoint and proxy: its host, its host with the port if it has one, and its line.
-    hosts: Vec<(String, String, Place)>,
+    /// The host of each endpoint and proxy.
+    hosts: Vec<HostUse>,
     /// The first problem that applies whichever hosts are allowed.
     flaw: Option<(Place, HostProblem)>,
     /// The labels in endpoints and proxies.
@@ -95,7 +102,7 @@ impl Connections {
         let parts =
             ADDRESS.captures(&address).filter(|parts| parts.name("scheme").is_some() || parts.name("path").is_none());
         let Some(parts) = parts else { return Some(HostProblem::NotWrittenOut) };
-        self.hosts.push((parts["host"].to_owned(), parts["address"].to_owned(), place));
+        self.hosts.push(HostUse { host: parts["host"].to_owned(), address: parts["address"].to_owned(), place });
         let is_verified = parts.name("scheme").map_or(has_tls?, |scheme| TLS_SCHEMES.contains(&scheme.as_str()));
         (!is_verified).then_some(HostProblem::Unverified)
     }
@@ -116,7 +123,7 @@ impl Connections {
     /// Returns the first reason why the component may not hold a secret that has these hosts.
     pub(super) fn problem(&self, allowed: &[impl AsRef<str>]) -> Option<(Place, HostProblem)> {
         let is_allowed = |text: &str| allowed.iter().any(|host| host.as_ref().eq_ignore_ascii_case(text));
-        let other = self.hosts.iter().find(|(host, address, _)| !is_allowed(host) && !is_allowed(address));
+        let other = self.hosts.iter().find(|HostUse { host, address, .. }| !is_allowed(host) && !is_allowed(address));
         let other = other.map(|(_, address, place)| (place.clone(), HostProblem::OtherHost(address.clone())));
         other.or_else(|| self.flaw.clone())
     }

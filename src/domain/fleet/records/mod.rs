@@ -113,7 +113,8 @@ pub use recipe::{LabelUse, LayerSource, Overlay, Part, Recipe, TemporaryPart, Un
 pub use region::{Grant, Invitation, Region, Regions, Roster};
 pub use revision::{Explanation, Revision, RevisionName};
 pub use revision_spec::{
-    BlockedRevision, BlockedRevisions, NO_REASON, RevisionSpec, RevisionSpecRef, Variables, revision_spec_id,
+    BlockedRevision, BlockedRevisions, NO_REASON, RevisionSpec, RevisionSpecRef, UsedVersion, Variables,
+    revision_spec_id,
 };
 pub use role_binding::{Claim, RoleBinding};
 pub use rollout::{

@@ -71,6 +71,16 @@ pub fn revision_spec_id(template: ConfigHash, hash: ConfigHash, flow: bool) -> R
     RevisionSpecId(digest.first_chunk().copied().unwrap_or_default())
 }
 
+/// A version of a configuration that a revision spec uses.
+#[derive(Clone, Copy, Debug)]
+pub struct UsedVersion<'a> {
+    /// The name of the configuration.
+    pub name: &'a Arc<str>,
+    pub number: u32,
+    /// The hash of the stored files.
+    pub template: ConfigHash,
+}
+
 impl RevisionSpecRef {
     /// Returns the spec of the same version that has these files and parts. `key` is the cluster's hash key.
     #[must_use]
@@ -98,21 +108,25 @@ impl RevisionSpecRef {
         self.recipe.as_ref().map_or(&[], |recipe| &recipe.parts)
     }
 
-    /// Returns the name, the number and the hash of the stored files of each version: the configuration, then the
-    /// parts.
-    pub fn versions(&self) -> impl Iterator<Item = (&Arc<str>, u32, ConfigHash)> {
-        let parts = self.parts().iter().map(|part| (&part.configuration, part.version, part.source.template));
-        [(&self.configuration, self.version, self.template)].into_iter().chain(parts)
+    /// Returns the version of the configuration, then those of the parts.
+    pub fn versions(&self) -> impl Iterator<Item = UsedVersion<'_>> {
+        let parts = self.parts().iter().map(|part| UsedVersion {
+            name: &part.configuration,
+            number: part.version,
+            template: part.source.template,
+        });
+        let own = UsedVersion { name: &self.configuration, number: self.version, template: self.template };
+        [own].into_iter().chain(parts)
     }
 
     /// Returns `true` if the configuration or a part is this version.
     pub fn uses(&self, configuration: &str, version: u32) -> bool {
-        self.versions().any(|(name, number, _)| **name == *configuration && number == version)
+        self.versions().any(|used| **used.name == *configuration && used.number == version)
     }
 
     /// Returns `true` if both specs are made of the same stored files, whatever their values and selectors.
     pub fn has_files_of(&self, other: &Self) -> bool {
-        self.versions().map(|(.., template)| template).eq(other.versions().map(|(.., template)| template))
+        self.versions().map(|used| used.template).eq(other.versions().map(|used| used.template))
     }
 
     /// Returns the spec that has the same files, with or without flow.

@@ -207,7 +207,7 @@ fn add_group_to_digest(digest: &mut Digester, group: &Group) {
     digest.add(&(group.silence_seconds(), group.volume, group.samples));
     for spec in group.assigned.iter() {
         spec.collector().into_iter().for_each(|collector| digest.add(&collector.package.to_string()));
-        spec.versions().for_each(|(name, _, files)| digest.add(&(name, files)));
+        spec.versions().for_each(|used| digest.add(&(used.name, used.template)));
         spec.parts()
             .iter()
             .for_each(|part| digest.add(&(part.selector.as_ref().map(|selector| &selector.source), part.overrides)));

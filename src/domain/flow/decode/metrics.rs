@@ -52,7 +52,11 @@ enum Meaning {
     /// The traces that tail samplers have decided on. An attribute has the decision.
     TracesDecided,
     /// Without a signal in the metric's name, an attribute names it.
-    Component(Kind, Field, Option<Signal>),
+    Component {
+        kind: Kind,
+        field: Field,
+        signal: Option<Signal>,
+    },
 }
 
 #[derive(Clone, Copy)]
@@ -75,7 +79,7 @@ fn meaning(name: &[u8]) -> Option<Meaning> {
     let suffixes = [("_spans", Signal::Traces), ("_metric_points", Signal::Metrics), ("_log_records", Signal::Logs)];
     let with_signal = suffixes.iter().find_map(|(suffix, signal)| Some((name.strip_suffix(suffix)?, Some(*signal))));
     let (stem, signal) = with_signal.unwrap_or((name, None));
-    let of_metrics = |field| Some(Meaning::Component(Kind::Exporter, field, Some(Signal::Metrics)));
+    let of_metrics = |field| Some(Meaning::Component { kind: Kind::Exporter, field, signal: Some(Signal::Metrics) });
     let (kind, field) = match stem {
         "process_uptime" => return Some(Meaning::Uptime),
         "process_memory_rss" => return Some(Meaning::Memory),
@@ -94,7 +98,7 @@ fn meaning(name: &[u8]) -> Option<Meaning> {
         "exporter_queue_capacity" => (Kind::Exporter, Field::QueueCapacity),
         _ => return None,
     };
-    Some(Meaning::Component(kind, field, signal))
+    Some(Meaning::Component { kind, field, signal })
 }
 
 #[derive(Default)]
@@ -122,7 +126,7 @@ impl Builder {
     fn add(&mut self, meaning: Meaning, point: NumberDataPoint) -> Result<(), DecodeError> {
         let value = point.as_int.map(|value| value as f64).or(point.as_double);
         let Some(value) = value.filter(|value| (0.0..MAX_COUNT as f64).contains(value)) else {
-            self.has_invalid_count |= matches!(meaning, Meaning::Component(..));
+            self.has_invalid_count |= matches!(meaning, Meaning::Component { .. });
             return Ok(());
         };
         let [start, at] =
@@ -140,7 +144,7 @@ impl Builder {
                 let traces = if is_sampled { &mut self.traces_kept } else { &mut self.traces_dropped };
                 *traces = traces.saturating_add(whole(value));
             }
-            Meaning::Component(kind, field, signal) => {
+            Meaning::Component { kind, field, signal } => {
                 let attributes = Attributes::decode(kind, point.attributes)?;
                 if let (Some(signal), Some(id)) = (signal.or(attributes.signal), name(&attributes.id))
                     && let Some(component) = self.component(kind, signal, id)

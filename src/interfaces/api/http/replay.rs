@@ -46,6 +46,15 @@ impl From<ReplayError> for Problem {
     }
 }
 
+/// All that a replay needs apart from its files.
+pub(crate) struct PreparedReplay<'a> {
+    /// Must be held until the replay ends.
+    pub(crate) permit: SemaphorePermit<'a>,
+    /// The collector binary for the sample's agents.
+    pub(crate) collector: &'a Collector,
+    pub(crate) input: Arc<Input>,
+}
+
 impl Api {
     /// Asks `nodes` for the counts of the samples that they hold, and returns them by sample ID.
     pub(crate) async fn sample_figures(
@@ -85,13 +94,12 @@ impl Api {
         .await
     }
 
-    /// Waits for a permit to replay. Returns the permit, the collector binary for the sample's agents, and the sample's
-    /// records.
+    /// Waits for a permit to replay. Then chooses the collector and reads the sample's records.
     pub(crate) async fn begin_replay(
         &self,
         sample: &Sample,
         stack: &ReplayLayers,
-    ) -> Result<(SemaphorePermit<'_>, &Collector, Arc<Input>), Problem> {
+    ) -> Result<PreparedReplay<'_>, Problem> {
         let collectors = &self.settings.collectors;
         let turn =
             collectors.turn().await.ok_or_else(|| Problem::new(Code::Overloaded, "too many replays are running"))?;
@@ -100,7 +108,8 @@ impl Api {
         if batches.is_empty() {
             return Err(Problem::new(Code::ReplayFailed, "the sample has no records"));
         }
-        Ok((turn, collector, run_heavy(move || Arc::new(Input::new(batches))).await?))
+        let input = run_heavy(move || Arc::new(Input::new(batches))).await?;
+        Ok(PreparedReplay { permit: turn, collector, input })
     }
 
     /// Replays a sample on `new`, and compares the result with that of `old`, or else with the sample.
@@ -112,7 +121,7 @@ impl Api {
     ) -> Result<Replay, Problem> {
         let replayed = merge_for_replay(new).await?;
         let against = OptionFuture::from(old.map(merge_for_replay)).await.transpose()?;
-        let (_turn, collector, input) = self.begin_replay(sample, new).await?;
+        let PreparedReplay { permit: _permit, collector, input } = self.begin_replay(sample, new).await?;
         let comparison = collector.compare(&input, &replayed, against.as_ref()).await?;
         let replay = run_heavy(move || comparison.report(focus.as_ref())).await?;
         let mut replay =

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_base::net::limits::{FairQueue, QuotaKey};
+use ampora_base::net::limits::{FairQueue, QuotaKey, Turn};
 use ampora_flow::{Delta, MAX_DESTINATIONS, OTHER_DESTINATIONS};
 
 /// The destinations to which the agents of each quota key export.
@@ -22,7 +22,7 @@ impl WantedNames {
     pub(super) fn choose(mut self) -> ChosenNames {
         let mut chosen = BTreeSet::from([OTHER_DESTINATIONS.into()]);
         while chosen.len() < MAX_DESTINATIONS
-            && let Some((quota_key, name, ())) = self.0.next_turn()
+            && let Some(Turn { quota_key, key: name, .. }) = self.0.next_turn()
         {
             self.0.remove(&quota_key, &name);
             chosen.insert(name);

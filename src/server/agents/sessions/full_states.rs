@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_base::net::limits::{FairQueue, QuotaKey};
+use ampora_base::net::limits::{FairQueue, QuotaKey, Turn};
 use ampora_base::observability::names;
 use ampora_ids::InstanceUid;
 use ampora_time::BootTime;
@@ -99,7 +99,7 @@ impl FullStateLimiter {
         let mut requests = self.0.lock();
         let turns = if requests.node.allows_request(now) { requests.teams.len() + 1 } else { 0 };
         (0..turns).find_map(|_| {
-            let (quota_key, uid, ()) = requests.deferred.next_turn()?;
+            let Turn { quota_key, key: uid, .. } = requests.deferred.next_turn()?;
             (!requests.is_in_debt(&quota_key, now)).then(|| requests.deferred.remove(&quota_key, &uid))?.map(|()| uid)
         })
     }

@@ -124,7 +124,7 @@ impl Planner<'_> {
         let fleet = &self.before.fleet;
         let hash = hash_files(&self.before.fleet, files);
         let proven = fleet.groups(None).flat_map(|group| group.settled.iter().chain(&group.previous));
-        proven.flat_map(RevisionSpecRef::versions).any(|(.., files_hash)| files_hash == hash)
+        proven.flat_map(RevisionSpecRef::versions).any(|used| used.template == hash)
     }
 
     /// Adds the files of a new version to the request, unless they are stored. Returns their hash.

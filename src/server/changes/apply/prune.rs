@@ -44,7 +44,7 @@ impl Planner<'_> {
             self.listed.iter().filter(|object| object.kind == ObjectKind::Group && !skipped.contains(&object.name));
         for group in declared.filter_map(|object| after.group(&object.name)) {
             let used = group.assigned.iter().flat_map(|spec| spec.versions());
-            for stored in used.filter_map(|(name, ..)| after.configuration(name)) {
+            for stored in used.filter_map(|version| after.configuration(version.name)) {
                 let object = ObjectKind::Configuration.named(Arc::clone(&stored.name));
                 if is_pruned(after, self.source, &self.listed, &object, stored.team.as_ref()) {
                     return Err(ChangeError::PrunesAssigned {

@@ -75,7 +75,7 @@ impl ChangeContext<'_> {
             let (after, _) = self.apply_to_copy(view, &change.clone().into())?;
             let comparison = Comparison::new(&view.fleet, &after.fleet, change);
             let no_files = BTreeMap::new();
-            let (impact, ..) = compute_impact(&comparison, &after.fleet, None).await;
+            let impact = compute_impact(&comparison, &after.fleet, None).await.impact;
             let mut effect = Effect {
                 approval: stored.approval.clone(),
                 replays: stored.replays.clone(),

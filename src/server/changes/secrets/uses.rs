@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::problem::ProblemDetail;
-use ampora_collector::composition::{Composition, CompositionError};
+use ampora_collector::composition::{Composition, CompositionError, SecretForm};
 use ampora_collector::parts::Origin;
 use ampora_collector::secrets::HostProblem;
 use ampora_collector::template::{Place, Template, ValueKind};
@@ -93,7 +93,7 @@ impl SecretValues {
             ValueKind::Label | ValueKind::Variable => Some(String::new()),
         });
         filled.map_err(|error| ChangeError::invalid("", error))?;
-        let form_warnings = files.secret_forms().filter_map(|(name, form, origin)| {
+        let form_warnings = files.secret_forms().filter_map(|SecretForm { name, form, origin }| {
             let flaw = form.flaw(find(name)?.1.as_ref()?)?;
             Some(format!("the value of the secret {name} {flaw}, so collectors probably cannot use it on {origin}"))
         });

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::sentences::enumerated;
-use ampora_fleet::records::{RevisionSpecRef, Role};
+use ampora_fleet::records::{RevisionSpecRef, Role, UsedVersion};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Signal;
 use ampora_text::truncate_bytes;
@@ -66,7 +66,12 @@ pub(super) fn rate(value: f64) -> String {
 /// Returns `revision 7`, or its versions if the revision has been removed.
 pub(super) fn revision_name(fleet: &Fleet, group: &str, spec: &RevisionSpecRef) -> String {
     fleet.revision_of(group, spec.id).map_or_else(
-        || spec.versions().map(|(name, number, _)| format!("{name}@{number}")).collect::<Vec<_>>().join("+"),
+        || {
+            spec.versions()
+                .map(|UsedVersion { name, number, .. }| format!("{name}@{number}"))
+                .collect::<Vec<_>>()
+                .join("+")
+        },
         |revision| format!("revision {}", revision.number),
     )
 }

@@ -115,6 +115,14 @@ impl GroupChanges {
     }
 }
 
+/// The number of agents that have one group and one flow status.
+#[derive(Debug)]
+pub struct FlowStatusCount<'a> {
+    pub group: Option<&'a Arc<str>>,
+    pub status: FlowStatus,
+    pub agents: usize,
+}
+
 impl AgentIndex {
     /// Returns `true` if the index includes the entry `applied_index` and `flow_statuses`, and no deadline check is
     /// due.
@@ -313,8 +321,12 @@ impl AgentIndex {
     }
 
     /// Returns the numbers of agents by group and flow status.
-    pub fn count_flow_statuses(&self) -> impl Iterator<Item = (Option<&Arc<str>>, FlowStatus, usize)> {
-        self.shown.by_flow_status.into_iter().map(|((group, status), count)| (group.as_ref(), *status, *count))
+    pub fn count_flow_statuses(&self) -> impl Iterator<Item = FlowStatusCount<'_>> {
+        self.shown.by_flow_status.into_iter().map(|((group, status), count)| FlowStatusCount {
+            group: group.as_ref(),
+            status: *status,
+            agents: *count,
+        })
     }
 
     /// Returns the number of agents that a node owns.

@@ -31,7 +31,7 @@ const IDENTIFYING_KEYS: [&str; 3] = ["name", "host.name", "service.instance.id"]
 /// partial value.
 pub fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Suggestion> {
     let agents = index.unordered().filter(|agent| filter.matches(agent));
-    if let Some((key, relation, part)) = split_at_relation(text) {
+    if let Some(PartialComparison { key, relation, bound: part }) = split_at_relation(text) {
         let column = Column::named(key);
         let mut histogram = Histogram::new();
         for value in agents.filter_map(|agent| column.value(agent, filter.role)) {
@@ -69,11 +69,19 @@ pub fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Sugg
     items
 }
 
+/// A comparison whose bound is still being typed.
+struct PartialComparison<'a> {
+    key: &'a str,
+    relation: Relation,
+    bound: &'a str,
+}
+
 /// Splits a text such as `agent_version<=0.1` into the key, the relation and the partial bound.
-fn split_at_relation(text: &str) -> Option<(&str, Relation, &str)> {
+fn split_at_relation(text: &str) -> Option<PartialComparison<'_>> {
     let (key, rest) = text.split_at(text.find(['<', '>', '='])?);
     let part = rest.trim_start_matches(['<', '>', '=']);
-    Some((key.trim(), rest.strip_suffix(part)?.parse().ok()?, part.trim_matches([' ', '"'])))
+    let relation = rest.strip_suffix(part)?.parse().ok()?;
+    Some(PartialComparison { key: key.trim(), relation, bound: part.trim_matches([' ', '"']) })
 }
 
 /// Suggests the most frequent versions that contain `part` as bounds, each with the number of agents that the

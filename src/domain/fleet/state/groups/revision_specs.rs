@@ -47,7 +47,7 @@ impl Fleet {
     }
 
     fn has_files(&self, spec: &RevisionSpec) -> bool {
-        spec.reference.versions().all(|(.., template)| self.body(&template).is_some_and(|body| body.references > 0))
+        spec.reference.versions().all(|used| self.body(&used.template).is_some_and(|body| body.references > 0))
     }
 
     /// Returns the spec that an agent was given last, or the settled one of its group if the agent runs that. An agent
@@ -66,7 +66,7 @@ impl Fleet {
 
     /// Returns `true` if every version of a spec is still stored under its name and number.
     pub(in crate::state) fn has_versions_of(&self, spec: &RevisionSpecRef) -> bool {
-        spec.versions().all(|(name, number, template)| self.has_version(name, number, template))
+        spec.versions().all(|used| self.has_version(used.name, used.number, used.template))
     }
 
     pub(in crate::state) fn has_version(&self, name: &Arc<str>, number: u32, template: ConfigHash) -> bool {
@@ -105,7 +105,7 @@ impl Fleet {
             let open = candidates.find(|open| {
                 let rollback_targets = open.rollback_targets.iter().filter_map(|id| self.revision_specs.get(id));
                 let mut files = rollback_targets.flat_map(|target| target.reference.versions());
-                open.from.iter().any(is_version) || files.any(|(.., template)| template == version.template)
+                open.from.iter().any(is_version) || files.any(|used| used.template == version.template)
             });
             open.map(|open| &open.group)
         })

@@ -7,7 +7,7 @@ use ampora_ids::RevisionSpecId;
 
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
-use crate::records::{Explanation, Group, Revision, RevisionSpec, RevisionSpecRef};
+use crate::records::{Explanation, Group, Revision, RevisionSpec, RevisionSpecRef, UsedVersion};
 use crate::state::Fleet;
 use crate::state::context::Context;
 use crate::state::limits::REVISIONS_KEPT;
@@ -35,7 +35,7 @@ impl Fleet {
     /// gone, or allows a host that the secret no longer allows.
     pub fn check_available(&self, revision: &Revision) -> Result<(), Rejection> {
         let spec = &revision.spec.reference;
-        for (name, version, template) in spec.versions() {
+        for UsedVersion { name, number: version, template } in spec.versions() {
             if !self.has_version(name, version, template) || self.check_usable(spec.team.as_ref(), name).is_err() {
                 return Err(Rejection::UnknownVersion { configuration: Arc::clone(name), version });
             }

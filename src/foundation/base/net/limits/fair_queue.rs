@@ -32,6 +32,14 @@ impl<K, V> Default for FairQueue<K, V> {
     }
 }
 
+/// The item of a [`FairQueue`] whose turn it is.
+#[derive(Debug)]
+pub struct Turn<'a, K, V> {
+    pub quota_key: QuotaKey,
+    pub key: K,
+    pub value: &'a V,
+}
+
 impl<K: Ord + Clone, V> FairQueue<K, V> {
     /// Adds an item, or replaces the quota key's item with this key.
     pub fn insert(&mut self, quota_key: QuotaKey, key: K, value: V) {
@@ -67,7 +75,7 @@ impl<K: Ord + Clone, V> FairQueue<K, V> {
     }
 
     /// Passes the turn to the next quota key, and returns it with its first item. The item stays in the queue.
-    pub fn next_turn(&mut self) -> Option<(QuotaKey, K, &V)> {
+    pub fn next_turn(&mut self) -> Option<Turn<'_, K, V>> {
         let after = |last: &QuotaKey| self.queues.range((Excluded(last), Unbounded)).next();
         let following = self.last.as_ref().and_then(|last| {
             let Some(team) = last.team() else { return after(last) };
@@ -81,7 +89,7 @@ impl<K: Ord + Clone, V> FairQueue<K, V> {
             team.last = Some(quota_key.clone());
         }
         self.last = Some(quota_key.clone());
-        queue.first_key_value().map(|(key, value)| (quota_key.clone(), key.clone(), value))
+        queue.first_key_value().map(|(key, value)| Turn { quota_key: quota_key.clone(), key: key.clone(), value })
     }
 
     /// Returns the smallest item key that is queued under `quota_key`.
@@ -141,7 +149,7 @@ mod tests {
         queue.retain(|value| *value != 7);
         assert_eq!((queue.len(), queue.quota_key_count()), (6, 2));
         let taken = Vec::from_iter(std::iter::from_fn(|| {
-            let (quota_key, key, _) = queue.next_turn()?;
+            let Turn { quota_key, key, .. } = queue.next_turn()?;
             queue.remove(&quota_key, &key)
         }));
         assert_eq!(taken, [1, 5, 2, 6, 3, 4]);
@@ -159,7 +167,7 @@ mod tests {
         queue.retain(|item| *item != "h4");
         assert_eq!(queue.len_of_party(&QuotaKey::account("new").in_team(Some("h".into()))), 4);
         let taken = Vec::from_iter(std::iter::from_fn(|| {
-            let (quota_key, key, _) = queue.next_turn()?;
+            let Turn { quota_key, key, .. } = queue.next_turn()?;
             queue.remove(&quota_key, &key)
         }));
         assert_eq!(taken, ["-1", "h1", "q1", "-1", "h2", "q1", "h3", "q1", "h1"]);

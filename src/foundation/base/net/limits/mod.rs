@@ -10,7 +10,7 @@ mod work;
 mod write_timeout;
 
 pub use ampora_ids::quota::{ActiveTeams, ClientNetwork, QuotaKey, Shares};
-pub use fair_queue::FairQueue;
+pub use fair_queue::{FairQueue, Turn};
 pub use rate::SharedRate;
 pub use shares::{SharePermit, SharedLimit};
 pub use slots::{ConnectionSlot, ConnectionSlots};

@@ -85,7 +85,7 @@ async fn list(
 pub(crate) fn groups_by_configuration(index: &AgentIndex) -> BTreeMap<Arc<str>, Vec<ConfigurationUser>> {
     let mut groups: BTreeMap<Arc<str>, Vec<ConfigurationUser>> = BTreeMap::new();
     for group in index.fleet.groups(None) {
-        let of_spec = group.assigned.iter().flat_map(|spec| spec.versions()).map(|(name, number, _)| (name, number));
+        let of_spec = group.assigned.iter().flat_map(|spec| spec.versions()).map(|used| (used.name, used.number));
         let temporary = group.temporary.iter().map(|temporary| (&temporary.part.configuration, temporary.part.version));
         for (position, (name, version)) in of_spec.chain(temporary).enumerate() {
             let users = groups.entry(Arc::clone(name)).or_default();
@@ -103,7 +103,7 @@ pub(crate) fn groups_by_configuration(index: &AgentIndex) -> BTreeMap<Arc<str>, 
 fn is_merged(fleet: &Fleet, name: &str) -> bool {
     let with_parts =
         fleet.groups(None).filter_map(|group| group.assigned.as_ref()).filter(|spec| !spec.parts().is_empty());
-    with_parts.flat_map(|spec| spec.versions()).any(|(used, ..)| **used == *name)
+    with_parts.flat_map(|spec| spec.versions()).any(|used| **used.name == *name)
 }
 
 /// `GET /configurations/{name}`: the summary and a page of its versions, newest first.

@@ -8,7 +8,7 @@ use ampora_api_types::configurations::{
 };
 use ampora_changes::revisions::version_failures;
 use ampora_changes::sources::ownership;
-use ampora_fleet::records::{Configuration, ObjectKind, Role, Version};
+use ampora_fleet::records::{Configuration, ObjectKind, Role, UsedVersion, Version};
 use ampora_fleet::state::Fleet;
 use ampora_proto::config;
 use ampora_time::timestamp::rfc3339;
@@ -118,8 +118,7 @@ pub(super) fn created_version(
     let mut newest_first = configuration.versions.iter().rev();
     let earlier = newest_first.find(|other| other.number < version.number && other.hash == version.hash);
     let specs = fleet.groups(None).filter_map(|group| group.assigned.as_ref());
-    let is_other_version =
-        |(name, number, _): (&Arc<str>, _, _)| *name == configuration.name && number != version.number;
+    let is_other_version = |used: UsedVersion<'_>| *used.name == configuration.name && used.number != version.number;
     CreatedVersion {
         version: version_body(&configuration.name, version, Role::Operator),
         same_bytes_as: earlier.map(|earlier| earlier.number),

@@ -71,7 +71,7 @@ fn versions_in_use(fleet: &Fleet) -> BTreeSet<(&str, u32)> {
     let mut in_use = BTreeSet::new();
     for group in fleet.groups(None) {
         for spec in group.assigned.iter().chain(&group.settled) {
-            in_use.extend(spec.versions().map(|(name, number, _)| (&**name, number)));
+            in_use.extend(spec.versions().map(|used| (&**used.name, used.number)));
         }
         in_use.extend(group.temporary.iter().map(|temporary| (&*temporary.part.configuration, temporary.part.version)));
     }

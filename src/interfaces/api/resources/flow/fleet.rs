@@ -89,8 +89,8 @@ fn of_cluster_flow(
 ) -> FleetFlow {
     let group = overview.group.clone();
     let since = overview.since;
-    let counts = index.count_flow_statuses().filter(|(name, ..)| group.is_none() || *name == group.as_ref());
-    counts.for_each(|(name, status, agents)| overview.agent_counts.add(name, status, agents));
+    let counts = index.count_flow_statuses().filter(|count| group.is_none() || count.group == group.as_ref());
+    counts.for_each(|count| overview.agent_counts.add(count.group, count.status, count.agents));
     overview.traffic = cluster_flow.figures.traffic(&Tiers::of(&index.fleet), group.as_deref());
     overview.missing.clone_from(&cluster_flow.missing);
     let archive = archive.read();

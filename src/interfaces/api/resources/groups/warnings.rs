@@ -37,8 +37,8 @@ async fn flow_warning(api: &Api, group: &Group) -> Option<String> {
         return Some("flow takes effect only once the group has a configuration".to_owned());
     };
     let mut versions = Vec::new();
-    for (.., template) in spec.versions() {
-        versions.push(read_files(api, template).await.ok()?);
+    for used in spec.versions() {
+        versions.push(read_files(api, used.template).await.ok()?);
     }
     let declared = spec.parts().to_vec();
     let conflict = heavy(move || {

@@ -204,7 +204,7 @@ fn helm_values(role: CollectorRole, manifests: &str) -> Result<String, yaml_serd
     let workload = &objects.last().unwrap_or(&Value::Null)["spec"];
     let pod = &workload["template"]["spec"];
     let container = &workload["template"]["spec"]["containers"][0];
-    let (repository, version_key, version) = split_image(container["image"].as_str().unwrap_or_default());
+    let ImageName { repository, version_key, version } = split_image(container["image"].as_str().unwrap_or_default());
     let off = json!({"enabled": false});
     let values = json!({
         "mode": if role == CollectorRole::Node { "daemonset" } else { "deployment" },
@@ -241,12 +241,21 @@ fn helm_values(role: CollectorRole, manifests: &str) -> Result<String, yaml_serd
     yaml_serde::to_string(&values)
 }
 
-/// Splits the name of an image into its repository, the word `digest` or `tag`, and that part.
-fn split_image(image: &str) -> (&str, &str, &str) {
+#[derive(Debug, PartialEq, Eq)]
+struct ImageName<'a> {
+    repository: &'a str,
+    /// The word `digest` or `tag`.
+    version_key: &'static str,
+    version: &'a str,
+}
+
+fn split_image(image: &str) -> ImageName<'_> {
     match (image.split_once('@'), image.rsplit_once(':')) {
-        (Some((repository, digest)), _) => (repository, "digest", digest),
-        (None, Some((repository, tag))) if !tag.contains('/') => (repository, "tag", tag),
-        (None, _) => (image, "tag", "latest"),
+        (Some((repository, digest)), _) => ImageName { repository, version_key: "digest", version: digest },
+        (None, Some((repository, tag))) if !tag.contains('/') => {
+            ImageName { repository, version_key: "tag", version: tag }
+        }
+        (None, _) => ImageName { repository: image, version_key: "tag", version: "latest" },
     }
 }
 
@@ -349,7 +358,13 @@ mod tests {
             assert!(values["extraEnvs"].as_array().unwrap().contains(&listen));
             assert_eq!(values["image"], json!({"repository": "r.example:5000/c", "tag": "1"}));
         }
-        assert_eq!(split_image("r.example:5000/c"), ("r.example:5000/c", "tag", "latest"));
-        assert_eq!(split_image("c@sha256:1"), ("c", "digest", "sha256:1"));
+        assert_eq!(
+            split_image("r.example:5000/c"),
+            ImageName { repository: "r.example:5000/c", version_key: "tag", version: "latest" }
+        );
+        assert_eq!(
+            split_image("c@sha256:1"),
+            ImageName { repository: "c", version_key: "digest", version: "sha256:1" }
+        );
     }
 }

@@ -18,7 +18,7 @@ use super::find;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::problem::Problem;
-use crate::http::replay::{merge_for_replay, run_heavy};
+use crate::http::replay::{PreparedReplay, merge_for_replay, run_heavy};
 
 async fn running(api: &Api, sample: &Sample) -> Result<ReplayLayers, Problem> {
     let fleet = api.backend.view().fleet;
@@ -59,7 +59,7 @@ pub(super) async fn savings(
     read.audit(&api, UseSample { id: Arc::clone(&sample.id), purpose: SampleUse::Read }).await?;
     let stack = running(&api, &sample).await?;
     let files = merge_for_replay(&stack).await?;
-    let (_replay_permit, collector, input) = api.begin_replay(&sample, &stack).await?;
+    let PreparedReplay { permit: _permit, collector, input } = api.begin_replay(&sample, &stack).await?;
     let with_part = |name: String, part: String| {
         let file = File { name: String::new(), content_type: "text/yaml".to_owned(), body: part.into() };
         let stack = Files::new(vec![file]).map(|files| stack.with(name, files, None));

@@ -122,7 +122,9 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -
     }
     export.add_content_types()?;
     if session.role == Role::Admin {
-        for (folder, name, object) in objects::fetch(client, session.team.as_ref()).await? {
+        for objects::ObjectFile { folder, name, content: object } in
+            objects::fetch(client, session.team.as_ref()).await?
+        {
             export.add_object(folder, &name, object)?;
         }
     } else {

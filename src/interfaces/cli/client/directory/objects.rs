@@ -19,12 +19,16 @@ use super::read_yaml;
 use crate::client::error::ClientError;
 use crate::client::http::Client;
 
-/// Returns the folder, name and file content of each object that an administrator of `team` can change. `None` stands
-/// for an administrator of the whole cluster.
-pub(super) async fn fetch(
-    client: &Client,
-    team: Option<&Arc<str>>,
-) -> Result<Vec<(&'static str, String, Value)>, ClientError> {
+pub(super) struct ObjectFile {
+    pub(super) folder: &'static str,
+    /// The name of the object.
+    pub(super) name: String,
+    pub(super) content: Value,
+}
+
+/// Returns the file of each object that an administrator of `team` can change. `None` stands for an administrator of the
+/// whole cluster.
+pub(super) async fn fetch(client: &Client, team: Option<&Arc<str>>) -> Result<Vec<ObjectFile>, ClientError> {
     let kinds: [(_, Request, &[&str]); 5] = [
         (POLICIES, LIST_POLICIES.call().request, &["expression", "groups", "message", "mode", "team"]),
         (NOTIFICATIONS, LIST_NOTIFICATIONS.call().request, &["format", "group", "kinds", "team"]),
@@ -51,11 +55,11 @@ pub(super) async fn fetch(
                 .iter()
                 .filter(|field| team.is_none() || **field != "team")
                 .map(|field| (*field, item[field].clone()));
-            objects.push((
+            objects.push(ObjectFile {
                 folder,
-                item["name"].as_str().unwrap_or_default().to_owned(),
-                without_defaults(file.collect()),
-            ));
+                name: item["name"].as_str().unwrap_or_default().to_owned(),
+                content: without_defaults(file.collect()),
+            });
         }
     }
     Ok(objects)

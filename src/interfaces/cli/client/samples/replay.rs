@@ -127,7 +127,7 @@ pub(in crate::client) async fn run(
     let reply = match (program, node) {
         (None, None) => return Err(CliError::Usage("a sample in a file needs --collector")),
         (None, Some(context)) => {
-            let [config, against] = requested_configs(args)?;
+            let RequestedConfigs { config, against } = requested_configs(args)?;
             context
                 .client
                 .call(REPLAY_SAMPLE.at([&args.sample]).body(&NewReplay { config, against, focus: Some(focus) }))
@@ -141,7 +141,7 @@ pub(in crate::client) async fn run(
                 }
             };
             let (collector, prepared) = tokio::join!(open_collector(program), preparing);
-            let (input, new, old) = prepared?;
+            let Prepared { input, new, old } = prepared?;
             let comparison = collector?.compare(&input, &new, old.as_ref()).await?;
             let body = comparison.report(Some(&focus)).map_err(|error| CliError::Failed(error.to_string()))?;
             Reply { status: StatusCode::OK, json: serde_json::json!(body), body }
@@ -150,8 +150,13 @@ pub(in crate::client) async fn run(
     output.show(&reply, report::REPLAY, WallTime::ZERO)
 }
 
-/// Converts `--config` and `--against`, in that order, to their form in the API.
-fn requested_configs(args: &ReplayArgs) -> Result<[Option<ReplayConfig>; 2], ClientError> {
+struct RequestedConfigs {
+    config: Option<ReplayConfig>,
+    against: Option<ReplayConfig>,
+}
+
+/// Converts `--config` and `--against` to their form in the API.
+fn requested_configs(args: &ReplayArgs) -> Result<RequestedConfigs, ClientError> {
     let config = |text: &String, part: bool| {
         if is_file(text) {
             let file = upload::new_file("", Path::new(text), &upload::read(Path::new(text))?, Some("text/yaml"));
@@ -160,17 +165,23 @@ fn requested_configs(args: &ReplayArgs) -> Result<[Option<ReplayConfig>; 2], Cli
         let named = parse_version_name(text).map_err(ClientError::Usage)?;
         Ok::<_, ClientError>(ReplayConfig { name: Some(named.name.into()), version: named.version, files: None, part })
     };
-    Ok([
-        args.config.as_ref().map(|text| config(text, args.part)).transpose()?,
-        args.against.as_ref().map(|text| config(text, false)).transpose()?,
-    ])
+    Ok(RequestedConfigs {
+        config: args.config.as_ref().map(|text| config(text, args.part)).transpose()?,
+        against: args.against.as_ref().map(|text| config(text, false)).transpose()?,
+    })
 }
 
-/// The records, the files to try, and those to compare with.
-type Prepared = (Arc<Input>, NamedFiles, Option<NamedFiles>);
+/// The inputs of a replay on this host.
+struct Prepared {
+    input: Arc<Input>,
+    /// The files to try.
+    new: NamedFiles,
+    /// The files to compare with.
+    old: Option<NamedFiles>,
+}
 
 async fn download(context: &CommandContext, args: &ReplayArgs) -> Result<Prepared, CliError> {
-    let [config, against] = requested_configs(args)?;
+    let RequestedConfigs { config, against } = requested_configs(args)?;
     let against = against.or_else(|| config.as_ref().map(|_| ReplayConfig::default()));
     let request =
         NewSampleExport { raw: false, configs: [config.unwrap_or_default()].into_iter().chain(against).collect() };
@@ -179,7 +190,7 @@ async fn download(context: &CommandContext, args: &ReplayArgs) -> Result<Prepare
     let mut subjects =
         merged.map(|config| subject(config.name, config.files.into_iter().map(|(name, body)| (name, body.into()))));
     let new = subjects.next().ok_or_else(|| CliError::Failed("the node has sent no files".to_owned()))??;
-    Ok((parse_sample(&args.sample, &export.lines)?.1, new, subjects.next().transpose()?))
+    Ok(Prepared { input: parse_sample(&args.sample, &export.lines)?.1, new, old: subjects.next().transpose()? })
 }
 
 async fn read_locally(context: Option<&CommandContext>, args: &ReplayArgs) -> Result<Prepared, CliError> {
@@ -195,7 +206,7 @@ async fn read_locally(context: Option<&CommandContext>, args: &ReplayArgs) -> Re
         let merged = parts::merge(&base.name, &base.files, &[part]);
         new.files = merged.map_err(|error| CliError::Failed(escape(&error.to_string()).into_owned()))?.files;
     }
-    Ok((read_sample(Path::new(&args.sample))?.1, new, old))
+    Ok(Prepared { input: read_sample(Path::new(&args.sample))?.1, new, old })
 }
 
 async fn read_config(context: Option<&CommandContext>, name: &str) -> Result<NamedFiles, ClientError> {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use ampora_base::net::limits::{FairQueue, QuotaKey};
+use ampora_base::net::limits::{FairQueue, QuotaKey, Turn};
 use ampora_ids::InstanceUid;
 
 use super::op::QueuedOp;
@@ -45,7 +45,7 @@ impl SessionOps {
 
     /// Takes the first operation of the quota key whose turn it is.
     pub(super) fn pop(&mut self) -> Option<QueuedOp> {
-        let (quota_key, position, _) = self.queue.next_turn()?;
+        let Turn { quota_key, key: position, .. } = self.queue.next_turn()?;
         self.queue.remove(&quota_key, &position).inspect(|queued| uncount(&mut self.agents, queued))
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
 
-use ampora_base::net::limits::{FairQueue, QuotaKey};
+use ampora_base::net::limits::{FairQueue, QuotaKey, Turn};
 use ampora_ids::InstanceUid;
 use ampora_time::BootTime;
 
@@ -35,7 +35,7 @@ impl Schedule {
     /// agent that has waited longest.
     pub(super) fn next_turn(&mut self, now: BootTime) -> Option<(QuotaKey, InstanceUid)> {
         self.count_due(now);
-        let (quota_key, (due_at, uid), ()) = self.ready.next_turn()?;
+        let Turn { quota_key, key: (due_at, uid), .. } = self.ready.next_turn()?;
         (due_at <= now).then_some((quota_key, uid))
     }
 
