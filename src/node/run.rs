@@ -476,7 +476,7 @@ fn serve_operators(
     let router = match listeners.metrics {
         None => ampora_api::admin(api),
         Some(listener) => {
-            let (admin, metrics) = ampora_api::admin_and_metrics(api);
+            let ampora_api::OperatorRouters { admin, metrics } = ampora_api::admin_and_metrics(api);
             let plaintext = ConnectionAcceptor::new("metrics", None, &[]);
             ampora_api::serve(listener, plaintext, metrics, &tasks);
             admin

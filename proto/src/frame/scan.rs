@@ -3,6 +3,8 @@
 //! With the uid, the error reply reaches the right agent on a shared socket (C-294). The functions are safe on any
 //! input.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 /// The protobuf key of `instance_uid`: field 1, length-delimited.
@@ -16,7 +18,7 @@ pub(super) fn uid(body: &Bytes) -> Bytes {
     // Each iteration consumes at least the key's byte, so the length of the body bounds the loop.
     while let Some((key, key_length)) = body.get(offset..).and_then(varint) {
         offset += key_length;
-        let Some((start, end)) = value_range(body, offset, key) else {
+        let Some(Range { start, end }) = value_range(body, offset, key) else {
             break;
         };
         if key == UID_KEY {
@@ -27,8 +29,8 @@ pub(super) fn uid(body: &Bytes) -> Bytes {
     found
 }
 
-/// Returns the start and end of the value that follows `key`.
-fn value_range(body: &Bytes, offset: usize, key: u64) -> Option<(usize, usize)> {
+/// Returns the range of the value that follows `key`.
+fn value_range(body: &Bytes, offset: usize, key: u64) -> Option<Range<usize>> {
     let rest = body.get(offset..)?;
     // The low three bits of a key are the wire type: 0 is a varint, 1 has 64 bits, 2 has a length, and 5 has 32 bits.
     let (start, length) = match key & 7 {
@@ -42,7 +44,7 @@ fn value_range(body: &Bytes, offset: usize, key: u64) -> Option<(usize, usize)> 
         _ => return None,
     };
     let end = start.checked_add(length)?;
-    (end <= body.len()).then_some((start, end))
+    (end <= body.len()).then_some(start..end)
 }
 
 /// Returns the value and length of the leading varint, or `None` if it is incomplete or exceeds 64 bits.

@@ -21,7 +21,7 @@ use ampora_fleet::selector::Selector;
 use serde_json::{Value, json};
 
 use crate::expression::{Expression, Verdict};
-use crate::scope::{GroupContext, PolicyClause, Scope};
+use crate::scope::{ClauseId, FileValues, GroupContext, PolicyClause, Scope};
 use crate::{change_value, mode_name};
 
 /// The maximum number of entries, and of settings in one, that are tried to find the line of a violation.
@@ -180,7 +180,7 @@ impl<'a> GroupEvaluation<'a> {
     ) {
         let selects = |setting: &GroupContext| {
             let verdicts = groups.iter().flat_map(|expression| {
-                expression.clauses.iter().map(|clause| setting.evaluate(expression, clause, [None; 2]))
+                expression.clauses.iter().map(|clause| setting.evaluate(expression, clause, FileValues::default()))
             });
             verdicts
                 .filter(|verdict| *verdict != Verdict::Holds)
@@ -231,7 +231,7 @@ impl<'a> GroupEvaluation<'a> {
             for (index, clause) in
                 expression.clauses.iter().enumerate().filter(|(_, clause)| !self.setting.lacks_input_of(clause))
             {
-                let test = PolicyClause { id: (number, index), expression, clause };
+                let test = PolicyClause { id: ClauseId { policy: number, clause: index }, expression, clause };
                 let mut note = |is_new, verdict, blame: &dyn Fn() -> Option<Place>| {
                     if known_is_new < Some(is_new) {
                         known_is_new = Some(is_new);
@@ -240,7 +240,7 @@ impl<'a> GroupEvaluation<'a> {
                 };
                 if !clause.reads_files() {
                     let [verdict, before] = [Some(&self.setting), earlier]
-                        .map(|setting| Some(setting?.evaluate(expression, clause, [None; 2])));
+                        .map(|setting| Some(setting?.evaluate(expression, clause, FileValues::default())));
                     if let Some(verdict) = verdict.filter(|verdict| *verdict != Verdict::Holds) {
                         note(before.is_none_or(|before| before == Verdict::Holds), verdict, &|| None);
                     }

@@ -18,7 +18,7 @@ use ampora_fleet::state::limits::DETAIL_BYTES_MAX;
 
 pub use self::evaluator::{Files, GroupEvaluation, GroupFacts, PolicyEvaluator};
 use self::expression::{Expression, error_at_start};
-pub use self::values::{change_value, group_value, group_value_from_fields};
+pub use self::values::{ChangedDestinations, GroupFields, change_value, group_value, group_value_from_fields};
 
 /// The policies that come with Ampora.
 pub static LIBRARY: LazyLock<Vec<LibraryPolicy>> =

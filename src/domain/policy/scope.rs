@@ -27,14 +27,21 @@ impl Measured {
     }
 }
 
+/// The CEL variables that depend on files.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct FileValues<'a> {
+    pub(crate) components: Option<&'a Measured>,
+    pub(crate) config: Option<&'a Measured>,
+}
+
 /// A component with its cached verdicts. Most combinations of a group's parts have the same components.
 struct Component {
     entry: Entry,
     value: Value,
     /// A list with only this component.
     alone: Measured,
-    /// The verdicts on `alone`, by the indices of the policy and of the clause.
-    verdicts: RefCell<BTreeMap<(usize, usize), Verdict>>,
+    /// The verdicts on `alone`.
+    verdicts: RefCell<BTreeMap<ClauseId, Verdict>>,
 }
 
 /// The CEL variables that do not depend on files, and a cache of the components that were evaluated with them.
@@ -58,15 +65,16 @@ impl GroupContext {
     }
 
     /// Evaluates a clause with these values of `components` and `config`.
-    pub(crate) fn evaluate(&self, expression: &Expression, clause: &Clause, files: [Option<&Measured>; 2]) -> Verdict {
-        let all = [self.group.as_ref(), self.change.as_ref(), files[0], files[1]];
+    pub(crate) fn evaluate(&self, expression: &Expression, clause: &Clause, files: FileValues<'_>) -> Verdict {
+        let all = [self.group.as_ref(), self.change.as_ref(), files.components, files.config];
         let input = all.iter().flatten().map(|measured| measured.size).sum();
         expression.evaluate(clause, &Variables(all.map(|variable| variable.map(|measured| &*measured.data))), input)
     }
 
     /// Evaluates a clause as if `component` were the only component. The verdict is not cached.
     pub(crate) fn evaluate_with(&self, expression: &Expression, clause: &Clause, component: Value) -> Verdict {
-        self.evaluate(expression, clause, [Some(&Measured::of(&Value::Array(vec![component]))), None])
+        let alone = Measured::of(&Value::Array(vec![component]));
+        self.evaluate(expression, clause, FileValues { components: Some(&alone), config: None })
     }
 
     fn component(&self, entry: &Entry) -> Option<Rc<Component>> {
@@ -84,11 +92,17 @@ impl GroupContext {
     }
 }
 
+/// The index of a policy, and that of a clause within it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ClauseId {
+    pub(crate) policy: usize,
+    pub(crate) clause: usize,
+}
+
 /// One clause of one policy.
 #[derive(Clone, Copy)]
 pub(crate) struct PolicyClause<'a> {
-    /// The numbers of the policy and of the clause.
-    pub(crate) id: (usize, usize),
+    pub(crate) id: ClauseId,
     pub(crate) expression: &'a Expression,
     pub(crate) clause: &'a Clause,
 }
@@ -128,7 +142,8 @@ impl<'a> Scope<'a> {
         };
         if clause.is_per_component {
             let verdicts = components().iter().map(|component| {
-                let evaluate = || self.setting.evaluate(expression, clause, [Some(&component.alone), None]);
+                let files = FileValues { components: Some(&component.alone), config: None };
+                let evaluate = || self.setting.evaluate(expression, clause, files);
                 component.verdicts.borrow_mut().entry(id).or_insert_with(evaluate).clone()
             });
             // As in CEL, a false result absorbs errors.
@@ -138,10 +153,7 @@ impl<'a> Scope<'a> {
         let all = || Measured::new(list(components().iter().map(|component| data(&component.value)).collect()));
         let config = || Measured::of(&self.inventory.config(self.entries.iter().copied()));
         let list = clause.reads("components").then(|| self.list.get_or_init(all));
-        self.setting.evaluate(
-            expression,
-            clause,
-            [list, clause.reads("config").then(|| self.config.get_or_init(config))],
-        )
+        let config = clause.reads("config").then(|| self.config.get_or_init(config));
+        self.setting.evaluate(expression, clause, FileValues { components: list, config })
     }
 }

@@ -53,8 +53,15 @@ fn merged(texts: &[&str]) -> Files {
 }
 
 fn facts() -> GroupFacts {
-    let group = Some(group_value_from_fields(["prod", "", "env=prod", "none", "slow-start"], ["", ""]));
-    let change = Some(change_value(3, Some([vec![], vec![], vec![]])));
+    let fields = GroupFields {
+        name: "prod",
+        selector: "env=prod",
+        approval: "none",
+        plan: "slow-start",
+        ..GroupFields::default()
+    };
+    let group = Some(group_value_from_fields(&fields));
+    let change = Some(change_value(3, Some(ChangedDestinations::default())));
     GroupFacts { name: "prod".into(), team: None, earlier: group.clone(), group, change, keeps_files: false }
 }
 
@@ -113,7 +120,8 @@ fn secrets_in_other_places_do_not_hide_that_of_a_component() {
 #[test]
 fn only_an_idle_destination_may_be_removed() {
     for (idle, is_broken) in [(vec![], true), (vec!["a:443"], false)] {
-        let facts = GroupFacts { change: Some(change_value(3, Some([vec![], vec!["a:443"], idle]))), ..facts() };
+        let destinations = ChangedDestinations { added: vec![], removed: vec!["a:443"], idle };
+        let facts = GroupFacts { change: Some(change_value(3, Some(destinations))), ..facts() };
         assert_eq!(judged(shipped("keep-destinations"), &facts, &[GOOD], &[GOOD]).is_some(), is_broken);
     }
 }

@@ -29,26 +29,54 @@ pub fn group_value(group: &Group, collector: Option<&Arc<Collector>>) -> Value {
         (None, Pace::AllAtOnce) => "all-at-once",
     };
     let team = group.team.as_deref().unwrap_or_default();
-    let collector = collector.map(|collector| (collector.package.name(), collector.package.version().to_string()));
-    let collector = collector.as_ref().map(|(name, version)| [*name, version]).unwrap_or_default();
-    group_value_from_fields([&group.name, team, &group.selector.source, approval, plan], collector)
+    let collector_version = collector.map(|collector| collector.package.version().to_string()).unwrap_or_default();
+    group_value_from_fields(&GroupFields {
+        name: &group.name,
+        team,
+        selector: &group.selector.source,
+        approval,
+        plan,
+        collector_name: collector.map_or("", |collector| collector.package.name()),
+        collector_version: &collector_version,
+    })
 }
 
-/// Returns the variable `group` from its fields. `collector` holds a name and a version.
+/// The fields of the variable `group`. A field without a value is empty.
+#[derive(Debug, Default)]
+pub struct GroupFields<'a> {
+    pub name: &'a str,
+    pub team: &'a str,
+    pub selector: &'a str,
+    pub approval: &'a str,
+    pub plan: &'a str,
+    pub collector_name: &'a str,
+    pub collector_version: &'a str,
+}
+
+/// Returns the variable `group` from its fields.
 #[must_use]
-pub fn group_value_from_fields([name, team, selector, approval, plan]: [&str; 5], collector: [&str; 2]) -> Value {
-    let collector = json!({"name": collector[0], "version": collector[1]});
+pub fn group_value_from_fields(fields: &GroupFields<'_>) -> Value {
+    let GroupFields { name, team, selector, approval, plan, collector_name, collector_version } = *fields;
+    let collector = json!({"name": collector_name, "version": collector_version});
     json!({"name": name, "team": team, "selector": selector, "approval": approval, "plan": plan, "collector": collector})
+}
+
+/// The fields of `change.destinations`.
+#[derive(Debug, Default)]
+pub struct ChangedDestinations<'a> {
+    pub added: Vec<&'a str>,
+    pub removed: Vec<&'a str>,
+    /// The removed destinations that are known to get no data.
+    pub idle: Vec<&'a str>,
 }
 
 /// Returns the variable `change`.
 ///
-/// `destinations` holds three lists: the added destinations, the removed ones, and the removed ones that are known to
-/// get no data. If it is `None`, an expression that reads `change.destinations` fails.
+/// If `destinations` is `None`, an expression that reads `change.destinations` fails.
 #[must_use]
-pub fn change_value(agents: usize, destinations: Option<[Vec<&str>; 3]>) -> Value {
+pub fn change_value(agents: usize, destinations: Option<ChangedDestinations<'_>>) -> Value {
     let mut change = json!({"agents": agents});
-    if let Some([added, removed, idle]) = destinations {
+    if let Some(ChangedDestinations { added, removed, idle }) = destinations {
         change["destinations"] = json!({"added": added, "removed": removed, "idle": idle});
     }
     change

@@ -185,7 +185,7 @@ pub(super) fn find_in_pairs(text: &str, range: Span, out: &mut Vec<Candidate>) {
         if bytes.get(at).is_some_and(|next| matches!(next, b':' | b'=')) || text[at..range.end].starts_with("//") {
             continue;
         }
-        let (before, key) = key_before(text, range.start, at - 1);
+        let FoundKey { before, key } = key_before(text, range.start, at - 1);
         let is_in_map = before.trim_end_matches([' ', '"', '\'', '\\']).ends_with(['{', '[', ',']);
         let may_be_prose = separator == b':' && !is_in_map;
         if !classify::is_sensitive_in_text(key, may_be_prose) || ends_with_component_type(before) {
@@ -218,14 +218,22 @@ fn ends_with_component_type(text: &str) -> bool {
     path.is_some_and(|path| SECTIONS.iter().any(|section| path.ends_with(section)))
 }
 
-/// Finds the key that ends at the offset `separator`. Returns the text before the key, and the key without any quotes.
-fn key_before(text: &str, from: usize, separator: usize) -> (&str, &str) {
+struct FoundKey<'a> {
+    /// The text before the key.
+    before: &'a str,
+    /// The key without any quotes.
+    key: &'a str,
+}
+
+/// Finds the key that ends at the offset `separator`.
+fn key_before(text: &str, from: usize, separator: usize) -> FoundKey<'_> {
     let before = text[from..separator].trim_end_matches([' ', '\t']);
     let before = before.trim_end_matches(['"', '\'', '\\']);
     let start = before
         .rfind(|letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '_' | '-' | '.'))
         .map_or(0, |at| at + before[at..].chars().next().map_or(1, char::len_utf8));
-    before.split_at(start)
+    let (before, key) = before.split_at(start);
+    FoundKey { before, key }
 }
 
 /// Returns the span of the value after a separator, unless it is empty or harmless.

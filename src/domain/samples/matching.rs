@@ -9,6 +9,7 @@ use ampora_api_types::replays::{Outcome, OutcomeCounts};
 use serde_json::Value;
 
 use crate::Record;
+use crate::record::FieldDiff;
 
 /// A record before and after a step or a change.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +36,7 @@ impl<'a> Pair<'a> {
     }
 
     /// Returns the fields in which a changed record differs.
-    pub(crate) fn differences(&self, ignored: &BTreeSet<String>) -> BTreeMap<String, [Option<Value>; 2]> {
+    pub(crate) fn differences(&self, ignored: &BTreeSet<String>) -> BTreeMap<String, FieldDiff> {
         let both = if self.outcome == Outcome::Changed { self.before.zip(self.after) } else { None };
         both.map(|(before, after)| before.differences(after, ignored)).unwrap_or_default()
     }
@@ -43,41 +44,52 @@ impl<'a> Pair<'a> {
 
 /// Returns the pairs in the order of their numbers. The `ignored` fields make no difference.
 pub(crate) fn pairs<'a>(before: &[&'a Record], after: &[&'a Record], ignored: &BTreeSet<String>) -> Vec<Pair<'a>> {
-    let mut by_number = BTreeMap::<u32, [Vec<&Record>; 2]>::new();
-    for (side, records) in [before, after].into_iter().enumerate() {
-        records.iter().for_each(|record| by_number.entry(record.number).or_default()[side].push(record));
-    }
     let mut pairs = Vec::new();
-    for mut sides in by_number.into_values() {
-        if sides.iter().any(|side| side.len() > 1) {
-            sides = take_equal(sides, ignored, &mut pairs);
+    for mut sides in group_by(before, after, |record| record.number).into_values() {
+        if sides.before.len() > 1 || sides.after.len() > 1 {
+            sides = take_equal(&sides, ignored, &mut pairs);
         }
-        let [before, after] = &sides;
+        let Sides { before, after } = &sides;
         let at = |index| Pair::new(before.get(index).copied(), after.get(index).copied(), ignored);
         pairs.extend((0..before.len().max(after.len())).map(at));
     }
     pairs
 }
 
-/// Adds the pairs of equal records to `pairs`, and returns the other records.
-fn take_equal<'a>(
-    sides: [Vec<&'a Record>; 2],
-    ignored: &BTreeSet<String>,
-    pairs: &mut Vec<Pair<'a>>,
-) -> [Vec<&'a Record>; 2] {
-    let mut by_content = BTreeMap::<String, [Vec<&Record>; 2]>::new();
-    for (side, records) in sides.into_iter().enumerate() {
-        for record in records {
-            let fields = record.fields().into_iter().filter(|(name, _)| !ignored.contains(name));
-            by_content.entry(Value::Object(fields.collect()).to_string()).or_default()[side].push(record);
-        }
+/// The records before and after a step that have yet to be matched.
+#[derive(Default)]
+struct Sides<'a> {
+    before: Vec<&'a Record>,
+    after: Vec<&'a Record>,
+}
+
+fn group_by<'a, K: Ord>(
+    before: &[&'a Record],
+    after: &[&'a Record],
+    key: impl Fn(&Record) -> K,
+) -> BTreeMap<K, Sides<'a>> {
+    let mut groups = BTreeMap::<K, Sides<'a>>::new();
+    for &record in before {
+        groups.entry(key(record)).or_default().before.push(record);
     }
-    let mut rest = [Vec::new(), Vec::new()];
-    for [before, after] in by_content.into_values() {
+    for &record in after {
+        groups.entry(key(record)).or_default().after.push(record);
+    }
+    groups
+}
+
+/// Adds the pairs of equal records to `pairs`, and returns the other records.
+fn take_equal<'a>(sides: &Sides<'a>, ignored: &BTreeSet<String>, pairs: &mut Vec<Pair<'a>>) -> Sides<'a> {
+    let content = |record: &Record| {
+        let fields = record.fields().into_iter().filter(|(name, _)| !ignored.contains(name));
+        Value::Object(fields.collect()).to_string()
+    };
+    let mut rest = Sides::default();
+    for Sides { before, after } in group_by(&sides.before, &sides.after, content).into_values() {
         let equal = before.iter().zip(&after);
         pairs.extend(equal.map(|(old, new)| Pair { outcome: Outcome::Kept, before: Some(old), after: Some(new) }));
-        rest[0].extend(before.iter().skip(after.len()));
-        rest[1].extend(after.iter().skip(before.len()));
+        rest.before.extend(before.iter().skip(after.len()));
+        rest.after.extend(after.iter().skip(before.len()));
     }
     rest
 }

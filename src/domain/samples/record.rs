@@ -139,6 +139,12 @@ fn sort_value(value: &mut AnyValue) {
     }
 }
 
+/// The values of one field in two records. `None` means that the record lacks the field.
+pub(crate) struct FieldDiff {
+    pub(crate) old: Option<Value>,
+    pub(crate) new: Option<Value>,
+}
+
 impl Record {
     /// Returns the signal to which the record belongs.
     pub fn signal(&self) -> Signal {
@@ -192,17 +198,20 @@ impl Record {
         (&self.item, &self.context) == (&other.item, &other.context) || self.differences(other, ignored).is_empty()
     }
 
-    /// Returns the fields that differ, each with its value in this record and in the other.
-    pub(crate) fn differences(&self, other: &Self, ignored: &BTreeSet<String>) -> BTreeMap<String, [Option<Value>; 2]> {
+    /// Returns the fields that differ, with this record as the old one.
+    pub(crate) fn differences(&self, other: &Self, ignored: &BTreeSet<String>) -> BTreeMap<String, FieldDiff> {
         let has_same_context = self.context == other.context;
         let [own, mut theirs] =
             [self, other].map(|record| if has_same_context { record.own_fields() } else { record.fields() });
         let mut found = BTreeMap::new();
         for (name, value) in own {
             let their_value = theirs.remove(&name);
-            found.extend((their_value.as_ref() != Some(&value)).then_some((name, [Some(value), their_value])));
+            found.extend(
+                (their_value.as_ref() != Some(&value))
+                    .then_some((name, FieldDiff { old: Some(value), new: their_value })),
+            );
         }
-        found.extend(theirs.into_iter().map(|(name, value)| (name, [None, Some(value)])));
+        found.extend(theirs.into_iter().map(|(name, value)| (name, FieldDiff { old: None, new: Some(value) })));
         found.retain(|name, _| !ignored.contains(name));
         found
     }

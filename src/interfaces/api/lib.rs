@@ -15,4 +15,4 @@ pub use self::http::dashboard::Dashboard;
 pub use self::http::state::Api;
 pub use self::router::openapi::{document as openapi_document, reference};
 pub use self::router::serve::serve;
-pub use self::router::{admin, admin_and_metrics};
+pub use self::router::{OperatorRouters, admin, admin_and_metrics};

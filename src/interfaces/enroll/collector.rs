@@ -71,7 +71,8 @@ impl Collector {
         let mut words = command_line(pid).into_iter();
         // Prefer `argv[0]` to `/proc/PID/exe`: it may be a symlink that a package upgrade points at a new binary.
         let program = words.next().map(PathBuf::from).filter(|path| path.is_absolute());
-        let (config_files, arguments) = split_arguments(words, &link("cwd")?).map_err(refuse)?;
+        let SplitArguments { files: config_files, others: arguments } =
+            split_arguments(words, &link("cwd")?).map_err(refuse)?;
         if systemd::query(&["show", "--property=DynamicUser", "--", &service])?.contains("=yes") {
             return Err(refuse("its user ends with the service, because of DynamicUser"));
         }
@@ -86,11 +87,14 @@ impl Collector {
     }
 }
 
+#[derive(Debug, PartialEq, Eq)]
+struct SplitArguments {
+    files: Vec<String>,
+    others: Vec<String>,
+}
+
 /// Separates the configuration files of a collector that runs in `directory` from its other arguments.
-fn split_arguments(
-    mut words: impl Iterator<Item = String>,
-    directory: &Path,
-) -> Result<(Vec<String>, Vec<String>), &'static str> {
+fn split_arguments(mut words: impl Iterator<Item = String>, directory: &Path) -> Result<SplitArguments, &'static str> {
     let mut files = Vec::new();
     let mut others = Vec::new();
     while let Some(mut word) = words.next() {
@@ -108,7 +112,11 @@ fn split_arguments(
             _ => return Err("a supervisor reads a --config only from a file or a variable"),
         }
     }
-    if files.is_empty() { Err("its main process has no file as --config") } else { Ok((files, others)) }
+    if files.is_empty() {
+        Err("its main process has no file as --config")
+    } else {
+        Ok(SplitArguments { files, others })
+    }
 }
 
 /// Returns the settings in the sections `[Service]` of a unit and its drop-ins, without [`LIFECYCLE_KEYS`].
@@ -140,7 +148,7 @@ mod tests {
     fn files_are_separated_from_other_arguments() {
         let split = |line: &str| split_arguments(line.split(' ').map(str::to_owned), Path::new("/srv"));
         let line = "--config a.yaml --set a=b --config=file:/b:c --config=env:C --config=yaml:d";
-        let (files, others) = split(line).unwrap();
+        let SplitArguments { files, others } = split(line).unwrap();
         assert_eq!(files, ["/srv/a.yaml", "/b:c", "env:C"]);
         assert_eq!(others, ["--set=a=b", "--config=yaml:d"]);
         let remote = split("--config=a.yaml --config=https://example.com/b.yaml");

@@ -5,10 +5,18 @@ use ampora_base::access::secrets::{self, PREFIX};
 /// The text that takes the place of a token.
 const REMOVED: &str = "REMOVED";
 
+struct Word<'a> {
+    text: &'a str,
+    separator: &'a str,
+}
+
 /// Splits a text into runs of the characters that a token can contain, each with the separator that follows it.
-fn words(text: &str) -> impl Iterator<Item = (&str, &str)> {
+fn words(text: &str) -> impl Iterator<Item = Word<'_>> {
     let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && !"-_".contains(letter);
-    text.split_inclusive(is_separator).map(move |piece| piece.split_at(piece.trim_end_matches(is_separator).len()))
+    text.split_inclusive(is_separator).map(move |piece| {
+        let (text, separator) = piece.split_at(piece.trim_end_matches(is_separator).len());
+        Word { text, separator }
+    })
 }
 
 /// Returns whether a word is a token. The length excludes an agent's own secret, which is longer.
@@ -17,11 +25,11 @@ fn is_token(word: &str) -> bool {
 }
 
 pub(super) fn contains_token(text: &str) -> bool {
-    words(text).any(|(word, _)| is_token(word))
+    words(text).any(|word| is_token(word.text))
 }
 
 pub(super) fn removed_from(text: &str) -> String {
-    words(text).flat_map(|(word, after)| [if is_token(word) { REMOVED } else { word }, after]).collect()
+    words(text).flat_map(|word| [if is_token(word.text) { REMOVED } else { word.text }, word.separator]).collect()
 }
 
 #[cfg(test)]

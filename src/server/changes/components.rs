@@ -187,9 +187,9 @@ pub(crate) async fn require(
     let mut templates = Vec::new();
     let mut layers = Vec::new();
     for layer in Layer::of_spec(spec, |_, _| true) {
-        let [stored, files] = renderer.files_of(&layer).await?;
-        templates.push(stored);
-        layers.push((layer, files));
+        let files = renderer.files_of(&layer).await?;
+        templates.push(files.stored);
+        layers.push((layer, files.rendered));
     }
     let in_use = Members::of(fleet, &group.name, &spec.reference, &[]).await.combinations;
     let by_part_sets = heavy(move || requirements(&layers, in_use)).await.map_err(ChangeError::check_failed)?;

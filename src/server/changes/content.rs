@@ -21,7 +21,7 @@ use ampora_proto::config::Files;
 use ampora_rollouts::impact::{AgentImpact, PartSet, Switch};
 use ampora_time::timestamp::rfc3339;
 
-use crate::diff::{DiffLimits, compare};
+use crate::diff::{DiffLimits, DiffSide, compare};
 use crate::effect::Comparison;
 use crate::members::visit_members;
 use crate::versions::read_files;
@@ -49,10 +49,16 @@ pub(crate) struct Additions {
     pub(crate) agents: usize,
     /// The number of such agents for each address, and the signals that they send there.
     pub(crate) by_address: BTreeMap<String, (usize, BTreeSet<&'static str>)>,
-    /// The addresses that agents of each group gain, and those that they lose.
-    pub(crate) by_group: BTreeMap<Arc<str>, [BTreeSet<String>; 2]>,
+    pub(crate) by_group: BTreeMap<Arc<str>, AddressDiff>,
     /// The groups for which these lists may be incomplete.
     pub(crate) unread: BTreeSet<Arc<str>>,
+}
+
+/// The addresses that the agents of one group gain and lose.
+#[derive(Debug, Default)]
+pub(crate) struct AddressDiff {
+    pub(crate) gained: BTreeSet<String>,
+    pub(crate) lost: BTreeSet<String>,
 }
 
 /// The extent to which a description reveals the values of variables.
@@ -84,11 +90,11 @@ pub(crate) async fn describe(
     let mut counted: Vec<_> = switches.iter().map(|(switch, agents)| (switch, *agents)).collect();
     counted.sort_by_key(|&(switch, agents)| Reverse((switch.group.as_deref().is_some_and(is_protected), agents)));
     let switches: Vec<_> = counted.iter().map(|(switch, _)| *switch).collect();
-    let mut reader = Reader::new(bodies, [comparison.before, comparison.after], new_files, values);
+    let mut reader = Reader::new(bodies, comparison.before, comparison.after, new_files, values);
     let (mut additions, removed) = reader.compare_destinations(&counted).await;
     for switch in &switches {
-        if let Some((old, new)) = reader.both_sides(switch).await {
-            reader.notes.extend(restarts::file_notes(comparison.after, switch, [&old.topology, &new.topology]));
+        if let Some(SwitchContent { old, new }) = reader.both_sides(switch).await {
+            reader.notes.extend(restarts::file_notes(comparison.after, switch, &old.topology, &new.topology));
         }
     }
     let mut added: BTreeSet<_> = additions.by_address.keys().cloned().collect();
@@ -100,7 +106,7 @@ pub(crate) async fn describe(
                 additions.unread.insert(Arc::clone(&group.name));
             }
             let addresses = content.iter().flat_map(|content| content.destinations.addresses.iter().cloned());
-            additions.by_group.entry(Arc::clone(&group.name)).or_default()[0].extend(addresses.clone());
+            additions.by_group.entry(Arc::clone(&group.name)).or_default().gained.extend(addresses.clone());
             added.extend(addresses);
             if temporary_diffs.len() < DIFFS_MAX {
                 let text = reader.temporary_diff(temporary).await;
@@ -131,7 +137,7 @@ pub(crate) async fn compare_specs(
 ) -> (String, Vec<String>) {
     let new_files = BTreeMap::new();
     let values = if hides_values { VariableVisibility::Unknown } else { VariableVisibility::Shown };
-    let mut reader = Reader::new(bodies, [fleet; 2], &new_files, values);
+    let mut reader = Reader::new(bodies, fleet, fleet, &new_files, values);
     (reader.diff(from, to).await.unwrap_or_default(), reader.notes.into_iter().collect())
 }
 
@@ -142,11 +148,19 @@ struct Content {
     topology: Topology,
 }
 
+/// The content that the agents of a switch give up, and the one that they get.
+struct SwitchContent {
+    old: Arc<Content>,
+    new: Arc<Content>,
+}
+
 /// Reads the revisions of one change, each once, and notes what it cannot read.
 struct Reader<'a> {
     bodies: &'a dyn Bodies,
-    /// The fleet before and after the change.
-    fleets: [&'a Fleet; 2],
+    /// The fleet before the change.
+    before: &'a Fleet,
+    /// The fleet after the change.
+    after: &'a Fleet,
     new_files: &'a BTreeMap<ConfigHash, Files>,
     hides_values: bool,
     shows_values: bool,
@@ -161,13 +175,15 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn new(
         bodies: &'a dyn Bodies,
-        fleets: [&'a Fleet; 2],
+        before: &'a Fleet,
+        after: &'a Fleet,
         new_files: &'a BTreeMap<ConfigHash, Files>,
         values: VariableVisibility,
     ) -> Self {
         Self {
             bodies,
-            fleets,
+            before,
+            after,
             new_files,
             hides_values: values == VariableVisibility::Unknown,
             shows_values: values == VariableVisibility::Shown,
@@ -180,7 +196,7 @@ impl<'a> Reader<'a> {
     }
 
     fn spec(&mut self, id: RevisionSpecId) -> Option<&'a RevisionSpec> {
-        let [before, after] = self.fleets;
+        let Self { before, after, .. } = *self;
         let spec = after.revision_spec(id).or_else(|| before.revision_spec(id));
         if spec.is_none() {
             self.notes.insert("some agents run a version that has been deleted, so it is not compared".to_owned());
@@ -262,7 +278,7 @@ impl<'a> Reader<'a> {
             }
             removed.extend(old.addresses.difference(&new.addresses).cloned());
             if let Some(group) = group {
-                let [gained, lost] = added.by_group.entry(Arc::clone(group)).or_default();
+                let AddressDiff { gained, lost } = added.by_group.entry(Arc::clone(group)).or_default();
                 gained.extend(new.addresses.difference(&old.addresses).cloned());
                 lost.extend(old.addresses.difference(&new.addresses).cloned());
             }
@@ -277,12 +293,11 @@ impl<'a> Reader<'a> {
         (added, removed)
     }
 
-    /// Returns the content that the agents of a switch give up, and the one that they get.
-    async fn both_sides(&mut self, switch: &Switch) -> Option<(Arc<Content>, Arc<Content>)> {
-        Some((
-            self.content_of(switch.from?, switch.parts[0]).await?,
-            self.content_of(switch.to, switch.parts[1]).await?,
-        ))
+    async fn both_sides(&mut self, switch: &Switch) -> Option<SwitchContent> {
+        Some(SwitchContent {
+            old: self.content_of(switch.from?, switch.parts[0]).await?,
+            new: self.content_of(switch.to, switch.parts[1]).await?,
+        })
     }
 
     async fn content_of(&mut self, id: RevisionSpecId, parts: PartSet) -> Option<Arc<Content>> {
@@ -356,7 +371,7 @@ impl<'a> Reader<'a> {
 
     /// Returns the managed collectors in the effective configurations of the connected bridges that make a switch.
     async fn reported_collectors(&mut self, switch: &Switch, reports_left: &mut usize) -> Vec<String> {
-        let [before, after] = self.fleets;
+        let Self { before, after, .. } = *self;
         let Some(group) = switch.group.as_deref() else { return Vec::new() };
         let mut reports = BTreeMap::new();
         visit_members(after, group, |agent| {
@@ -456,6 +471,21 @@ impl<'a> Reader<'a> {
         Some(text)
     }
 
+    /// Reads the files of a layer for a diff. Without a layer, there are no files.
+    async fn diff_side(&mut self, layer: Option<&Layer>) -> Option<DiffSide> {
+        let Some(layer) = layer else {
+            return Some(DiffSide { label: "/dev/null".to_owned(), files: Files::default() });
+        };
+        let mut files = self.files(layer.source.template, &layer.name).await?;
+        if self.shows_values {
+            let stored = files;
+            let values = layer.variables.clone();
+            let rules = layer.source.rules;
+            files = heavy(move || variables::render(&stored, &values, rules).unwrap_or(stored)).await.ok()?;
+        }
+        Some(DiffSide { label: layer.name.clone(), files })
+    }
+
     /// Returns the diff between the files of two layers.
     async fn compare(&mut self, old: Option<&Layer>, new: Option<&Layer>) -> Option<String> {
         let mut text = String::new();
@@ -463,24 +493,13 @@ impl<'a> Reader<'a> {
         if old.map(hash) == new.map(hash) {
             return Some(text);
         }
-        let mut sides = [Files::default(), Files::default()];
-        for (side, layer) in sides.iter_mut().zip([old, new]) {
-            if let Some(layer) = layer {
-                *side = self.files(layer.source.template, &layer.name).await?;
-                if self.shows_values {
-                    let stored = std::mem::take(side);
-                    let values = layer.variables.clone();
-                    let rules = layer.source.rules;
-                    *side = heavy(move || variables::render(&stored, &values, rules).unwrap_or(stored)).await.ok()?;
-                }
-            }
-        }
-        self.charge(&sides.each_ref())?;
-        let labels = [old, new].map(|layer| layer.map_or_else(|| "/dev/null".to_owned(), |layer| layer.name.clone()));
+        let old_side = self.diff_side(old).await?;
+        let new_side = self.diff_side(new).await?;
+        self.charge(&[&old_side.files, &new_side.files])?;
         let name = &new.or(old)?.name;
         let limits = self.diff_limits;
         let started = SystemClock.micros();
-        let files = heavy(move || compare(&labels, sides.each_ref(), false, limits)).await;
+        let files = heavy(move || compare(&old_side, &new_side, false, limits)).await;
         self.notes.extend(files.is_err().then(|| format!("the files of {name} cannot be compared")));
         for file in files.ok()? {
             text.extend(file.diff);

@@ -27,20 +27,43 @@ pub struct DiffLimits {
     pub bytes: usize,
 }
 
-/// Compares all files of the old and the new version, in name order. `labels` name them in the diff headers. Secrets
-/// are shown only if `is_raw` is set.
-pub fn compare(labels: &[String; 2], versions: [&Files; 2], is_raw: bool, limits: DiffLimits) -> Vec<FileDiff> {
-    let mut sides_by_name: BTreeMap<&str, [Option<&File>; 2]> = BTreeMap::new();
-    for (side, files) in versions.into_iter().enumerate() {
-        for file in files.iter() {
-            sides_by_name.entry(&file.name).or_default()[side] = Some(file);
-        }
+/// One of the two versions that are compared.
+#[derive(Debug)]
+pub struct DiffSide {
+    /// The name of the version in the diff headers.
+    pub label: String,
+    pub files: Files,
+}
+
+/// A value for the old version, and one for the new version.
+#[derive(Clone, Copy, Default)]
+struct OldAndNew<T> {
+    old: T,
+    new: T,
+}
+
+impl<T> OldAndNew<T> {
+    /// Converts the old value, then the new one.
+    fn map<U>(self, mut convert: impl FnMut(T) -> U) -> OldAndNew<U> {
+        OldAndNew { old: convert(self.old), new: convert(self.new) }
     }
+}
+
+/// Compares all files of the old and the new version, in name order. Secrets are shown only if `is_raw` is set.
+pub fn compare(old: &DiffSide, new: &DiffSide, is_raw: bool, limits: DiffLimits) -> Vec<FileDiff> {
+    let mut sides_by_name: BTreeMap<&str, OldAndNew<Option<&File>>> = BTreeMap::new();
+    for file in old.files.iter() {
+        sides_by_name.entry(&file.name).or_default().old = Some(file);
+    }
+    for file in new.files.iter() {
+        sides_by_name.entry(&file.name).or_default().new = Some(file);
+    }
+    let labels = OldAndNew { old: &old.label, new: &new.label };
     let started = SystemClock.micros();
     let mut bytes_left = limits.bytes;
     let files = sides_by_name.into_iter().map(|(name, sides)| {
         let timeout = limits.time.saturating_sub(SystemClock.elapsed(started));
-        let paths = [&labels[0], &labels[1]].map(|label| match name {
+        let paths = labels.map(|label| match name {
             "" => label.clone(),
             name => format!("{label}/{name}"),
         });
@@ -52,27 +75,27 @@ pub fn compare(labels: &[String; 2], versions: [&Files; 2], is_raw: bool, limits
 /// Compares the old and new side of one file, and subtracts the size of the diff from `bytes_left`.
 fn compare_file(
     name: &str,
-    sides: [Option<&File>; 2],
-    paths: &[String; 2],
+    sides: OldAndNew<Option<&File>>,
+    paths: &OldAndNew<String>,
     timeout: Duration,
     is_raw: bool,
     bytes_left: &mut usize,
 ) -> FileDiff {
-    let change = match sides {
-        [None, _] => FileChange::Added,
-        [_, None] => FileChange::Removed,
-        [Some(old), Some(new)] if old == new => FileChange::Same,
-        [Some(_), Some(_)] => FileChange::Changed,
+    let change = match (sides.old, sides.new) {
+        (None, _) => FileChange::Added,
+        (_, None) => FileChange::Removed,
+        (Some(old), Some(new)) if old == new => FileChange::Same,
+        (Some(_), Some(_)) => FileChange::Changed,
     };
     let texts = sides.map(|side| side.map_or(Ok(""), |file| std::str::from_utf8(&file.body)));
     let mut only_secrets = false;
-    let (diff, omitted) = match texts {
+    let (diff, omitted) = match (texts.old, texts.new) {
         _ if change == FileChange::Same => (Some(String::new()), None),
-        [Ok(old), Ok(new)] => {
+        (Ok(old), Ok(new)) => {
             let text = if is_raw {
-                unified_diff([old, new], paths, timeout)
+                unified_diff(old, new, paths, timeout)
             } else {
-                let output = redacted_diff([old, new], paths, timeout);
+                let output = redacted_diff(old, new, paths, timeout);
                 only_secrets = change == FileChange::Changed && output.only_secrets;
                 output.text
             };
@@ -83,9 +106,10 @@ fn compare_file(
                 (None, Some(DiffOmission::TooLarge))
             }
         }
-        [Err(_), _] | [_, Err(_)] => (None, Some(DiffOmission::NotText)),
+        (Err(_), _) | (_, Err(_)) => (None, Some(DiffOmission::NotText)),
     };
-    let [from_content_type, to_content_type] = sides.map(|side| side.map(|file| file.content_type.clone()));
+    let OldAndNew { old: from_content_type, new: to_content_type } =
+        sides.map(|side| side.map(|file| file.content_type.clone()));
     FileDiff { change, diff, from_content_type, name: name.to_owned(), omitted, only_secrets, to_content_type }
 }
 
@@ -100,24 +124,26 @@ struct RedactedDiff {
 ///
 /// Each secret is first replaced with a numbered marker, so that a changed secret still appears as a changed line. In
 /// the resulting diff, the markers are replaced with `[REDACTED]`.
-fn redacted_diff(texts: [&str; 2], paths: &[String; 2], timeout: Duration) -> RedactedDiff {
+fn redacted_diff(old: &str, new: &str, paths: &OldAndNew<String>, timeout: Duration) -> RedactedDiff {
     let mut markers = ampora_redact::SecretMarkers::default();
-    let marked = texts.map(|text| ampora_redact::with_markers(text, &mut markers));
-    let [old_redacted, new_redacted] = marked.each_ref().map(|text| ampora_redact::replace_markers(text, |_| ""));
-    let old_secret_numbers: BTreeSet<&str> = ampora_redact::marker_numbers(&marked[0]).collect();
-    let diff = unified_diff(marked.each_ref().map(String::as_str), paths, timeout);
+    let old_marked = ampora_redact::with_markers(old, &mut markers);
+    let new_marked = ampora_redact::with_markers(new, &mut markers);
+    let old_redacted = ampora_redact::replace_markers(&old_marked, |_| "");
+    let new_redacted = ampora_redact::replace_markers(&new_marked, |_| "");
+    let old_secret_numbers: BTreeSet<&str> = ampora_redact::marker_numbers(&old_marked).collect();
+    let diff = unified_diff(&old_marked, &new_marked, paths, timeout);
     let lines = diff.split_inclusive('\n').map(|line| {
         let is_added = line.starts_with('+');
         ampora_redact::replace_markers(line, |number| {
             if is_added && !old_secret_numbers.contains(number) { NEW_SECRET_SUFFIX } else { "" }
         })
     });
-    RedactedDiff { text: lines.collect(), only_secrets: old_redacted == new_redacted && marked[0] != marked[1] }
+    RedactedDiff { text: lines.collect(), only_secrets: old_redacted == new_redacted && old_marked != new_marked }
 }
 
-fn unified_diff([old, new]: [&str; 2], paths: &[String; 2], timeout: Duration) -> String {
+fn unified_diff(old: &str, new: &str, paths: &OldAndNew<String>, timeout: Duration) -> String {
     let diff = TextDiff::configure().timeout(timeout).diff_lines(old, new);
-    diff.unified_diff().context_radius(CONTEXT_LINES).header(&paths[0], &paths[1]).to_string()
+    diff.unified_diff().context_radius(CONTEXT_LINES).header(&paths.old, &paths.new).to_string()
 }
 
 #[cfg(test)]
@@ -129,18 +155,17 @@ mod tests {
 
     const LIMITS: DiffLimits = DiffLimits { time: Duration::from_millis(500), bytes: 2 * 1024 * 1024 };
 
-    fn files(contents: &[(&str, &[u8])]) -> Files {
+    fn side(label: &str, contents: &[(&str, &[u8])]) -> DiffSide {
         let file = |(name, body): &(&str, &[u8])| File {
             name: (*name).to_owned(),
             content_type: "text/yaml".to_owned(),
             body: Bytes::copy_from_slice(body),
         };
-        Files::new(contents.iter().map(file).collect()).unwrap()
+        DiffSide { label: label.to_owned(), files: Files::new(contents.iter().map(file).collect()).unwrap() }
     }
 
     fn diff_files(old: &[(&str, &[u8])], new: &[(&str, &[u8])]) -> Vec<Value> {
-        let labels = ["edge@1".to_owned(), "edge@2".to_owned()];
-        let diffs = compare(&labels, [&files(old), &files(new)], false, LIMITS);
+        let diffs = compare(&side("edge@1", old), &side("edge@2", new), false, LIMITS);
         diffs.iter().map(|file| json!(file)).collect()
     }
 
@@ -191,9 +216,8 @@ mod tests {
             std::iter::repeat_with(next).take(500_000).flatten().collect()
         };
         let started = SystemClock.micros();
-        let labels = ["a".to_owned(), "b".to_owned()];
         let (old, new) = (lines(1), lines(2));
-        let diffs = compare(&labels, [&files(&[("", &old)]), &files(&[("", &new)])], true, LIMITS);
+        let diffs = compare(&side("a", &[("", &old)]), &side("b", &[("", &new)]), true, LIMITS);
         let elapsed = SystemClock.elapsed(started);
         assert_eq!(diffs[0].change, FileChange::Changed);
         assert!(elapsed < Duration::from_secs(30), "{elapsed:?}");

@@ -47,6 +47,13 @@ pub struct Planned {
     pub(crate) draft: Option<PendingRequest>,
 }
 
+struct StagedViews {
+    /// A view in which the new files are staged.
+    staged: View,
+    /// A view that also has the new versions.
+    with_versions: View,
+}
+
 impl ChangeContext<'_> {
     /// Renders a change, tries it on a copy of `view`, computes its effect and checks it.
     ///
@@ -58,7 +65,7 @@ impl ChangeContext<'_> {
 
     async fn plan_unboxed(&self, view: &View, mut request: RequestedChange) -> Result<Planned, ChangeError> {
         request.change.basis = request.needs_basis().then_some(view.applied_index);
-        let (staged, with_versions) = self.add_versions(view, &request)?;
+        let StagedViews { staged, with_versions } = self.add_versions(view, &request)?;
         let mut renderer = Renderer::new(self, &with_versions.fleet, &request.new_files);
         for edit in &mut request.change.edits {
             renderer.render_edit(edit, &request.parts).await?;
@@ -86,7 +93,7 @@ impl ChangeContext<'_> {
         effect.notes.extend(secrets::warnings(self, &comparison));
         effect.notes.extend(notes);
         effect.notes.extend(collectors::notes(&mut renderer, &comparison).await);
-        effect.notes.extend(restarts::queue_notes([&view.fleet, &foreseen], &self.flow.statuses.stuck).await);
+        effect.notes.extend(restarts::queue_notes(&view.fleet, &foreseen, &self.flow.statuses.stuck).await);
         effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
         // Another cluster must not learn the values of this one from a preview.
         let hides_values = self.hides_secrets || request.change.cluster.is_some();
@@ -126,8 +133,8 @@ impl ChangeContext<'_> {
         Ok(Planned { change, new_files: request.new_files, after, outcome, impact, counts, effect, draft })
     }
 
-    /// Returns a copy of `view` in which the new files are staged, and another that also has the new versions.
-    fn add_versions(&self, view: &View, request: &RequestedChange) -> Result<(View, View), ChangeError> {
+    /// Adds the new files and versions of a request to copies of `view`.
+    fn add_versions(&self, view: &View, request: &RequestedChange) -> Result<StagedViews, ChangeError> {
         let mut staged = view.clone();
         for (hash, files) in &request.new_files {
             self.stage(&mut staged, *hash, files)?;
@@ -138,7 +145,7 @@ impl ChangeContext<'_> {
                 (with_versions, _) = self.apply_to_copy(&with_versions, &version.clone().into())?;
             }
         }
-        Ok((staged, with_versions))
+        Ok(StagedViews { staged, with_versions })
     }
 
     /// Applies a change to a copy of `view`. If it moves agents between groups, edits that record these moves

@@ -77,6 +77,12 @@ pub(crate) struct Renderer<'a> {
     checked_bytes: usize,
 }
 
+pub(crate) struct LayerFiles {
+    pub(crate) stored: Files,
+    /// The stored files with the variables that the caller may know.
+    pub(crate) rendered: Files,
+}
+
 impl<'a> Renderer<'a> {
     pub(crate) fn new(
         context: &'a ChangeContext<'a>,
@@ -339,11 +345,10 @@ impl<'a> Renderer<'a> {
         Ok(read)
     }
 
-    /// Returns the stored files of a layer, and the same with the variables that the caller may know.
-    pub(crate) async fn files_of(&mut self, layer: &Layer) -> Result<[Files; 2], ChangeError> {
+    pub(crate) async fn files_of(&mut self, layer: &Layer) -> Result<LayerFiles, ChangeError> {
         let stored = self.template(layer.source.template).await?;
         let files = variables::render(&stored, &self.visible(&layer.variables), layer.source.rules);
-        Ok([stored, files.map_err(|error| ChangeError::invalid("/variables", error))?])
+        Ok(LayerFiles { stored, rendered: files.map_err(|error| ChangeError::invalid("/variables", error))? })
     }
 
     /// Returns the stored or new files with this hash.

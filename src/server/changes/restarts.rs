@@ -10,7 +10,7 @@ use ampora_rollouts::impact::{AgentImpact, Switch};
 use ampora_text::pluralize;
 
 /// Returns the notes about the step from the old to the new files of a switch. `after` is the fleet with the change.
-pub(crate) fn file_notes(after: &Fleet, switch: &Switch, [old, new]: [&Topology; 2]) -> Vec<String> {
+pub(crate) fn file_notes(after: &Fleet, switch: &Switch, old: &Topology, new: &Topology) -> Vec<String> {
     let group = switch.group.as_deref().unwrap_or("no group");
     let mut notes: Vec<_> = old.restart_costs(new).map(|cost| format!("at the restart in {group}, {cost}")).collect();
     let rollout = after.open_rollout(group).filter(|open| open.to.id == switch.to && !open.is_group_rollback);
@@ -29,19 +29,27 @@ pub(crate) fn file_notes(after: &Fleet, switch: &Switch, [old, new]: [&Topology;
 
 /// Returns notes about the agents that the change restarts although they have a `stuck` queue in memory. Agents whose
 /// rollout pauses before such a restart are counted separately.
-pub(crate) async fn queue_notes([before, after]: [&Fleet; 2], stuck: &BTreeSet<InstanceUid>) -> Vec<String> {
-    let mut counts = [0_usize; 2];
+pub(crate) async fn queue_notes(before: &Fleet, after: &Fleet, stuck: &BTreeSet<InstanceUid>) -> Vec<String> {
+    let mut discarding = 0_usize;
+    let mut pausing = 0_usize;
     for agent in stuck.iter().filter_map(|uid| after.agent(*uid)) {
         if AgentImpact::of(before, after, agent).is_changed() {
-            counts[usize::from(after.rollout_sparing_queues(agent).is_some())] += 1;
+            if after.rollout_sparing_queues(agent).is_some() {
+                pausing += 1;
+            } else {
+                discarding += 1;
+            }
         }
         tokio::task::consume_budget().await;
     }
     let consequences = [
-        "the restart discards that data",
-        "a restart discards that data, so the rollout pauses before it unless the change alters that exporter",
+        (discarding, "the restart discards that data"),
+        (
+            pausing,
+            "a restart discards that data, so the rollout pauses before it unless the change alters that exporter",
+        ),
     ];
-    let notes = counts.into_iter().zip(consequences).filter(|(agents, _)| *agents > 0).map(|(agents, consequence)| {
+    let notes = consequences.into_iter().filter(|(agents, _)| *agents > 0).map(|(agents, consequence)| {
         let subject = pluralize(agents, "agent has", "agents have");
         format!("{agents} {subject} a stuck queue in memory: {consequence}")
     });

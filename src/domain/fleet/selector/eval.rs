@@ -63,19 +63,18 @@ pub(super) fn evaluate_with_server_labels(expr: &Expr, server_labels: &Labels) -
     evaluate(expr, &|term| evaluate_term_with(term, server_labels))
 }
 
-/// Returns `false` if it is certain that changing the server labels from `labels[0]` to `labels[1]` cannot change the
+/// Returns `false` if it is certain that changing the server labels from `old` to `new` cannot change the
 /// result of the expression to `wanted`, whatever the agent reports.
-pub(super) fn may_become(expr: &Expr, wanted: bool, labels: [&Labels; 2]) -> bool {
-    let [old, new] = labels.map(|labels| evaluate_with_server_labels(expr, labels));
+pub(super) fn may_become(expr: &Expr, wanted: bool, old: &Labels, new: &Labels) -> bool {
+    let old_result = evaluate_with_server_labels(expr, old);
+    let new_result = evaluate_with_server_labels(expr, new);
     let reads_changed_label = || match expr {
-        Expr::Term(Term { key: Key::Label(key) | Key::Server(key), .. }) => {
-            value_in(labels[0], key) != value_in(labels[1], key)
-        }
+        Expr::Term(Term { key: Key::Label(key) | Key::Server(key), .. }) => value_in(old, key) != value_in(new, key),
         Expr::Everyone | Expr::Term(_) => false,
-        Expr::Not(child) => may_become(child, !wanted, labels),
-        Expr::And(children) | Expr::Or(children) => children.iter().any(|child| may_become(child, wanted, labels)),
+        Expr::Not(child) => may_become(child, !wanted, old, new),
+        Expr::And(children) | Expr::Or(children) => children.iter().any(|child| may_become(child, wanted, old, new)),
     };
-    old != Some(wanted) && new != Some(!wanted) && reads_changed_label()
+    old_result != Some(wanted) && new_result != Some(!wanted) && reads_changed_label()
 }
 
 fn evaluate_term_with(term: &Term, server_labels: &Labels) -> Option<bool> {

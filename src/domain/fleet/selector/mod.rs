@@ -98,10 +98,10 @@ impl Selector {
         eval::evaluate_with_server_labels(&self.expr, server_labels) != Some(false)
     }
 
-    /// Returns `true` if changing the server labels from `labels[0]` to `labels[1]` can make some agent start matching
+    /// Returns `true` if changing the server labels from `old` to `new` can make some agent start matching
     /// (if `wanted`) or stop matching (otherwise). It may also return `true` if no such agent can exist.
-    pub(crate) fn may_become(&self, wanted: bool, labels: [&Labels; 2]) -> bool {
-        eval::may_become(&self.expr, wanted, labels)
+    pub(crate) fn may_become(&self, wanted: bool, old: &Labels, new: &Labels) -> bool {
+        eval::may_become(&self.expr, wanted, old, new)
     }
 
     /// The syntax tree. When printed, it is the selector in canonical form.

@@ -75,7 +75,9 @@ impl Fleet {
     /// The agents whose record or recorded period of silence changed since `old`.
     pub fn changed_agents(&self, old: &Self) -> Vec<InstanceUid> {
         let mut uids = Vec::new();
-        self.agents.compare(&old.agents, |_, records| uids.extend(records.iter().flatten().map(|record| record.uid)));
+        self.agents.compare(&old.agents, |_, before, after| {
+            uids.extend(before.into_iter().chain(after).map(|record| record.uid));
+        });
         let mut uids = union(uids, self.silences.changed_since(&old.silences));
         uids.retain(|uid| self.scope().is_none() || old.agent_record(*uid).or(self.agent_record(*uid)).is_some());
         uids
@@ -85,7 +87,7 @@ impl Fleet {
     pub fn changed_slots(&self, old: &Self) -> Vec<Slot> {
         let silent = self.silences.changed_since(&old.silences).into_iter();
         let mut slots: Vec<_> = silent.filter_map(|uid| self.slot_of(uid)).collect();
-        self.agents.compare(&old.agents, |slot, _| slots.push(slot));
+        self.agents.compare(&old.agents, |slot, _, _| slots.push(slot));
         slots
     }
 

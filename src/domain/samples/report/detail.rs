@@ -8,7 +8,7 @@ use ampora_api_types::sentences::enumerated;
 
 use super::{Comparison, Delivery, StepPairs, UnknownFocus};
 use crate::matching::{self, Pair};
-use crate::record::text;
+use crate::record::{FieldDiff, text};
 use crate::{Record, sensitive};
 
 /// The most fields, and the most services, that are listed.
@@ -114,8 +114,8 @@ pub(super) fn field_effects(pairs: &[Pair<'_>], ignored: &BTreeSet<String>) -> V
     let mut effects = BTreeMap::<_, (u64, BTreeSet<String>, i64)>::new();
     for pair in pairs {
         let mut differences = pair.differences(ignored);
-        while let Some((field, [old, new])) = take_next(&mut differences) {
-            let moved = differences.iter().find(|(_, values)| new.is_none() && **values == [None, old.clone()]);
+        while let Some((field, FieldDiff { old, new })) = take_next(&mut differences) {
+            let moved = differences.iter().find(|(_, other)| new.is_none() && other.old.is_none() && other.new == old);
             let to = moved.map(|(name, _)| name.clone()).filter(|name| differences.remove(name).is_some());
             let size = |name: &str, value: Option<&serde_json::Value>| {
                 value.map_or(0, |value| name.len() + text(value).len()) as i64
@@ -147,7 +147,7 @@ pub(super) fn field_effects(pairs: &[Pair<'_>], ignored: &BTreeSet<String>) -> V
 }
 
 /// Takes the next difference. Removed fields come first, so that the added field of a rename is still in the map.
-fn take_next<T>(differences: &mut BTreeMap<String, [Option<T>; 2]>) -> Option<(String, [Option<T>; 2])> {
-    let removed = differences.iter().find(|(_, [_, new])| new.is_none()).map(|(name, _)| name.clone());
+fn take_next(differences: &mut BTreeMap<String, FieldDiff>) -> Option<(String, FieldDiff)> {
+    let removed = differences.iter().find(|(_, diff)| diff.new.is_none()).map(|(name, _)| name.clone());
     removed.and_then(|name| differences.remove_entry(&name)).or_else(|| differences.pop_first())
 }

@@ -26,7 +26,7 @@ pub(super) fn check(config: &Config, origins: &Origins, opens_listeners: bool) -
         check_listeners(config, &is_set, &mut report);
     }
     for (listener, tls) in [("opamp", &config.opamp.tls), ("admin", &config.admin.tls)] {
-        if let Some((missing, present)) = missing_tls_key(tls) {
+        if let Some(MissingKey { missing, present }) = missing_tls_key(tls) {
             let present_key = format!("{listener}.tls.{present}");
             report(&present_key, format!("`{present_key}` needs `{listener}.tls.{missing}` as well"));
         }
@@ -203,12 +203,17 @@ fn is_loopback(listen: SocketAddr) -> bool {
     ip.is_loopback()
 }
 
-/// Returns the names `(missing, present)` if one TLS key is present but another one that it requires is missing.
-fn missing_tls_key(tls: &TlsSection) -> Option<(&'static str, &'static str)> {
+/// A key that is missing, and the present one that requires it.
+struct MissingKey {
+    missing: &'static str,
+    present: &'static str,
+}
+
+fn missing_tls_key(tls: &TlsSection) -> Option<MissingKey> {
     match (&tls.cert_file, &tls.key_file, &tls.client_ca_file) {
-        (Some(_), None, _) => Some(("key_file", "cert_file")),
-        (None, Some(_), _) => Some(("cert_file", "key_file")),
-        (None, None, Some(_)) => Some(("cert_file", "client_ca_file")),
+        (Some(_), None, _) => Some(MissingKey { missing: "key_file", present: "cert_file" }),
+        (None, Some(_), _) => Some(MissingKey { missing: "cert_file", present: "key_file" }),
+        (None, None, Some(_)) => Some(MissingKey { missing: "cert_file", present: "client_ca_file" }),
         (Some(_), Some(_), _) | (None, None, None) => None,
     }
 }

@@ -51,8 +51,14 @@ pub fn admin(api: Api) -> Router {
     assemble(api, routes())
 }
 
+/// The routers of the admin listener and of `metrics.listen`.
+pub struct OperatorRouters {
+    pub admin: Router,
+    pub metrics: Router,
+}
+
 /// Builds the routers of the admin listener and of `metrics.listen`. The latter takes over the probes and metrics.
-pub fn admin_and_metrics(api: Api) -> (Router, Router) {
+pub fn admin_and_metrics(api: Api) -> OperatorRouters {
     let not_served_here = async || Problem::new(Code::NotFound, "this path is served at `metrics.listen`");
     let probes = probe_routes();
     let mut routes = routes();
@@ -66,7 +72,7 @@ pub fn admin_and_metrics(api: Api) -> (Router, Router) {
     }
     let common_layer = middleware::from_fn_with_state(api.clone(), request_layer::handle);
     let metrics = guarded_router(&api, probes).layer(common_layer).with_state(api.clone());
-    (assemble(api, routes), metrics)
+    OperatorRouters { admin: assemble(api, routes), metrics }
 }
 
 /// Returns a router in which each route authenticates and authorizes its caller.

@@ -10,7 +10,7 @@ use clap::Subcommand;
 use super::args::LimitArgs;
 use super::cells::{age, cell, joined, optional};
 use super::enrollment_rules::{self, RulesCommand};
-use super::naming::find_by_id_or_name;
+use super::naming::{IdAndName, find_by_id_or_name};
 use super::output::Renderers;
 use super::table::Table;
 use super::teams::TeamArgs;
@@ -125,8 +125,10 @@ pub(super) async fn run(context: &CommandContext, command: EnrollmentCommand) ->
         EnrollmentCommand::Rules(command) => enrollment_rules::run(context, command).await,
         EnrollmentCommand::Revoke { which, with_agents, yes } => {
             let tokens = context.client.list(LIST_ENROLLMENT_TOKENS.call(), None).await?.body.items;
-            let token =
-                find_by_id_or_name("enrollment token", &which, &tokens, |token| [cell(&token.id), cell(&token.name)])?;
+            let token = find_by_id_or_name("enrollment token", &which, &tokens, |token| IdAndName {
+                id: cell(&token.id),
+                name: cell(&token.name),
+            })?;
             if !yes && (with_agents || token.is_some_and(|token| !token.exchange_only)) {
                 let effect = "used this token and would be disconnected permanently";
                 bulk::confirm(context, token.map_or(0, |token| token.used.into()), effect, "--yes")?;

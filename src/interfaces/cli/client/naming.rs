@@ -99,22 +99,27 @@ fn is_uid_prefix(text: &str) -> bool {
     text.len() >= UID_CHARS_MIN && text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
 }
 
+pub(super) struct IdAndName {
+    pub(super) id: String,
+    pub(super) name: String,
+}
+
 /// Finds the item with the id `text`, falling back to a search by name. Fails if the name is ambiguous. `kind` is the
 /// noun for an item in the error message, such as `node`.
 pub(super) fn find_by_id_or_name<'a, T>(
     kind: &str,
     text: &str,
     candidates: &'a [T],
-    id_and_name: impl Fn(&T) -> [String; 2],
+    id_and_name: impl Fn(&T) -> IdAndName,
 ) -> Result<Option<&'a T>, ClientError> {
-    if let Some(item) = candidates.iter().find(|item| id_and_name(item)[0] == text) {
+    if let Some(item) = candidates.iter().find(|item| id_and_name(item).id == text) {
         return Ok(Some(item));
     }
-    let matching: Vec<&T> = candidates.iter().filter(|item| id_and_name(item)[1] == text).collect();
+    let matching: Vec<&T> = candidates.iter().filter(|item| id_and_name(item).name == text).collect();
     if let [] | [_] = matching[..] {
         return Ok(matching.first().copied());
     }
-    let ids = joined(matching.iter().map(|item| id_and_name(item)[0].clone()), ", ");
+    let ids = joined(matching.iter().map(|item| id_and_name(item).id.clone()), ", ");
     Err(ClientError::UnresolvedName(format!("`{text}` names more than one {kind}: {ids}\nhint: name one by its id")))
 }
 
@@ -124,7 +129,10 @@ pub(super) async fn node_id(context: &CommandContext, text: &str) -> Result<u64,
         return Ok(id);
     }
     let nodes = context.client.call(SHOW_CLUSTER.call()).await?.body.nodes;
-    match find_by_id_or_name("node", text, &nodes, |node| [node.id.to_string(), node.name.to_string()])? {
+    match find_by_id_or_name("node", text, &nodes, |node| IdAndName {
+        id: node.id.to_string(),
+        name: node.name.to_string(),
+    })? {
         Some(node) => Ok(node.id),
         None => Err(ClientError::UnresolvedName(format!(
             "there is no node `{text}`\nhint: `ampora cluster status` lists them"
@@ -161,7 +169,7 @@ mod tests {
     fn id_takes_precedence_and_names_must_be_unique() {
         let candidates = [(1, "2"), (2, "b"), (3, "c"), (4, "c")];
         let id = |text: &str| {
-            find_by_id_or_name("node", text, &candidates, |(id, name)| [cell(id), cell(name)])
+            find_by_id_or_name("node", text, &candidates, |(id, name)| IdAndName { id: cell(id), name: cell(name) })
                 .map(|item| item.map(|(id, _)| cell(id)))
                 .map_err(|error| error.to_string())
         };

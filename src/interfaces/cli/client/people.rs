@@ -7,7 +7,7 @@ use clap::Subcommand;
 use super::CommandContext;
 use super::args::LimitArgs;
 use super::cells::{age, cell, joined, optional};
-use super::naming::find_by_id_or_name;
+use super::naming::{IdAndName, find_by_id_or_name};
 use super::output::{Renderers, print_note};
 use super::table::Table;
 use crate::CliError;
@@ -48,7 +48,10 @@ pub(super) async fn run(context: &CommandContext, command: PeopleCommand) -> Res
 
 async fn remove(context: &CommandContext, which: &str) -> Result<(), CliError> {
     let people = context.client.list(LIST_PEOPLE.call(), None).await?.body.items;
-    let person = find_by_id_or_name("person", which, &people, |person| [cell(&person.id), cell(&person.name)])?;
+    let person = find_by_id_or_name("person", which, &people, |person| IdAndName {
+        id: cell(&person.id),
+        name: cell(&person.name),
+    })?;
     // If the person is not listed, send the request anyway, so that the node reports the error.
     let (id, name) = person.map_or((which, which), |person| (&person.id, &person.name));
     // The tokens are read first, because callers may remove themselves.

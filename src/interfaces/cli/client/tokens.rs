@@ -8,7 +8,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use super::CommandContext;
 use super::args::LimitArgs;
 use super::cells::{age, cell, joined, optional};
-use super::naming::find_by_id_or_name;
+use super::naming::{IdAndName, find_by_id_or_name};
 use super::output::{Renderers, print_note};
 use super::table::Table;
 use super::teams::{self, TeamArgs};
@@ -108,7 +108,10 @@ pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Res
         }
         TokensCommand::Revoke { which } => {
             let tokens = context.client.list(LIST_TOKENS.call(), None).await?.body.items;
-            let token = find_by_id_or_name("token", &which, &tokens, |token| [cell(&token.id), cell(&token.name)])?;
+            let token = find_by_id_or_name("token", &which, &tokens, |token| IdAndName {
+                id: cell(&token.id),
+                name: cell(&token.name),
+            })?;
             // If the token is not listed, send the request anyway, so that the node reports the error.
             let id = token.map_or(which.as_str(), |token| &token.id);
             revoke(context, DELETE_TOKEN.at([id]).request, id, token.map(|token| &*token.name)).await?;

@@ -91,7 +91,7 @@ pub(crate) fn begin_downloads(sessions: &Sessions) {
         agent.wake();
     }
     let counts = sessions.downloads.lock().counts();
-    for (state, count) in ["active", "waiting"].into_iter().zip(counts) {
+    for (state, count) in [("active", counts.active), ("waiting", counts.waiting)] {
         metrics::gauge!(names::PACKAGE_DOWNLOADS, "state" => state).set(count as f64);
     }
 }

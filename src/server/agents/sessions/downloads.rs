@@ -43,6 +43,12 @@ struct Entry {
     due_at: BootTime,
 }
 
+/// The numbers of agents whose turn it is, and of those that wait.
+pub(crate) struct DownloadCounts {
+    pub(crate) active: usize,
+    pub(crate) waiting: usize,
+}
+
 impl Downloads {
     /// Notes that an agent lacks a package, and returns whether it is the agent's turn.
     pub(crate) fn need(
@@ -93,9 +99,8 @@ impl Downloads {
         self.active.keys().copied().collect()
     }
 
-    /// Returns the numbers of agents whose turn it is, and of those that wait.
-    pub(crate) fn counts(&self) -> [usize; 2] {
-        [self.active.len(), self.waiting.len()]
+    pub(crate) fn counts(&self) -> DownloadCounts {
+        DownloadCounts { active: self.active.len(), waiting: self.waiting.len() }
     }
 
     /// Ends the turns that have failed or stalled, and begins new ones until `limit` are active. Returns the agents

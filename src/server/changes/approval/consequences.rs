@@ -56,9 +56,14 @@ pub(super) fn of(
     ];
     for (kind, sentences) in kinds {
         let omitted = sentences.len().saturating_sub(SENTENCES_MAX);
-        let rest = (omitted > 0).then(|| (format!("{omitted} more of this kind are not listed"), String::new()));
+        let rest = (omitted > 0)
+            .then(|| Sentence { text: format!("{omitted} more of this kind are not listed"), detail: String::new() });
         let sentences = sentences.into_iter().take(SENTENCES_MAX).chain(rest);
-        all.extend(sentences.map(|(text, detail)| Consequence { kind: kind.clone(), text: text + ".", detail }));
+        all.extend(sentences.map(|Sentence { text, detail }| Consequence {
+            kind: kind.clone(),
+            text: text + ".",
+            detail,
+        }));
     }
     let title = match (&effect.destinations.added[..], all.first()) {
         ([], Some(first)) => first.text.trim_end_matches('.').to_owned(),
@@ -77,15 +82,20 @@ pub(super) fn of(
     (title, all)
 }
 
-/// Pairs of a sentence without its full stop, and a detail that may be empty.
-type Sentences = Vec<(String, String)>;
-
-fn taps(group: &Arc<str>) -> (String, String) {
-    let detail = "Up to three agents get taps. The operators of the group can then read their records, masked.";
-    (format!("Agents of {group} may send records to Ampora"), detail.to_owned())
+/// The wording of one consequence.
+struct Sentence {
+    /// The sentence without its full stop.
+    text: String,
+    /// May be empty.
+    detail: String,
 }
 
-fn collector(comparison: &Comparison<'_>, group: &str) -> Option<(String, String)> {
+fn taps(group: &Arc<str>) -> Sentence {
+    let detail = "Up to three agents get taps. The operators of the group can then read their records, masked.";
+    Sentence { text: format!("Agents of {group} may send records to Ampora"), detail: detail.to_owned() }
+}
+
+fn collector(comparison: &Comparison<'_>, group: &str) -> Option<Sentence> {
     let old = comparison.before.group(group).and_then(|group| group.collector());
     let new = comparison.after.group(group)?;
     let files = new.collector().into_iter().flat_map(|collector| &collector.files);
@@ -93,31 +103,34 @@ fn collector(comparison: &Comparison<'_>, group: &str) -> Option<(String, String
     let hashes = if files.is_empty() { String::new() } else { format!(" Its SHA-256 is {}.", enumerated(&files)) };
     let text = format!("Agents of {group} will run another collector: {}", crate::collectors::text(new.collector()));
     (new.assigned.is_some() && old != new.collector())
-        .then(|| (text, format!("A program can send data anywhere.{hashes}")))
+        .then(|| Sentence { text, detail: format!("A program can send data anywhere.{hashes}") })
 }
 
-fn destinations(effect: &Effect, additions: &Additions, routes: &NewRoutes, tapped: &[Arc<str>]) -> Sentences {
+fn destinations(effect: &Effect, additions: &Additions, routes: &NewRoutes, tapped: &[Arc<str>]) -> Vec<Sentence> {
     let added = effect.destinations.added.iter().map(|address| {
         let (agents, signals) = additions.by_address.get(address).cloned().unwrap_or_default();
         let text = format!("{} will send {} to {address}", senders(agents), signal_names(&signals));
-        (text, "The host is new to them.".into())
+        Sentence { text, detail: "The host is new to them.".into() }
     });
     let unread = groups_with_cause(effect, &ApprovalCause::Destination).filter(|group| !routes.contains_key(*group));
     let unread = unread.filter(|group| {
         effect.starts.iter().any(|started| *started.group == ***group) || !tapped.iter().any(|name| **name == ***group)
     });
-    let unread =
-        unread.map(|group| (format!("Agents of {group} may send data to a new place"), READ_THE_DIFF.to_owned()));
+    let unread = unread.map(|group| Sentence {
+        text: format!("Agents of {group} may send data to a new place"),
+        detail: READ_THE_DIFF.to_owned(),
+    });
     let rerouted = routes.iter().flat_map(|(group, routes)| other_routes(group, routes, &effect.destinations.added));
     let removed = effect.destinations.removed.iter();
-    let removed = removed.map(|address| (format!("Agents will stop sending data to {address}"), String::new()));
+    let removed = removed
+        .map(|address| Sentence { text: format!("Agents will stop sending data to {address}"), detail: String::new() });
     // The effect also lists the added hosts, so they are the first to be left out.
     unread.chain(rerouted).chain(added).chain(removed).collect()
 }
 
 /// Names the hosts to which an address resolves once the agents' labels are filled in. The rarest come first, because
 /// an outlier is what an approver must notice.
-fn hosts_from_labels((address, hosts): (&String, &BTreeMap<String, usize>)) -> (String, String) {
+fn hosts_from_labels((address, hosts): (&String, &BTreeMap<String, usize>)) -> Sentence {
     let mut hosts: Vec<_> = hosts.iter().collect();
     hosts.sort_by_key(|(_, agents)| **agents);
     let mut items: Vec<_> =
@@ -128,12 +141,12 @@ fn hosts_from_labels((address, hosts): (&String, &BTreeMap<String, usize>)) -> (
     } else {
         format!("They yield {}.", enumerated(&items))
     };
-    (format!("Labels decide the host in {address}"), detail)
+    Sentence { text: format!("Labels decide the host in {address}"), detail }
 }
 
 /// Describes the new routes of a group that the `added` hosts do not explain. A diff does not show them if they come from
 /// a variable.
-fn other_routes(group: &str, routes: &BTreeSet<Route>, added: &[String]) -> Sentences {
+fn other_routes(group: &str, routes: &BTreeSet<Route>, added: &[String]) -> Vec<Sentence> {
     let is_added = |address: &str| {
         added.iter().any(|known| known == address || known.rsplit_once(':').is_some_and(|(host, _)| host == address))
     };
@@ -159,19 +172,19 @@ fn other_routes(group: &str, routes: &BTreeSet<Route>, added: &[String]) -> Sent
         } else {
             format!("The change alters {}.", short_list(settings.into_iter()))
         };
-        (format!("Agents of {group} may send data to {place}"), detail)
+        Sentence { text: format!("Agents of {group} may send data to {place}"), detail }
     };
     settings.into_iter().map(sentence).collect()
 }
 
-fn protections(comparison: &Comparison<'_>, effect: &Effect) -> Sentences {
+fn protections(comparison: &Comparison<'_>, effect: &Effect) -> Vec<Sentence> {
     let weakened = groups_with_cause(effect, &ApprovalCause::Weakening).map(|name| {
         let text = match comparison.after.group(name).map(|group| group.approval) {
             None => format!("The group {name} will be deleted, and with it the need for approval"),
             Some(Approval::None) => format!("Changes of {name} will no longer need approval"),
             Some(less) => format!("Changes of {name} will need approval only for {}", approval_name(less)),
         };
-        (text, String::new())
+        Sentence { text, detail: String::new() }
     });
     let is_protected =
         |name: &Arc<str>| comparison.after.group(name).is_some_and(|group| group.approval != Approval::None);
@@ -181,17 +194,20 @@ fn protections(comparison: &Comparison<'_>, effect: &Effect) -> Sentences {
         effect.moved.iter().filter(|moved| !moved.to.as_ref().is_some_and(is_protected)).filter_map(|moved| {
             let from = moved.from.as_ref().filter(|from| was_protected(from))?;
             let text = format!("{} will leave {from} for {}", agents(moved.agents), target(moved));
-            Some((text, "Their changes will then need no approval.".to_owned()))
+            Some(Sentence { text, detail: "Their changes will then need no approval.".to_owned() })
         });
     let has_moves = |name: &str| {
         effect.moved.iter().any(|moved| [&moved.from, &moved.to].iter().any(|group| group.as_deref() == Some(name)))
     };
     let later = groups_with_cause(effect, &ApprovalCause::Members).filter(|name| !has_moves(name));
-    let later = later.map(|name| (format!("Future agents may enter or miss {name}"), "No agent moves now.".to_owned()));
+    let later = later.map(|name| Sentence {
+        text: format!("Future agents may enter or miss {name}"),
+        detail: "No agent moves now.".to_owned(),
+    });
     weakened.chain(released).chain(later).collect()
 }
 
-fn secrets(comparison: &Comparison<'_>, routes: &NewRoutes) -> Sentences {
+fn secrets(comparison: &Comparison<'_>, routes: &NewRoutes) -> Vec<Sentence> {
     let mut sentences = Vec::new();
     for name in &comparison.groups {
         let [old, new] = [comparison.before, comparison.after].map(|fleet| {
@@ -202,13 +218,18 @@ fn secrets(comparison: &Comparison<'_>, routes: &NewRoutes) -> Sentences {
             let is_renewed = old.iter().any(|(known, _)| known == secret);
             let what = if is_renewed { "a new value of the secret" } else { "the secret" };
             let hosts = id.and_then(|id| comparison.after.secret_value(id)).map_or(&[][..], |value| &value.hosts);
-            sentences.push((format!("Agents of {name} will get {what} {secret}"), allowed_hosts(hosts)));
+            sentences.push(Sentence {
+                text: format!("Agents of {name} will get {what} {secret}"),
+                detail: allowed_hosts(hosts),
+            });
         }
         if routes.get(name).is_some_and(|added| !added.is_empty()) {
             for (secret, id) in new.intersection(&old) {
                 if id.and_then(|id| comparison.after.secret_value(id)).is_some_and(|value| value.hosts.is_empty()) {
-                    sentences
-                        .push((format!("The secret {secret} of {name} may reach the new place"), allowed_hosts(&[])));
+                    sentences.push(Sentence {
+                        text: format!("The secret {secret} of {name} may reach the new place"),
+                        detail: allowed_hosts(&[]),
+                    });
                 }
             }
         }
@@ -217,7 +238,10 @@ fn secrets(comparison: &Comparison<'_>, routes: &NewRoutes) -> Sentences {
         if let Edit::PutSecret(put) = edit
             && let Some(value) = comparison.after.widened_value(comparison.before, &put.name)
         {
-            sentences.push((format!("The secret {} may go to further hosts", put.name), allowed_hosts(&value.hosts)));
+            sentences.push(Sentence {
+                text: format!("The secret {} may go to further hosts", put.name),
+                detail: allowed_hosts(&value.hosts),
+            });
         }
     }
     sentences
@@ -228,15 +252,18 @@ fn allowed_hosts(hosts: &[Arc<str>]) -> String {
     format!("It may go to {hosts}.")
 }
 
-fn moves(effect: &Effect) -> Sentences {
+fn moves(effect: &Effect) -> Vec<Sentence> {
     let sentence = |moved: &MovedAgents| {
         let from = moved.from.as_ref().map(|from| format!(" from {from}")).unwrap_or_default();
-        (format!("{} will move{from} to {}", agents(moved.agents), target(moved)), String::new())
+        Sentence {
+            text: format!("{} will move{from} to {}", agents(moved.agents), target(moved)),
+            detail: String::new(),
+        }
     };
     effect.moved.iter().map(sentence).collect()
 }
 
-fn restarts(effect: &Effect) -> Sentences {
+fn restarts(effect: &Effect) -> Vec<Sentence> {
     let Effect { changed, offline, unmanaged, .. } = *effect;
     let detail = match offline {
         0 => String::new(),
@@ -246,8 +273,9 @@ fn restarts(effect: &Effect) -> Sentences {
     let groups = short_list(effect.starts.iter().map(|started| &*started.group));
     let place = if groups.is_empty() { groups } else { format!(" of {groups}") };
     let text = format!("{}{place} will restart with another configuration", agents(changed + offline));
-    let restarted = (changed + offline > 0).then_some((text, detail));
-    let left = (unmanaged > 0).then(|| (format!("{} will become unmanaged", agents(unmanaged)), String::new()));
+    let restarted = (changed + offline > 0).then_some(Sentence { text, detail });
+    let left = (unmanaged > 0)
+        .then(|| Sentence { text: format!("{} will become unmanaged", agents(unmanaged)), detail: String::new() });
     restarted.into_iter().chain(left).collect()
 }
 

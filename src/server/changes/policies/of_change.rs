@@ -9,7 +9,7 @@ use ampora_fleet::proposal::Edit;
 use ampora_fleet::records::{AgentRecord, Group, RevisionSpec};
 use ampora_fleet::state::limits::AUDITED_VIOLATIONS_MAX;
 use ampora_ids::ConfigHash;
-use ampora_policy::{GroupFacts, change_value, group_value};
+use ampora_policy::{ChangedDestinations, GroupFacts, change_value, group_value};
 use ampora_proto::config::Files;
 use ampora_rollouts::impact::Impact;
 
@@ -86,12 +86,12 @@ fn earlier_value(old: &Group, new: &Group) -> serde_json::Value {
 
 /// Returns the policy variable `change` for a group.
 fn change(context: &ChangeContext<'_>, group: &Arc<str>, impact: &Impact, additions: &Additions) -> serde_json::Value {
-    let [added, removed] = [0, 1].map(|side| {
-        Vec::from_iter(additions.by_group.get(group).into_iter().flat_map(|sides| &sides[side]).map(String::as_str))
-    });
+    let diff = additions.by_group.get(group);
+    let added = Vec::from_iter(diff.into_iter().flat_map(|diff| &diff.gained).map(String::as_str));
+    let removed = Vec::from_iter(diff.into_iter().flat_map(|diff| &diff.lost).map(String::as_str));
     let idle = removed.iter().copied().filter(|address| context.flow.figures.is_idle(group, address)).collect();
     let agents = impact.changed_by_group.get(group).copied().unwrap_or(0);
-    change_value(agents, (!additions.unread.contains(group)).then_some([added, removed, idle]))
+    change_value(agents, (!additions.unread.contains(group)).then_some(ChangedDestinations { added, removed, idle }))
 }
 
 /// Adds the combinations of each revision that a group offers or can return to. Returns `true` if any has new files.

@@ -308,7 +308,9 @@ pub async fn join(
     time_limit: Duration,
 ) -> io::Result<JoinResponse> {
     let call = |channel: &ChannelBinding| {
-        (request.public_key, request.signature) = own_key.prove(channel)?;
+        let proof = own_key.prove(channel)?;
+        request.public_key = proof.public_key;
+        request.signature = proof.signature;
         Ok(PeerCall::Join(request))
     };
     let answer = call_at(address, expected_keys, token_key, call, time_limit).await?;

@@ -46,6 +46,12 @@ const P256_POINT_BYTES: usize = 65;
 /// A value that identifies one TLS session. It is exported from the session's keys, so only the two ends know it.
 pub(super) type ChannelBinding = [u8; 32];
 
+#[derive(Debug)]
+pub(super) struct JoinProof {
+    pub(super) public_key: Bytes,
+    pub(super) signature: Bytes,
+}
+
 impl NodeKey {
     /// Derives the handshake key from the secret of a join token.
     ///
@@ -72,14 +78,14 @@ impl NodeKey {
 
     /// Returns the public key and a signature that proves possession of the private key. The signature is valid only in
     /// the TLS session that `channel` identifies.
-    pub(super) fn prove(&self, channel: &ChannelBinding) -> io::Result<(Bytes, Bytes)> {
+    pub(super) fn prove(&self, channel: &ChannelBinding) -> io::Result<JoinProof> {
         let certified = self.certified();
         let wrong_type_error = || io::Error::other("the key of this node is not an ECDSA P-256 key");
         let public_key = certified.key.public_key().ok_or_else(wrong_type_error)?;
         let schemes = [SignatureScheme::ECDSA_NISTP256_SHA256];
         let signer = certified.key.choose_scheme(&schemes).ok_or_else(wrong_type_error)?;
         let signature = signer.sign(&proof_message(channel)).map_err(io::Error::other)?;
-        Ok((Bytes::copy_from_slice(&public_key), signature.into()))
+        Ok(JoinProof { public_key: Bytes::copy_from_slice(&public_key), signature: signature.into() })
     }
 }
 
@@ -132,16 +138,16 @@ mod tests {
     #[test]
     fn a_proof_is_valid_only_for_its_key_and_session() {
         let (one, two) = (new_node_key(), new_node_key());
-        let (public_key, signature) = one.prove(&CHANNEL).unwrap();
+        let JoinProof { public_key, signature } = one.prove(&CHANNEL).unwrap();
         assert_eq!(verify_proof(&public_key, &signature, &CHANNEL), Some(one.key_hash()));
         assert_eq!(verify_proof(&public_key, &signature, &[6; 32]), None);
-        let (other, _) = two.prove(&CHANNEL).unwrap();
+        let other = two.prove(&CHANNEL).unwrap().public_key;
         assert_eq!(verify_proof(&other, &signature, &CHANNEL), None);
     }
 
     #[test]
     fn truncated_altered_and_foreign_proofs_are_rejected() {
-        let (public_key, signature) = new_node_key().prove(&CHANNEL).unwrap();
+        let JoinProof { public_key, signature } = new_node_key().prove(&CHANNEL).unwrap();
         for end in 0..public_key.len() {
             assert_eq!(verify_proof(&public_key[..end], &signature, &CHANNEL), None, "{end}");
         }

@@ -10,7 +10,7 @@ use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 use serde::Serialize;
 
-use crate::index::{AgentIndex, IndexedAgent};
+use crate::index::{AgentIndex, ChangedEntry, IndexedAgent};
 use crate::row::{agent_row, revision_number};
 
 /// The estimated memory usage of an agent event: its text, and the records that it keeps alive.
@@ -51,23 +51,24 @@ impl LiveEvent {
     /// Creates an event whose object is visible to every role.
     pub fn new(kind: LiveKind, at: WallTime, object: &impl Serialize) -> Self {
         let text = encode(kind, at, object);
-        Self::encoded(kind, [Arc::clone(&text), text], None)
+        Self::encoded(kind, Arc::clone(&text), text, None)
     }
 
     /// Creates an event whose object depends on the role of the subscriber.
     pub fn by_role<T: Serialize>(kind: LiveKind, at: WallTime, object: impl Fn(Role) -> T) -> Self {
-        let encodings = [Role::Operator, Role::Viewer].map(|role| encode(kind, at, &object(role)));
-        Self::encoded(kind, encodings, None)
+        let text = encode(kind, at, &object(Role::Operator));
+        let redacted = encode(kind, at, &object(Role::Viewer));
+        Self::encoded(kind, text, redacted, None)
     }
 
     /// Creates the event for a changed delivery.
     pub fn delivery(dispatch: DispatchId, at: WallTime, object: &impl Serialize) -> Self {
         let kind = LiveKind::DeliveryChanged;
         let text = encode(kind, at, object);
-        Self::encoded(kind, [Arc::clone(&text), text], Some(dispatch))
+        Self::encoded(kind, Arc::clone(&text), text, Some(dispatch))
     }
 
-    fn encoded(kind: LiveKind, [text, redacted]: [Arc<str>; 2], dispatch: Option<DispatchId>) -> Self {
+    fn encoded(kind: LiveKind, text: Arc<str>, redacted: Arc<str>, dispatch: Option<DispatchId>) -> Self {
         Self { kind, payload: Payload::Encoded { text, redacted, dispatch } }
     }
 
@@ -101,7 +102,7 @@ impl AgentChange {
     /// Returns the agents whose record or state differs between the two indexes, sorted by uid. Agents that were only
     /// affected by a change to their group are omitted.
     pub fn between(old: &AgentIndex, new: &AgentIndex) -> Vec<Self> {
-        let changes = new.changed_since(old).into_iter().filter_map(|[before, after]| {
+        let changes = new.changed_since(old).into_iter().filter_map(|ChangedEntry { before, after }| {
             Some(Self {
                 kind: match after {
                     Some(after) => kind_of_change(before, after)?,

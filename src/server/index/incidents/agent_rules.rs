@@ -28,8 +28,10 @@ struct AgentAlertRule {
     applies: fn(&IndexedAgent) -> bool,
     /// A filter for the agents to which this rule applies, and no earlier rule does.
     filter: &'static str,
-    /// The end of the alert's title, in the singular and in the plural.
-    predicates: [&'static str; 2],
+    /// The end of the alert's title for one agent.
+    singular: &'static str,
+    /// The end of the alert's title for several agents.
+    plural: &'static str,
 }
 
 /// An agent counts for the first rule that applies to it.
@@ -38,55 +40,57 @@ static RULES: [AgentAlertRule; 8] = [
         code: AlertCode::Stranded,
         applies: |agent| agent.assignment.is_stranded && agent.config != ConfigCondition::Failed,
         filter: "config=stranded, config!=failed, state!=disconnected",
-        predicates: ["keeps a withdrawn revision and cannot go back", "keep a withdrawn revision and cannot go back"],
+        singular: "keeps a withdrawn revision and cannot go back",
+        plural: "keep a withdrawn revision and cannot go back",
     },
     AgentAlertRule {
         code: AlertCode::ExpiredPartRunning,
         applies: |agent| agent.assignment.runs_expired_part,
         filter: "config=expired_part_running, state!=disconnected",
-        predicates: ["keeps a temporary part that has ended", "keep a temporary part that has ended"],
+        singular: "keeps a temporary part that has ended",
+        plural: "keep a temporary part that has ended",
     },
     AgentAlertRule {
         code: AlertCode::ConfigFailed,
         applies: |agent| agent.config == ConfigCondition::Failed,
         filter: "config=failed, state!=disconnected",
-        predicates: ["failed to apply its configuration", "failed to apply their configuration"],
+        singular: "failed to apply its configuration",
+        plural: "failed to apply their configuration",
     },
     AgentAlertRule {
         code: AlertCode::Unhealthy,
         applies: |agent| agent.condition == Condition::Unhealthy,
         filter: "state=unhealthy, config!=failed",
-        predicates: ["is unhealthy", "are unhealthy"],
+        singular: "is unhealthy",
+        plural: "are unhealthy",
     },
     AgentAlertRule {
         code: AlertCode::Diverged,
         applies: |agent| agent.config == ConfigCondition::Diverged,
         filter: "config=diverged, state in (healthy, unknown, stale)",
-        predicates: ["lacks pipelines of its configuration", "lack pipelines of their configuration"],
+        singular: "lacks pipelines of its configuration",
+        plural: "lack pipelines of their configuration",
     },
     AgentAlertRule {
         code: AlertCode::RemoteConfigUnsupported,
         applies: |agent| agent.config == ConfigCondition::RemoteConfigUnsupported,
         filter: "config=remote_config_unsupported, state in (healthy, unknown, stale)",
-        predicates: ["does not accept remote configuration", "do not accept remote configuration"],
+        singular: "does not accept remote configuration",
+        plural: "do not accept remote configuration",
     },
     AgentAlertRule {
         code: AlertCode::Held,
         applies: |agent| agent.config == ConfigCondition::Held,
         filter: "config=held, state in (healthy, unknown, stale)",
-        predicates: [
-            "keeps its configuration until a rollout is started",
-            "keep their configuration until a rollout is started",
-        ],
+        singular: "keeps its configuration until a rollout is started",
+        plural: "keep their configuration until a rollout is started",
     },
     AgentAlertRule {
         code: AlertCode::CannotRender,
         applies: |agent| agent.config == ConfigCondition::CannotRender,
         filter: "config=cannot_render, state in (healthy, unknown, stale)",
-        predicates: [
-            "keeps its configuration, because its files cannot be rendered",
-            "keep their configuration, because their files cannot be rendered",
-        ],
+        singular: "keeps its configuration, because its files cannot be rendered",
+        plural: "keep their configuration, because their files cannot be rendered",
     },
 ];
 
@@ -189,7 +193,7 @@ fn alert_for(context: &AlertContext<'_>, trouble: Trouble, affected: &[&IndexedA
 
     let members: usize = groups.iter().map(|group| context.survey.of_team(team, Some(&**group)).members).sum();
     let subject = agents(affected.len());
-    let predicate = rule.predicates[usize::from(affected.len() > 1)];
+    let predicate = if affected.len() > 1 { rule.plural } else { rule.singular };
     let title = match groups.first() {
         Some(only) if affected.iter().all(|agent| agent.assignment.group.as_ref() == Some(only)) => {
             format!("{subject} of {only} {predicate}")

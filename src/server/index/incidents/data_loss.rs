@@ -154,7 +154,7 @@ fn alert_for(context: &AlertContext<'_>, losses: &Losses<'_>) -> Alert {
         is_error: true,
         causes,
         groups: sorted_groups(groups.iter().copied().flatten()),
-        title: wording::about(groups, ["loses", "lose"], &wording::signals(&signals)),
+        title: wording::about(groups, "loses", "lose", &wording::signals(&signals)),
         detail: sentences([Some(format!("{subject} {verb} {} {place}", wording::signals(&signals))), affected]),
         figure,
         baseline,

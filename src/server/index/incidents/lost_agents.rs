@@ -167,7 +167,7 @@ fn alert_for(context: &AlertContext<'_>, losses: &[Loss<'_>]) -> Option<ActiveAl
         team: team.clone(),
         causes,
         groups: sorted_groups(groups.iter().copied().flatten()),
-        title: wording::about(&groups, ["has", "have"], &title_end),
+        title: wording::about(&groups, "has", "have", &title_end),
         detail: sentences([Some(cause_text), describe_affected(context.index, &lost)]),
         figure: agents(lost.len()).into(),
         baseline: baseline.into(),

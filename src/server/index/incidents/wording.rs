@@ -30,7 +30,7 @@ const AFFECTED_MAX: usize = 20_000;
 const COMPARED_MAX: usize = 2000;
 
 /// Returns a sentence that begins with some groups. The verb is given in the singular and in the plural.
-pub(super) fn about(groups: &BTreeSet<Option<&Arc<str>>>, [singular, plural]: [&str; 2], rest: &str) -> Arc<str> {
+pub(super) fn about(groups: &BTreeSet<Option<&Arc<str>>>, singular: &str, plural: &str, rest: &str) -> Arc<str> {
     let names: Vec<_> = groups.iter().map(|group| group.map_or("agents without a group", |name| &**name)).collect();
     match names[..] {
         _ if groups.iter().all(Option::is_none) => format!("Agents without a group {plural} {rest}"),

@@ -123,6 +123,12 @@ pub struct FlowStatusCount<'a> {
     pub agents: usize,
 }
 
+/// The entries of one agent in two indexes.
+pub(crate) struct ChangedEntry<'a> {
+    pub(crate) before: Option<&'a IndexedAgent>,
+    pub(crate) after: Option<&'a IndexedAgent>,
+}
+
 impl AgentIndex {
     /// Returns `true` if the index includes the entry `applied_index` and `flow_statuses`, and no deadline check is
     /// due.
@@ -275,7 +281,7 @@ impl AgentIndex {
     }
 
     /// Returns the old and the new entry of each agent that has changed since `old`, sorted by uid.
-    pub(crate) fn changed_since<'a>(&'a self, old: &'a Self) -> Vec<[Option<&'a IndexedAgent>; 2]> {
+    pub(crate) fn changed_since<'a>(&'a self, old: &'a Self) -> Vec<ChangedEntry<'a>> {
         // Any change of an entry replaces the counts of its team, so a team without changes can skip the comparison.
         if Arc::ptr_eq(&self.shown, &old.shown) || self.total() + old.total() == 0 {
             return Vec::new();
@@ -287,11 +293,17 @@ impl AgentIndex {
             }
             let [before, after] = [before, after].map(|slot| slot.filter(|agent| self.shows(agent)));
             match before.zip(after) {
-                Some((own, other)) if own.uid() == other.uid() => changes.push((own.uid(), [before, after])),
+                Some((own, other)) if own.uid() == other.uid() => {
+                    changes.push((own.uid(), ChangedEntry { before, after }))
+                }
                 // A snapshot, or an agent that is forgotten and returns, may have moved an agent to another slot.
                 _ => {
-                    changes.extend(before.map(|agent| (agent.uid(), [before, self.agent(agent.uid())])));
-                    changes.extend(after.map(|agent| (agent.uid(), [old.agent(agent.uid()), after])));
+                    changes.extend(
+                        before.map(|agent| (agent.uid(), ChangedEntry { before, after: self.agent(agent.uid()) })),
+                    );
+                    changes.extend(
+                        after.map(|agent| (agent.uid(), ChangedEntry { before: old.agent(agent.uid()), after })),
+                    );
                 }
             }
         });

@@ -57,6 +57,13 @@ pub(super) fn waypoints(bytes: &[u8], base: u64) -> Vec<(usize, u64)> {
     (1_usize..).zip(hashes).filter(|(length, _)| (bytes.len() ^ length) >> length.trailing_zeros() == 0).collect()
 }
 
+/// A position in a text at which patterns begin.
+pub(super) struct Occurrence {
+    pub(super) start: usize,
+    /// The index of the longest of these patterns.
+    pub(super) longest: usize,
+}
+
 impl Dictionary {
     /// Prepares the search. The patterns' waypoints must be hashed with `base`. Nearly sorted patterns are fastest.
     pub(super) fn new(mut patterns: Vec<Arc<Pattern>>, base: u64) -> Self {
@@ -81,15 +88,15 @@ impl Dictionary {
         Self { base, powers, beginnings, patterns, shorter, waypoints }
     }
 
-    /// Iterates over the positions at which patterns begin, in order, each with the index of the longest one.
-    pub(super) fn find<'a>(&'a self, text: &'a [u8]) -> impl Iterator<Item = (usize, usize)> {
+    /// Iterates over the positions at which patterns begin, in order.
+    pub(super) fn find<'a>(&'a self, text: &'a [u8]) -> impl Iterator<Item = Occurrence> {
         // The hashes of the text from some earlier position up to `start`, `start + 1` and so on.
         let mut hashes = VecDeque::new();
         let mut start = 0;
         self.beginnings.find_overlapping_iter(text).filter_map(move |beginning| {
             hashes.drain(..hashes.len().min(beginning.start() - start));
             start = beginning.start();
-            Some((start, self.longest_prefix(&text[start..], &mut hashes)?))
+            Some(Occurrence { start, longest: self.longest_prefix(&text[start..], &mut hashes)? })
         })
     }
 

@@ -134,7 +134,7 @@ impl Scrubber {
     ) -> Vec<(Range<usize>, &Pattern)> {
         let dictionary = if form == Form::Exact { &self.exact } else { &self.skeletons };
         let mut places = Vec::<(Range<usize>, _)>::new();
-        for (start, longest) in dictionary.find(text) {
+        for dictionary::Occurrence { start, longest } in dictionary.find(text) {
             let Some(index) = search.longest_sought(dictionary, form, longest, value_bytes_min, is_sought) else {
                 continue;
             };

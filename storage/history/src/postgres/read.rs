@@ -1,6 +1,7 @@
 //! Queries of history in Postgres: pages of one agent, documents, and the state of the fleet at a past time.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::SystemTime;
 
 use ampora_ids::{BodyHash, Fence, InstanceUid, NodeId};
@@ -104,11 +105,11 @@ pub async fn document(connection: &mut PooledConnection, hash: &BodyHash) -> Res
     Ok(body.map(|body| unescaped(body.0)))
 }
 
-/// Returns the times of the oldest and the newest event, or `None` if there are no events.
+/// Returns the times from the oldest to the newest event, or `None` if there are no events.
 ///
 /// # Errors
 /// Fails if the query fails.
-pub async fn extent(connection: &mut PooledConnection) -> Result<Option<(WallTime, WallTime)>, Error> {
+pub async fn extent(connection: &mut PooledConnection) -> Result<Option<RangeInclusive<WallTime>>, Error> {
     // partitions are small and sorted by time, so each subquery stops at the first non-empty one
     let sql = "SELECT (SELECT at FROM agent_status_history ORDER BY at LIMIT 1),
                       (SELECT at FROM agent_status_history ORDER BY at DESC LIMIT 1)";
@@ -119,7 +120,7 @@ pub async fn extent(connection: &mut PooledConnection) -> Result<Option<(WallTim
     };
     let oldest: Option<SystemTime> = get(row, 0)?;
     let newest: Option<SystemTime> = get(row, 1)?;
-    Ok(oldest.zip(newest).map(|(oldest, newest)| (days::to_wall_time(oldest), days::to_wall_time(newest))))
+    Ok(oldest.zip(newest).map(|(oldest, newest)| days::to_wall_time(oldest)..=days::to_wall_time(newest)))
 }
 
 /// Selects a page of agents, and for each agent and kind the newest event up to a time. If history no longer has such

@@ -332,7 +332,7 @@ impl Fleet {
         if !is_unhealthy {
             attempt.timed_out_at = None;
         }
-        self.follow_health(&mut attempt.bad_health, now, update, [before, agent], is_confirmed);
+        self.follow_health(&mut attempt.bad_health, now, update, before, agent, is_confirmed);
         let has_failed = update.config.is_some() && config.failed_hash == Some(hash);
         let may_recover = config.error_class.has(ErrorFact::TimedOut) || config.is_failure_retracted;
         if has_failed && config.reported() == Some(hash) && may_recover {

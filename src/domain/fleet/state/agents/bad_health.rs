@@ -98,7 +98,8 @@ impl Fleet {
         bad_health: &mut BadHealth,
         now: FleetTime,
         update: &AgentUpdate,
-        [before, agent]: [&AgentRecord; 2],
+        before: &AgentRecord,
+        agent: &AgentRecord,
         is_confirmed: bool,
     ) {
         let previous = self.counted_condition(before, bad_health);

@@ -26,11 +26,11 @@ struct Relabeling<'a> {
 
 impl Relabeling<'_> {
     fn may_start_matching(self, selector: &Selector) -> bool {
-        selector.may_become(true, [self.old, self.new])
+        selector.may_become(true, self.old, self.new)
     }
 
     fn may_stop_matching(self, selector: &Selector) -> bool {
-        selector.may_become(false, [self.old, self.new])
+        selector.may_become(false, self.old, self.new)
     }
 
     fn alters_source(self, source: &LayerSource) -> bool {

@@ -54,13 +54,19 @@ pub enum DispatchMove {
     },
 }
 
+struct AgentLists<'a> {
+    /// The agents whose deliveries change.
+    agents: &'a [InstanceUid],
+    /// The agents that are reported as unhealthy.
+    unhealthy: &'a [InstanceUid],
+}
+
 impl DispatchMove {
-    /// The agents whose deliveries change, and the agents that are reported as unhealthy.
-    fn agent_lists(&self) -> (&[InstanceUid], &[InstanceUid]) {
+    fn agent_lists(&self) -> AgentLists<'_> {
         match self {
-            Self::Add(agents) | Self::Skip(agents) => (agents, &[]),
-            Self::Release { agents, unhealthy, .. } => (agents, unhealthy),
-            Self::Stop { unhealthy, .. } => (&[], unhealthy),
+            Self::Add(agents) | Self::Skip(agents) => AgentLists { agents, unhealthy: &[] },
+            Self::Release { agents, unhealthy, .. } => AgentLists { agents, unhealthy },
+            Self::Stop { unhealthy, .. } => AgentLists { agents: &[], unhealthy },
         }
     }
 }
@@ -71,7 +77,7 @@ impl Command for MoveDispatch {
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangedDeliveries, Rejection> {
         let Self { dispatch: id, ref to } = *self;
-        let (agents, unhealthy) = to.agent_lists();
+        let AgentLists { agents, unhealthy } = to.agent_lists();
         if agents.len() > DELIVERIES_STEP || unhealthy.len() > FAILURES_MAX {
             return Err(Rejection::TooLarge("agents".into()));
         }

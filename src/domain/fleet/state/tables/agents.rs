@@ -87,11 +87,11 @@ impl Agents {
     pub(in crate::state) fn compare<'a>(
         &'a self,
         old: &'a Self,
-        mut visit: impl FnMut(Slot, [Option<&'a Arc<AgentRecord>>; 2]),
+        mut visit: impl FnMut(Slot, Option<&'a Arc<AgentRecord>>, Option<&'a Arc<AgentRecord>>),
     ) {
         self.records.compare(&old.records, |slot, before, after| {
             if before.map(Arc::as_ptr) != after.map(Arc::as_ptr) {
-                visit(slot, [before, after]);
+                visit(slot, before, after);
             }
         });
     }

@@ -95,7 +95,7 @@ pub(super) async fn history(
         query.limit.as_deref(),
         &[Some(&uid), query.since.as_deref(), query.until.as_deref(), query.kind.as_deref()],
     )?;
-    let (since, until) = parse_time_range(&query)?;
+    let TimeRange { since, until } = parse_time_range(&query)?;
     let below = page.after(query.r#continue.as_deref())?;
     let history_query = Query {
         agent,
@@ -135,8 +135,13 @@ async fn has_history(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
     Ok(!found.page.items.is_empty())
 }
 
+struct TimeRange {
+    since: Option<WallTime>,
+    until: Option<WallTime>,
+}
+
 /// Parses `since` and `until` and checks their order.
-fn parse_time_range(query: &HistoryQuery) -> Result<(Option<WallTime>, Option<WallTime>), Problem> {
+fn parse_time_range(query: &HistoryQuery) -> Result<TimeRange, Problem> {
     let parse_time = |text: &Option<String>, pointer| {
         let text = text.as_deref();
         text.map(|text| parse_time_parameter(text, pointer)).transpose()
@@ -147,7 +152,7 @@ fn parse_time_range(query: &HistoryQuery) -> Result<(Option<WallTime>, Option<Wa
         let text = "since must be before until";
         return Err(Problem::at(Code::InvalidParameter, "/query/since", text));
     }
-    Ok((since, until))
+    Ok(TimeRange { since, until })
 }
 
 fn parse_kinds(names: Option<&str>) -> Result<Vec<EventKind>, Problem> {

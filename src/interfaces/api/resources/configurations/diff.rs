@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ampora_api_types::configurations::{DiffQuery, VersionDiff};
 use ampora_base::tasks::Tasks;
-use ampora_changes::diff::{DiffLimits, compare};
+use ampora_changes::diff::{DiffLimits, DiffSide, compare};
 use ampora_changes::versions::{find_configuration, read_files};
 use axum::Json;
 use axum::extract::State;
@@ -35,10 +35,9 @@ pub(super) async fn diff(
     if is_raw {
         audit_raw_read(&api, &reader, &configuration, to, Some(from.number)).await?;
     }
-    let old = read_files(&api, from.hash).await?;
-    let new = read_files(&api, to.hash).await?;
-    let labels = [from, to].map(|version| format!("{name}@{}", version.number));
-    let task = Tasks::new().spawn_blocking(move || compare(&labels, [&old, &new], is_raw, LIMITS));
+    let old = DiffSide { label: format!("{name}@{}", from.number), files: read_files(&api, from.hash).await? };
+    let new = DiffSide { label: format!("{name}@{}", to.number), files: read_files(&api, to.hash).await? };
+    let task = Tasks::new().spawn_blocking(move || compare(&old, &new, is_raw, LIMITS));
     let files = task.await.map_err(|error| {
         tracing::error!(%error, "a comparison of versions panicked");
         Problem::new(Code::Internal, "the versions could not be compared")

@@ -10,7 +10,7 @@ use ampora_collector::parts::{self, MergeError, Part};
 use ampora_collector::variables;
 use ampora_fleet::records::FileRules;
 use ampora_fleet::selector::Selector;
-use ampora_policy::{Files as PolicyInput, GroupFacts, PolicyEvaluator, group_value_from_fields};
+use ampora_policy::{Files as PolicyInput, GroupFacts, GroupFields, PolicyEvaluator, group_value_from_fields};
 use ampora_proto::config::{File, Files};
 
 use super::layout::{self, Layout, POLICIES, Paths};
@@ -74,14 +74,11 @@ pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliE
         let approval = group.approval.as_ref().map_or("none", |approval| approval.as_str());
         let [team, selector, plan] =
             [group.team.as_deref(), group.selector.as_deref(), plan].map(Option::unwrap_or_default);
-        let collector = group
-            .collector
-            .iter()
-            .flatten()
-            .map(|package| [&*package.name, &package.version])
-            .next()
-            .unwrap_or_default();
-        let value = Some(group_value_from_fields([name, team, selector, approval, plan], collector));
+        let collector = group.collector.iter().flatten().next();
+        let collector_name = collector.map_or("", |package| &*package.name);
+        let collector_version = collector.map_or("", |package| &*package.version);
+        let fields = GroupFields { name, team, selector, approval, plan, collector_name, collector_version };
+        let value = Some(group_value_from_fields(&fields));
         let facts =
             GroupFacts { name: name.as_str().into(), team: group.team.clone(), group: value, ..GroupFacts::default() };
         match read_layers(&layout, group, &layout.groups[name])? {

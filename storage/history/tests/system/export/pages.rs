@@ -115,7 +115,7 @@ async fn pages_equal_a_scan_of_all_events() {
         }
         let times = streams.iter().flatten().map(|entry| entry.event.at);
         let extent = extent(&mut connection).await.unwrap();
-        assert_eq!(extent, times.clone().min().zip(times.max()));
+        assert_eq!(extent, times.clone().min().zip(times.max()).map(|(oldest, newest)| oldest..=newest));
     }
 }
 
