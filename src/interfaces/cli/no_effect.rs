@@ -17,9 +17,15 @@ enum When {
     /// None of these options is given.
     Without(&'static [&'static str]),
     /// The option has this value.
-    WithValue(&'static str, &'static str),
+    WithValue {
+        id: &'static str,
+        text: &'static str,
+    },
     /// No value of the option begins with this text.
-    WithoutValue(&'static str, &'static str),
+    WithoutValue {
+        id: &'static str,
+        start: &'static str,
+    },
 }
 
 /// The path of a command (which also covers its subcommands), the ids of options, the condition under which they have
@@ -37,20 +43,30 @@ const NO_SETTINGS: &str = "the command reads no settings of a node";
 const ONE_FORMAT: &str = "the command has only one format";
 
 const RULES: &[Rule] = &[
-    ("admin audit export", &["output"], WithoutValue("output", "json"), ONE_FORMAT),
+    ("admin audit export", &["output"], WithoutValue { id: "output", start: "json" }, ONE_FORMAT),
     ("admin packages keygen", CALLING, Always, NO_CALL),
     ("admin packages keygen", SETTINGS, Always, NO_SETTINGS),
     ("admin packages keygen", &["output"], Always, ONE_FORMAT),
     ("agents logs", &["output"], With(&["stop"]), "--stop prints no result"),
     ("agents simulate", SETTINGS, Always, NO_SETTINGS),
-    ("agents simulate", &["in_flight"], WithoutValue("profile", "flat-out"), "it needs --profile flat-out"),
-    ("agents simulate", &["effective_bytes"], WithValue("profile", "supervisor"), "a supervisor has its own size"),
-    ("agents simulate", &["ca_file"], WithoutValue("urls", "wss:"), "no address has TLS"),
+    (
+        "agents simulate",
+        &["in_flight"],
+        WithoutValue { id: "profile", start: "flat-out" },
+        "it needs --profile flat-out",
+    ),
+    (
+        "agents simulate",
+        &["effective_bytes"],
+        WithValue { id: "profile", text: "supervisor" },
+        "a supervisor has its own size",
+    ),
+    ("agents simulate", &["ca_file"], WithoutValue { id: "urls", start: "wss:" }, "no address has TLS"),
     ("cluster backup inspect", CALLING, Always, NO_CALL),
     ("cluster backup inspect", SETTINGS, Always, NO_SETTINGS),
     ("cluster backup restore", CALLING, Always, NO_CALL),
     ("cluster backup save", &["token", "ca_file", "client_cert", "region"], With(&["offline"]), NO_CALL),
-    ("cluster backup save", &["output"], WithValue("file", "-"), "the backup goes to standard output"),
+    ("cluster backup save", &["output"], WithValue { id: "file", text: "-" }, "the backup goes to standard output"),
     ("cluster migrate", &["data_dir"], Always, "the command changes only Postgres"),
     ("cluster recover", &["token", "ca_file", "client_cert"], Always, NO_CALL),
     ("completions", CALLING, Always, NO_CALL),
@@ -157,8 +173,8 @@ impl When {
             Always => true,
             With(ids) => given.iter().any(|option| option.is_any(ids)),
             Without(ids) => !given.iter().any(|option| option.is_any(ids)),
-            WithValue(id, text) => values(id).any(|value| value == text),
-            WithoutValue(id, start) => !values(id).any(|value| value.starts_with(start)),
+            WithValue { id, text } => values(id).any(|value| value == text),
+            WithoutValue { id, start } => !values(id).any(|value| value.starts_with(start)),
         }
     }
 }

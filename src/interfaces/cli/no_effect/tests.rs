@@ -99,7 +99,7 @@ fn every_rule_names_a_command_and_its_options() {
         let others = match when {
             Always => &[],
             With(ids) | Without(ids) => *ids,
-            WithValue(id, _) | WithoutValue(id, _) => std::slice::from_ref(id),
+            WithValue { id, .. } | WithoutValue { id, .. } => std::slice::from_ref(id),
         };
         for id in ids.iter().chain(others) {
             assert!(command.get_arguments().chain(root.get_arguments()).any(|arg| arg.get_id() == id), "{words}: {id}");

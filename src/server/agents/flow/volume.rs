@@ -9,7 +9,7 @@ use ampora_fleet::state::Fleet;
 use ampora_flow::volume::{Ledger, OTHER, Place, Size, Window};
 use ampora_flow::{MAX_NAME_BYTES, TapPoint, decode_counts};
 use ampora_ids::InstanceUid;
-use ampora_index::flow::Answer;
+use ampora_index::flow::{Answer, Coverage};
 use ampora_opamp::{BadExport, ExportSender};
 use ampora_samples::Batch;
 use ampora_time::WallTime;
@@ -40,7 +40,7 @@ impl Volume {
     pub(super) fn answer(&self, mut windows: BTreeMap<Arc<str>, Window>, asker_now: WallTime, now: WallTime) -> Answer {
         windows.values_mut().for_each(|window| *window = window.shifted(asker_now, now));
         let is_complete = windows.values().all(|window| window.is_covered(self.since, now));
-        Answer::Volume(self.ledger.lock().tallies(&windows), is_complete)
+        Answer::Volume(self.ledger.lock().tallies(&windows), Coverage { is_complete })
     }
 
     pub(super) fn lacks_sizes(&self, fleet: &Fleet, agent: &AgentRecord, point: &TapPoint, now: WallTime) -> bool {

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 pub use self::archive::{Archive, Subject};
 pub use self::figures::{Figures, FlowKey, SharedLoss, Traffic};
 pub use self::observations::{Observations, Refusal, SourceKey, SourceRate};
-pub use self::questions::{AgentFigures, Answer, HourSums, LogPage, PointFigures, Question};
+pub use self::questions::{AgentFigures, Answer, Coverage, HourSums, LogPage, PointFigures, Question};
 pub use self::status::{FlowStatus, FlowStatuses};
 pub use self::tiers::Tiers;
 

@@ -57,8 +57,16 @@ pub enum Answer {
     Samples(BTreeMap<Arc<str>, BTreeMap<TapPoint, PointFigures>>),
     /// The encoded requests of a sample in the order of their arrival; `None` if the node does not have it.
     Batches(Option<Vec<(TapPoint, Bytes)>>),
-    /// The counts that have reached the node, and whether it has those of all windows in full.
-    Volume(Tallies, bool),
+    /// The counts that have reached the node.
+    Volume(Tallies, Coverage),
+}
+
+/// How much of the requested windows the counts of a node cover. It is encoded as a plain `bool`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Coverage {
+    /// Whether the node has the counts of all windows in full.
+    pub is_complete: bool,
 }
 
 /// Statistics of the records that a sample has from one point in the collector's pipelines.

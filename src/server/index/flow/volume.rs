@@ -10,7 +10,7 @@ use ampora_ids::NodeId;
 use ampora_time::WallTime;
 use futures_util::future::join_all;
 
-use super::{Answer, Question};
+use super::{Answer, Coverage, Question};
 
 /// The time within which the collectors of an all-at-once rollout have usually restarted.
 const RESTART_MS: u64 = 10_000;
@@ -56,7 +56,7 @@ pub async fn gather<F: Future<Output = Option<Answer>>>(
     let mut sum = Tallies::new();
     let mut missing = Vec::from_iter(dead.into_iter().map(|(node, _)| node));
     for ((node, _), answer) in live.into_iter().zip(join_all(calls).await) {
-        missing.extend((!matches!(answer, Some(Answer::Volume(_, true)))).then_some(node));
+        missing.extend((!matches!(answer, Some(Answer::Volume(_, Coverage { is_complete: true })))).then_some(node));
         if let Some(Answer::Volume(tallies, _)) = answer {
             volume::merge(&mut sum, tallies);
         }

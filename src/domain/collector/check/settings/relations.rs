@@ -14,10 +14,16 @@ use crate::tree::{YamlNode, YamlValue};
 enum Relation {
     Positive(&'static str),
     Percentage(&'static str),
-    /// The first is less than the second, unless the second is 0.
-    Below(&'static str, &'static str),
-    /// The first is at most the second, unless the second is 0.
-    AtMost(&'static str, &'static str),
+    /// The setting is less than the setting `bound`, unless that is 0.
+    Below {
+        setting: &'static str,
+        bound: &'static str,
+    },
+    /// The setting is at most the setting `bound`, unless that is 0.
+    AtMost {
+        setting: &'static str,
+        bound: &'static str,
+    },
     /// The target of a gRPC client has a port.
     HasPort(&'static str),
 }
@@ -26,14 +32,21 @@ use Relation::*;
 
 /// The rules, by the name of a type in the table.
 const RELATIONS: [(&str, &[Relation]); 5] = [
-    ("batchprocessor.Config", &[AtMost("send_batch_size", "send_batch_max_size")]),
+    ("batchprocessor.Config", &[AtMost { setting: "send_batch_size", bound: "send_batch_max_size" }]),
     (
         "configretry.BackOffConfig",
-        &[AtMost("initial_interval", "max_elapsed_time"), AtMost("max_interval", "max_elapsed_time")],
+        &[
+            AtMost { setting: "initial_interval", bound: "max_elapsed_time" },
+            AtMost { setting: "max_interval", bound: "max_elapsed_time" },
+        ],
     ),
     (
         "exporterhelper.QueueBatchConfig?",
-        &[Positive("queue_size"), Positive("num_consumers"), AtMost("batch::min_size", "batch::max_size")],
+        &[
+            Positive("queue_size"),
+            Positive("num_consumers"),
+            AtMost { setting: "batch::min_size", bound: "batch::max_size" },
+        ],
     ),
     (
         "memorylimiterprocessor.Config",
@@ -41,8 +54,8 @@ const RELATIONS: [(&str, &[Relation]); 5] = [
             Positive("check_interval"),
             Percentage("limit_percentage"),
             Percentage("spike_limit_percentage"),
-            Below("spike_limit_mib", "limit_mib"),
-            Below("spike_limit_percentage", "limit_percentage"),
+            Below { setting: "spike_limit_mib", bound: "limit_mib" },
+            Below { setting: "spike_limit_percentage", bound: "limit_percentage" },
         ],
     ),
     ("otlpexporter.Config", &[HasPort("endpoint")]),
@@ -151,8 +164,12 @@ impl Relation {
         match self {
             Positive(name) => (number(name)? <= 0.0).then(|| (name, "be greater than 0".to_owned())),
             Percentage(name) => (number(name)? > 100.0).then(|| (name, "be at most 100".to_owned())),
-            Below(name, of) => (number(name)? >= limit(of)?).then(|| (name, format!("be less than {of}"))),
-            AtMost(name, of) => (number(name)? > limit(of)?).then(|| (name, format!("not exceed {of}"))),
+            Below { setting: name, bound: of } => {
+                (number(name)? >= limit(of)?).then(|| (name, format!("be less than {of}")))
+            }
+            AtMost { setting: name, bound: of } => {
+                (number(name)? > limit(of)?).then(|| (name, format!("not exceed {of}")))
+            }
             HasPort(name) => {
                 let target = checkable_value(settings, name)?.text().filter(|text| !text.is_empty())?.trim();
                 let has_port = target.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
