@@ -43,6 +43,7 @@ pub enum HostProblem {
     NoEndpoint,
 }
 
+#[derive(Debug)]
 struct HostUse {
     host: String,
     /// The host with its port, if it has one.
@@ -124,7 +125,7 @@ impl Connections {
     pub(super) fn problem(&self, allowed: &[impl AsRef<str>]) -> Option<(Place, HostProblem)> {
         let is_allowed = |text: &str| allowed.iter().any(|host| host.as_ref().eq_ignore_ascii_case(text));
         let other = self.hosts.iter().find(|HostUse { host, address, .. }| !is_allowed(host) && !is_allowed(address));
-        let other = other.map(|(_, address, place)| (place.clone(), HostProblem::OtherHost(address.clone())));
+        let other = other.map(|other| (other.place.clone(), HostProblem::OtherHost(other.address.clone())));
         other.or_else(|| self.flaw.clone())
     }
 }

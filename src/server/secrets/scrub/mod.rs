@@ -17,7 +17,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use self::dictionary::{Dictionary, PATTERN_BYTES_MIN, Pattern, count_step, waypoints};
+use self::dictionary::{Dictionary, Occurrence, PATTERN_BYTES_MIN, Pattern, count_step, waypoints};
 
 /// The beginning of the reference that takes the place of a value.
 pub const REFERENCE_START: &str = "${ampora:secret.";
@@ -134,7 +134,7 @@ impl Scrubber {
     ) -> Vec<(Range<usize>, &Pattern)> {
         let dictionary = if form == Form::Exact { &self.exact } else { &self.skeletons };
         let mut places = Vec::<(Range<usize>, _)>::new();
-        for dictionary::Occurrence { start, longest } in dictionary.find(text) {
+        for Occurrence { start, longest } in dictionary.find(text) {
             let Some(index) = search.longest_sought(dictionary, form, longest, value_bytes_min, is_sought) else {
                 continue;
             };

@@ -2,7 +2,7 @@
 
 /// The *shape* of an effective configuration: its numbers of lines and of colons. Configurations of one quota key and
 /// shape usually differ only in a few values. If they do not, they are stored whole.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Shape {
     lines: usize,
     colons: usize,
