@@ -207,7 +207,7 @@ impl Batch {
             let resource = resource.unwrap_or_default();
             let shared = framed_size(framed_size(resource.encoded_len()) + url.len());
             let resource = Context::sorted(resource);
-            for (scope, schema_url, items) in scopes {
+            for Scope { scope, schema_url, items } in scopes {
                 let first = records.len();
                 let scope = scope.unwrap_or_default();
                 let shared = framed_size(framed_size(scope.encoded_len()) + schema_url.len());
@@ -221,8 +221,11 @@ impl Batch {
             ($resources:expr, $scopes:ident, $items:ident, $wrap:expr) => {
                 for parent in $resources {
                     let scopes = parent.$scopes.into_iter();
-                    let scopes = scopes
-                        .map(|scope| (scope.scope, scope.schema_url, scope.$items.into_iter().map($wrap).collect()));
+                    let scopes = scopes.map(|scope| Scope {
+                        scope: scope.scope,
+                        schema_url: scope.schema_url,
+                        items: scope.$items.into_iter().map($wrap).collect(),
+                    });
                     add(parent.resource, parent.schema_url, scopes.collect());
                 }
             };
@@ -237,7 +240,11 @@ impl Batch {
 }
 
 /// A scope with its schema URL and its items.
-type Scope = (Option<InstrumentationScope>, String, Vec<Item>);
+struct Scope {
+    scope: Option<InstrumentationScope>,
+    schema_url: String,
+    items: Vec<Item>,
+}
 
 /// Returns the size of a nested message with its tag and its length.
 pub(crate) fn framed_size(bytes: usize) -> usize {

@@ -7,8 +7,15 @@ use ampora_ids::quota::{QuotaKey, largest_holder};
 
 use super::{Index, Lookup, keys_in};
 
-/// The account (token or rule) of an agent, the rank of its row, and its uid. The lowest rank is evicted first.
-pub(super) type EvictionKey = (Arc<str>, u64, InstanceUid);
+/// The position of a row in the order of eviction.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct EvictionKey {
+    /// The token or rule of the agent.
+    pub(super) account: Arc<str>,
+    /// The lowest rank of an account is evicted first.
+    pub(super) rank: u64,
+    pub(super) agent: InstanceUid,
+}
 
 /// The rows that may be evicted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,13 +31,13 @@ impl EvictionIndex {
     }
 
     pub(super) fn insert(&mut self, row: EvictionKey) {
-        add_to(&mut self.counts, &row.0, 1);
+        add_to(&mut self.counts, &row.account, 1);
         self.order.insert_cow(row);
     }
 
     pub(super) fn remove(&mut self, row: &EvictionKey) {
         if self.order.remove_cow(row) {
-            add_to(&mut self.counts, &row.0, -1);
+            add_to(&mut self.counts, &row.account, -1);
         }
     }
 
@@ -38,9 +45,9 @@ impl EvictionIndex {
     /// account thus evicts only that account's rows.
     pub(super) fn next_to_evict(&self, team_of: impl Fn(InstanceUid) -> Option<Arc<str>>) -> Option<InstanceUid> {
         largest_holder((&self.counts).into_iter().filter_map(|(account, count)| {
-            let from = (Arc::clone(account), 0, InstanceUid::nil());
-            let (_, _, first) = keys_in(&self.order, from..).next()?;
-            Some((QuotaKey::account(Arc::clone(account)).in_team(team_of(*first)), *count, *first))
+            let from = EvictionKey { account: Arc::clone(account), rank: 0, agent: InstanceUid::nil() };
+            let first = keys_in(&self.order, from..).next()?.agent;
+            Some((QuotaKey::account(Arc::clone(account)).in_team(team_of(first)), *count, first))
         }))
     }
 }

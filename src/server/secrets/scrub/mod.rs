@@ -43,10 +43,18 @@ pub struct Scrubber {
 pub struct Search {
     /// The results of `is_sought`, keyed by `value_bytes_min` and the value.
     verdicts: BTreeMap<(usize, ValueId), bool>,
-    /// The results of `longest_sought`, keyed by `value_bytes_min`, the form and the index of the pattern.
-    sought: BTreeMap<(usize, Form, usize), Option<usize>>,
+    /// The results of `longest_sought`.
+    sought: BTreeMap<SoughtKey, Option<usize>>,
     /// The number of matches so far.
     places: usize,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SoughtKey {
+    value_bytes_min: usize,
+    form: Form,
+    /// The index of the pattern.
+    pattern: usize,
 }
 
 /// The form of a text that is searched.
@@ -166,11 +174,12 @@ impl Search {
         let mut passed = Vec::new();
         while let Some(index) = next {
             count_step();
-            if let Some(known) = self.sought.get(&(value_bytes_min, form, index)) {
+            let key = SoughtKey { value_bytes_min, form, pattern: index };
+            if let Some(known) = self.sought.get(&key) {
                 next = *known;
                 break;
             }
-            passed.push((value_bytes_min, form, index));
+            passed.push(key);
             let Pattern { value, value_bytes, .. } = *dictionary.patterns[index];
             if value_bytes >= value_bytes_min
                 && *self.verdicts.entry((value_bytes_min, value)).or_insert_with(|| is_sought(value))

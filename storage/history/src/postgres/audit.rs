@@ -114,8 +114,13 @@ ON CONFLICT (hash) DO NOTHING";
     }
 }
 
-/// The position of a record among those of all lineages: time, lineage and number. Records are sorted newest first.
-pub type AuditPosition = (WallTime, u128, u64);
+/// The position of a record among those of all lineages. Records are sorted newest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AuditPosition {
+    pub at: WallTime,
+    pub lineage: u128,
+    pub seq: u64,
+}
 
 /// A query for a page of the audit log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -150,7 +155,8 @@ ORDER BY at DESC, lineage DESC, seq DESC LIMIT $9";
 /// # Errors
 /// Fails if the query fails.
 pub async fn audit(connection: &mut PooledConnection, query: &AuditQuery) -> Result<Vec<(u128, AuditRecord)>, Error> {
-    let (at, lineage, seq) = query.below.unwrap_or((WallTime::MAX, u128::MAX, u64::MAX));
+    let above_all = AuditPosition { at: WallTime::MAX, lineage: u128::MAX, seq: u64::MAX };
+    let AuditPosition { at, lineage, seq } = query.below.unwrap_or(above_all);
     let since = days::to_system_time(query.since.unwrap_or_default());
     let until = days::to_system_time(query.until.unwrap_or(WallTime::MAX));
     let at = days::to_system_time(at);

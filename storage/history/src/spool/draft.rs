@@ -16,7 +16,11 @@ use crate::event::{Document, Event};
 const ROWS_PER_WRITE: usize = 2048;
 
 /// An event with its number and, if it is available, its document.
-pub(super) type Numbered<'a> = (u64, &'a Event, Option<&'a Document>);
+pub(super) struct Numbered<'a> {
+    pub(super) seq: u64,
+    pub(super) event: &'a Event,
+    pub(super) document: Option<&'a Document>,
+}
 
 /// A segment that is not sealed. One thread at a time may change it, while any number of threads read it.
 #[derive(Debug)]
@@ -74,7 +78,7 @@ impl Draft {
         let mut out = Vec::new();
         let mut entries = Vec::new();
         let mut documents = BTreeMap::new();
-        for &(seq, event, document) in events {
+        for &Numbered { seq, event, document } in events {
             if let Some(document) = document
                 && !documents.contains_key(&document.hash)
                 && !self.index.read().documents.contains_key(&document.hash)

@@ -218,9 +218,10 @@ impl Spool {
             }
             // A document is written at once with the last event, so that only one is in memory.
             if document.is_some() || events.len() == EVENTS_PER_COPY || at + 1 == entries.len() {
-                let mut numbered: Vec<Numbered<'_>> = events.iter().map(|(seq, event)| (*seq, event, None)).collect();
+                let mut numbered: Vec<Numbered<'_>> =
+                    events.iter().map(|(seq, event)| Numbered { seq: *seq, event, document: None }).collect();
                 if let Some(last) = numbered.last_mut() {
-                    last.2 = document.as_ref();
+                    last.document = document.as_ref();
                 }
                 draft.append(&numbered)?;
                 events.clear();

@@ -32,15 +32,17 @@ impl Spool {
         by_hash.extend(documents.iter().map(|document| (document.hash, document)));
         let document = |event: &Event| by_hash.get(&event.document?).copied();
         let mut writer = self.writer.lock();
-        let events: Vec<Numbered<'_>> =
-            (writer.last_appended_seq + 1..).zip(events).map(|(seq, event)| (seq, event, document(event))).collect();
+        let events: Vec<Numbered<'_>> = (writer.last_appended_seq + 1..)
+            .zip(events)
+            .map(|(seq, event)| Numbered { seq, event, document: document(event) })
+            .collect();
         let Some(first) = events.first() else { return Ok(()) };
         let Some(last) = events.last() else { return Ok(()) };
-        let (name, draft) = self.draft_with_room(&mut writer, first.0)?;
+        let (name, draft) = self.draft_with_room(&mut writer, first.seq)?;
         draft.append(&events).inspect_err(|_| self.discard_unflushed(&mut writer))?;
-        writer.last_appended_seq = last.0;
+        writer.last_appended_seq = last.seq;
         let summary = draft.summary();
-        let times = events.iter().map(|(_, event, _)| event.at);
+        let times = events.iter().map(|numbered| numbered.event.at);
         self.update(name, |segment| {
             segment.live_events += summary.events - segment.summary.events;
             segment.live_oldest_at = times.fold(segment.live_oldest_at, WallTime::min);

@@ -113,5 +113,5 @@ impl Fleet {
 /// Returns the key by which rows are evicted: oldest first, and rows with labels from operators last.
 fn eviction_key_of(row: &ForgottenAgent) -> EvictionKey {
     let keep_longer_bit = u64::from(row.operator_labels().next().is_some()) << 63;
-    (Arc::clone(&row.account), keep_longer_bit | row.removed, row.agent)
+    EvictionKey { account: Arc::clone(&row.account), rank: keep_longer_bit | row.removed, agent: row.agent }
 }

@@ -156,7 +156,8 @@ impl Derived {
 }
 
 fn eviction_key_of(credential: &Credential) -> EvictionKey {
-    (credential.source.account().cloned().unwrap_or_default(), credential.granted, credential.agent)
+    let account = credential.source.account().cloned().unwrap_or_default();
+    EvictionKey { account, rank: credential.granted, agent: credential.agent }
 }
 
 /// Returns `true` if the host could enroll with the same uid again if this credential were evicted. The revocation of

@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::layout::{CONFIGURATIONS, GROUPS, Layout};
 use super::reading::{DirectoryContent, violation_text};
-use super::{error_at, group_file, invalid, parse_directory};
+use super::{TextPosition, error_at, group_file, invalid, parse_directory};
 use crate::args::ConnectionArgs;
 use crate::client::args::parse_name;
 use crate::client::cells::cell;
@@ -246,7 +246,8 @@ fn field_error_text(error: &ProblemDetail, layout: &Layout) -> Option<String> {
     let (path, position) = match parts[..] {
         [CONFIGURATIONS, name, "files", index, ..] => {
             let mut files = layout.configurations.get(name)?.files.values();
-            (files.nth(index.parse().ok()?)?, error.line.map(|line| (line, error.column.unwrap_or(1))))
+            let position = error.line.map(|line| TextPosition { line, column: error.column.unwrap_or(1) });
+            (files.nth(index.parse().ok()?)?, position)
         }
         [CONFIGURATIONS, name, ..] => (&layout.configurations.get(name)?.path, None),
         [GROUPS, name, ref fields @ ..] => {
@@ -301,7 +302,7 @@ fn change_lines(change: &PlannedChange, layout: &Layout) -> Vec<String> {
     lines.extend(change.details.iter().map(|detail| format!("  {}", cell(detail))));
     lines.extend(change.findings.iter().filter_map(|finding| {
         let path = layout.configurations.get(&name)?.files.get(&finding.file)?;
-        let position = (finding.line as u64, finding.column as u64);
+        let position = TextPosition { line: finding.line as u64, column: finding.column as u64 };
         let message = format!("{}: {}", cell(&finding.severity), cell(&finding.message));
         Some(format!("  {}", error_at(path, Some(position), message)))
     }));

@@ -14,7 +14,7 @@ use ampora_collector::yaml::{self, SyntaxError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{error_at, invalid};
+use super::{TextPosition, error_at, invalid};
 use crate::client::error::ClientError;
 use crate::client::input;
 use crate::client::plan::without_defaults;
@@ -91,7 +91,7 @@ pub(in crate::client) fn read_yaml<T: DeserializeOwned>(path: &Path, what: &str)
         )
     })?;
     let to_client_error = |error: SyntaxError| {
-        let position = (error.line as u64, error.column as u64);
+        let position = TextPosition { line: error.line as u64, column: error.column as u64 };
         ClientError::InvalidFiles(error_at(path, Some(position), error.message))
     };
     // This first pass only validates: it limits nesting and aliases, and rejects repeated keys.
@@ -191,13 +191,14 @@ impl GroupFile {
     }
 }
 
-/// Returns the line and column of the first key named `field`, or `(1, 1)` if there is none.
-pub(super) fn position(path: &Path, field: &str) -> (u64, u64) {
+/// Returns the position of the first key named `field`, or the start of the file if there is none.
+pub(super) fn position(path: &Path, field: &str) -> TextPosition {
     let text = input::read_text(path, FILE_BYTES_MAX).unwrap_or_default();
     let found = (1..).zip(text.lines()).find_map(|(number, line)| {
         let (key, _) = line.split_once(':')?;
         let indent = key.len() - key.trim_start().len();
-        (key.trim().trim_matches(['"', '\'']) == field).then_some((number, indent as u64 + 1))
+        (key.trim().trim_matches(['"', '\'']) == field)
+            .then_some(TextPosition { line: number, column: indent as u64 + 1 })
     });
-    found.unwrap_or((1, 1))
+    found.unwrap_or(TextPosition { line: 1, column: 1 })
 }

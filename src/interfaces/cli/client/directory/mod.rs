@@ -24,9 +24,16 @@ fn parse_directory(text: &str) -> Result<PathBuf, &'static str> {
     if is_standard_stream(&path) { Err("a directory cannot be a standard stream") } else { Ok(path) }
 }
 
+/// A line and a column, both counted from 1.
+#[derive(Clone, Copy)]
+struct TextPosition {
+    line: u64,
+    column: u64,
+}
+
 /// Formats a message as `path:line:column: message`, so that editors and CI systems can link to the position.
-fn error_at(path: &Path, position: Option<(u64, u64)>, message: impl Display) -> String {
-    let position = position.map_or_else(String::new, |(line, column)| format!(":{line}:{column}"));
+fn error_at(path: &Path, position: Option<TextPosition>, message: impl Display) -> String {
+    let position = position.map_or_else(String::new, |TextPosition { line, column }| format!(":{line}:{column}"));
     escape(&format!("{}{position}: {message}", path.display())).into_owned()
 }
 

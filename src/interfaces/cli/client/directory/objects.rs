@@ -26,8 +26,8 @@ pub(super) struct ObjectFile {
     pub(super) content: Value,
 }
 
-/// Returns the file of each object that an administrator of `team` can change. `None` stands for an administrator of the
-/// whole cluster.
+/// Returns the file of each object that an administrator of `team` can change. `None` stands for an administrator of
+/// the whole cluster.
 pub(super) async fn fetch(client: &Client, team: Option<&Arc<str>>) -> Result<Vec<ObjectFile>, ClientError> {
     let kinds: [(_, Request, &[&str]); 5] = [
         (POLICIES, LIST_POLICIES.call().request, &["expression", "groups", "message", "mode", "team"]),

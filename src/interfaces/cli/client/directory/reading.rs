@@ -16,7 +16,7 @@ use super::group_file::GroupFile;
 use super::layout::{
     CONFIGURATIONS, ENROLLMENT_RULES, GROUPS, Layout, NOTIFICATIONS, POLICIES, Paths, ROLE_BINDINGS, TEAMS,
 };
-use super::{content_types, error_at, invalid, read_yaml};
+use super::{TextPosition, content_types, error_at, invalid, read_yaml};
 use crate::CliError;
 use crate::client::cells::cell;
 use crate::client::configs::upload;
@@ -134,7 +134,7 @@ pub(super) fn violation_text(violation: &Violation, layout: &Layout) -> String {
     let blamed = source.as_deref().and_then(|version| {
         let pinned = layout.configurations.get(version);
         let paths = pinned.or_else(|| layout.configurations.get(version.split('@').next()?))?;
-        Some((paths.files.get(file.as_deref()?)?, Some(((*line)? as u64, 1))))
+        Some((paths.files.get(file.as_deref()?)?, Some(TextPosition { line: (*line)? as u64, column: 1 })))
     });
     match blamed {
         Some((path, position)) => {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ampora_fleet::records::{AuditRecord, AuditSubject};
 use ampora_ids::{ConfigHash, DispatchId, Fence, NodeId};
-use ampora_storage_history::postgres::audit::{AuditQuery, audit, write_audit};
+use ampora_storage_history::postgres::audit::{AuditPosition, AuditQuery, audit, write_audit};
 use ampora_storage_history::postgres::cursor::dispatch_key;
 use ampora_storage_history::postgres::envelopes::{FinishedDelivery, read_deliveries, write_deliveries};
 use ampora_storage_history::postgres::lease::LeaseFence;
@@ -72,7 +72,7 @@ async fn all_pages(store: &Store, mut query: AuditQuery) -> Vec<AuditRecord> {
         let Some((lineage, last)) = page.last() else {
             return all;
         };
-        query.below = Some((last.at, *lineage, last.seq));
+        query.below = Some(AuditPosition { at: last.at, lineage: *lineage, seq: last.seq });
         all.extend(page.into_iter().map(|(_, record)| record));
     }
 }
