@@ -21,7 +21,7 @@ use ampora_fleet::selector::Selector;
 use serde_json::{Value, json};
 
 use crate::expression::{Expression, Verdict};
-use crate::scope::{GroupContext, PolicyClause, Scope};
+use crate::scope::{ClauseId, FileValues, GroupContext, PolicyClause, Scope};
 use crate::{change_value, mode_name};
 
 /// The maximum number of entries, and of settings in one, that are tried to find the line of a violation.
@@ -180,7 +180,7 @@ impl<'a> GroupEvaluation<'a> {
     ) {
         let selects = |setting: &GroupContext| {
             let verdicts = groups.iter().flat_map(|expression| {
-                expression.clauses.iter().map(|clause| setting.evaluate(expression, clause, [None; 2]))
+                expression.clauses.iter().map(|clause| setting.evaluate(expression, clause, FileValues::default()))
             });
             verdicts
                 .filter(|verdict| *verdict != Verdict::Holds)
@@ -231,7 +231,7 @@ impl<'a> GroupEvaluation<'a> {
             for (index, clause) in
                 expression.clauses.iter().enumerate().filter(|(_, clause)| !self.setting.lacks_input_of(clause))
             {
-                let test = PolicyClause { id: (number, index), expression, clause };
+                let test = PolicyClause { id: ClauseId { policy: number, clause: index }, expression, clause };
                 let mut note = |is_new, verdict, blame: &dyn Fn() -> Option<Place>| {
                     if known_is_new < Some(is_new) {
                         known_is_new = Some(is_new);
@@ -240,7 +240,7 @@ impl<'a> GroupEvaluation<'a> {
                 };
                 if !clause.reads_files() {
                     let [verdict, before] = [Some(&self.setting), earlier]
-                        .map(|setting| Some(setting?.evaluate(expression, clause, [None; 2])));
+                        .map(|setting| Some(setting?.evaluate(expression, clause, FileValues::default())));
                     if let Some(verdict) = verdict.filter(|verdict| *verdict != Verdict::Holds) {
                         note(before.is_none_or(|before| before == Verdict::Holds), verdict, &|| None);
                     }
@@ -253,7 +253,7 @@ impl<'a> GroupEvaluation<'a> {
                             let before = earlier.and_then(|earlier| {
                                 Some((earlier, old.iter().flatten().find(|old| old.name == scope.inventory.name)?))
                             });
-                            let (is_new, suspects) = compare(test, scope, before);
+                            let ClauseViolation { is_new, suspects } = compare(test, scope, before);
                             note(is_new, verdict, &|| blame(test, scope, &suspects));
                         }
                     }
@@ -290,21 +290,30 @@ impl<'a> GroupEvaluation<'a> {
     }
 }
 
-/// Returns whether the violation of a clause is new, and the entries that may cause it, changed ones first.
+/// The violation of one clause.
+struct ClauseViolation<'a> {
+    is_new: bool,
+    /// The entries that may cause it, changed ones first.
+    suspects: Vec<&'a Entry>,
+}
+
+/// Compares the violation of a clause with the state before the change.
 fn compare<'a>(
     test: PolicyClause<'_>,
     new: &Scope<'a>,
     before: Option<(&GroupContext, &Inventory)>,
-) -> (bool, Vec<&'a Entry>) {
+) -> ClauseViolation<'a> {
     let entries = &new.inventory.entries;
-    let Some((setting, old)) = before else { return (true, entries.iter().collect()) };
+    let Some((setting, old)) = before else {
+        return ClauseViolation { is_new: true, suspects: entries.iter().collect() };
+    };
     let by_path: BTreeMap<_, _> = old.entries.iter().map(|entry| (&entry.path, entry)).collect();
     let (kept, changed): (Vec<_>, Vec<_>) =
         entries.iter().partition(|entry| by_path.get(&entry.path).is_some_and(|old| old.is_like(entry)));
     let is_new = Scope::whole(setting, old).evaluate(test) == Verdict::Holds
         || !new.inventory.knows_components && !changed.is_empty()
         || break_by_themselves(test, new, changed.clone(), &new.only(Vec::new()).evaluate(test));
-    (is_new, [changed, kept].concat())
+    ClauseViolation { is_new, suspects: [changed, kept].concat() }
 }
 
 /// Returns `true` if these entries alone break a clause, and their verdict is of another kind than `empty_verdict`, the

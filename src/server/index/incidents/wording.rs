@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::sentences::enumerated;
-use ampora_fleet::records::{RevisionSpecRef, Role};
+use ampora_fleet::records::{RevisionSpecRef, Role, UsedVersion};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Signal;
 use ampora_text::truncate_bytes;
@@ -30,7 +30,7 @@ const AFFECTED_MAX: usize = 20_000;
 const COMPARED_MAX: usize = 2000;
 
 /// Returns a sentence that begins with some groups. The verb is given in the singular and in the plural.
-pub(super) fn about(groups: &BTreeSet<Option<&Arc<str>>>, [singular, plural]: [&str; 2], rest: &str) -> Arc<str> {
+pub(super) fn about(groups: &BTreeSet<Option<&Arc<str>>>, singular: &str, plural: &str, rest: &str) -> Arc<str> {
     let names: Vec<_> = groups.iter().map(|group| group.map_or("agents without a group", |name| &**name)).collect();
     match names[..] {
         _ if groups.iter().all(Option::is_none) => format!("Agents without a group {plural} {rest}"),
@@ -66,7 +66,12 @@ pub(super) fn rate(value: f64) -> String {
 /// Returns `revision 7`, or its versions if the revision has been removed.
 pub(super) fn revision_name(fleet: &Fleet, group: &str, spec: &RevisionSpecRef) -> String {
     fleet.revision_of(group, spec.id).map_or_else(
-        || spec.versions().map(|(name, number, _)| format!("{name}@{number}")).collect::<Vec<_>>().join("+"),
+        || {
+            spec.versions()
+                .map(|UsedVersion { name, number, .. }| format!("{name}@{number}"))
+                .collect::<Vec<_>>()
+                .join("+")
+        },
         |revision| format!("revision {}", revision.number),
     )
 }

@@ -17,7 +17,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use self::dictionary::{Dictionary, PATTERN_BYTES_MIN, Pattern, count_step, waypoints};
+use self::dictionary::{Dictionary, Occurrence, PATTERN_BYTES_MIN, Pattern, count_step, waypoints};
 
 /// The beginning of the reference that takes the place of a value.
 pub const REFERENCE_START: &str = "${ampora:secret.";
@@ -43,10 +43,18 @@ pub struct Scrubber {
 pub struct Search {
     /// The results of `is_sought`, keyed by `value_bytes_min` and the value.
     verdicts: BTreeMap<(usize, ValueId), bool>,
-    /// The results of `longest_sought`, keyed by `value_bytes_min`, the form and the index of the pattern.
-    sought: BTreeMap<(usize, Form, usize), Option<usize>>,
+    /// The results of `longest_sought`.
+    sought: BTreeMap<SoughtKey, Option<usize>>,
     /// The number of matches so far.
     places: usize,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SoughtKey {
+    value_bytes_min: usize,
+    form: Form,
+    /// The index of the pattern.
+    pattern: usize,
 }
 
 /// The form of a text that is searched.
@@ -134,7 +142,7 @@ impl Scrubber {
     ) -> Vec<(Range<usize>, &Pattern)> {
         let dictionary = if form == Form::Exact { &self.exact } else { &self.skeletons };
         let mut places = Vec::<(Range<usize>, _)>::new();
-        for (start, longest) in dictionary.find(text) {
+        for Occurrence { start, longest } in dictionary.find(text) {
             let Some(index) = search.longest_sought(dictionary, form, longest, value_bytes_min, is_sought) else {
                 continue;
             };
@@ -166,11 +174,12 @@ impl Search {
         let mut passed = Vec::new();
         while let Some(index) = next {
             count_step();
-            if let Some(known) = self.sought.get(&(value_bytes_min, form, index)) {
+            let key = SoughtKey { value_bytes_min, form, pattern: index };
+            if let Some(known) = self.sought.get(&key) {
                 next = *known;
                 break;
             }
-            passed.push((value_bytes_min, form, index));
+            passed.push(key);
             let Pattern { value, value_bytes, .. } = *dictionary.patterns[index];
             if value_bytes >= value_bytes_min
                 && *self.verdicts.entry((value_bytes_min, value)).or_insert_with(|| is_sought(value))
