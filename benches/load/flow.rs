@@ -12,7 +12,7 @@ use ampora_api_types::groups::{Pace, PutGroup};
 use ampora_api_types::volume::SHOW_VOLUME;
 use ampora_base::clock::SystemClock;
 use ampora_flow::volume::INTERVAL_SECONDS;
-use ampora_flow::{POINTS_HEADER, VOLUME_PATH};
+use ampora_flow::{TAP_POINTS_HEADER, VOLUME_PATH};
 use ampora_proto::capabilities::agent::{ACCEPTS_REMOTE_CONFIG, REPORTS_OWN_METRICS, REPORTS_STATUS};
 use ampora_proto::wire;
 use ampora_simulate::encode_counts;
@@ -207,7 +207,7 @@ impl Exports {
                 };
                 post("/v1/metrics", &body).send().await?.error_for_status()?;
                 for counts in self.counts.iter().cycle().take(usize::try_from(60 / INTERVAL_SECONDS)?) {
-                    post(VOLUME_PATH, counts).header(POINTS_HEADER, POINTS).send().await?.error_for_status()?;
+                    post(VOLUME_PATH, counts).header(TAP_POINTS_HEADER, POINTS).send().await?.error_for_status()?;
                 }
             }
             anyhow::Ok(())

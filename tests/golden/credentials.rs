@@ -98,7 +98,7 @@ pub(crate) fn rows() -> Vec<Row> {
         EnrollmentRefusal::ExchangeOnly,
         EnrollmentRefusal::AgentRevoked,
         EnrollmentRefusal::OtherAgent,
-        EnrollmentRefusal::Ended,
+        EnrollmentRefusal::CredentialInvalid,
     ];
     let rejections = refusals.map(Rejection::from).into_iter().chain([Rejection::UnknownEnrollmentRule("pods".into())]);
     let rejections = rejections.map(|rejection| {

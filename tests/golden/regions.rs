@@ -57,7 +57,7 @@ pub(crate) fn rows() -> Vec<Row> {
         RegionRejection::InvitationExpired,
         RegionRejection::InvitationUsed,
         RegionRejection::ForeignRollout(RolloutId(304)),
-        RegionRejection::StandingStage(RolloutId(305)),
+        RegionRejection::CannotOverrideGroupPlan(RolloutId(305)),
     ];
     let mut rows = vec![Row::Regions(Arc::new(Regions {
         name: Some("us".into()),

@@ -170,7 +170,7 @@ fn deliveries() -> Vec<Delivery> {
         state,
         queued_at: WallTime::from_ms(1),
         sent_at: Some(WallTime::from_ms(2)),
-        sent_at_fleet: Some(FleetTime::from_ms(3)),
+        sent_at_fleet_time: Some(FleetTime::from_ms(3)),
         finished_at: Some(WallTime::from_ms(4)),
         sent_by: Some((NodeId(1), Epoch(2), Fence(3))),
         sent_hash: Some(hash(4)),

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use ampora_proto::config::{File, Files};
 
 use crate::check::{self, CheckReport, Finding, Severity, SourceFile, Unchecked};
-use crate::synopsis::parse;
+use crate::synopsis::parse_yaml;
 use crate::tree::{SourceRange, YamlNode, YamlValue};
 use crate::yaml;
 
@@ -42,7 +42,7 @@ pub fn is_resource_name(name: &str) -> bool {
 /// Returns whether a file is a resource that the bridge may change and delete.
 #[must_use]
 pub fn is_managed(body: &[u8]) -> bool {
-    parse(body).is_some_and(|root| has_managed_labels(&root))
+    parse_yaml(body).is_some_and(|root| has_managed_labels(&root))
 }
 
 fn has_managed_labels(root: &YamlNode) -> bool {
@@ -57,7 +57,7 @@ fn has_managed_labels(root: &YamlNode) -> bool {
 /// The report has pipelines only for a single file. It lists no required components, because the available ones depend
 /// on each collector's image.
 pub(crate) fn check(files: &Files) -> Option<CheckReport> {
-    let roots: Vec<_> = files.iter().map(|file| parse(&file.body).filter(is_resource)).collect();
+    let roots: Vec<_> = files.iter().map(|file| parse_yaml(&file.body).filter(is_resource)).collect();
     roots.iter().flatten().next()?;
     let mut report = CheckReport::default();
     let mut findings = Vec::new();

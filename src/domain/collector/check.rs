@@ -115,7 +115,7 @@ pub enum Unchecked {
     UnreportedComponents,
     /// The settings of the components that are not in the table of settings.
     #[strum(to_string = "the settings of the less common components")]
-    OtherComponents,
+    ComponentsWithoutSchema,
     /// The files contain references such as `${env:NAME}`.
     #[strum(to_string = "the values of variables and other references")]
     References,
@@ -247,7 +247,7 @@ fn check_merged(root: &YamlNode, findings: &mut Findings) -> CheckReport {
     exposure::check(&outline, findings);
     listeners::check(root, &outline, findings);
     delivery::check(&outline, findings);
-    if let Some((location, text)) = own_metrics::find_conflict(root) {
+    if let Some((location, text)) = own_metrics::locate_obstacle_message(root) {
         findings.info("own_metrics", location, &own_metrics::PATH, format!("in a group with flow, {text}"));
     }
     let pipelines = outline.pipelines.iter().map(|pipeline| Pipeline {

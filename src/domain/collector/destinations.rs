@@ -44,7 +44,7 @@ pub fn of(files: &Files) -> Destinations {
     let mut found = Destinations::default();
     let mut sources = Vec::new();
     for file in files {
-        match synopsis::parse(&file.body) {
+        match synopsis::parse_yaml(&file.body) {
             Some(root) if bridge::is_resource(&root) => found.add_resource(&root),
             Some(_) => sources.push(SourceFile { name: &file.name, body: &file.body }),
             None => {
@@ -98,7 +98,7 @@ impl Outlets {
 /// Returns the outlets of a collector's files. Takes time in proportion to their size.
 #[must_use]
 pub fn outlets(files: &Files) -> Outlets {
-    let Some(root) = merged(files) else { return Outlets::default() };
+    let Some(root) = merge_readable_files(files) else { return Outlets::default() };
     let obstacle = own_metrics::obstacle(&root).map(|(_, obstacle)| obstacle);
     let topology = Topology::of(&root);
     let mut outlets = Outlets { exporters: BTreeMap::new(), obstacle, topology, generated: Prefix::of(&root) };
@@ -111,8 +111,8 @@ pub fn outlets(files: &Files) -> Outlets {
 }
 
 /// Merges the files that a collector can read.
-pub(crate) fn merged(files: &Files) -> Option<YamlNode> {
-    let readable = files.iter().filter(|file| synopsis::parse(&file.body).is_some());
+pub(crate) fn merge_readable_files(files: &Files) -> Option<YamlNode> {
+    let readable = files.iter().filter(|file| synopsis::parse_yaml(&file.body).is_some());
     check::merged(&Vec::from_iter(readable.map(|file| SourceFile { name: &file.name, body: &file.body })))
 }
 
@@ -127,7 +127,7 @@ impl Destinations {
     fn add_resource(&mut self, root: &YamlNode) {
         let Some(config) = root.at(&["spec", "config"]) else { return };
         // Older resources hold the configuration as text.
-        match config.text().map(|text| synopsis::parse(text.as_bytes())) {
+        match config.text().map(|text| synopsis::parse_yaml(text.as_bytes())) {
             None => self.add_collector(config),
             Some(Some(config)) => self.add_collector(&config),
             Some(None) => self.is_incomplete = true,

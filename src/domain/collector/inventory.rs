@@ -81,7 +81,7 @@ pub fn correct_spelling(text: &str) -> Option<(&'static str, String)> {
 
 /// Returns `false` if a collector may parse the files differently than Ampora: they write one setting both with and
 /// without `::`, or have a key or value in Base64.
-pub(crate) fn is_unambiguous(roots: &[YamlNode]) -> bool {
+pub(crate) fn parses_same_in_collector(roots: &[YamlNode]) -> bool {
     let mut is_alike = second_spelling(roots).is_none();
     roots.iter().for_each(|root| walk(root, &mut Vec::new(), &mut |_, node| is_alike &= !is_encoded(node)));
     is_alike
@@ -115,7 +115,7 @@ pub fn of(files: &Files) -> Option<Vec<Inventory>> {
         roots.push((String::new(), check::merge_trees(collector_trees)));
     }
     let is_map = |(_, root): &(String, YamlNode)| matches!(root.value, YamlValue::Map(_));
-    (is_unambiguous(&written) && roots.iter().all(is_map)).then_some(())?;
+    (parses_same_in_collector(&written) && roots.iter().all(is_map)).then_some(())?;
     Some(roots.into_iter().map(|(name, root)| Inventory::of(name, &root, &secrets, &file_names)).collect())
 }
 

@@ -34,17 +34,17 @@ pub fn fill_placeholders(text: &str, base_url: &str, credential: &str) -> String
 
 /// If these files keep the collector's own metrics from reaching Ampora, returns a sentence with the cause and the fix.
 #[must_use]
-pub fn conflict(files: &[SourceFile<'_>]) -> Option<String> {
-    find_conflict(&check::merged(files)?).map(|(_, text)| text)
+pub fn obstacle_message(files: &[SourceFile<'_>]) -> Option<String> {
+    locate_obstacle_message(&check::merged(files)?).map(|(_, text)| text)
 }
 
-/// Like [`conflict`], for merged files. Also returns the place of the setting.
-pub(crate) fn find_conflict(root: &YamlNode) -> Option<(SourceRange, String)> {
+/// Like [`obstacle_message`], for merged files. Also returns the place of the setting.
+pub(crate) fn locate_obstacle_message(root: &YamlNode) -> Option<(SourceRange, String)> {
     let (location, obstacle) = obstacle(root)?;
     let text = match obstacle {
         Obstacle::LevelNone => "with `level: none`, Ampora gets no metrics of the collector: remove it".to_owned(),
         Obstacle::EmptyKey => "an empty `metrics:` removes the reader that Ampora offers: remove the key".to_owned(),
-        Obstacle::OwnReaders => {
+        Obstacle::CustomReadersOnly => {
             format!("these `readers` replace the one that Ampora offers: to have both, add `- {}`", ampora_reader())
         }
     };
@@ -59,7 +59,7 @@ pub enum Obstacle {
     /// The key `metrics` has no value.
     EmptyKey,
     /// There are `readers`, and none of them is for Ampora.
-    OwnReaders,
+    CustomReadersOnly,
 }
 
 /// Returns the obstacle in merged files, with its place.
@@ -75,7 +75,7 @@ pub(crate) fn obstacle(root: &YamlNode) -> Option<(SourceRange, Obstacle)> {
         Some((metrics.location, Obstacle::EmptyKey))
     } else {
         let readers = metrics.get("readers").filter(|readers| !readers.items().iter().any(is_for_ampora))?;
-        Some((readers.location, Obstacle::OwnReaders))
+        Some((readers.location, Obstacle::CustomReadersOnly))
     }
 }
 
@@ -90,7 +90,7 @@ mod tests {
     }
 
     fn conflict_of(metrics: &str) -> Option<String> {
-        conflict(&[SourceFile { name: "", body: config(metrics).as_bytes() }])
+        obstacle_message(&[SourceFile { name: "", body: config(metrics).as_bytes() }])
     }
 
     #[test]

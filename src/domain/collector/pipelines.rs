@@ -31,7 +31,7 @@ pub(crate) struct Pipeline {
 impl Pipeline {
     /// Returns the length of the leading run of host-bound and transparent processors, up to the last host-bound one. A
     /// tap is inserted after that run, because a replay cannot run host-bound processors.
-    pub(crate) fn host_bound_lead(&self) -> usize {
+    pub(crate) fn tap_position(&self) -> usize {
         let lead = self.processors.iter().take_while(|id| is_transparent(id) || is_host_bound(id));
         lead.zip(1..).filter(|(id, _)| is_host_bound(id)).last().map_or(0, |(_, count)| count)
     }
@@ -39,17 +39,17 @@ impl Pipeline {
 
 /// Returns the pipelines, or `None` if there are too many or a reference may hide a part of them.
 pub(crate) fn read(root: &YamlNode) -> Option<Vec<Pipeline>> {
-    let is_written_out = |node: &YamlNode| node.is_null() || matches!(node.value, YamlValue::Map(_));
-    let pipelines = root.at(&["service", "pipelines"]).filter(|pipelines| is_written_out(pipelines))?;
+    let is_literal_map = |node: &YamlNode| node.is_null() || matches!(node.value, YamlValue::Map(_));
+    let pipelines = root.at(&["service", "pipelines"]).filter(|pipelines| is_literal_map(pipelines))?;
     let mut sections =
         ["receivers", "processors", "exporters", "connectors"].into_iter().filter_map(|section| root.get(section));
-    if pipelines.entries().len() > PIPELINES_MAX || !sections.all(is_written_out) {
+    if pipelines.entries().len() > PIPELINES_MAX || !sections.all(is_literal_map) {
         return None;
     }
     let mut found = Vec::new();
     for (name, pipeline) in pipelines.entries() {
         let id = literal_id(name)?;
-        if !is_written_out(pipeline) {
+        if !is_literal_map(pipeline) {
             return None;
         }
         let list = |key| match pipeline.get(key).filter(|list| !list.is_null()).map(|list| &list.value) {

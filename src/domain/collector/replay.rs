@@ -56,7 +56,7 @@ const STATEFUL: [&str; 8] = [
 ];
 
 /// The texts in settings that make a step approximate, each with the reason.
-const APPROXIMATION_SIGNS: [(&[&str], &str); 3] = [
+const INEXACT_IF_SETTINGS_CONTAIN: [(&[&str], &str); 3] = [
     (&[PLACEHOLDER], "a placeholder stands for a secret or a label in its settings"),
     (
         &["from_context", "request[", "otelcol.client", "otelcol.grpc"],
@@ -80,7 +80,7 @@ impl CollectorBuild {
     /// Fails with the reason if the text is something else, or if the collector lacks a component that every replay
     /// needs.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let root = crate::synopsis::parse(text.as_bytes());
+        let root = crate::synopsis::parse_yaml(text.as_bytes());
         let version = root.as_ref().and_then(|root| root.at(&["buildinfo", "version"])?.text());
         let (root, version) = root.as_ref().zip(version).ok_or("it does not list its components like a collector")?;
         let mut build = Self { version: version.to_owned(), ..Self::default() };
@@ -123,7 +123,7 @@ pub struct ReplayedComponent {
     /// Its settings as they are replayed, in the flow style of YAML.
     pub settings: String,
     /// The texts in its settings.
-    pub texts: Vec<String>,
+    pub scalar_values: Vec<String>,
 }
 
 impl ReplayedComponent {
@@ -136,15 +136,16 @@ impl ReplayedComponent {
         let kind = type_of(id);
         let node = pipelines::settings(root, section, id);
         let settings = node.map_or_else(|| "null".to_owned(), |node| document::write(node, &BTreeSet::new()));
-        let mut texts = Vec::new();
-        node.inspect(|node| node.for_each_text(&mut |text| texts.push(text.to_owned())));
+        let mut scalar_values = Vec::new();
+        node.inspect(|node| node.for_each_text(&mut |text| scalar_values.push(text.to_owned())));
         let is_from_host = |text: &String| {
             text.starts_with("${")
                 && text.contains(':')
                 && !["${env:", "${ampora:"].iter().any(|prefix| text.starts_with(prefix))
         };
-        let approximation =
-            APPROXIMATION_SIGNS.into_iter().find(|(signs, _)| signs.iter().any(|sign| settings.contains(sign)));
+        let approximation = INEXACT_IF_SETTINGS_CONTAIN
+            .into_iter()
+            .find(|(needles, _)| needles.iter().any(|needle| settings.contains(needle)));
         let skipped = |reason: &str| Treatment::Skipped(reason.to_owned());
         let approximate = |reason: &str| Treatment::Approximate(reason.to_owned());
         let treatment = match approximation {
@@ -152,7 +153,7 @@ impl ReplayedComponent {
             _ if pipelines::is_host_bound(id) => skipped("it asks its host or the network"),
             _ if !EXACT.contains(&&*kind) && !STATEFUL.contains(&&*kind) => skipped("Ampora does not replay its type"),
             _ if build.name_of(section, id).is_none() => skipped("the collector of the replay lacks its type"),
-            _ if texts.iter().any(is_from_host) => skipped("it takes settings from a file or URL of its host"),
+            _ if scalar_values.iter().any(is_from_host) => skipped("it takes settings from a file or URL of its host"),
             _ if STATEFUL.contains(&&*kind) => approximate("it keeps state, and a sample has gaps and parts of traces"),
             Some((_, reason)) => approximate(reason),
             None if node.is_some_and(|node| document::has_stand_ins(node, &BTreeSet::new())) => {
@@ -160,13 +161,13 @@ impl ReplayedComponent {
             }
             None => Treatment::Exact,
         };
-        Self { id: id.to_owned(), kind, treatment, settings, texts }
+        Self { id: id.to_owned(), kind, treatment, settings, scalar_values }
     }
 }
 
 /// A pipeline in a replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lane {
+pub struct PlannedPipeline {
     pub id: String,
     pub signal: Signal,
     /// The IDs of its receivers, including connectors.
@@ -192,7 +193,7 @@ pub enum PlanError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// The pipelines.
-    pub lanes: Vec<Lane>,
+    pub pipelines: Vec<PlannedPipeline>,
     /// The connectors that the pipelines use. One that does not run counts as an exporter.
     pub connectors: BTreeMap<String, ReplayedComponent>,
     /// The receivers of the old files with which these are compared. `route` never takes one of them for a renamed
@@ -208,7 +209,7 @@ impl Plan {
     /// # Errors
     /// See [`PlanError`].
     pub fn new(files: &Files, build: &CollectorBuild) -> Result<Self, PlanError> {
-        let root = destinations::merged(files).ok_or(PlanError::NoPipelines)?;
+        let root = destinations::merge_readable_files(files).ok_or(PlanError::NoPipelines)?;
         let all = pipelines::read(&root).filter(|all| !all.is_empty()).ok_or(PlanError::NoPipelines)?;
         if all.iter().map(|pipeline| pipeline.processors.len()).sum::<usize>() > STEPS_MAX {
             return Err(PlanError::TooLarge);
@@ -217,7 +218,7 @@ impl Plan {
         let connectors: BTreeSet<_> = ends.filter(|id| pipelines::is_connector(&root, id)).collect();
         let connectors =
             connectors.into_iter().map(|id| (id.clone(), ReplayedComponent::new(&root, "connectors", id, build)));
-        let lane = |pipeline: &Pipeline| Lane {
+        let plan_pipeline = |pipeline: &Pipeline| PlannedPipeline {
             id: pipeline.id.clone(),
             signal: pipeline.signal,
             receivers: pipeline.receivers.clone(),
@@ -234,9 +235,9 @@ impl Plan {
             ),
         };
         let exporter = build.name_of("exporters", "otlphttp").cloned().unwrap_or_default();
-        let lanes = all.iter().map(lane).collect();
+        let pipelines = all.iter().map(plan_pipeline).collect();
         let connectors = connectors.collect();
-        Ok(Self { lanes, connectors, earlier_receivers: BTreeSet::new(), exporter })
+        Ok(Self { pipelines, connectors, earlier_receivers: BTreeSet::new(), exporter })
     }
 
     /// Returns `true` if an ID is that of a connector which runs.
@@ -250,34 +251,39 @@ impl Plan {
     /// is empty, all lanes of the signal that have a receiver are returned.
     pub fn route(&self, signal: Signal, receivers: &[Arc<str>]) -> Vec<usize> {
         let matching = |is_meant: &dyn Fn(&str) -> bool| {
-            let is_fed =
-                |lane: &Lane| lane.receivers.iter().any(|id| !self.connectors.contains_key(id) && is_meant(id));
-            let lanes = self.lanes.iter().zip(0..).filter(|(lane, _)| lane.signal == signal && is_fed(lane));
-            Some(Vec::from_iter(lanes.map(|(_, index)| index))).filter(|found| !found.is_empty())
+            let is_fed = |pipeline: &PlannedPipeline| {
+                pipeline.receivers.iter().any(|id| !self.connectors.contains_key(id) && is_meant(id))
+            };
+            let pipelines =
+                self.pipelines.iter().zip(0..).filter(|(pipeline, _)| pipeline.signal == signal && is_fed(pipeline));
+            Some(Vec::from_iter(pipelines.map(|(_, index)| index))).filter(|found| !found.is_empty())
         };
-        let by_id = matching(&|id| receivers.is_empty() || receivers.iter().any(|own| **own == *id));
-        let is_renamed =
-            |id: &str| !self.earlier_receivers.contains(id) && receivers.iter().any(|own| type_of(own) == type_of(id));
+        let by_id =
+            matching(&|id| receivers.is_empty() || receivers.iter().any(|sample_receiver| **sample_receiver == *id));
+        let is_renamed = |id: &str| {
+            !self.earlier_receivers.contains(id)
+                && receivers.iter().any(|sample_receiver| type_of(sample_receiver) == type_of(id))
+        };
         by_id.or_else(|| matching(&is_renamed)).unwrap_or_default()
     }
 
     /// Returns `true` if a step is approximate, as every step with state is.
     pub fn has_approximate_step(&self) -> bool {
-        let mut steps = self.lanes.iter().flat_map(|lane| &lane.steps).chain(self.connectors.values());
+        let mut steps = self.pipelines.iter().flat_map(|pipeline| &pipeline.steps).chain(self.connectors.values());
         steps.any(|step| matches!(step.treatment, Treatment::Approximate(_)))
     }
 
     /// Returns `true` if an exporter belongs to a lane that a connector feeds.
-    pub fn lies_behind(&self, exporter: &str, connector: &str) -> bool {
-        let mut fed = self.lanes.iter().filter(|lane| lane.receivers.iter().any(|id| id == connector));
-        fed.any(|lane| lane.exporters.iter().any(|(id, _)| id == exporter))
+    pub fn is_downstream_of(&self, exporter: &str, connector: &str) -> bool {
+        let mut fed = self.pipelines.iter().filter(|pipeline| pipeline.receivers.iter().any(|id| id == connector));
+        fed.any(|pipeline| pipeline.exporters.iter().any(|(id, _)| id == exporter))
     }
 
     /// Writes the configuration.
     ///
     /// Lane `n` listens on `ports[n]`, and sends its records after `k` steps to `SINK/n/k`, if the last of those steps
     /// runs. It sends them before its first step only if a connector feeds it or none of its steps runs.
-    pub fn document(&self, ports: &[u16], sink: &str) -> String {
+    pub fn to_collector_config(&self, ports: &[u16], sink: &str) -> String {
         let mut root = json!({"receivers": {}, "exporters": {}, "service": {"telemetry": {
             "metrics": {"level": "none"},
             "logs": {"encoding": "json", "sampling": {"enabled": false}, "disable_stacktrace": true},
@@ -288,13 +294,13 @@ impl Plan {
             .filter(|connector| connector.runs())
             .map(|connector| (connector.id.clone(), connector.settings.as_str()))
             .collect();
-        for ((index, lane), port) in self.lanes.iter().enumerate().zip(ports) {
+        for ((index, pipeline), port) in self.pipelines.iter().enumerate().zip(ports) {
             let listener = format!("otlp/replay-{index}");
             root["receivers"][&listener] = json!({"protocols": {"http": {"endpoint": format!("127.0.0.1:{port}")}}});
-            let feeders = lane.receivers.iter().filter(|id| self.is_running_connector(id)).cloned();
-            let mut name = lane.id.clone();
+            let feeders = pipeline.receivers.iter().filter(|id| self.is_running_connector(id)).cloned();
+            let mut name = pipeline.id.clone();
             let mut receivers = Vec::from_iter([listener].into_iter().chain(feeders));
-            let running = lane.steps.iter().zip(1..).filter(|(step, _)| step.runs());
+            let running = pipeline.steps.iter().zip(1..).filter(|(step, _)| step.runs());
             let mut pieces: Vec<_> = running.map(|(step, passed)| (Some(&step.id), passed)).collect();
             if receivers.len() > 1 || pieces.is_empty() {
                 pieces.insert(0, (None, 0));
@@ -303,7 +309,7 @@ impl Plan {
                 let exporter = format!("{}/replay-{index}-{passed}", self.exporter);
                 let next = format!("replay-{index}-{passed}");
                 root["exporters"][&exporter] = json!({
-                    format!("{}_endpoint", lane.signal): format!("{sink}/{index}/{passed}"),
+                    format!("{}_endpoint", pipeline.signal): format!("{sink}/{index}/{passed}"),
                     "compression": "none",
                     "retry_on_failure": {"enabled": false},
                     "sending_queue": {"enabled": false},
@@ -312,16 +318,21 @@ impl Plan {
                     connectors.insert(format!("forward/{next}"), "{}");
                     vec![format!("forward/{next}")]
                 } else {
-                    lane.exporters.iter().map(|(id, _)| id.clone()).filter(|id| self.is_running_connector(id)).collect()
+                    pipeline
+                        .exporters
+                        .iter()
+                        .map(|(id, _)| id.clone())
+                        .filter(|id| self.is_running_connector(id))
+                        .collect()
                 };
                 let exporters = [&[exporter], &onward[..]].concat();
                 root["service"]["pipelines"][&name] =
                     json!({"receivers": receivers, "processors": Vec::from_iter(step), "exporters": exporters});
-                name = format!("{}/{next}", lane.signal);
+                name = format!("{}/{next}", pipeline.signal);
                 receivers = onward;
             }
         }
-        let steps = self.lanes.iter().flat_map(|lane| &lane.steps).filter(|step| step.runs());
+        let steps = self.pipelines.iter().flat_map(|pipeline| &pipeline.steps).filter(|step| step.runs());
         let processors = steps.map(|step| (step.id.clone(), step.settings.as_str())).collect();
         let section = |all: &BTreeMap<String, &str>| {
             Vec::from_iter(all.iter().map(|(id, settings)| format!("{}: {settings}", Value::from(id.as_str()))))

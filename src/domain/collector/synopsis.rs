@@ -36,7 +36,7 @@ thread_local! {
 /// proportion to the size of the files.
 #[must_use]
 pub fn of_version(files: &Files) -> Synopsis {
-    let roots: Vec<_> = files.iter().map(|file| (file, parse(&file.body))).collect();
+    let roots: Vec<_> = files.iter().map(|file| (file, parse_yaml(&file.body))).collect();
     if roots.iter().any(|(_, root)| root.as_ref().is_some_and(bridge::is_resource)) {
         let is_usable = roots
             .iter()
@@ -98,7 +98,7 @@ pub fn reported_pipelines(effective: &wire::EffectiveConfig) -> Option<PipelineS
 fn pipelines_in(excerpts: &[Excerpt]) -> Option<PipelineSet> {
     let mut set = None;
     for (text, path) in excerpts {
-        let root = parse(text.as_bytes())?;
+        let root = parse_yaml(text.as_bytes())?;
         if *path == PIPELINES_PATH && root.get("service").is_none() {
             continue;
         }
@@ -111,7 +111,7 @@ fn pipelines_in(excerpts: &[Excerpt]) -> Option<PipelineSet> {
 }
 
 /// Parses a file that a collector can read.
-pub(crate) fn parse(body: &[u8]) -> Option<YamlNode> {
+pub(crate) fn parse_yaml(body: &[u8]) -> Option<YamlNode> {
     yaml::read(body).ok()?;
     tree::read(&yaml::decode_text(body).ok()?, 0)
 }

@@ -63,7 +63,7 @@ pub(super) enum YamlValue {
 ///
 /// Returns `None` if this parser rejects the text, or if aliases make it too large.
 pub(super) fn read(text: &str, file: usize) -> Option<YamlNode> {
-    let text = yaml::translate(text);
+    let text = yaml::substitute_for_parser(text);
     let mut reader = TreeReader {
         events: Parser::new_from_str(&text).map_while(Result::ok),
         file,
@@ -99,7 +99,7 @@ impl<'a, I: Iterator<Item = (Event<'a>, Span)>> TreeReader<I> {
         let (value, end) = if let Some(target) = event.alias_id() {
             return copy_within(self.anchors.get(&target)?, &mut self.copy_budget);
         } else if let Some((text, style)) = event.scalar() {
-            (YamlValue::Text(yaml::restore(text, style == ScalarStyle::DoubleQuoted)), span.end)
+            (YamlValue::Text(yaml::restore_substituted(text, style == ScalarStyle::DoubleQuoted)), span.end)
         } else if event.is_node() {
             let (children, last) = self.read_children()?;
             let is_map = matches!(event, Event::MappingStart(..));

@@ -89,8 +89,8 @@ fn p_value(new_signs: u32, control_signs: u32, new_share: f64) -> f64 {
     let all = f64::from(new_signs) + f64::from(control_signs);
     let log_odds = ((1.0 - new_share) / new_share).ln();
     // The terms are logarithms, because the first ones are too small for a float.
-    let terms = (0..=control_signs).map(f64::from).scan(all * new_share.ln(), |term, misses| {
-        Some(std::mem::replace(term, *term + log_odds + ((all - misses) / (misses + 1.0)).ln()))
+    let terms = (0..=control_signs).map(f64::from).scan(all * new_share.ln(), |term, in_control| {
+        Some(std::mem::replace(term, *term + log_odds + ((all - in_control) / (in_control + 1.0)).ln()))
     });
     terms.map(f64::exp).sum()
 }

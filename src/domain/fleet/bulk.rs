@@ -13,7 +13,7 @@ use crate::records::{
     Bulk, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, ReleaseReason, StopReason,
 };
 use crate::state::Fleet;
-use crate::state::limits::{DELIVERIES_STEP, FAILURES_MAX};
+use crate::state::limits::{DELIVERIES_PER_ENTRY_MAX, FAILURES_MAX};
 
 /// The size of the first batch. A restart runs in batches if it has more agents than this.
 pub const FIRST_BATCH: u32 = 10;
@@ -46,7 +46,7 @@ pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now: FleetTime) -> Option<BulkSt
     let bulk = dispatch.target.bulk()?;
     let has_selector = dispatch.target.selector().is_some();
     let stop_step = |after_ms, reason, unhealthy| {
-        let entry_count = (dispatch.counts.queued as usize).div_ceil(DELIVERIES_STEP);
+        let entry_count = (dispatch.counts.queued as usize).div_ceil(DELIVERIES_PER_ENTRY_MAX);
         let moves = vec![DispatchMove::Stop { reason, unhealthy }; entry_count.max(1)];
         Some(BulkStep { after_ms, moves })
     };
@@ -106,13 +106,13 @@ fn next_batch(fleet: &Fleet, dispatch: &Dispatch, bulk: &Bulk, unhealthy: &[Inst
     })
 }
 
-/// Builds a step with one entry per [`DELIVERIES_STEP`] agents; `None` if there are no agents.
+/// Builds a step with one entry per [`DELIVERIES_PER_ENTRY_MAX`] agents; `None` if there are no agents.
 fn split_into_entries(
     after_ms: u64,
     agents: &[InstanceUid],
     to_move: impl Fn(Vec<InstanceUid>) -> DispatchMove,
 ) -> Option<BulkStep> {
-    let moves = agents.chunks(DELIVERIES_STEP).map(Vec::from).map(to_move).collect();
+    let moves = agents.chunks(DELIVERIES_PER_ENTRY_MAX).map(Vec::from).map(to_move).collect();
     (!agents.is_empty()).then_some(BulkStep { after_ms, moves })
 }
 
@@ -126,11 +126,11 @@ fn unhealthy_after_batch(fleet: &Fleet, dispatch: &Dispatch, bulk: &Bulk, now: F
         if delivery.state == DeliveryState::Queued && is_connected(fleet, delivery.agent) {
             return None;
         }
-        if let Some(sent_at_fleet) = delivery.sent_at_fleet
-            && sent_at_fleet >= bulk.progress.opened_at
+        if let Some(sent_at_fleet_time) = delivery.sent_at_fleet_time
+            && sent_at_fleet_time >= bulk.progress.opened_at
             && !has_recovered(fleet, delivery)
         {
-            if now < sent_at_fleet + timeout_ms {
+            if now < sent_at_fleet_time + timeout_ms {
                 return None;
             }
             unhealthy.push(delivery.agent);

@@ -40,7 +40,7 @@ pub use self::{
     signal::{Counts, Outcomes, PerSignal, Rates, Signal},
     silence::{Activity, SourceWatch},
     sums::{GroupKey, GroupSums, MAX_DESTINATIONS, OTHER_DESTINATIONS, Sum, Sums},
-    tap::{MAX_POINTS, POINTS_HEADER, TAPS_PATH, TapPoint, VOLUME_PATH},
+    tap::{MAX_POINTS, TAP_POINTS_HEADER, TAPS_PATH, TapPoint, VOLUME_PATH},
     track::Track,
     wiring::{CounterSemantics, TAIL_SAMPLER},
 };

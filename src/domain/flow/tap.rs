@@ -12,7 +12,7 @@ use crate::signal::Signal;
 /// The header in which the exporters that Ampora adds name their places, as a JSON list of [`TapPoint`].
 ///
 /// The list of a tap has one item. In an export of volume, the name of each metric is an index into the list.
-pub const POINTS_HEADER: &str = "Ampora-Points";
+pub const TAP_POINTS_HEADER: &str = "Ampora-Points";
 
 /// The path to which taps send their batches.
 pub const TAPS_PATH: &str = "/v1/taps";

@@ -86,7 +86,7 @@ impl Run {
         let mut points = BTreeMap::<_, Vec<_>>::new();
         let mut room = REPEATED_BYTES_MAX;
         for (point, request) in requests {
-            let signal = plan.lanes.get(point.0).ok_or(BatchError::Malformed)?.signal;
+            let signal = plan.pipelines.get(point.0).ok_or(BatchError::Malformed)?.signal;
             let batch = Batch::decode(signal, request.as_ref())?;
             room = room.checked_sub(batch.repeated_bytes()).ok_or(BatchError::TooLarge)?;
             points.entry(point).or_default().extend(batch.into_records());
@@ -96,9 +96,9 @@ impl Run {
 
     /// Returns the records of the lane at `index` after its first `passed` steps.
     pub(crate) fn after(&self, index: usize, passed: usize) -> Vec<&Record> {
-        let lane = &self.plan.lanes[index];
-        let passed = lane.steps[..passed].iter().rposition(|step| step.runs()).map_or(0, |last| last + 1);
-        if passed > 0 || lane.receivers.iter().any(|id| self.plan.is_running_connector(id)) {
+        let pipeline = &self.plan.pipelines[index];
+        let passed = pipeline.steps[..passed].iter().rposition(|step| step.runs()).map_or(0, |last| last + 1);
+        if passed > 0 || pipeline.receivers.iter().any(|id| self.plan.is_running_connector(id)) {
             return self.points.get(&(index, passed)).into_iter().flatten().collect();
         }
         let batches = self.input.batches.iter();
@@ -112,19 +112,19 @@ impl Run {
     }
 
     /// Returns the indices of the lanes that records enter.
-    pub(crate) fn used_lanes(&self) -> BTreeSet<usize> {
-        (0..self.plan.lanes.len()).filter(|index| !self.after(*index, 0).is_empty()).collect()
+    pub(crate) fn used_pipelines(&self) -> BTreeSet<usize> {
+        (0..self.plan.pipelines.len()).filter(|index| !self.after(*index, 0).is_empty()).collect()
     }
 
     /// Returns the address and the records of each exporter of the lanes that records enter.
     pub(crate) fn exits(&self) -> BTreeMap<Exit, (Option<Arc<str>>, Vec<&Record>)> {
         let mut exits = BTreeMap::<_, (_, Vec<_>)>::new();
-        for index in self.used_lanes() {
-            let lane = &self.plan.lanes[index];
-            let ends = lane.exporters.iter().filter(|(id, _)| !self.plan.is_running_connector(id));
+        for index in self.used_pipelines() {
+            let pipeline = &self.plan.pipelines[index];
+            let ends = pipeline.exporters.iter().filter(|(id, _)| !self.plan.is_running_connector(id));
             for (id, address) in ends.filter(|(id, _)| id.split('/').next() != Some("nop")) {
-                let exit = exits.entry((id.clone(), lane.signal)).or_insert_with(|| (address.clone(), Vec::new()));
-                exit.1.extend(self.after(index, lane.steps.len()));
+                let exit = exits.entry((id.clone(), pipeline.signal)).or_insert_with(|| (address.clone(), Vec::new()));
+                exit.1.extend(self.after(index, pipeline.steps.len()));
             }
         }
         exits

@@ -205,15 +205,16 @@ impl Target {
         };
         let mut part =
             format!("processors:\n  {id}:\n    error_mode: ignore\n    {settings}\nservice:\n  pipelines:\n");
-        for lane in run.used_lanes().into_iter().map(|index| &run.plan.lanes[index]) {
-            if lane.signal == signal && lane.exporters.iter().any(|(id, _)| !run.plan.is_running_connector(id)) {
+        for pipeline in run.used_pipelines().into_iter().map(|index| &run.plan.pipelines[index]) {
+            if pipeline.signal == signal && pipeline.exporters.iter().any(|(id, _)| !run.plan.is_running_connector(id))
+            {
                 // A part places its processor beside one that it names, and `batch` should stay last.
-                let list = match lane.steps.last() {
+                let list = match pipeline.steps.last() {
                     Some(last) if last.kind == "batch" => format!("{id}, {}", last.id),
                     Some(last) => format!("{}, {id}", last.id),
                     None => id.clone(),
                 };
-                part += &format!("    {}:\n      processors: [{list}]\n", lane.id);
+                part += &format!("    {}:\n      processors: [{list}]\n", pipeline.id);
             }
         }
         Proposal { kind: self.kind(), name, title, part }

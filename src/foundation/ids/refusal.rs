@@ -27,7 +27,7 @@ pub enum EnrollmentRefusal {
     /// The credential is that of another uid.
     OtherAgent,
     /// The credential is unknown or was replaced, or its rule or team is no longer the same.
-    Ended,
+    CredentialInvalid,
 }
 
 impl EnrollmentRefusal {
@@ -46,7 +46,7 @@ impl EnrollmentRefusal {
             Self::ExchangeOnly => "the enrollment token opens no connection: exchange it with `ampora enroll`",
             Self::AgentRevoked => "the agent was revoked",
             Self::OtherAgent => "the credential belongs to another instance uid",
-            Self::Ended => "the credential is unknown or no longer valid",
+            Self::CredentialInvalid => "the credential is unknown or no longer valid",
         }
     }
 }

@@ -169,7 +169,7 @@ fn explain(status: StatusCode, body: &[u8]) -> String {
         "; add --new-identity, or free the uid with `ampora agents reset-credential`"
     } else if is(EnrollmentRefusal::NeedsApproval) {
         "; use a token with the agent's labels, or add --new-identity"
-    } else if is(EnrollmentRefusal::Ended) {
+    } else if is(EnrollmentRefusal::CredentialInvalid) {
         "; enroll with --token-file"
     } else {
         ""

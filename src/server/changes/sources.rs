@@ -66,7 +66,7 @@ impl NamedSource {
 }
 
 /// Describes the source that owns a group or a configuration.
-pub fn ownership(fleet: &Fleet, object: &Object) -> Option<SourceOwnership> {
+pub fn source_ownership(fleet: &Fleet, object: &Object) -> Option<SourceOwnership> {
     let source = fleet.source_of(object)?;
     let group = if object.kind == ObjectKind::Group { fleet.group(&object.name) } else { None };
     let state = if source.objects.get(object) == Some(&Listing::Unlisted) {

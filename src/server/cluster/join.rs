@@ -107,7 +107,7 @@ pub async fn request_join(
     joining_node: &JoiningNode,
     retry_for: Duration,
 ) -> Result<JoinAccepted, JoinError> {
-    let token_key = token.key()?;
+    let token_key = token.derive_holder_key()?;
     let started = SystemClock.micros();
     let mut backoff = BACKOFF_INITIAL;
     let mut attempts = 0;

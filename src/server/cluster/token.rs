@@ -136,7 +136,7 @@ impl DecodedJoinToken {
     ///
     /// # Errors
     /// Fails only if the cryptographic library fails.
-    pub fn key(&self) -> Result<NodeKey, KeyError> {
+    pub fn derive_holder_key(&self) -> Result<NodeKey, KeyError> {
         NodeKey::from_join_secret(self.secret.expose())
     }
 }

@@ -37,7 +37,7 @@ pub struct ClientInfo {
 }
 
 /// The agent to which the client certificate of a connection belongs, or the reason why it belongs to none.
-pub type Certified = Result<Principal, &'static str>;
+pub type CertificateCheck = Result<Principal, &'static str>;
 
 /// A host's request for a credential.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub struct CredentialRequest<'a> {
     /// The headers, which may authenticate the host.
     pub headers: &'a HeaderMap,
     /// The result of checking the client certificate, if there is one.
-    pub certified: Option<&'a Certified>,
+    pub certificate_check: Option<&'a CertificateCheck>,
     /// See [`ClientInfo::can_use_certificate`].
     pub can_use_certificate: bool,
     pub body: Bytes,
@@ -190,17 +190,17 @@ pub struct ExportSender {
     pub origin: ExportOrigin,
     /// The party that is charged for the export.
     pub quota_key: QuotaKey,
-    /// The value of [`ampora_flow::POINTS_HEADER`], which names the places in the pipelines that the data comes from.
-    pub points: Option<http::HeaderValue>,
+    /// The value of [`ampora_flow::TAP_POINTS_HEADER`], which names the places in the pipelines that the data comes from.
+    pub tap_points: Option<http::HeaderValue>,
 }
 
 /// The agents that an export may come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExportOrigin {
     /// The agent that Ampora asked for its telemetry, and to which it offered the export's credential.
-    Asked(InstanceUid),
+    OfferedCredential(InstanceUid),
     /// An agent that sends its metrics unasked, with its OpAMP credential. The body of the export must name the agent.
-    Unasked {
+    OpampCredential {
         /// The holder of that credential; `None` if agents need none.
         principal: Option<Principal>,
         /// The address of the client.
@@ -228,7 +228,7 @@ pub trait AgentHandler: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails if the certificate belongs to no agent. A token may still authenticate the connection's requests.
-    fn identify_certificate(&self, chain: &[CertificateDer<'_>]) -> Certified;
+    fn identify_certificate(&self, chain: &[CertificateDer<'_>]) -> CertificateCheck;
 
     /// Authenticates a request and returns its principal, or `None` if tokens are not required.
     ///
@@ -240,7 +240,7 @@ pub trait AgentHandler: Send + Sync + 'static {
         &self,
         client: IpAddr,
         headers: &HeaderMap,
-        certified: Option<&Certified>,
+        certificate_check: Option<&CertificateCheck>,
     ) -> Result<Option<Principal>, AuthFailure>;
 
     /// Returns the party that is charged for a client's use of shared limits.

@@ -56,7 +56,7 @@ pub(super) async fn respond<A: AgentHandler>(
     let request = CredentialRequest {
         client,
         headers: &head.headers,
-        certified: connection.certified.as_ref(),
+        certificate_check: connection.certificate_check.as_ref(),
         can_use_certificate: connection.can_use_certificate(&head.headers),
         body: body.to_bytes(),
     };

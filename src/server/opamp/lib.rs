@@ -28,8 +28,8 @@ mod websocket;
 
 pub use download::PACKAGES_PATH;
 pub use exchange::{
-    AgentConnection, AgentHandler, AuthFailure, BadExport, Certified, ClientInfo, CloseReason, CredentialRequest,
-    Denial, ExportKind, ExportOrigin, ExportSender, MessageReply, Push, RetryAfter,
+    AgentConnection, AgentHandler, AuthFailure, BadExport, CertificateCheck, ClientInfo, CloseReason,
+    CredentialRequest, Denial, ExportKind, ExportOrigin, ExportSender, MessageReply, Push, RetryAfter,
 };
 pub use listener::serve;
 pub use route::is_from_browser;

@@ -25,7 +25,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::admission::{ConnectionLimits, Overloaded};
 use super::budget::MemoryBudget;
-use super::exchange::{AgentHandler, Certified, ClientInfo, CloseReason, ExportSender};
+use super::exchange::{AgentHandler, CertificateCheck, ClientInfo, CloseReason, ExportSender};
 use super::issuance;
 use super::limits::{
     DRAIN_SHARE, FIRST_REQUEST_TIMEOUT_BUSY, HEADER_BYTES_MAX, KEEP_ALIVE, MULTIPLEXED_POLLS_MAX, OpampLimits,
@@ -186,7 +186,7 @@ pub(super) struct HttpConnection<A: AgentHandler> {
     /// The connection number, unique within the process.
     pub(super) number: u64,
     /// The result of checking the client certificate, if there is one.
-    pub(super) certified: Option<Certified>,
+    pub(super) certificate_check: Option<CertificateCheck>,
     state: Mutex<HttpState<A>>,
 }
 
@@ -429,7 +429,7 @@ async fn handshake<A: AgentHandler>(
     };
     let chain = accepted.client_certificates();
     let connection = Arc::new(HttpConnection {
-        certified: (!chain.is_empty()).then(|| shared.handler.identify_certificate(chain)),
+        certificate_check: (!chain.is_empty()).then(|| shared.handler.identify_certificate(chain)),
         source_address: accepted.client,
         number: shared.next_connection_number.fetch_add(1, Ordering::Relaxed),
         state: Mutex::new(HttpState {

@@ -99,10 +99,10 @@ impl ExportLimit {
     pub(super) fn take(&self, sender: &ExportSender, units: usize) -> Option<ExportPermit> {
         let of_quota_key = self.by_quota_key.take_many(sender.quota_key.clone(), units)?;
         let agent = match &sender.origin {
-            ExportOrigin::Asked(uid) => uid.to_string(),
+            ExportOrigin::OfferedCredential(uid) => uid.to_string(),
             // The agent is not known until the body is decoded. Add the account, because teams may share an address.
-            ExportOrigin::Unasked { principal, client } => {
-                let account = principal.as_ref().and_then(Principal::account).cloned().unwrap_or_default();
+            ExportOrigin::OpampCredential { principal, client } => {
+                let account = principal.as_ref().and_then(Principal::quota_account).cloned().unwrap_or_default();
                 format!("{client} {account}")
             }
         };
@@ -295,7 +295,11 @@ mod tests {
 
     fn sender(team: &str, token: u128, agent: u128) -> ExportSender {
         let quota_key = QuotaKey::account(token.to_string()).in_team(Some(team.into()).filter(|_| !team.is_empty()));
-        ExportSender { origin: ExportOrigin::Asked(InstanceUid::from_u128(agent)), quota_key, points: None }
+        ExportSender {
+            origin: ExportOrigin::OfferedCredential(InstanceUid::from_u128(agent)),
+            quota_key,
+            tap_points: None,
+        }
     }
 
     #[test]

@@ -72,7 +72,8 @@ async fn respond_in_full<A: AgentHandler>(
     if has_media_type(headers, ampora_credentials::issuance::CONTENT_TYPE) {
         return Box::pin(issuance::respond(connection, client, request)).await;
     }
-    let principal = match connection.shared.handler.authenticate(client, headers, connection.certified.as_ref()) {
+    let principal = match connection.shared.handler.authenticate(client, headers, connection.certificate_check.as_ref())
+    {
         Ok(principal) => principal,
         Err(failure) => {
             connection.refund();

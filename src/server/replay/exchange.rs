@@ -46,11 +46,11 @@ pub(crate) async fn run(
 ) -> Result<(Requests, Vec<Failure>), ReplayError> {
     let sink = Sink::bind().await?;
     let free_listeners =
-        plan.lanes.iter().map(|_| StdListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<io::Result<Vec<_>>>()?;
+        plan.pipelines.iter().map(|_| StdListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<io::Result<Vec<_>>>()?;
     let ports =
         free_listeners.into_iter().map(|listener| Ok(listener.local_addr()?.port())).collect::<io::Result<Vec<_>>>()?;
     let address = sink.listener.local_addr()?;
-    let document = plan.document(&ports, &format!("http://{address}{}", sink.path));
+    let document = plan.to_collector_config(&ports, &format!("http://{address}{}", sink.path));
     let allowed_ports = [&ports[..], &[address.port()]].concat();
     let argument = "--config=file:/dev/stdin";
     let mut process = Process::start(&collector.launcher, &collector.program, &allowed_ports, argument)
@@ -95,8 +95,8 @@ pub(crate) async fn run(
 async fn send_all(plan: &Plan, input: &Input, ports: &[u16]) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     for batch in input.batches() {
         let body = Bytes::from(batch.encode());
-        for lane in plan.route(batch.signal(), &batch.receivers) {
-            let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, ports[lane])).await?;
+        for pipeline_index in plan.route(batch.signal(), &batch.receivers) {
+            let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, ports[pipeline_index])).await?;
             let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
             let request = Request::post(format!("/v1/{}", batch.signal())).header(HOST, "localhost");
             let request = request.header(CONTENT_TYPE, PROTOBUF).body(Full::new(body.clone()))?;
@@ -155,7 +155,9 @@ impl Sink {
         let numbers =
             request.uri().path().strip_prefix(&self.path).and_then(|rest| rest.strip_prefix('/')?.split_once('/'));
         let mut response = Response::new(Full::default());
-        if let Some(point) = numbers.and_then(|(lane, passed)| Some((lane.parse().ok()?, passed.parse().ok()?))) {
+        if let Some(point) =
+            numbers.and_then(|(pipeline_index, passed)| Some((pipeline_index.parse().ok()?, passed.parse().ok()?)))
+        {
             let body = Limited::new(request.into_body(), self.room().unwrap_or(0)).collect().await;
             let body = body.ok().map(|body| body.to_bytes());
             let Received { requests, room } = &mut *self.received.lock();

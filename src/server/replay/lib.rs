@@ -142,7 +142,7 @@ impl Collector {
         let Some(old) = old else { return Ok(self.comparison(self.run(input, new).await?, None)) };
         let mut new = self.plan(new).await?;
         let old = self.plan(old).await?;
-        new.1.earlier_receivers = old.1.lanes.iter().flat_map(|lane| lane.receivers.clone()).collect();
+        new.1.earlier_receivers = old.1.pipelines.iter().flat_map(|pipeline| pipeline.receivers.clone()).collect();
         let (new_run, old_run) = join(self.run_plan(input, new.clone()), self.run_plan(input, old.clone())).await;
         let comparison = self.comparison(new_run?, Some(Arc::new(old_run?)));
         let (has_changes, mut comparison) = heavy(move || (comparison.has_changed_records(), comparison)).await?;

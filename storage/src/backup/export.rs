@@ -15,14 +15,14 @@ use super::{Header, Writer};
 /// A configuration body was removed from the store during the copy. The backup must be taken again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a configuration body was removed while the snapshot was written: take another snapshot")]
-pub struct BodyRemoved;
+pub struct ConfigBodyRemoved;
 
 /// Passes the backup of `fleet` to `write_chunk`, chunk by chunk. `read` returns the rows that are not in memory.
 ///
 /// Uploaded bodies that no version refers to yet are left out. A client uploads them again when it creates the version.
 ///
 /// # Errors
-/// Fails if a row cannot be read, if `write_chunk` fails, or with [`BodyRemoved`] if a row was removed.
+/// Fails if a row cannot be read, if `write_chunk` fails, or with [`ConfigBodyRemoved`] if a row was removed.
 pub fn export(
     fleet: &Fleet,
     header: &Header,
@@ -38,7 +38,7 @@ pub fn export(
     for (hash, meta) in fleet.bodies().filter(|(_, meta)| meta.references > 0) {
         for part in 0..meta.parts {
             let key = RowKey::BodyPart(hash, part);
-            let row = read(&key)?.ok_or_else(|| io::Error::other(BodyRemoved))?;
+            let row = read(&key)?.ok_or_else(|| io::Error::other(ConfigBodyRemoved))?;
             write_row(&key, &row)?;
         }
     }

@@ -26,7 +26,7 @@ use ampora_fleet::state::{Feature, Fleet};
 use ampora_ids::{KeyId, NodeId};
 use ampora_time::{FleetTime, WallTime};
 use bytes::Bytes;
-pub use export::{BodyRemoved, export};
+pub use export::{ConfigBodyRemoved, export};
 pub use read::Reader;
 use serde::{Deserialize, Serialize};
 pub use write::Writer;

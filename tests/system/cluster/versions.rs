@@ -36,7 +36,7 @@ fn runtime() -> tokio::runtime::Runtime {
 fn a_node_with_a_lower_feature_level_cannot_join() {
     let cluster = AMPORA.cluster_of_one(&[]);
     let token = DecodedJoinToken::decode(&cluster[1].join_token(1)).unwrap();
-    let (token_key, node_key) = (token.key().unwrap(), key());
+    let (token_key, node_key) = (token.derive_holder_key().unwrap(), key());
     let (address, keys) = (&token.addresses[0], &token.keys);
     let join_request = |level| JoinRequest {
         public_key: Bytes::new(),
@@ -108,7 +108,7 @@ fn a_rejected_node_exits_and_prints_the_reason() {
         keys: vec![node_key.key_hash()],
         secret: Secret::new([5; 32]),
     };
-    trust.set_join_tokens(&[token.key().unwrap().key_hash()].into());
+    trust.set_join_tokens(&[token.derive_holder_key().unwrap().key_hash()].into());
     let member = FakeMember {
         cluster: 7,
         join_response: JoinResponse::Refused {

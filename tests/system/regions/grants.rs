@@ -53,7 +53,7 @@ impl<'a> Intruder<'a> {
         let node_key = NodeKey::from_join_secret(&ampora_base::entropy::bytes()).unwrap();
         let roster =
             json!({"cluster_id": "7", "index": 1, "keys": [hex::encode(node_key.key_hash())], "addresses": []});
-        let callers = [token.key().unwrap(), node_key].map(|key| {
+        let callers = [token.derive_holder_key().unwrap(), node_key].map(|key| {
             let roster = Roster {
                 lineage: token.cluster,
                 index: 0,

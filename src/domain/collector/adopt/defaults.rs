@@ -34,7 +34,7 @@ pub(super) fn undo_report_changes(root: &mut SettingValue, labels: &RedactedLabe
         ));
     }
     for kind in ComponentKind::ALL {
-        for (id, settings) in root.map_mut(&[kind.section()]).into_iter().flatten() {
+        for (id, settings) in root.map_at_mut(&[kind.section()]).into_iter().flatten() {
             let type_name =
                 Component::from_id(kind, id).map_or_else(String::new, |component| normalize_type(&component.name));
             let component = format!("{} {id}", kind.name());
@@ -66,18 +66,18 @@ pub(super) fn undo_report_changes(root: &mut SettingValue, labels: &RedactedLabe
             }
         }
     }
-    if let Some(service) = root.map_mut(&[]).and_then(|root| root.get_mut("service")) {
+    if let Some(service) = root.as_map_mut().and_then(|root| root.get_mut("service")) {
         undo_service_changes(service);
     }
 }
 
 fn undo_service_changes(service: &mut SettingValue) {
     // In the resource, null removes an attribute that the collector would add.
-    let resource = service.map_mut(&["telemetry", "resource"]).into_iter().flatten();
+    let resource = service.map_at_mut(&["telemetry", "resource"]).into_iter().flatten();
     let removed: Vec<_> =
         resource.filter(|(_, value)| **value == SettingValue::Null).map(|(name, _)| name.clone()).collect();
     rewrite_for_file(service);
-    if let Some(resource) = service.map_mut(&["telemetry", "resource"]) {
+    if let Some(resource) = service.map_at_mut(&["telemetry", "resource"]) {
         resource.extend(removed.into_iter().map(|name| (name, SettingValue::Null)));
     }
     if let Some(defaults) = DEFAULTS.get(&["service"]) {
@@ -93,7 +93,7 @@ fn restore_omitted(settings: &mut SettingValue, zeros: &SettingValue) {
     for (path, zero) in zeros {
         let mut parents: Vec<_> = path.split("::").collect();
         if let Some(key) = parents.pop()
-            && let Some(parent) = settings.map_mut(&parents)
+            && let Some(parent) = settings.map_at_mut(&parents)
         {
             parent.entry(key.to_owned()).or_insert_with(|| zero.clone());
         }
@@ -109,7 +109,7 @@ fn remove_unused_secret(type_name: &str, settings: &mut SettingValue) {
         "basicauth" if !text(&["client_auth", "password_file"]).is_empty() => (&["client_auth"], "password"),
         _ => return,
     };
-    if let Some(parent) = settings.map_mut(parents) {
+    if let Some(parent) = settings.map_at_mut(parents) {
         parent.remove(key);
     }
 }
@@ -156,7 +156,7 @@ pub(super) fn remove_matching(setting: &mut SettingValue, defaults: &SettingValu
     if let (SettingValue::List(items), Some(defaults)) = (&mut *setting, defaults.get(&["*"])) {
         items.iter_mut().for_each(|item| remove_matching(item, defaults));
     }
-    let Some(entries) = setting.map_mut(&[]) else {
+    let Some(entries) = setting.as_map_mut() else {
         return;
     };
     entries.retain(|key, value| match defaults.get(&[key]).or_else(|| defaults.get(&["*"])) {

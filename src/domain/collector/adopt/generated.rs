@@ -10,9 +10,9 @@ pub(super) fn remove(root: &mut SettingValue) {
     let Some(prefix) = prefix(root) else { return };
     let is_generated = |id: &str| id.split_once('/').is_some_and(|(_, name)| name.starts_with(&prefix));
     for kind in ComponentKind::ALL {
-        root.map_mut(&[kind.section()]).into_iter().for_each(|section| section.retain(|id, _| !is_generated(id)));
+        root.map_at_mut(&[kind.section()]).into_iter().for_each(|section| section.retain(|id, _| !is_generated(id)));
     }
-    let Some(pipelines) = root.map_mut(&["service", "pipelines"]) else { return };
+    let Some(pipelines) = root.map_at_mut(&["service", "pipelines"]) else { return };
     let added: Vec<_> = pipelines.extract_if(.., |id, _| is_generated(id)).map(|(_, pipeline)| pipeline).collect();
     for pipeline in pipelines.values_mut() {
         let head = added.iter().find(|head| items(head, "exporters") == items(pipeline, "receivers"));
@@ -21,7 +21,7 @@ pub(super) fn remove(root: &mut SettingValue) {
             lists[0].1 = items(head, "receivers");
             lists[1].1.splice(..0, items(head, "processors"));
         }
-        let Some(entries) = pipeline.map_mut(&[]) else { continue };
+        let Some(entries) = pipeline.as_map_mut() else { continue };
         for (list, mut ids) in lists.into_iter().filter(|(_, ids)| !ids.is_empty()) {
             ids.retain(|id| !id.text().is_some_and(is_generated));
             entries.insert(list.to_owned(), SettingValue::List(ids));

@@ -145,7 +145,7 @@ impl Adoption {
             defaults::undo_report_changes(&mut root, labels, self);
         }
         for path in [&["service", "telemetry"][..], &["service"], &[]] {
-            if let Some(entries) = root.map_mut(path) {
+            if let Some(entries) = root.map_at_mut(path) {
                 entries.retain(|_, value| !value.is_empty());
             }
         }
@@ -157,7 +157,7 @@ impl Adoption {
         }
         self.warnings.extend(host::warnings(&mut root, form, labels));
         self.replace_nested_secrets(&mut root);
-        let mut entries: Vec<_> = root.map_mut(&[]).into_iter().flatten().collect();
+        let mut entries: Vec<_> = root.as_map_mut().into_iter().flatten().collect();
         entries.sort_by_key(|(key, _)| sections.iter().position(|section| section == key).unwrap_or(sections.len()));
         let mut text = String::new();
         for (key, value) in entries {

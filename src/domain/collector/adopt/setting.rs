@@ -79,14 +79,19 @@ impl SettingValue {
         self.get(path).and_then(SettingValue::text) == Some("true")
     }
 
+    /// Returns the entries of this value, if it is a map.
+    pub(super) fn as_map_mut(&mut self) -> Option<&mut SettingEntries> {
+        self.map_at_mut(&[])
+    }
+
     /// Returns the entries of the map at a path of keys. An empty path selects this value itself.
-    pub(super) fn map_mut(&mut self, path: &[&str]) -> Option<&mut SettingEntries> {
+    pub(super) fn map_at_mut(&mut self, path: &[&str]) -> Option<&mut SettingEntries> {
         let Self::Map(entries) = self else {
             return None;
         };
         match path {
             [] => Some(entries),
-            [key, rest @ ..] => entries.get_mut(*key)?.map_mut(rest),
+            [key, rest @ ..] => entries.get_mut(*key)?.map_at_mut(rest),
         }
     }
 

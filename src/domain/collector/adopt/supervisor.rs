@@ -18,10 +18,10 @@ fn is_opamp(id: &str) -> bool {
 /// In an assigned configuration, these settings would override the supervisor's and disconnect the collector from it.
 /// Even `reports_raw_config` cannot stay, because the extension is not valid without its server.
 pub(super) fn take_extension(root: &mut SettingValue) -> Option<SettingValue> {
-    if let Some(SettingValue::List(enabled_ids)) = root.map_mut(&["service"])?.get_mut("extensions") {
+    if let Some(SettingValue::List(enabled_ids)) = root.map_at_mut(&["service"])?.get_mut("extensions") {
         enabled_ids.retain(|id| !id.text().is_some_and(is_opamp));
     }
-    let extensions = root.map_mut(&["extensions"])?;
+    let extensions = root.map_at_mut(&["extensions"])?;
     let (_, extension) = extensions.iter().find(|(id, _)| is_opamp(id))?;
     let extension = extension.clone();
     extensions.retain(|id, _| !is_opamp(id));
@@ -43,7 +43,7 @@ pub(super) fn remove_telemetry(root: &mut SettingValue, extension: &SettingValue
                 && !is_custom_service_name
                 && (!labels_include_resource || DETECTED_ATTRIBUTES.contains(&name))
     };
-    if let Some(resource) = root.map_mut(&["service", "telemetry", "resource"]) {
+    if let Some(resource) = root.map_at_mut(&["service", "telemetry", "resource"]) {
         flatten_attributes(resource);
         resource.retain(|name, value| {
             let is_standard_schema =
@@ -67,7 +67,7 @@ const OFFERED_LISTS: [(&str, &str, &str); 3] =
 /// Removes the destinations for own telemetry that Ampora has offered. `url` is their base URL.
 pub(super) fn remove_offered_telemetry(root: &mut SettingValue, url: &str) {
     for (signal, list, kind) in OFFERED_LISTS {
-        let Some(settings) = root.map_mut(&["service", "telemetry", signal]) else { continue };
+        let Some(settings) = root.map_at_mut(&["service", "telemetry", signal]) else { continue };
         let Some(SettingValue::List(items)) = settings.get_mut(list) else { continue };
         let endpoint = format!("{url}/v1/{signal}");
         items.retain(|item| {

@@ -16,7 +16,7 @@ use crate::address::{host_and_port, resolver};
 use crate::check::{self, SourceFile};
 use crate::components::normalize_type;
 use crate::endpoints::settings::is_address_setting;
-use crate::inventory::is_unambiguous;
+use crate::inventory::parses_same_in_collector;
 use crate::tree::{YamlNode, YamlValue};
 use crate::{bridge, synopsis};
 
@@ -87,7 +87,7 @@ pub fn routes(files: &Files) -> Routes {
 /// Returns the facts about the files, or `None` unless each file is for a collector or a bridge, and a collector
 /// certainly parses it as Ampora does.
 fn analyze(files: &Files) -> Option<Routes> {
-    let roots: Vec<_> = files.iter().map(|file| synopsis::parse(&file.body)).collect::<Option<_>>()?;
+    let roots: Vec<_> = files.iter().map(|file| synopsis::parse_yaml(&file.body)).collect::<Option<_>>()?;
     let mut routes = Routes::new();
     let mut sources = Vec::new();
     for (file, root) in files.iter().zip(&roots) {
@@ -105,7 +105,7 @@ fn analyze(files: &Files) -> Option<Routes> {
         add_collector(&check::expand_paths(config?), &mut routes)?;
     }
     check::merged(&sources).map_or(Some(()), |root| add_collector(&root, &mut routes))?;
-    is_unambiguous(&roots).then_some(routes)
+    parses_same_in_collector(&roots).then_some(routes)
 }
 
 fn add_collector(root: &YamlNode, routes: &mut Routes) -> Option<()> {
@@ -175,7 +175,7 @@ impl Component<'_> {
         // Renaming an exporter changes nothing: only pipelines refer to it, and their facts use the digest of its
         // settings.
         let identity = digest([self.section, &kind, if self.section == "exporters" { "" } else { name.trim() }]);
-        let mut counted = Vec::new();
+        let mut relevant_digests = Vec::new();
         let mut first_address = None;
         visit_values(self.settings, &mut Vec::new(), &[0; 32], &mut |path, position, value| {
             let is_exempt = is_local || words_for_section(&HARMLESS, self.section).any(|pattern| covers(pattern, path));
@@ -187,14 +187,14 @@ impl Component<'_> {
                 let setting = digest([&identity, position, value.as_bytes()]);
                 // This fact omits the position, so that a list in a local component can gain harmless items.
                 routes.insert(digest([identity, digest(path), digest([value])]), route);
-                counted.push(setting);
+                relevant_digests.push(setting);
             }
         });
-        if is_local || counted.is_empty() && self.section == "service" {
+        if is_local || relevant_digests.is_empty() && self.section == "service" {
             return None;
         }
-        counted.sort_unstable();
-        let component_digest = digest([identity].iter().chain(&counted));
+        relevant_digests.sort_unstable();
+        let component_digest = digest([identity].iter().chain(&relevant_digests));
         routes.insert(component_digest, Route::new(&[self.section, self.id], None));
         Some((component_digest, first_address))
     }

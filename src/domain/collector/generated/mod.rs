@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use ampora_fleet::records::TapShape;
 use ampora_flow::volume::INTERVAL_SECONDS;
-use ampora_flow::{MAX_POINTS, POINTS_HEADER, Signal, TAPS_PATH, TapPoint, VOLUME_PATH};
+use ampora_flow::{MAX_POINTS, Signal, TAP_POINTS_HEADER, TAPS_PATH, TapPoint, VOLUME_PATH};
 use ampora_proto::config::{File, Files};
 use serde_json::{Value, json};
 
@@ -100,14 +100,16 @@ pub fn tap_shape(reported: &Value, signal: Option<Signal>) -> Option<TapShape> {
 /// Returns the signals whose entrances can be tapped in merged files.
 #[must_use]
 pub fn tapped_signals(files: &Files) -> BTreeSet<Signal> {
-    let Some(root) = destinations::merged(files).filter(|root| Prefix::of(root).0.is_some()) else { return [].into() };
+    let Some(root) = destinations::merge_readable_files(files).filter(|root| Prefix::of(root).0.is_some()) else {
+        return [].into();
+    };
     let pipelines = pipelines::read(&root).unwrap_or_default();
     entrances(&root, &pipelines, false).into_iter().map(|(point, _)| point.signal).collect()
 }
 
 /// Returns the part that adds the components to merged files; `None` if it would add none.
 pub(crate) fn part(files: &Files, generated: Generated) -> Option<Files> {
-    let root = destinations::merged(files)?;
+    let root = destinations::merge_readable_files(files)?;
     let pipelines = pipelines::read(&root)?;
     let prefix = Prefix::of(&root).0?;
     let mut exporters = pipelines.iter().flat_map(|pipeline| &pipeline.exporters);
@@ -148,12 +150,12 @@ fn entrances<'a>(root: &YamlNode, pipelines: &'a [Pipeline], may_cut: bool) -> V
         passed: shared(passed),
     };
     for pipeline @ Pipeline { signal, receivers, .. } in
-        pipelines.iter().filter(|pipeline| may_cut && pipeline.host_bound_lead() > 0)
+        pipelines.iter().filter(|pipeline| may_cut && pipeline.tap_position() > 0)
     {
         let is_free = |id: &String| !pipelines::is_connector(root, id) && !covered.contains(&(*signal, id.clone()));
         if !receivers.is_empty() && receivers.iter().all(is_free) {
             covered.extend(receivers.iter().map(|id| (*signal, id.clone())));
-            found.push((point(*signal, receivers, &pipeline.processors[..pipeline.host_bound_lead()]), Some(pipeline)));
+            found.push((point(*signal, receivers, &pipeline.processors[..pipeline.tap_position()]), Some(pipeline)));
         }
     }
     for Pipeline { signal, receivers, .. } in pipelines {
@@ -216,7 +218,7 @@ impl Builder {
     fn sender(path: &str, signal: Signal, points: &[&TapPoint], queue_size: u32) -> Value {
         json!({
             format!("{signal}_endpoint"): format!("{BASE_URL}{path}"),
-            "headers": {"Authorization": format!("Bearer {CREDENTIAL}"), POINTS_HEADER: json!(points).to_string()},
+            "headers": {"Authorization": format!("Bearer {CREDENTIAL}"), TAP_POINTS_HEADER: json!(points).to_string()},
             "timeout": "2s",
             "retry_on_failure": {"enabled": false},
             "sending_queue": {"queue_size": queue_size, "num_consumers": queue_size / 2},
@@ -288,7 +290,7 @@ impl Builder {
     /// Moves the receivers and the leading processors of a pipeline into a new one, which ends at `forward`. The rest
     /// keeps its name, by which Ampora recognizes the pipeline in an agent's reports.
     fn cut(&mut self, index: usize, pipeline: &Pipeline, forward: &String) {
-        let (head, tail) = pipeline.processors.split_at(pipeline.host_bound_lead());
+        let (head, tail) = pipeline.processors.split_at(pipeline.tap_position());
         let id = self.id(pipeline.signal.name(), format_args!("{index}-head"));
         self.pipeline(&id, &Vec::from_iter(&pipeline.receivers), &Vec::from_iter(head), &[forward]);
         let own = &mut self.document["service"]["pipelines"][&pipeline.id];

@@ -36,7 +36,7 @@ fn wiring(root: &YamlNode) -> Vec<String> {
 }
 
 fn wiring_of(files: &Files) -> Vec<String> {
-    wiring(&destinations::merged(files).unwrap())
+    wiring(&destinations::merge_readable_files(files).unwrap())
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn only_the_exits_to_real_exporters_are_counted() {
 #[test]
 fn no_component_of_an_operator_passes_for_a_tap() {
     let yaml = PODS.replace("otlp_grpc", "otlp_grpc/ampora-0");
-    let prefix = Prefix::of(&destinations::merged(&offered(&yaml, false, None)).unwrap());
+    let prefix = Prefix::of(&destinations::merge_readable_files(&offered(&yaml, false, None)).unwrap());
     assert!(!prefix.matches("otlp_grpc/ampora-0") && prefix.matches("failover/ampora2-0"));
     let tapped = wiring_of(&offered(&yaml, false, Some(TapShape::Standing)));
     assert!(tapped.iter().any(|it| it.starts_with("logs: forward/ampora2-0 >")), "{tapped:#?}");

@@ -42,7 +42,7 @@ fn every_file_passes_the_check_without_a_warning_and_the_table_knows_its_compone
         let has_log = body.contains("wal:");
         let is_expected = |it: &check::Finding| it.severity == Severity::Info && has_log && it.path.contains("remote");
         assert!(report.findings.iter().all(is_expected), "{:?}\n{body}", report.findings);
-        assert!(!report.unchecked.contains(&Unchecked::OtherComponents), "{body}");
+        assert!(!report.unchecked.contains(&Unchecked::ComponentsWithoutSchema), "{body}");
     }
 }
 

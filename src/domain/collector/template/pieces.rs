@@ -214,7 +214,7 @@ fn nesting(text: &str, mut depth: usize) -> Nesting {
 
 /// Returns whether a file is a resource that holds a collector's configuration as text, which is parsed a second time.
 fn embeds_yaml(source: &TemplateFile<'_>) -> bool {
-    let root = source.text.contains("spec").then(|| synopsis::parse(&source.file.body)).flatten();
+    let root = source.text.contains("spec").then(|| synopsis::parse_yaml(&source.file.body)).flatten();
     root.filter(bridge::is_resource)
         .is_some_and(|root| root.at(&["spec", "config"]).is_some_and(|config| config.text().is_some()))
 }

@@ -44,15 +44,15 @@ struct Collection {
 /// # Errors
 /// Returns the line of a syntax error.
 pub(super) fn find(text: &str) -> Result<Vec<Scalar>, usize> {
-    // `yaml::translate` keeps the number of characters, but not that of bytes.
+    // `yaml::substitute_for_parser` keeps the number of characters, but not that of bytes.
     let offsets: Vec<_> = text.char_indices().map(|(offset, _)| offset).collect();
     let offset = |index: usize| offsets.get(index).copied().unwrap_or(text.len());
-    let translated = yaml::translate(text);
+    let substituted = yaml::substitute_for_parser(text);
     let mut found = Vec::<Scalar>::new();
     let mut anchors = BTreeMap::new();
     let mut open = Vec::<Collection>::new();
     let mut previous_end = 0;
-    for next in Parser::new_from_str(&translated) {
+    for next in Parser::new_from_str(&substituted) {
         let (event, span) = next.map_err(|error| error.marker().line())?;
         let range = offset(span.start.index())..offset(span.end.index());
         let is_in_flow = open.last().is_some_and(|parent| parent.is_flow);
@@ -63,7 +63,7 @@ pub(super) fn find(text: &str) -> Result<Vec<Scalar>, usize> {
             parent.children += 1;
         }
         if let Some((value, style)) = event.scalar() {
-            let value = yaml::restore(value, style == ScalarStyle::DoubleQuoted);
+            let value = yaml::restore_substituted(value, style == ScalarStyle::DoubleQuoted);
             if references::scan(&value).next().is_some() {
                 anchors.extend(event.anchor_id().map(|anchor| (anchor, found.len())));
                 let is_converted = event.tag().is_some_and(|tag| !tag.is_yaml_core_schema_tag("str"));

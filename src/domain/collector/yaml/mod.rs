@@ -14,7 +14,7 @@ mod text;
 
 use self::decode::{NodeDecoder, NodeSummary};
 pub use self::text::decode as decode_text;
-pub(crate) use self::text::{restore, translate};
+pub(crate) use self::text::{restore_substituted, substitute_for_parser};
 
 /// A summary of a valid YAML file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub struct SyntaxError {
 pub fn read(file: &[u8]) -> Result<YamlSummary, SyntaxError> {
     let text = text::decode(file)?;
     text::check_version(&text)?;
-    let text = translate(&text);
+    let text = substitute_for_parser(&text);
     text::check_depth(&text)?;
     let text = text::forbid_question_marks(&text);
     let mut documents = yaml_serde::Deserializer::from_str(&text);

@@ -13,7 +13,7 @@ const DEPTH_MAX: usize = 128;
 /// Maximum number of opening brackets after a syntax error. [`check_depth`] cannot measure the depth past an error,
 /// so it counts the remaining brackets instead.
 const BRACKETS_MAX: usize = 1024;
-/// Characters that [`translate`] may hide from a parser, each with its substitute. The substitutes are Unicode
+/// Characters that [`substitute_for_parser`] may hide from a parser, each with its substitute. The substitutes are Unicode
 /// noncharacters, which are reserved for such internal use.
 const SUBSTITUTES: [(char, char); 6] = [
     ('{', '\u{fdd4}'),
@@ -105,7 +105,7 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
     Ok(())
 }
 
-/// Replaces characters so that a parser treats them as go-yaml does. [`restore`] puts them back.
+/// Replaces characters so that a parser treats them as go-yaml does. [`restore_substituted`] puts them back.
 ///
 /// - In a plain scalar inside brackets, go-yaml reads `:` before a comma or bracket as text.
 /// - Within double quotes, go-yaml knows the escape `\'`, and does not know `\/`.
@@ -113,8 +113,8 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
 /// - go-yaml never sees the braces of `${ampora:NAME}`, so that reference needs no quotes inside brackets.
 ///
 /// In all other contexts, both the originals and their substitutes are ordinary text.
-pub(crate) fn translate(text: &str) -> String {
-    let mut translated = String::with_capacity(text.len());
+pub(crate) fn substitute_for_parser(text: &str) -> String {
+    let mut substituted = String::with_capacity(text.len());
     let mut previous = ' ';
     let mut is_escaped = false;
     let mut characters = text.char_indices().peekable();
@@ -125,21 +125,21 @@ pub(crate) fn translate(text: &str) -> String {
         references.next_if(|range| range.end <= offset);
         let is_hidden = match character {
             '{' | '}' => references.peek().is_some_and(|range| range.contains(&offset)),
-            ':' => is_word_character(previous) && next.is_some_and(|next| ",?[]{}".contains(next)),
+            ':' => is_plain_scalar_character(previous) && next.is_some_and(|next| ",?[]{}".contains(next)),
             '\\' => !is_escaped && next == Some('\''),
             '/' => is_escaped,
             _ => character == '\u{feff}',
         };
         let substitute = SUBSTITUTES.iter().find(|(original, _)| is_hidden && *original == character);
-        translated.push(substitute.map_or(character, |(_, substitute)| *substitute));
+        substituted.push(substitute.map_or(character, |(_, substitute)| *substitute));
         previous = character;
         is_escaped = character == '\\' && !is_escaped;
     }
-    translated
+    substituted
 }
 
-/// Undoes [`translate`] in the value of a scalar. `has_escapes` is set for a scalar in double quotes.
-pub(crate) fn restore(scalar: &str, has_escapes: bool) -> String {
+/// Undoes [`substitute_for_parser`] in the value of a scalar. `has_escapes` is set for a scalar in double quotes.
+pub(crate) fn restore_substituted(scalar: &str, has_escapes: bool) -> String {
     let restore = |character| match SUBSTITUTES.iter().find(|(_, substitute)| *substitute == character) {
         Some(('\\', _)) if has_escapes => None,
         Some((original, _)) => Some(*original),
@@ -155,8 +155,8 @@ pub(super) fn forbid_question_marks(text: &str) -> String {
     // The last non-blank character of the current line, or a line feed if there is none yet.
     let mut last_non_blank = '\n';
     let replace = |character: char| {
-        let continues_scalar = is_word_character(last_non_blank) && !"-:?".contains(last_non_blank);
-        let is_in_scalar = is_word_character(previous) || continues_scalar;
+        let continues_scalar = is_plain_scalar_character(last_non_blank) && !"-:?".contains(last_non_blank);
+        let is_in_scalar = is_plain_scalar_character(previous) || continues_scalar;
         previous = character;
         if character == '\n' || !character.is_whitespace() {
             last_non_blank = character;
@@ -166,6 +166,6 @@ pub(super) fn forbid_question_marks(text: &str) -> String {
     text.chars().map(replace).collect()
 }
 
-fn is_word_character(character: char) -> bool {
+fn is_plain_scalar_character(character: char) -> bool {
     !character.is_whitespace() && !",[]{}\"'".contains(character)
 }

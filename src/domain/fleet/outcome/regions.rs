@@ -42,5 +42,5 @@ pub enum RegionRejection {
     ForeignRollout(RolloutId),
     /// The calling cluster tried to skip a stage or a gate of the local group's own plan.
     #[error("rollout {0} follows its group's plan, so only a local operator can skip a stage or a gate")]
-    StandingStage(RolloutId),
+    CannotOverrideGroupPlan(RolloutId),
 }

@@ -41,7 +41,7 @@ impl CredentialSource {
     }
 
     /// Returns the id of the token or the name of the rule.
-    pub fn account(&self) -> Option<&Arc<str>> {
+    pub fn quota_account(&self) -> Option<&Arc<str>> {
         match self {
             Self::Token(account) | Self::Rule(account) => Some(account),
             Self::Unknown => None,
@@ -143,10 +143,10 @@ impl Principal {
 
     /// Returns the id of the token or the name of the rule. All agents with the same account share one quota in each
     /// limit of a node.
-    pub fn account(&self) -> Option<&Arc<str>> {
+    pub fn quota_account(&self) -> Option<&Arc<str>> {
         match self {
             Self::Token(id) => Some(id),
-            Self::Agent(identity) => identity.source.account(),
+            Self::Agent(identity) => identity.source.quota_account(),
         }
     }
 }

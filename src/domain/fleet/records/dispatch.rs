@@ -146,7 +146,7 @@ pub struct Delivery {
     /// Wall time at which it was sent.
     pub sent_at: Option<WallTime>,
     /// Fleet time at which it was sent.
-    pub sent_at_fleet: Option<FleetTime>,
+    pub sent_at_fleet_time: Option<FleetTime>,
     /// Wall time at which it finished.
     pub finished_at: Option<WallTime>,
     /// The session under which it was sent.

@@ -44,7 +44,7 @@ pub const MARKS_MAX: usize = 256;
 /// The maximum number of deliveries that one entry creates, cancels or expires.
 ///
 /// This is half of [`ROWS_MAX`], which leaves room for the rows of their dispatches.
-pub const DELIVERIES_STEP: usize = 256;
+pub const DELIVERIES_PER_ENTRY_MAX: usize = 256;
 
 /// The maximum number of agents that one entry examines while it creates the deliveries for a selector.
 ///

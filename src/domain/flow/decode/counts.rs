@@ -9,7 +9,7 @@ use super::otlp::{self, Metric, NumberDataPoint, Parent, Points, Request};
 /// The number of records of one resource that have left the pipelines at one point since the collector's last export.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceCount {
-    /// The index of that point in [`POINTS_HEADER`](crate::POINTS_HEADER).
+    /// The index of that point in [`TAP_POINTS_HEADER`](crate::TAP_POINTS_HEADER).
     pub point: usize,
     /// The resource's `service.name`; empty if it has none.
     pub service: Bytes,

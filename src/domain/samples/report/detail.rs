@@ -26,11 +26,11 @@ pub(super) fn of(
     deliveries: &[Delivery<'_>],
     focus: &ReplayFocus,
 ) -> Result<Option<ReplayDetail>, UnknownFocus> {
-    let lanes = &comparison.new.plan.lanes;
+    let pipelines = &comparison.new.plan.pipelines;
     let none = BTreeSet::new();
-    let at_steps = steps
-        .iter()
-        .map(|((lane, position), pairs)| (&lanes[*lane].steps[*position].id, Some(&lanes[*lane].id), pairs, &none));
+    let at_steps = steps.iter().map(|((pipeline_index, position), pairs)| {
+        (&pipelines[*pipeline_index].steps[*position].id, Some(&pipelines[*pipeline_index].id), pairs, &none)
+    });
     let mut at_exits: Vec<_> =
         deliveries.iter().map(|delivery| (&delivery.exit.0, None, &delivery.pairs, &comparison.varying)).collect();
     at_exits.sort_by_cached_key(|(_, _, pairs, _)| Reverse(pairs.len() as u64 - matching::count(*pairs).kept));
@@ -89,8 +89,8 @@ pub(super) fn of(
 /// Maps the number of each dropped record to the ID of a step that has dropped it.
 fn droppers<'a>(comparison: &'a Comparison, steps: &StepPairs<'_>) -> BTreeMap<u32, &'a String> {
     let mut droppers = BTreeMap::new();
-    for ((lane, position), pairs) in steps {
-        let id = &comparison.new.plan.lanes[*lane].steps[*position].id;
+    for ((pipeline_index, position), pairs) in steps {
+        let id = &comparison.new.plan.pipelines[*pipeline_index].steps[*position].id;
         droppers.extend(pairs.iter().filter_map(Pair::dropped).map(|record| (record.number, id)));
     }
     droppers

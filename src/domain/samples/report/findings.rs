@@ -65,8 +65,8 @@ fn finding(kind: Kind, component: &str, text: String, detail: &str) -> ReplayFin
 fn of_steps(run: &Run, steps: &StepPairs<'_>) -> Vec<ReplayFinding> {
     // A processor that several pipelines share is judged by all its records.
     let mut by_id = BTreeMap::<_, (&ReplayedComponent, Vec<Pair<'_>>)>::new();
-    for ((lane, position), pairs) in steps {
-        let step = &run.plan.lanes[*lane].steps[*position];
+    for ((pipeline_index, position), pairs) in steps {
+        let step = &run.plan.pipelines[*pipeline_index].steps[*position];
         by_id.entry(&step.id).or_insert((step, Vec::new())).1.extend(pairs);
     }
     let mut findings: Vec<_> = run.failures.iter().map(failure).collect();
@@ -138,7 +138,7 @@ fn drops(step: &ReplayedComponent, pairs: &[Pair<'_>]) -> Option<ReplayFinding> 
 /// Returns the patterns of a step's replacements that match no name and no value before or after it. Go and Rust have
 /// nearly the same syntax, and a pattern that cannot be compiled here is not judged.
 fn unmatched_patterns<'a>(step: &'a ReplayedComponent, pairs: &[Pair<'_>]) -> Vec<&'a str> {
-    let calls = step.texts.iter().flat_map(|text| REPLACE_PATTERN_CALL.captures_iter(text));
+    let calls = step.scalar_values.iter().flat_map(|text| REPLACE_PATTERN_CALL.captures_iter(text));
     let written = calls.filter_map(|captures| captures.get(1));
     let compiled =
         written.take(PATTERNS_MAX).filter(|pattern| !pattern.as_str().contains("${")).filter_map(|written| {

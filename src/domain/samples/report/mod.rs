@@ -16,7 +16,7 @@ use ampora_api_types::replays::{
 };
 use ampora_api_types::samples::MEASURE;
 use ampora_api_types::sentences::enumerated;
-use ampora_collector::replay::{Lane, Treatment};
+use ampora_collector::replay::{PlannedPipeline, Treatment};
 use ampora_flow::Signal;
 
 pub use self::words::percent_text;
@@ -76,7 +76,7 @@ impl Comparison {
             measure: MEASURE.to_owned(),
             expected_drop: if self.old.is_some() { expected_drop(&exporters) } else { None },
             exporters,
-            pipelines: self.new.used_lanes().into_iter().map(|index| self.pipeline(index, &steps)).collect(),
+            pipelines: self.new.used_pipelines().into_iter().map(|index| self.pipeline(index, &steps)).collect(),
             skipped,
             approximate,
             findings,
@@ -106,7 +106,8 @@ impl Comparison {
         let mut old = earlier.exits();
         for (exit @ (id, signal), (address, after)) in &new {
             let is_former = |(other, theirs): &(&Exit, &Option<Arc<str>>)| {
-                let is_connected = self.new.plan.lies_behind(&other.0, id) || earlier.plan.lies_behind(id, &other.0);
+                let is_connected =
+                    self.new.plan.is_downstream_of(&other.0, id) || earlier.plan.is_downstream_of(id, &other.0);
                 other.1 == *signal
                     && !new.contains_key(*other)
                     && (is_connected || address.is_some() && *theirs == address)
@@ -143,13 +144,13 @@ impl Comparison {
     }
 
     fn pipeline(&self, index: usize, steps: &StepPairs<'_>) -> ReplayedPipeline {
-        let lane = &self.new.plan.lanes[index];
+        let pipeline = &self.new.plan.pipelines[index];
         let entering = self.new.after(index, 0);
         let step = |position: usize| {
-            let id = &lane.steps[position].id;
+            let id = &pipeline.steps[position].id;
             ReplayedStep {
                 id: id.clone(),
-                fidelity: match treatment(&self.new, lane, position) {
+                fidelity: match treatment(&self.new, pipeline, position) {
                     Treatment::Exact => StepFidelity::Replayed,
                     Treatment::Approximate(_) => StepFidelity::Approximate,
                     Treatment::Transparent | Treatment::Skipped(_) => StepFidelity::NotReplayed,
@@ -162,18 +163,18 @@ impl Comparison {
                     .filter(|failure| failure.component == *id)
                     .map(|failure| failure.count)
                     .sum(),
-                against: self.old.as_ref().map(|old| earlier_step(old, lane, position)),
+                against: self.old.as_ref().map(|old| earlier_step(old, pipeline, position)),
             }
         };
         ReplayedPipeline {
-            id: lane.id.clone(),
-            signal: signal_name(lane.signal).into(),
-            receivers: lane.receivers.clone(),
+            id: pipeline.id.clone(),
+            signal: signal_name(pipeline.signal).into(),
+            receivers: pipeline.receivers.clone(),
             records: entering.len() as u64,
             bytes: entering.iter().map(|record| record.bytes).sum(),
             services: entering.iter().map(|record| record.service()).collect::<BTreeSet<_>>().len(),
-            steps: (0..lane.steps.len()).map(step).collect(),
-            exporters: lane.exporters.iter().map(|(id, _)| id.clone()).collect(),
+            steps: (0..pipeline.steps.len()).map(step).collect(),
+            exporters: pipeline.exporters.iter().map(|(id, _)| id.clone()).collect(),
         }
     }
 
@@ -182,7 +183,7 @@ impl Comparison {
             self.new.input.batches().filter(|batch| self.new.plan.route(batch.signal(), &batch.receivers).is_empty());
         let mut notes = BTreeSet::from_iter(unrouted.map(|batch| {
             let receiver = batch.receivers.first().map(|id| format!(" from {id}")).unwrap_or_default();
-            let is_part = self.new.plan.lanes.iter().all(|lane| lane.receivers.is_empty());
+            let is_part = self.new.plan.pipelines.iter().all(|pipeline| pipeline.receivers.is_empty());
             let hint = if is_part { " If it is a part, replay it with `--part`." } else { "" };
             format!("No pipeline of {} receives {}{receiver}.{hint}", self.new.name, batch.signal())
         }));
@@ -215,8 +216,8 @@ fn outcome(Delivery { exit: (id, signal), address, pairs }: &Delivery<'_>) -> Ex
 fn step_pairs(run: &Run) -> StepPairs<'_> {
     let mut all = StepPairs::new();
     let none = BTreeSet::new();
-    for index in run.used_lanes() {
-        for position in 0..run.plan.lanes[index].steps.len() {
+    for index in run.used_pipelines() {
+        for position in 0..run.plan.pipelines[index].steps.len() {
             let pairs = matching::pairs(&run.after(index, position), &run.after(index, position + 1), &none);
             all.insert((index, position), pairs);
         }
@@ -226,13 +227,13 @@ fn step_pairs(run: &Run) -> StepPairs<'_> {
 
 /// Returns how a step is replayed. An exact step becomes approximate if an earlier step was skipped, unless the sample
 /// had already passed that step.
-fn treatment(run: &Run, lane: &Lane, position: usize) -> Treatment {
-    let mut earlier = lane.steps[..position].iter().filter(|step| !run.has_passed(&step.id));
-    match (&lane.steps[position].treatment, earlier.find(|step| matches!(step.treatment, Treatment::Skipped(_)))) {
+fn treatment(run: &Run, pipeline: &PlannedPipeline, position: usize) -> Treatment {
+    let mut earlier = pipeline.steps[..position].iter().filter(|step| !run.has_passed(&step.id));
+    match (&pipeline.steps[position].treatment, earlier.find(|step| matches!(step.treatment, Treatment::Skipped(_)))) {
         (Treatment::Exact, Some(skipped)) => {
             Treatment::Approximate(format!("it follows {}, which was skipped", skipped.id))
         }
-        (Treatment::Skipped(reason), _) if run.has_passed(&lane.steps[position].id) => {
+        (Treatment::Skipped(reason), _) if run.has_passed(&pipeline.steps[position].id) => {
             Treatment::Skipped(format!("{reason}; the sample has passed it already"))
         }
         (own, _) => own.clone(),
@@ -248,9 +249,10 @@ struct Remarks {
 /// Returns the skipped and the approximate steps of the lanes that records enter.
 fn remarks(run: &Run) -> Remarks {
     let mut lists = Remarks::default();
-    for lane in run.used_lanes().into_iter().map(|index| &run.plan.lanes[index]) {
-        let steps = lane.steps.iter().zip(0..).map(|(step, position)| (&step.id, treatment(run, lane, position)));
-        let connectors = lane.exporters.iter().filter_map(|(id, _)| run.plan.connectors.get(id));
+    for pipeline in run.used_pipelines().into_iter().map(|index| &run.plan.pipelines[index]) {
+        let steps =
+            pipeline.steps.iter().zip(0..).map(|(step, position)| (&step.id, treatment(run, pipeline, position)));
+        let connectors = pipeline.exporters.iter().filter_map(|(id, _)| run.plan.connectors.get(id));
         for (id, treatment) in steps.chain(connectors.map(|connector| (&connector.id, connector.treatment.clone()))) {
             let (list, reason): (&mut Vec<StepRemark>, _) = match treatment {
                 Treatment::Skipped(reason) => (&mut lists.skipped, reason),
@@ -267,13 +269,14 @@ fn remarks(run: &Run) -> Remarks {
 
 /// Returns the figures of the old run after the same step. If the old run lacks that step, uses the last earlier step
 /// that both runs have.
-fn earlier_step(old: &Run, lane: &Lane, position: usize) -> EarlierStep {
-    let Some(index) = old.plan.lanes.iter().position(|other| other.id == lane.id) else {
+fn earlier_step(old: &Run, pipeline: &PlannedPipeline, position: usize) -> EarlierStep {
+    let Some(index) = old.plan.pipelines.iter().position(|other| other.id == pipeline.id) else {
         return EarlierStep { new: true, edited: false, records: 0, bytes: 0 };
     };
-    let steps = &old.plan.lanes[index].steps;
-    let step = &lane.steps[position];
-    let shared = lane.steps[..=position].iter().rev().find_map(|own| steps.iter().position(|other| other.id == own.id));
+    let steps = &old.plan.pipelines[index].steps;
+    let step = &pipeline.steps[position];
+    let shared =
+        pipeline.steps[..=position].iter().rev().find_map(|own| steps.iter().position(|other| other.id == own.id));
     let records = old.after(index, shared.map_or(0, |at| at + 1));
     let same = steps.iter().find(|other| other.id == step.id);
     EarlierStep {

@@ -1,10 +1,10 @@
 //! Logs, metrics and traces.
 
 pub mod dispatches;
+pub mod event_stream;
 pub mod exports;
 pub mod frames;
 pub mod history;
-pub mod live;
 pub mod log_limiter;
 pub mod logs;
 pub mod metrics;

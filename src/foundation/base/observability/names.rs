@@ -6,10 +6,10 @@
 
 use strum::VariantNames;
 
+use super::event_stream::ResyncReason;
 use super::exports::ExportOutcome;
 use super::frames::{MessageKind, RejectReason};
 use super::history::DropReason;
-use super::live::ResyncReason;
 use super::peers::PeerRejection;
 use crate::tasks::TaskName;
 

@@ -134,7 +134,7 @@ fn region_code(rejection: &RegionRejection) -> Code {
         RegionRejection::OwnCluster | RegionRejection::InvitationExpired | RegionRejection::InvitationUsed => {
             Code::InvitationRefused
         }
-        RegionRejection::ForeignRollout(_) | RegionRejection::StandingStage(_) => Code::RegionForbidden,
+        RegionRejection::ForeignRollout(_) | RegionRejection::CannotOverrideGroupPlan(_) => Code::RegionForbidden,
     }
 }
 

@@ -11,18 +11,18 @@ pub(crate) struct Resource {
     /// The description of the tag.
     pub(crate) text: &'static str,
     /// The functions that declare the routes which a caller with a team may use, one function for each module.
-    pub(crate) team_routes: &'static [fn() -> Vec<Route>],
+    pub(crate) routes_open_to_teams: &'static [fn() -> Vec<Route>],
     /// The functions that declare the routes which refuse a caller with a team.
-    pub(crate) cluster_routes: &'static [fn() -> Vec<Route>],
+    pub(crate) routes_denied_to_teams: &'static [fn() -> Vec<Route>],
     /// The parameters in the paths of the routes.
     pub(crate) parameters: &'static [PathParameter],
 }
 
 impl Resource {
     pub(crate) fn all_routes(&self) -> impl Iterator<Item = Route> + use<> {
-        let for_teams = self.team_routes.iter().flat_map(|routes| routes());
+        let for_teams = self.routes_open_to_teams.iter().flat_map(|routes| routes());
         let for_teams = for_teams.map(|route| Route { is_open_to_teams: true, ..route });
-        for_teams.chain(self.cluster_routes.iter().flat_map(|routes| routes()))
+        for_teams.chain(self.routes_denied_to_teams.iter().flat_map(|routes| routes()))
     }
 }
 

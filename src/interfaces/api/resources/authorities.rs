@@ -22,8 +22,8 @@ use crate::http::route::{ADMIN, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "authorities",
     text: "The certificate authorities that sign the certificates of agents.",
-    team_routes: &[],
-    cluster_routes: &[routes],
+    routes_open_to_teams: &[],
+    routes_denied_to_teams: &[routes],
     parameters: &[],
 };
 
@@ -80,7 +80,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
                 if matches!(error, AuthorityError::Key | AuthorityError::Mismatch) { "/key" } else { "/certificate" };
             Problem::at(Code::ValidationFailed, pointer, error)
         })?;
-    let fleet = key::create_if_absent(&api, &write).await?.fleet;
+    let fleet = key::ensure_secrets_key(&api, &write).await?.fleet;
     let proposal = signer.to_proposal(is_imported, &fleet, api.backend.vault()).map_err(ChangeError::from)?;
     write.propose(&api, proposal).await?;
     Ok((StatusCode::CREATED, list(State(api)).await))

@@ -31,8 +31,8 @@ use crate::http::route::{ADMIN, Route};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "enrollment-rules",
     text: "Rules that admit agents by a certificate of another authority, or by a JWT.",
-    team_routes: &[],
-    cluster_routes: &[routes],
+    routes_open_to_teams: &[],
+    routes_denied_to_teams: &[routes],
     parameters: &[PathParameter::NAME],
 };
 

@@ -43,8 +43,8 @@ pub(super) const OPERATOR_TTL_SECONDS_MAX: u64 = 86_400;
 pub(super) const RESOURCE: Resource = Resource {
     tag: "enrollment-tokens",
     text: "Credentials for agents.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter::TOKEN_ID],
 };
 

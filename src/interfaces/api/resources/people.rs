@@ -23,8 +23,8 @@ use crate::http::route::{ADMIN, Route};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "people",
     text: "The people who have signed in at the identity provider.",
-    team_routes: &[],
-    cluster_routes: &[routes],
+    routes_open_to_teams: &[],
+    routes_denied_to_teams: &[routes],
     parameters: &[PathParameter::opaque("people/{id}", "The ID of a person.", "person-0123456789abcdef")],
 };
 

@@ -22,8 +22,8 @@ const METRICS_TYPE: &str = "text/plain; version=0.0.4";
 pub(super) const RESOURCE: Resource = Resource {
     tag: "health",
     text: "Health probes and metrics.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[],
 };
 

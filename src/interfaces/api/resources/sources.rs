@@ -21,8 +21,8 @@ use crate::http::route::{OPERATOR, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "sources",
     text: "The directories that own objects.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter::NAME],
 };
 

@@ -24,8 +24,8 @@ use crate::http::route::{ADMIN, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "teams",
     text: "The owners of agents, groups, configurations, secrets and tokens.",
-    team_routes: &[reading_routes],
-    cluster_routes: &[writing_routes],
+    routes_open_to_teams: &[reading_routes],
+    routes_denied_to_teams: &[writing_routes],
     parameters: &[PathParameter::NAME],
 };
 

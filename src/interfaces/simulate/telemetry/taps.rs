@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ampora_flow::{POINTS_HEADER, Signal, TAPS_PATH, TapPoint};
+use ampora_flow::{Signal, TAP_POINTS_HEADER, TAPS_PATH, TapPoint};
 use ampora_proto::wire;
 use serde_json::Value;
 
@@ -32,7 +32,7 @@ impl AddedExporter {
     }
 
     fn of(settings: &Value) -> Option<Self> {
-        let points = serde_json::from_str(settings["headers"][POINTS_HEADER].as_str()?).ok()?;
+        let points = serde_json::from_str(settings["headers"][TAP_POINTS_HEADER].as_str()?).ok()?;
         let endpoint = SIGNALS.iter().find_map(|signal| settings[format!("{signal}_endpoint")].as_str())?.to_owned();
         let headers = settings["headers"].as_object()?.iter();
         let headers =

@@ -14,8 +14,8 @@ use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::records::{Principal, ReleaseReason};
 use ampora_ids::InstanceUid;
 use ampora_opamp::{
-    AgentConnection, AgentHandler, AuthFailure, BadExport, Certified, ClientInfo, CloseReason, CredentialRequest,
-    Denial, ExportKind, ExportSender, MessageReply, Push, RetryAfter,
+    AgentConnection, AgentHandler, AuthFailure, BadExport, CertificateCheck, ClientInfo, CloseReason,
+    CredentialRequest, Denial, ExportKind, ExportSender, MessageReply, Push, RetryAfter,
 };
 use ampora_proto::frame::{self, Incoming, Malformed, MalformedReason};
 use ampora_proto::session::{ConnectionKey, full_state_request};
@@ -77,7 +77,7 @@ impl AgentEndpoint {
 impl AgentHandler for AgentEndpoint {
     type Connection = AgentSocket;
 
-    fn identify_certificate(&self, chain: &[CertificateDer<'_>]) -> Certified {
+    fn identify_certificate(&self, chain: &[CertificateDer<'_>]) -> CertificateCheck {
         let fleet = &self.server.node.consensus.view().fleet;
         ampora_credentials::certify(fleet, chain, self.server.node.clock.wall_time()).map_err(CertificateRefusal::text)
     }
@@ -86,9 +86,9 @@ impl AgentHandler for AgentEndpoint {
         &self,
         client: IpAddr,
         headers: &HeaderMap,
-        certified: Option<&Certified>,
+        certificate_check: Option<&CertificateCheck>,
     ) -> Result<Option<Principal>, AuthFailure> {
-        authentication::authenticate(&self.server.identities, client, headers, certified)
+        authentication::authenticate(&self.server.identities, client, headers, certificate_check)
     }
 
     fn quota_key(&self, peer: &ClientInfo) -> QuotaKey {
@@ -151,7 +151,7 @@ impl AgentHandler for AgentEndpoint {
     }
 
     fn authenticate_export(&self, client: IpAddr, headers: &HeaderMap) -> Option<ExportSender> {
-        authentication::exporter(&self.server.node, client, headers)
+        authentication::authenticate_export(&self.server.node, client, headers)
     }
 
     fn packages(&self) -> Option<&Arc<ampora_packages::PackageStore>> {

@@ -138,9 +138,9 @@ pub(crate) fn receive_export(
         return Err(BadExport::Overload);
     }
     let uid = match &sender.origin {
-        ExportOrigin::Asked(uid) => *uid,
-        ExportOrigin::Unasked { .. } if kind != ExportKind::Metrics => return Err(BadExport::OtherAgent),
-        ExportOrigin::Unasked { principal, .. } => named_agent(&flow.node, principal.as_ref(), &body)?,
+        ExportOrigin::OfferedCredential(uid) => *uid,
+        ExportOrigin::OpampCredential { .. } if kind != ExportKind::Metrics => return Err(BadExport::OtherAgent),
+        ExportOrigin::OpampCredential { principal, .. } => named_agent(&flow.node, principal.as_ref(), &body)?,
     };
     match kind {
         ExportKind::Metrics => match decode_metrics(body).map_err(|_| BadExport::Malformed)? {

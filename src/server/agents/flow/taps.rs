@@ -25,14 +25,14 @@ const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
 /// Returns the tap points in the header of an export, if they are well-formed.
 pub(super) fn points(sender: &ExportSender) -> Option<Vec<TapPoint>> {
-    let points: Vec<TapPoint> = serde_json::from_slice(sender.points.as_ref()?.as_bytes()).ok()?;
+    let points: Vec<TapPoint> = serde_json::from_slice(sender.tap_points.as_ref()?.as_bytes()).ok()?;
     (points.len() <= MAX_POINTS && points.iter().all(TapPoint::is_within_limits)).then_some(points)
 }
 
 /// Returns `true` if the batch of a tap is wanted. Otherwise, counts the refusal in a metric.
 pub(crate) fn is_tap_open(flow: &Flow, sender: &ExportSender) -> bool {
     let fleet = &flow.node.consensus.view().fleet;
-    let agent = if let ExportOrigin::Asked(uid) = sender.origin { fleet.agent(uid) } else { None };
+    let agent = if let ExportOrigin::OfferedCredential(uid) = sender.origin { fleet.agent(uid) } else { None };
     let outcome =
         match (agent.filter(|agent| agent.tap().is_some()), points(sender).and_then(|mut points| points.pop())) {
             (None, _) => ExportOutcome::Unwanted,

@@ -165,7 +165,7 @@ impl Watched {
         FlowStatus::Silent(match outlets().and_then(|outlets| outlets.obstacle) {
             _ if is_heard => SilenceCause::Starting,
             Some(Obstacle::LevelNone | Obstacle::EmptyKey) => SilenceCause::MetricsOff,
-            Some(Obstacle::OwnReaders) => SilenceCause::OwnReaders,
+            Some(Obstacle::CustomReadersOnly) => SilenceCause::OwnReaders,
             None if was_heard => SilenceCause::Stopped,
             None if now.ms_since(self.asked_at()) < STARTING_MS => SilenceCause::Starting,
             None if self.heard_at.is_some() => SilenceCause::Stopped,

@@ -9,7 +9,7 @@ use ampora_credentials::AgentSecret;
 use ampora_fleet::outcome::EnrollmentRefusal;
 use ampora_fleet::records::{AgentIdentity, EnrollmentToken, Principal, Proof};
 use ampora_fleet::state::Fleet;
-use ampora_opamp::{AuthFailure, Certified, ExportOrigin, ExportSender};
+use ampora_opamp::{AuthFailure, CertificateCheck, ExportOrigin, ExportSender};
 use http::{HeaderMap, header};
 
 use super::Identities;
@@ -27,12 +27,12 @@ pub(crate) fn authenticate(
     identities: &Identities,
     client: IpAddr,
     headers: &HeaderMap,
-    certified: Option<&Certified>,
+    certificate_check: Option<&CertificateCheck>,
 ) -> Result<Option<Principal>, AuthFailure> {
     if !identities.node.settings.needs_token {
         return Ok(None);
     }
-    principal_of(&identities.node.consensus.view().fleet, headers, certified).map(Some).map_err(|failure| {
+    principal_of(&identities.node.consensus.view().fleet, headers, certificate_check).map(Some).map_err(|failure| {
         count_rejected(RejectReason::Auth);
         let recorded = identities.attempts.record_failure(client, identities.node.clock.boot_time());
         recorded.map_or_else(|too_many| AuthFailure::TooMany(too_many.retry_after_seconds), |()| failure)
@@ -41,19 +41,19 @@ pub(crate) fn authenticate(
 
 /// Returns the sender of an export; `None` if it has no valid credential. Failures do not count toward the limit of
 /// attempts, because the collector of a forgotten agent would lock out its own supervisor.
-pub(crate) fn exporter(node: &LocalNode, client: IpAddr, headers: &HeaderMap) -> Option<ExportSender> {
+pub(crate) fn authenticate_export(node: &LocalNode, client: IpAddr, headers: &HeaderMap) -> Option<ExportSender> {
     let fleet = &node.consensus.view().fleet;
     let needs_token = node.settings.needs_token;
     if let Some(offered) = bearer_token(headers).filter(|text| text.starts_with(credential::PREFIX)) {
         let uid = credential::verify(fleet, offered, needs_token)?;
         let quota_key = fleet.quota_key(Some(uid), None, Some(client));
-        let points = headers.get(ampora_flow::POINTS_HEADER).cloned();
-        return Some(ExportSender { origin: ExportOrigin::Asked(uid), quota_key, points });
+        let tap_points = headers.get(ampora_flow::TAP_POINTS_HEADER).cloned();
+        return Some(ExportSender { origin: ExportOrigin::OfferedCredential(uid), quota_key, tap_points });
     }
     let principal = needs_token.then(|| principal_of(fleet, headers, None)).transpose().ok()?;
     let agent = principal.as_ref().and_then(Principal::identity).map(|identity| identity.agent);
     let quota_key = fleet.quota_key(agent, principal.as_ref(), Some(client));
-    Some(ExportSender { origin: ExportOrigin::Unasked { principal, client }, quota_key, points: None })
+    Some(ExportSender { origin: ExportOrigin::OpampCredential { principal, client }, quota_key, tap_points: None })
 }
 
 /// Returns the principal of a request.
@@ -64,9 +64,9 @@ pub(crate) fn exporter(node: &LocalNode, client: IpAddr, headers: &HeaderMap) ->
 pub(super) fn principal_of(
     fleet: &Fleet,
     headers: &HeaderMap,
-    certified: Option<&Certified>,
+    certificate_check: Option<&CertificateCheck>,
 ) -> Result<Principal, AuthFailure> {
-    let of_certificate = certified.map(|certified| certified.clone().map_err(AuthFailure::Refused));
+    let of_certificate = certificate_check.map(|check| check.clone().map_err(AuthFailure::Refused));
     let is_issued_by_cluster = |principal: &Principal| matches!(principal.proof(), Proof::Key(_));
     let principal = match (of_certificate, bearer_token(headers)) {
         (Some(Ok(principal)), Some(_)) if is_issued_by_cluster(&principal) => principal,
@@ -87,7 +87,7 @@ fn bearer(fleet: &Fleet, text: &str) -> Result<Principal, AuthFailure> {
     let hash = secret.hash();
     let is_presented = |proof: &Proof| matches!(proof, Proof::Secret(stored) if secrets::equal(stored, &hash));
     let credential = fleet.credential(secret.agent).filter(|credential| credential.proofs().any(is_presented));
-    let source = credential.ok_or(refused(EnrollmentRefusal::Ended))?.source.clone();
+    let source = credential.ok_or(refused(EnrollmentRefusal::CredentialInvalid))?.source.clone();
     Ok(Principal::Agent(Arc::new(AgentIdentity {
         agent: secret.agent,
         source,

@@ -88,7 +88,7 @@ pub async fn enroll(owner: &Owner, source: &MessageSource, uid: InstanceUid) -> 
             let quota_key = source.quota_key(&owner.node, None);
             let outcome = owner.reports.batches.enroll(uid, quota_key, principal.clone(), per_token_max).await;
             if matches!(outcome, Ok(OpOutcome::Done)) {
-                let account = principal.account().map(|account| &**account);
+                let account = principal.quota_account().map(|account| &**account);
                 tracing::debug!(agent.id = %uid, token.id = account, "an agent enrolled");
                 return Ok(());
             }

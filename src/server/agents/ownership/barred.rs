@@ -26,6 +26,6 @@ pub(crate) fn barred_in(fleet: &Fleet, principal: &Principal, uid: InstanceUid) 
         | EnrollmentRefusal::ExchangeOnly
         | EnrollmentRefusal::AgentRevoked
         | EnrollmentRefusal::OtherAgent
-        | EnrollmentRefusal::Ended => Some(why),
+        | EnrollmentRefusal::CredentialInvalid => Some(why),
     }
 }

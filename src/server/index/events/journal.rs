@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_base::observability::live;
+use ampora_base::observability::event_stream;
 use ampora_fleet::effect::Effect;
 use ampora_raft::EffectSink;
 use parking_lot::Mutex;
@@ -61,7 +61,7 @@ impl Journal {
             first_indexes.entry(subject).or_insert(index);
             change_count += 1;
         }
-        live::count_coalesced(change_count - first_indexes.len());
+        event_stream::count_coalesced(change_count - first_indexes.len());
         (complete_from? <= from + 1).then_some(first_indexes)
     }
 }

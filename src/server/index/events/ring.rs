@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use ampora_base::observability::live::{self, ResyncReason};
+use ampora_base::observability::event_stream::{self, ResyncReason};
 use ampora_time::{FleetTime, WallTime};
 
 use super::{EventId, LiveEvent};
@@ -80,7 +80,7 @@ impl Ring {
         self.head = Some(batch.id);
         let has_events = !batch.events.is_empty();
         for run in batch.events.chunk_by(|a, b| a.kind == b.kind) {
-            live::count_published(run[0].kind.as_str(), run.len());
+            event_stream::count_published(run[0].kind.as_str(), run.len());
         }
         if has_events || batch.may_omit_changes {
             let bytes = size_of::<EventBatch>() + batch.events.iter().map(LiveEvent::bytes).sum::<usize>();

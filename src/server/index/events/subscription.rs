@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::events::LiveKind;
-use ampora_base::observability::live::{self, ResyncReason};
+use ampora_base::observability::event_stream::{self, ResyncReason};
 use ampora_fleet::records::Role;
 use ampora_ids::{DispatchId, InstanceUid};
 use ampora_time::WallTime;
@@ -61,7 +61,7 @@ impl Subscription {
             let ring = ring.borrow();
             (ring.end(), ring.head().unwrap_or_default())
         };
-        live::subscriber_gauge().increment(1);
+        event_stream::subscriber_gauge().increment(1);
         Self {
             ring,
             selection,
@@ -104,7 +104,7 @@ impl Subscription {
             (None, None) if self.lineage == head.lineage => ResyncReason::Slow,
             (None, None) => ResyncReason::Restored,
         };
-        live::count_resync(reason);
+        event_stream::count_resync(reason);
         self.deferred_event = None;
         self.batch_number = end;
         self.offset = 0;
@@ -140,7 +140,7 @@ impl Subscription {
             chunk.extend(latest.map(|text| format!("{text}id: {}\n\n", batch.id)));
         }
         for (kind, count) in LiveKind::ALL.iter().zip(delivered).filter(|(_, count)| *count > 0) {
-            live::count_delivered(kind.as_str(), count);
+            event_stream::count_delivered(kind.as_str(), count);
         }
         chunk
     }
@@ -175,6 +175,6 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        live::subscriber_gauge().decrement(1);
+        event_stream::subscriber_gauge().decrement(1);
     }
 }

@@ -39,20 +39,20 @@ impl AgentHandler for HoldingHandler {
         &self,
         _: IpAddr,
         headers: &HeaderMap,
-        _: Option<&Certified>,
+        _: Option<&CertificateCheck>,
     ) -> Result<Option<Principal>, AuthFailure> {
         Ok(headers[AUTHORIZATION].to_str().ok().map(Principal::from))
     }
 
     fn quota_key(&self, client: &ClientInfo) -> QuotaKey {
-        QuotaKey::of(client.principal.as_ref().and_then(Principal::account).cloned(), None)
+        QuotaKey::of(client.principal.as_ref().and_then(Principal::quota_account).cloned(), None)
     }
 
     fn active_teams(&self) -> ActiveTeams {
         ActiveTeams::default()
     }
 
-    fn identify_certificate(&self, _: &[rustls::pki_types::CertificateDer<'_>]) -> Certified {
+    fn identify_certificate(&self, _: &[rustls::pki_types::CertificateDer<'_>]) -> CertificateCheck {
         unreachable!()
     }
 
@@ -129,7 +129,7 @@ async fn connect(handler: HoldingHandler, tasks: &Tasks) -> SendRequest<Full<Byt
         shared: Arc::new(OpampListener { multiplexed_polls, ..listener }),
         source_address: [127, 0, 0, 1].into(),
         number: 1,
-        certified: None,
+        certificate_check: None,
         state: Mutex::new(state),
     });
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -62,11 +62,11 @@ pub(super) fn check(
             let id = Id::of(key);
             checker.path = vec![section, shorten(key.text().unwrap_or_default())];
             if let Some((.., successor)) = REMOVED.iter().find(|row| (row.0, row.1) == (kind, id.type_name())) {
-                let message = format!("{} no longer exists: use {successor}", checker.place());
+                let message = format!("{} no longer exists: use {successor}", checker.message_prefix());
                 checker.findings.warning(REMOVED_COMPONENT, key.location, &checker.path, message);
             }
             let Some(type_name) = TABLE.components.get(section).and_then(|known| known.get(id.type_name())) else {
-                unchecked.extend((!settings.entries().is_empty()).then_some(Unchecked::OtherComponents));
+                unchecked.extend((!settings.entries().is_empty()).then_some(Unchecked::ComponentsWithoutSchema));
                 continue;
             };
             // `wrong_type` reports settings that are not a map.
@@ -109,7 +109,7 @@ impl<'a> Checker<'a> {
     fn check(&mut self, node: &'a YamlNode, type_name: &str) {
         let expected = TABLE.types.get(type_name).or_else(|| BY_HAND.get(type_name));
         let Some(expected) = expected else { return };
-        if !is_known(node) {
+        if !is_checkable(node) {
             return;
         }
         let inner = expected.of.as_deref().unwrap_or_default();
@@ -130,7 +130,7 @@ impl<'a> Checker<'a> {
             _ => {
                 // The message never repeats the value, which may be a secret.
                 if let Some(requirement) = unmet_requirement(node, expected) {
-                    let message = format!("{} must be {requirement}", self.place());
+                    let message = format!("{} must be {requirement}", self.message_prefix());
                     self.findings.warning(INVALID_SETTING, node.location, &self.path, message);
                 }
             }
@@ -154,12 +154,12 @@ impl<'a> Checker<'a> {
         self.unknown_count += 1;
         let known: Vec<_> = object.settings.keys().map(String::as_str).collect();
         let advice = did_you_mean(name, &known).map_or_else(String::new, |advice| format!(": {advice}"));
-        let message = format!("{} has no setting {name:?}{advice}", self.place());
+        let message = format!("{} has no setting {name:?}{advice}", self.message_prefix());
         self.findings.warning(UNKNOWN_SETTING, key.location, &[&self.path[..], &[name]].concat(), message);
     }
 
     /// Returns the start of a message: the collector release of the table, and the path of the current value.
-    fn place(&self) -> String {
+    fn message_prefix(&self) -> String {
         format!("in collector {}, {}", TABLE.release, self.path.join("::"))
     }
 }
@@ -174,7 +174,7 @@ fn refined_type<'t>(key: &YamlNode, value: &YamlNode, listed: &'t str) -> &'t st
 }
 
 /// Returns whether a value can be checked: it is not null, has no reference, and is not redacted.
-fn is_known(node: &YamlNode) -> bool {
+fn is_checkable(node: &YamlNode) -> bool {
     // Without quotes, `[REDACTED]` is parsed as a list.
     let is_redacted = matches!(node.items(), [item] if item.text() == Some(REPLACEMENT.trim_matches(['[', ']'])));
     let has_hidden_part = node.text().is_some_and(|text| text.contains("${") || text.contains(REPLACEMENT));

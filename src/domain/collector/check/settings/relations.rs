@@ -1,6 +1,6 @@
 //! The rules between the settings of one component, which a collector checks after it has decoded them.
 
-use super::{Checker, INVALID_SETTING, is_known, is_literal_key, scalar};
+use super::{Checker, INVALID_SETTING, is_checkable, is_literal_key, scalar};
 use crate::check::INVALID_ADDRESS;
 use crate::check::findings::Findings;
 use crate::check::outline::{Id, Outline};
@@ -90,7 +90,7 @@ impl Checker<'_> {
             relations.flat_map(|(_, all)| *all).filter_map(|relation| relation.violation(settings))
         {
             let at = checkable_value(settings, name).unwrap_or(settings).location;
-            let message = format!("{}::{name} must {requirement}", self.place());
+            let message = format!("{}::{name} must {requirement}", self.message_prefix());
             self.findings.warning(INVALID_SETTING, at, &[&self.path[..], &[name]].concat(), message);
         }
     }
@@ -164,13 +164,13 @@ impl Relation {
     }
 }
 
-/// Returns the value of a setting, unless it cannot be checked (see `is_known`) or an enclosing map may be disabled.
+/// Returns the value of a setting, unless it cannot be checked (see `is_checkable`) or an enclosing map may be disabled.
 fn checkable_value<'a>(settings: &'a YamlNode, name: &str) -> Option<&'a YamlNode> {
     let is_on =
         |map: &YamlNode| map.get("enabled").is_none_or(|enabled| enabled.text().is_some_and(|text| text == "true"));
     name.split("::")
         .try_fold(settings, |map, key| if is_on(map) { map.get(key) } else { None })
-        .filter(|node| is_known(node))
+        .filter(|node| is_checkable(node))
 }
 
 fn number(settings: &YamlNode, name: &str) -> Option<f64> {

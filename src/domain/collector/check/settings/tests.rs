@@ -63,7 +63,7 @@ fn references_and_hidden_values_are_not_judged() {
 #[test]
 fn a_component_outside_the_table_is_named_as_not_checked() {
     let report = check(&[SourceFile { name: "", body: b"processors: {own: {timout: 5s}}" }]);
-    assert!(report.unchecked.contains(&Unchecked::OtherComponents));
+    assert!(report.unchecked.contains(&Unchecked::ComponentsWithoutSchema));
     assert!(report.findings.iter().all(|finding| !SETTING_RULES.contains(&finding.rule)));
 }
 

@@ -30,7 +30,7 @@ impl Fleet {
             if let Edit::Steer { rollout, command } = edit {
                 touched.push(*rollout);
                 if self.overrules_standing_plan(*rollout, command) {
-                    return Err(RegionRejection::StandingStage(*rollout).into());
+                    return Err(RegionRejection::CannotOverrideGroupPlan(*rollout).into());
                 }
             } else if !starts_rollout(edit) && !matches!(edit, Edit::NoteViolations(_)) {
                 return Err(not_granted().into());

@@ -30,7 +30,7 @@ impl Fleet {
     /// Returns the id of the token or the name of the rule that has admitted an agent, if that is still known.
     pub fn account_of(&self, agent: InstanceUid) -> Option<&Arc<str>> {
         match self.credential(agent) {
-            Some(credential) => credential.source.account(),
+            Some(credential) => credential.source.quota_account(),
             None => self.enrollment(agent)?.token.as_ref(),
         }
     }

@@ -84,7 +84,7 @@ impl Fleet {
     fn check_identity(&self, identity: &AgentIdentity) -> Result<CredentialStatus, EnrollmentRefusal> {
         let stored = self.credentials.get(&identity.agent);
         let Some(grant) = &identity.grant else {
-            return self.check_proof(stored.ok_or(EnrollmentRefusal::Ended)?, &identity.proof);
+            return self.check_proof(stored.ok_or(EnrollmentRefusal::CredentialInvalid)?, &identity.proof);
         };
         self.check_grant(identity.agent, grant)?;
         match stored.filter(|stored| self.has_rule_and_team(stored)) {
@@ -100,7 +100,7 @@ impl Fleet {
     /// Checks that a rule may give an agent a credential.
     pub(super) fn check_grant(&self, agent: InstanceUid, grant: &RuleGrant) -> Result<(), EnrollmentRefusal> {
         if self.enrollment_rule(&grant.rule).is_none_or(|rule| rule.resource_version != grant.resource_version) {
-            return Err(EnrollmentRefusal::Ended);
+            return Err(EnrollmentRefusal::CredentialInvalid);
         }
         let is_foreign = match self.credentials.get(&agent) {
             Some(stored) if stored.revoked_at.is_some() => return Err(EnrollmentRefusal::AgentRevoked),
@@ -137,11 +137,11 @@ impl Fleet {
         match proof {
             Proof::Token(_) if !is_known => return Err(EnrollmentRefusal::Foreign),
             Proof::Token(id) if self.enrollment_token(id).is_none() => return Err(EnrollmentRefusal::Revoked),
-            Proof::Absent => return Err(EnrollmentRefusal::Ended),
+            Proof::Absent => return Err(EnrollmentRefusal::CredentialInvalid),
             Proof::Token(_) | Proof::Secret(_) | Proof::Key(_) | Proof::ForeignCertificate => {}
         }
         if !is_known || !self.has_rule_and_team(credential) {
-            return Err(EnrollmentRefusal::Ended);
+            return Err(EnrollmentRefusal::CredentialInvalid);
         }
         let is_first_use = credential.previous.is_some() && credential.proof == *proof;
         // A record lacks the labels if it was created while `opamp.auth` was `open`.

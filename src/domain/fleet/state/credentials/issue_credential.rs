@@ -157,9 +157,9 @@ impl IssueCredential {
             (_, Some(_)) => match (stored, fleet.live_enrollment(agent)) {
                 (Some(stored), _) => (stored.source.clone(), stored.labels.clone()),
                 (None, Some(enrollment)) => (enrollment.source(), enrollment.labels.clone()),
-                (None, None) => return Err(EnrollmentRefusal::Ended),
+                (None, None) => return Err(EnrollmentRefusal::CredentialInvalid),
             },
-            (_, None) => return Err(EnrollmentRefusal::Ended),
+            (_, None) => return Err(EnrollmentRefusal::CredentialInvalid),
         };
         let previous = valid_proof.or(stored.map(|stored| &stored.proof)).filter(|previous| **previous != self.proof);
         let credential = Credential {

@@ -24,7 +24,7 @@ impl Fleet {
         principal: Option<&Principal>,
         client: Option<IpAddr>,
     ) -> QuotaKey {
-        let account = principal.and_then(Principal::account).or_else(|| self.account_of(agent?)).cloned();
+        let account = principal.and_then(Principal::quota_account).or_else(|| self.account_of(agent?)).cloned();
         let team = agent.and_then(|uid| self.agent_record(uid)?.team()).or_else(|| self.team_of(principal?));
         QuotaKey::of(account, client).in_team(team.cloned())
     }

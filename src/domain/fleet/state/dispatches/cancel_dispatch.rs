@@ -14,7 +14,7 @@ use crate::records::{AuditAction, DeliveryState, DispatchState, StopReason};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
-use crate::state::limits::DELIVERIES_STEP;
+use crate::state::limits::DELIVERIES_PER_ENTRY_MAX;
 
 /// Cancels the queued deliveries of a dispatch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,9 +39,9 @@ impl Fleet {
     ) -> Result<ChangedDeliveries, Rejection> {
         let dispatch = self.dispatches.get(&id).ok_or(Rejection::UnknownDispatch(id))?;
         let is_expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
-        let mut queued: Vec<_> = self.queued_agents(id).take(DELIVERIES_STEP + 1).collect();
-        let has_more = queued.len() > DELIVERIES_STEP;
-        queued.truncate(DELIVERIES_STEP);
+        let mut queued: Vec<_> = self.queued_agents(id).take(DELIVERIES_PER_ENTRY_MAX + 1).collect();
+        let has_more = queued.len() > DELIVERIES_PER_ENTRY_MAX;
+        queued.truncate(DELIVERIES_PER_ENTRY_MAX);
         if is_expanding || !queued.is_empty() {
             let before =
                 Json::object([("expanding", Json::from(is_expanding)), ("queued", Json::from(dispatch.counts.queued))]);

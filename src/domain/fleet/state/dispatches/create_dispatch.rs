@@ -162,7 +162,7 @@ pub(in crate::state) fn new_delivery(
         state,
         queued_at: cx.wall_time,
         sent_at: None,
-        sent_at_fleet: None,
+        sent_at_fleet_time: None,
         finished_at: finished.then_some(cx.wall_time),
         sent_by: None,
         sent_hash: None,

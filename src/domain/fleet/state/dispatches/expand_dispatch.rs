@@ -10,7 +10,7 @@ use crate::outcome::{ChangedDeliveries, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{DeliveryError, DeliveryState, Dispatch, DispatchAction, DispatchState};
 use crate::state::context::Context;
-use crate::state::limits::{DELIVERIES_MAX, DELIVERIES_STEP, EXPAND_SCAN_MAX};
+use crate::state::limits::{DELIVERIES_MAX, DELIVERIES_PER_ENTRY_MAX, EXPAND_SCAN_MAX};
 use crate::state::{Fleet, limit_reached};
 
 /// Creates the next deliveries of a dispatch with a selector.
@@ -83,7 +83,7 @@ impl Fleet {
         }
         self.retire_oldest_dispatches(cx);
         let free = DELIVERIES_MAX.saturating_sub(self.deliveries.len());
-        Ok(free.min(DELIVERIES_STEP))
+        Ok(free.min(DELIVERIES_PER_ENTRY_MAX))
     }
 
     fn find_matching_agents(&self, dispatch: &Dispatch, after: Option<InstanceUid>, capacity: usize) -> ExpansionStep {

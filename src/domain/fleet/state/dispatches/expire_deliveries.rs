@@ -10,7 +10,7 @@ use crate::outcome::{ChangedDeliveries, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::DeliveryState;
 use crate::state::context::Context;
-use crate::state::limits::DELIVERIES_STEP;
+use crate::state::limits::DELIVERIES_PER_ENTRY_MAX;
 use crate::state::{Fleet, first};
 
 /// The number of rows that one expiry may change: the delivery and its dispatch.
@@ -28,7 +28,7 @@ impl Command for ExpireDeliveries {
     type Output = ChangedDeliveries;
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangedDeliveries, Rejection> {
-        let limit = usize::from(self.limit).min(DELIVERIES_STEP);
+        let limit = usize::from(self.limit).min(DELIVERIES_PER_ENTRY_MAX);
         let mut expired = 0;
         while let Some((deadline, id)) = first(&fleet.derived.expiry) {
             if deadline > cx.deadline_time {

@@ -138,7 +138,7 @@ fn sent(delivery: &Delivery, cx: &Context<'_>, sender: (NodeId, Epoch, Fence), h
     Delivery {
         state: DeliveryState::Sent,
         sent_at: Some(cx.wall_time),
-        sent_at_fleet: Some(cx.fleet_time),
+        sent_at_fleet_time: Some(cx.fleet_time),
         sent_by: Some(sender),
         sent_hash: hash,
         ..delivery.clone()

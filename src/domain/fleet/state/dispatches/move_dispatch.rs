@@ -19,7 +19,7 @@ use crate::records::{
 };
 use crate::state::Fleet;
 use crate::state::context::Context;
-use crate::state::limits::{DELIVERIES_STEP, FAILURES_MAX};
+use crate::state::limits::{DELIVERIES_PER_ENTRY_MAX, FAILURES_MAX};
 
 /// Advances a bulk dispatch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ pub struct MoveDispatch {
 
 /// A step of a bulk dispatch. New variants must be added at the end.
 ///
-/// A step changes at most [`crate::state::limits::DELIVERIES_STEP`] deliveries, and can be repeated safely.
+/// A step changes at most [`crate::state::limits::DELIVERIES_PER_ENTRY_MAX`] deliveries, and can be repeated safely.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DispatchMove {
     /// Creates held deliveries for these agents, until the dispatch has one for each eligible agent.
@@ -72,7 +72,7 @@ impl Command for MoveDispatch {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangedDeliveries, Rejection> {
         let Self { dispatch: id, ref to } = *self;
         let (agents, unhealthy) = to.agent_lists();
-        if agents.len() > DELIVERIES_STEP || unhealthy.len() > FAILURES_MAX {
+        if agents.len() > DELIVERIES_PER_ENTRY_MAX || unhealthy.len() > FAILURES_MAX {
             return Err(Rejection::TooLarge("agents".into()));
         }
         let dispatch = fleet.dispatch(id).cloned();

@@ -9,7 +9,9 @@ use super::labels::set_labels;
 use super::model::{CheckedLog, aim};
 use super::notifications::first_keyring;
 use super::*;
-use crate::outcome::EnrollmentRefusal::{AgentRevoked, Ended, ExchangeOnly, Expired, Foreign, OtherAgent, Spent};
+use crate::outcome::EnrollmentRefusal::{
+    AgentRevoked, CredentialInvalid, ExchangeOnly, Expired, Foreign, OtherAgent, Spent,
+};
 use crate::outcome::{EnrollmentRefusal, Rejection};
 use crate::proposal::{
     CreateEnrollmentToken, DeleteEnrollmentRule, DeleteEnrollmentToken, DeleteTeam, EnrollmentGrant, ForgetAgent,
@@ -107,10 +109,10 @@ fn a_credential_opens_only_its_uid_and_nothing_else_does() {
     let mut log = Log::with_enrollment_token(token("a", None, None));
     log.accept(exchange(1, 7, "a"));
     assert_eq!(log.connect_as(2, holder(1, 7)), refused(OtherAgent));
-    assert_eq!(log.connect_as(1, holder(1, 8)), refused(Ended));
+    assert_eq!(log.connect_as(1, holder(1, 8)), refused(CredentialInvalid));
     assert_eq!(log.try_enroll(1, "a"), refused(Foreign));
     assert_eq!(log.refusal(exchange(1, 8, "a")), Foreign);
-    assert_eq!(log.refusal(rotation(1, 9, 8)), Ended);
+    assert_eq!(log.refusal(rotation(1, 9, 8)), CredentialInvalid);
     assert_eq!(log.connect_as(1, holder(1, 7)), OpOutcome::Done);
     assert_eq!(log.fleet.present_agent_count("a"), 1);
 }
@@ -170,7 +172,7 @@ fn a_revoked_uid_stays_closed_until_its_credential_is_reset() {
     for agent in [uid(1), uid(2)] {
         log.accept(ResetCredential { agent });
     }
-    assert_eq!(log.connect_as(1, holder(1, 7)), refused(Ended));
+    assert_eq!(log.connect_as(1, holder(1, 7)), refused(CredentialInvalid));
     assert_eq!(log.try_enroll(2, "a"), OpOutcome::Done);
     log.accept(exchange(1, 8, "a"));
 }
@@ -230,7 +232,7 @@ fn a_rule_that_changes_makes_its_agents_authenticate_again() {
     log.accept(put_rule("old"));
     assert_eq!(log.fleet.check_principal(uid(1), &before, DeadlineTime::from_ms(0), LIMITS), EnrollmentCheck::Enrolled);
     log.accept(put_rule("new"));
-    assert_eq!(log.fleet.check_still_valid(&before), Err(Ended));
+    assert_eq!(log.fleet.check_still_valid(&before), Err(CredentialInvalid));
     assert_eq!(log.connect_as(1, certified(&log.fleet, 1)), OpOutcome::Done);
     assert_eq!(log.server_labels(1), labels(&[("env", "new")]));
 }

@@ -6,7 +6,7 @@ use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{CancelDispatch, ExpandDispatch, ExpireDeliveries};
 use crate::records::{Counts, DeliveryError, DispatchState, ReleaseReason};
-use crate::state::limits::{DELIVERIES_STEP, DISPATCHES_MAX, EXPAND_SCAN_MAX, EXPIRY_MIN_MS};
+use crate::state::limits::{DELIVERIES_PER_ENTRY_MAX, DISPATCHES_MAX, EXPAND_SCAN_MAX, EXPIRY_MIN_MS};
 
 fn sent(fence: Fence) -> MarkTo {
     MarkTo::Sent { fence, hash: None }
@@ -92,7 +92,7 @@ fn another_node_finishes_a_delivery_only_after_its_sender_died() {
 #[test]
 fn a_selector_is_expanded_in_the_order_of_uids() {
     let mut log = Log::with_node();
-    let agents = DELIVERIES_STEP as u64 + 10;
+    let agents = DELIVERIES_PER_ENTRY_MAX as u64 + 10;
     for n in 0..agents {
         log.add_agent(n, if n == 5 { "dev" } else { "prod" });
     }
@@ -102,7 +102,9 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
     let id = log.create_restart(Target::Selector(selector("env!=dev")));
     assert_eq!(counts(&log, id), Counts::default());
     let step = expand(&mut log, id);
-    assert!(matches!(&step.outcome, Outcome::Deliveries { taken, more: true } if taken.len() == DELIVERIES_STEP));
+    assert!(
+        matches!(&step.outcome, Outcome::Deliveries { taken, more: true } if taken.len() == DELIVERIES_PER_ENTRY_MAX)
+    );
     let repeated = log.outcome(Proposal::ExpandDispatch(ExpandDispatch { dispatch: id, cursor: None }));
     assert_eq!(repeated, Outcome::Rejected(Rejection::CursorMoved));
     // An agent that is added during the expansion gets a delivery only if its uid follows the cursor.

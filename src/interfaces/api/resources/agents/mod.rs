@@ -56,8 +56,14 @@ use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "agents",
     text: "Agents, their reports and their configuration state.",
-    team_routes: &[routes, credential::routes, super::flow::routes, super::summary::routes, super::events::routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[
+        routes,
+        credential::routes,
+        super::flow::routes,
+        super::summary::routes,
+        super::events::routes,
+    ],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter {
         path_suffix: "{uid}",
         text: "The instance uid of an agent.",

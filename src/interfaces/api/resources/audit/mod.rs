@@ -31,8 +31,8 @@ pub(crate) const SCANNED_MAX: u64 = 10_000;
 pub(super) const RESOURCE: Resource = Resource {
     tag: "audit",
     text: "The hash-chained record of changes.",
-    team_routes: &[routes],
-    cluster_routes: &[chain_routes],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[chain_routes],
     parameters: &[],
 };
 

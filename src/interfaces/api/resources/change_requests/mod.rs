@@ -30,8 +30,8 @@ use crate::http::route::{OPERATOR, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "change requests",
     text: "Changes that wait for the approval of a second person.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter::number("change-requests/{id}", "The ID of a change request.", "214")],
 };
 

@@ -79,7 +79,7 @@ async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Res
     let view = api.backend.view();
     let now = api.backend.now();
     let new_token = generate_token(&api, &view);
-    let hash = new_token.key().map(|key| key.key_hash());
+    let hash = new_token.derive_holder_key().map(|key| key.key_hash());
     let hash = hash.map_err(|error| Problem::new(Code::Internal, error))?;
     let id: Arc<str> = hex::encode(&api.backend.random()[..8]).into();
     let record = records::JoinToken {

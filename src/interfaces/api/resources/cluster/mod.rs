@@ -36,8 +36,8 @@ use crate::http::route::{Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "cluster",
     text: "Membership, leadership and snapshots.",
-    team_routes: &[],
-    cluster_routes: &[
+    routes_open_to_teams: &[],
+    routes_denied_to_teams: &[
         routes,
         join::routes,
         join_tokens::routes,

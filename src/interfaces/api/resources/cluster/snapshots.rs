@@ -13,7 +13,7 @@ use ampora_api_types::paging::NoQuery;
 use ampora_api_types::snapshots::{READ_SNAPSHOT, Snapshot, TAKE_SNAPSHOT};
 use ampora_fleet::proposal::{NoteSnapshot, SnapshotStep};
 use ampora_fleet::state::Fleet;
-use ampora_storage::backup::{self, BodyRemoved, Header};
+use ampora_storage::backup::{self, ConfigBodyRemoved, Header};
 use ampora_time::timestamp::rfc3339;
 use ampora_time::{BootTime, WallTime};
 use axum::Json;
@@ -129,8 +129,8 @@ async fn take(
         let EmptyBody {} = write.json()?;
     }
     let id = snapshot_id(&write);
-    let note = NoteSnapshot { id: Arc::from(&*id), step: SnapshotStep::Take };
-    write.propose(&api, note).await?;
+    let audit_proposal = NoteSnapshot { id: Arc::from(&*id), step: SnapshotStep::Take };
+    write.propose(&api, audit_proposal).await?;
     let retained = match api.state::<Snapshots>().get(&id, api.backend.now().boot_time) {
         Some(retained) => retained,
         None => {
@@ -205,8 +205,8 @@ async fn read(
     let Ok(permit) = permit else {
         return Err(Problem::new(Code::Overloaded, "too many snapshot downloads are in progress"));
     };
-    let note = NoteSnapshot { id: Arc::from(&*snapshot.header.id), step: SnapshotStep::Read };
-    reader.audit(&api, note).await?;
+    let audit_proposal = NoteSnapshot { id: Arc::from(&*snapshot.header.id), step: SnapshotStep::Read };
+    reader.audit(&api, audit_proposal).await?;
     let disposition = format!(
         "attachment; filename=\"ampora-{:08x}-{}.backup\"",
         snapshot.header.lineage >> 96,
@@ -236,13 +236,13 @@ fn stream_backup(
 ) -> impl Stream<Item = io::Result<Bytes>> {
     let (sender, receiver) = mpsc::channel(CHUNKS_BUFFERED);
     drop(tokio::task::spawn_blocking(move || {
-        let read_row = |key: &_| backend.row(key);
+        let read_stored_row = |key: &_| backend.row(key);
         let write_chunk = |chunk| send_chunk(&sender, BackupChunk::Bytes(Bytes::from(chunk)), stall_timeout);
-        let last_chunk = match backup::export(&retained.fleet, &retained.header, read_row, write_chunk) {
+        let last_chunk = match backup::export(&retained.fleet, &retained.header, read_stored_row, write_chunk) {
             Ok(()) => BackupChunk::End,
             Err(error) => {
-                let is_body_removed = error.get_ref().is_some_and(|inner| inner.is::<BodyRemoved>());
-                tracing::warn!(%error, snapshot.id = retained.header.id, moved = is_body_removed, "snapshot download failed");
+                let is_body_removed = error.get_ref().is_some_and(|inner| inner.is::<ConfigBodyRemoved>());
+                tracing::warn!(%error, snapshot.id = retained.header.id, is_body_removed, "snapshot download failed");
                 BackupChunk::Failed(error)
             }
         };

@@ -50,7 +50,10 @@ async fn join_token_includes_addresses_keys_and_a_command() {
     assert!(!serve.contains(text), "{command}");
     let view = crate::http::backend::Backend::view(&*app.memory);
     let stored = view.fleet.join_tokens().next().unwrap().clone();
-    assert_eq!((stored.hash, stored.uses, &*stored.created_by), (token.key().unwrap().key_hash(), 2, "admin"));
+    assert_eq!(
+        (stored.hash, stored.uses, &*stored.created_by),
+        (token.derive_holder_key().unwrap().key_hash(), 2, "admin")
+    );
 }
 
 #[tokio::test]

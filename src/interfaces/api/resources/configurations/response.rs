@@ -7,7 +7,7 @@ use ampora_api_types::configurations::{
     self as rest, ConfigurationSummary, ConfigurationUser, CreatedVersion, FileWithBody, VersionWithFiles,
 };
 use ampora_changes::revisions::version_failures;
-use ampora_changes::sources::ownership;
+use ampora_changes::sources::source_ownership;
 use ampora_fleet::records::{Configuration, ObjectKind, Role, Version};
 use ampora_fleet::state::Fleet;
 use ampora_proto::config;
@@ -55,7 +55,7 @@ pub(super) fn configuration_body(
     let ConfigurationSummary { failures, hash, name, newest, team, updated_at, updated_by, versions_count, .. } =
         configuration_summary(fleet, configuration, Vec::new());
     rest::Configuration {
-        source: ownership(fleet, &ObjectKind::Configuration.named(configuration.name.clone())),
+        source: source_ownership(fleet, &ObjectKind::Configuration.named(configuration.name.clone())),
         applied_index,
         r#continue,
         failures,
@@ -117,14 +117,14 @@ pub(super) fn created_version(
 ) -> CreatedVersion {
     let mut newest_first = configuration.versions.iter().rev();
     let earlier = newest_first.find(|other| other.number < version.number && other.hash == version.hash);
-    let specs = fleet.groups(None).filter_map(|group| group.assigned.as_ref());
+    let assigned_revisions = fleet.groups(None).filter_map(|group| group.assigned.as_ref());
     let is_other_version =
         |(name, number, _): (&Arc<str>, _, _)| *name == configuration.name && number != version.number;
     CreatedVersion {
         version: version_body(&configuration.name, version, Role::Operator),
         same_bytes_as: earlier.map(|earlier| earlier.number),
         findings,
-        groups_behind: specs.filter(|spec| spec.versions().any(is_other_version)).count(),
+        groups_behind: assigned_revisions.filter(|spec| spec.versions().any(is_other_version)).count(),
     }
 }
 

@@ -19,8 +19,8 @@ const EXAMPLE: &str = "receivers:\n  otlp:\n    protocols:\n      grpc:\n";
 pub(in crate::resources) const RESOURCE: Resource = Resource {
     tag: "configurations",
     text: "Named containers of immutable versions.",
-    team_routes: &[routes, starters::routes, crate::resources::apply::routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes, starters::routes, crate::resources::apply::routes],
+    routes_denied_to_teams: &[],
     parameters: &[
         PathParameter::NAME,
         PathParameter {

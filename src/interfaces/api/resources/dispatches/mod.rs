@@ -41,8 +41,8 @@ use crate::http::route::{OPERATOR, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "dispatches",
     text: "Restarts, pushes and custom messages to agents, and their deliveries.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter::number("{id}", "The number of a dispatch.", "1")],
 };
 

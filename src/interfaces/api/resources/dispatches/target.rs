@@ -13,7 +13,7 @@ use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{DispatchMove, MoveDispatch};
 use ampora_fleet::records::{Bulk, BulkProgress, Dispatch, DispatchState, Role, Selection, Target};
 use ampora_fleet::selector::Selector;
-use ampora_fleet::state::limits::DELIVERIES_STEP;
+use ampora_fleet::state::limits::DELIVERIES_PER_ENTRY_MAX;
 use ampora_ids::{DispatchId, InstanceUid};
 use ampora_index::index::IndexedAgent;
 use futures_util::future::try_join_all;
@@ -162,11 +162,11 @@ pub(super) async fn add_agents(
         return Ok(created);
     }
     let current_dispatch = || Arc::clone(api.backend.view().fleet.dispatch(created.id).unwrap_or(&created));
-    for chunk in agents.chunks(DELIVERIES_STEP * CONCURRENT_ADDS) {
+    for chunk in agents.chunks(DELIVERIES_PER_ENTRY_MAX * CONCURRENT_ADDS) {
         if !matches!(current_dispatch().state, DispatchState::Expanding { .. }) {
             break;
         }
-        let steps = chunk.chunks(DELIVERIES_STEP);
+        let steps = chunk.chunks(DELIVERIES_PER_ENTRY_MAX);
         try_join_all(steps.map(|step| propose_add(api, write, created.id, step))).await?;
     }
     Ok(current_dispatch())

@@ -7,7 +7,7 @@ use ampora_changes::approval::approval_name;
 use ampora_changes::groups::{group_revision, pace_name, switch_name};
 use ampora_changes::members::MemberCounts;
 use ampora_changes::parts::parts_body;
-use ampora_changes::sources::ownership;
+use ampora_changes::sources::source_ownership;
 use ampora_fleet::records::{
     BlockedRevision, Group, ObjectKind, RevisionSpecRef, Role, Rollout, RolloutPlan, Variables,
 };
@@ -66,7 +66,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         selector: group.selector.source.clone(),
         settled: group.settled.as_ref().map(revision),
         silence_seconds: group.silence_seconds(),
-        source: ownership(fleet, &ObjectKind::Group.named(Arc::clone(&group.name))),
+        source: source_ownership(fleet, &ObjectKind::Group.named(Arc::clone(&group.name))),
         taken_by: None,
         team: group.team.clone(),
         teams: group.teams.clone(),

@@ -15,8 +15,8 @@ const ETAG_DESCRIPTION: &str = "The resource version, for use in `If-Match`.";
 pub(in crate::resources) const RESOURCE: Resource = Resource {
     tag: "groups",
     text: "Sets of agents and their assigned versions.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter::NAME],
 };
 

@@ -47,7 +47,7 @@ async fn flow_warning(api: &Api, group: &Group) -> Option<String> {
         let parts = parts.map(|(files, part)| Part { name: "", files, overrides: part.overrides });
         let files = merge_leniently("", versions.first()?, &parts.collect::<Vec<_>>()).ok()?.files;
         let sources: Vec<_> = files.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
-        own_metrics::conflict(&sources)
+        own_metrics::obstacle_message(&sources)
     });
     Some(format!("in service::telemetry::metrics of {}, {}", group_version(spec), conflict.await.ok()??))
 }

@@ -30,8 +30,8 @@ use crate::resources::groups::require_known_group;
 pub(super) const RESOURCE: Resource = Resource {
     tag: "incidents",
     text: "Whatever needs a person.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[],
 };
 

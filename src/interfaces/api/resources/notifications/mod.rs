@@ -37,8 +37,8 @@ const KINDS_MAX: usize = 32;
 pub(super) const RESOURCE: Resource = Resource {
     tag: "notifications",
     text: "Receivers of messages about rollouts, lost data and lost nodes.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter::NAME],
 };
 

@@ -30,8 +30,8 @@ const NO_TEAM_NOTE: &str = "With opamp.auth: open, a new agent has no team. You 
 pub(super) const RESOURCE: Resource = Resource {
     tag: "onboarding",
     text: "Instructions for connecting agents.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter {
         path_suffix: "{kind}",
         text: "The kind of agent.",

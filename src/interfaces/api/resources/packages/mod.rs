@@ -35,8 +35,8 @@ use crate::http::route::{ADMIN, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "packages",
     text: "The collectors that groups can give their hosts.",
-    team_routes: &[reads],
-    cluster_routes: &[writes],
+    routes_open_to_teams: &[reads],
+    routes_denied_to_teams: &[writes],
     parameters: &[
         PathParameter { example: "otelcol-contrib", ..PathParameter::NAME },
         PathParameter::opaque("{version}", "A semantic version.", "0.164.0"),

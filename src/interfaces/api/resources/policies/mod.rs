@@ -34,8 +34,8 @@ use crate::http::route::{ADMIN, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "policies",
     text: "Rules that warn about a change of a group, or refuse it.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter::NAME],
 };
 

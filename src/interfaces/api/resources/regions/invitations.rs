@@ -62,7 +62,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
     let view = api.backend.view();
     let now = api.backend.now();
     let token = generate_token(&api, &view);
-    let hash = token.key().map_err(|error| Problem::new(Code::Internal, error))?.key_hash();
+    let hash = token.derive_holder_key().map_err(|error| Problem::new(Code::Internal, error))?.key_hash();
     let step = RegionStep::Invite(Invitation {
         hash,
         expires_at: view.fleet.deadline_time(now.fleet_time) + ttl_ms,

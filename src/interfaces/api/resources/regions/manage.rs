@@ -66,7 +66,7 @@ async fn add(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCode,
     check_name(&name)?;
     let token = DecodedJoinToken::decode_invitation(&token)
         .map_err(|why| Problem::at(Code::ValidationFailed, "/token", why))?;
-    let key = token.key().map_err(|error| Problem::new(Code::Internal, error))?;
+    let key = token.derive_holder_key().map_err(|error| Problem::new(Code::Internal, error))?;
     let roster = Roster { lineage: token.cluster, index: 0, keys: token.keys, addresses: token.addresses };
     // The token works only once, so run all local checks before using it.
     api.backend.read_barrier().await?;

@@ -31,8 +31,8 @@ use crate::http::resource::{PathParameter, Resource};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "regions",
     text: "Other clusters, and their invitations.",
-    team_routes: &[],
-    cluster_routes: &[manage::routes, invitations::routes],
+    routes_open_to_teams: &[],
+    routes_denied_to_teams: &[manage::routes, invitations::routes],
     parameters: &[PathParameter::NAME],
 };
 

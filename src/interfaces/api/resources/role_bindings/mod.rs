@@ -34,9 +34,9 @@ use crate::http::route::{ADMIN, Route};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "role-bindings",
     text: "Rules that give roles to people who sign in at the identity provider, and to bearers of JWTs.",
-    team_routes: &[reading_routes],
+    routes_open_to_teams: &[reading_routes],
     // A binding decides who belongs to which team, and which issuers the nodes call.
-    cluster_routes: &[writing_routes],
+    routes_denied_to_teams: &[writing_routes],
     parameters: &[PathParameter::NAME],
 };
 

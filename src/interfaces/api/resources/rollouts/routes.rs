@@ -15,8 +15,8 @@ use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
 pub(in crate::resources) const RESOURCE: Resource = Resource {
     tag: "rollouts",
     text: "Changes of a group from one version to another.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter::number("{id}", "The number of a rollout.", "1042")],
 };
 

@@ -45,8 +45,8 @@ use crate::http::route::{OPERATOR, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "samples",
     text: "Real records from the taps of a group, and replays of them. One node keeps a sample in its memory for an hour.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter::NAME, PathParameter::opaque("samples/{id}", "The ID of a sample.", "3f9a02c1")],
 };
 

@@ -56,7 +56,7 @@ async fn export(State(api): State<Api>, write: WriteRequest) -> Result<Json<Expo
     if !api.backend.vault().is_managed() {
         return Err(Problem::new(Code::SecretsKeyFile, "the key is in secrets.key_file, and never leaves the node"));
     }
-    let id = create_if_absent(&api, &write).await?.fleet.keyring().key;
+    let id = ensure_secrets_key(&api, &write).await?.fleet.keyring().key;
     let key = id.and_then(|id| api.backend.vault().share(id)).ok_or(ChangeError::from(MissingKey))?;
     // A repeated request gets the key again, so it needs an audit record of its own.
     write.submit_audited_step(&api, NoteKeyExport { key: key.id() }.into()).await?;
@@ -79,7 +79,7 @@ async fn rotate(State(api): State<Api>, write: WriteRequest) -> Result<Json<Secr
 /// Prepares a request whose body holds a value to encrypt. Returns a current view in which the cluster has a secrets
 /// key.
 pub(crate) async fn prepare_to_encrypt(api: &Api, write: &mut WriteRequest) -> Result<View, Problem> {
-    let view = create_if_absent(api, write).await?;
+    let view = ensure_secrets_key(api, write).await?;
     // The digest of the request enters the log and backups, where it would confirm a guess of the value.
     if let Some(idempotency) = &mut write.origin.idempotency {
         let keyed = api.backend.vault().contents(&view.fleet).digest(view.fleet.keyring(), &idempotency.digest);
@@ -89,7 +89,7 @@ pub(crate) async fn prepare_to_encrypt(api: &Api, write: &mut WriteRequest) -> R
 }
 
 /// Returns a current view in which the cluster has a secrets key.
-pub(crate) async fn create_if_absent(api: &Api, write: &WriteRequest) -> Result<View, Problem> {
+pub(crate) async fn ensure_secrets_key(api: &Api, write: &WriteRequest) -> Result<View, Problem> {
     api.backend.read_barrier().await?;
     let view = api.backend.view();
     if view.fleet.keyring().key.is_some() {

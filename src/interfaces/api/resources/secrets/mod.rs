@@ -38,8 +38,8 @@ use crate::http::run_change::{ChangeOutcome, NotApplied, Plannable, run_change};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "secrets",
     text: "Values that agents get and no response contains.",
-    team_routes: &[routes],
-    cluster_routes: &[key::routes],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[key::routes],
     parameters: &[PathParameter::NAME],
 };
 

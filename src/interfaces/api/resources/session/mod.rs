@@ -56,8 +56,8 @@ const ANONYMOUS_BODY_ERRORS: &[Code] = &[
 pub(super) const RESOURCE: Resource = Resource {
     tag: "session",
     text: "Sessions of the dashboard and of the command line.",
-    team_routes: &[routes, links::routes, provider::routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes, links::routes, provider::routes],
+    routes_denied_to_teams: &[],
     parameters: &[],
 };
 

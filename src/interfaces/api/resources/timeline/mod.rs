@@ -52,8 +52,8 @@ const SKEW_MS: u64 = 60_000;
 pub(super) const RESOURCE: Resource = Resource {
     tag: "timeline",
     text: "What happened when.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[],
 };
 

@@ -32,8 +32,8 @@ const NAME_BYTES_MAX: usize = 63;
 pub(super) const RESOURCE: Resource = Resource {
     tag: "tokens",
     text: "Credentials for this API.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter::TOKEN_ID],
 };
 

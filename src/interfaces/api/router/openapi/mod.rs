@@ -24,8 +24,13 @@ use crate::http::auth::Access;
 use crate::http::resource::Resource;
 use crate::http::route::Route;
 
-pub(super) const RESOURCE: Resource =
-    Resource { tag: "about", text: "This document.", team_routes: &[routes], cluster_routes: &[], parameters: &[] };
+pub(super) const RESOURCE: Resource = Resource {
+    tag: "about",
+    text: "This document.",
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
+    parameters: &[],
+};
 
 fn routes() -> Vec<Route> {
     vec![

@@ -96,7 +96,7 @@ async fn serve(identities: &Identities, from: &CredentialRequest<'_>, request: R
     if is_token_unknown && !is_repeated {
         return Err(Failure::Refused(UNKNOWN_TOKEN, String::new()));
     }
-    let principal = authentication::principal_of(&fleet, from.headers, from.certified).ok();
+    let principal = authentication::principal_of(&fleet, from.headers, from.certificate_check).ok();
     // All certificates from another CA have the same `Proof`, so the uid has to be compared here.
     let principal = principal.filter(|principal| principal.identity().is_none_or(|identity| identity.agent == agent));
     let quota_key = match &grant {

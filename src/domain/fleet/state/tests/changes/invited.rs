@@ -83,7 +83,7 @@ fn an_invited_cluster_cannot_cut_a_stage_of_the_standing_plan_short() {
     assert!(log.step(OPEN));
     let rollout = log.newest().id;
     let advance = Edit::Steer { rollout, command: RolloutCommand::Advance { stage: None } };
-    assert_eq!(log.change(by_us(advance.clone())), Err(RegionRejection::StandingStage(rollout).into()));
+    assert_eq!(log.change(by_us(advance.clone())), Err(RegionRejection::CannotOverrideGroupPlan(rollout).into()));
     log.change(advance).unwrap();
 }
 
@@ -95,7 +95,7 @@ fn an_invited_cluster_cannot_overrule_a_gate_of_the_standing_plan() {
     assert!(log.step(OPEN) && log.step(STOP));
     let rollout = log.newest().id;
     let resume = Edit::Steer { rollout, command: RolloutCommand::Resume };
-    assert_eq!(log.change(by_us(resume.clone())), Err(RegionRejection::StandingStage(rollout).into()));
+    assert_eq!(log.change(by_us(resume.clone())), Err(RegionRejection::CannotOverrideGroupPlan(rollout).into()));
     log.change(resume).unwrap();
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_ids::NodeId;
-use ampora_storage::backup::{BodyRemoved, Reader};
+use ampora_storage::backup::{ConfigBodyRemoved, Reader};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -133,5 +133,5 @@ async fn missing_body_aborts_the_download() {
     app.clear_stored_rows();
     let path = format!("/api/v1/cluster/snapshots/{}", snapshot["id"].as_str().unwrap());
     let result = app.request(Method::GET, &path).role("admin").try_send().await;
-    assert_eq!(result.unwrap_err().to_string(), BodyRemoved.to_string());
+    assert_eq!(result.unwrap_err().to_string(), ConfigBodyRemoved.to_string());
 }
