@@ -72,7 +72,7 @@ pub(super) async fn wait_until_caught_up(consensus: &Consensus, lag: &LagStatus)
 /// Measures how long a commit index waits to be applied, from the time at which it was first seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct LagTimer {
-    committed: u64,
+    committed_index: u64,
     seen_at: BootTime,
 }
 
@@ -80,8 +80,8 @@ impl LagTimer {
     /// Returns how many milliseconds the stored commit index has been waiting to be applied. If that index has been
     /// applied, replaces it with `committed` and returns 0.
     fn observe(&mut self, now: BootTime, committed: u64, applied: u64) -> u64 {
-        if applied >= self.committed {
-            *self = Self { committed, seen_at: now };
+        if applied >= self.committed_index {
+            *self = Self { committed_index: committed, seen_at: now };
             return 0;
         }
         now.ms_since(self.seen_at)
@@ -92,7 +92,7 @@ impl LagTimer {
 pub(super) async fn watch(consensus: Consensus, lag: LagStatus, stop: CancellationToken) {
     let mut tick = tokio::time::interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut timer = LagTimer { committed: 0, seen_at: BootTime::ZERO };
+    let mut timer = LagTimer { committed_index: 0, seen_at: BootTime::ZERO };
     loop {
         let committed = tokio::select! {
             committed = async { tick.tick().await; consensus.committed_index().await } => committed,
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn a_stalled_node_lags_and_a_busy_one_does_not() {
-        let mut timer = LagTimer { committed: 0, seen_at: BootTime::ZERO };
+        let mut timer = LagTimer { committed_index: 0, seen_at: BootTime::ZERO };
         // The arguments are the time in milliseconds, the commit index and the applied index.
         assert_eq!(timer.observe(BootTime::from_ms(1_000), 50, 40), 0);
         assert_eq!(

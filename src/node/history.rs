@@ -157,9 +157,9 @@ impl EventSink for SpoolSink {
         }
         let shrunk = self.spool.shrink_to(self.rules.bytes_max, self.rules.shrink_policy)?;
         Ok(TrimResult {
-            collapsed: shrunk.collapsed,
-            dropped: shrunk.dropped,
-            damaged: shrunk.damaged,
+            collapsed_events: shrunk.collapsed_events,
+            dropped_events: shrunk.dropped_events,
+            damaged_events: shrunk.damaged_events,
             more: shrunk.more,
         })
     }
@@ -205,8 +205,8 @@ mod tests {
         let mut sum = TrimResult::default();
         for _ in 0..100 {
             let trimmed = sink.trim(wall_time).unwrap();
-            sum.collapsed += trimmed.collapsed;
-            sum.dropped += trimmed.dropped;
+            sum.collapsed_events += trimmed.collapsed_events;
+            sum.dropped_events += trimmed.dropped_events;
             if !trimmed.more {
                 return sum;
             }
@@ -226,16 +226,16 @@ mod tests {
         sink.append(&events, &[]).unwrap();
         sink.flush().unwrap();
         let trimmed = trim_all(&sink, WallTime::from_ms(10_500));
-        assert_eq!(trimmed.collapsed, 0);
-        assert_eq!(trimmed.dropped + sink.spool.events(), 200);
-        assert!(trimmed.dropped > 0 && sink.spool.bytes() <= local_rules.bytes_max);
+        assert_eq!(trimmed.collapsed_events, 0);
+        assert_eq!(trimmed.dropped_events + sink.spool.events(), 200);
+        assert!(trimmed.dropped_events > 0 && sink.spool.bytes() <= local_rules.bytes_max);
 
         let (sink, _dir) = self::sink(export_rules, Some(0));
         sink.append(&events, &[]).unwrap();
         sink.flush().unwrap();
         let trimmed = trim_all(&sink, WallTime::from_ms(10_500));
-        assert_eq!(trimmed.dropped, 0);
-        assert_eq!(trimmed.collapsed + sink.spool.events(), 210);
+        assert_eq!(trimmed.dropped_events, 0);
+        assert_eq!(trimmed.collapsed_events + sink.spool.events(), 210);
         assert!(sink.spool.events() >= 10 && sink.spool.bytes() <= export_rules.bytes_max);
     }
 

@@ -55,7 +55,7 @@ pub struct LogEnd {
     /// The index of the last entry.
     pub index: u64,
     /// The number of entries at the end that are not known to be committed.
-    pub unconfirmed: u64,
+    pub unconfirmed_count: u64,
     /// The voters according to the latest membership change.
     pub voters: Vec<NodeId>,
 }
@@ -161,7 +161,7 @@ impl Log {
         let committed = self.read::<Option<LogId>>(EnvelopeKind::LogId, COMMITTED_KEY)?;
         let committed = committed.flatten().map_or(0, |id| id.index);
         let (term, index) = last.map_or((0, 0), |id| (id.leader_id.term, id.index));
-        Ok(LogEnd { term, index, unconfirmed: index.saturating_sub(committed.max(state.index())), voters })
+        Ok(LogEnd { term, index, unconfirmed_count: index.saturating_sub(committed.max(state.index())), voters })
     }
 
     fn read<T: serde::de::DeserializeOwned>(&self, kind: EnvelopeKind, key: &[u8]) -> io::Result<Option<T>> {
@@ -401,7 +401,7 @@ mod tests {
         }
         let mut applied = Vec::new();
         let end = log.replay(&state(5), |index, _| applied.push(index))?;
-        Ok((applied, end.unconfirmed))
+        Ok((applied, end.unconfirmed_count))
     }
 
     #[test]

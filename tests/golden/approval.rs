@@ -23,7 +23,7 @@ pub(crate) fn subject() -> Subject {
     Subject::Approval {
         request,
         groups: vec!["edge".into()],
-        omitted: 2,
+        omitted_count: 2,
         actor,
         comment: "why".into(),
         is_excerpt: true,

@@ -35,7 +35,7 @@ fn rules() -> [EnrollmentRule; 2] {
         name: "pods".into(),
         attestation,
         labels: labels(),
-        created: 2,
+        created_index: 2,
         resource_version: 3,
     };
     [certificate, jwt].map(rule)
@@ -76,7 +76,7 @@ pub(crate) fn rows() -> Vec<Row> {
         agent: uid(1),
         source: CredentialSource::Token("id".into()),
         labels: labels(),
-        granted: 300,
+        granted_index: 300,
         proof: Proof::Key([1; 32]),
         previous: Some(Proof::Token("id".into()).into()),
         issued_at,

@@ -85,7 +85,7 @@ fn check_recorded_spool() {
     let bodies = expected.iter().map(|event| &*event.body);
     assert!(found.iter().map(|item| &item.body).eq(bodies), "newest first");
     let shrink = || spool.shrink_to(0, ShrinkPolicy::Oldest).unwrap();
-    let dropped: u64 = (0..3).map(|_| shrink().dropped).sum();
+    let dropped: u64 = (0..3).map(|_| shrink().dropped_events).sum();
     let in_flight: Vec<u64> = read().iter().map(|spooled| spooled.seq).collect();
     assert_eq!((dropped, in_flight), (4, vec![2, 3]));
 }

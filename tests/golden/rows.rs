@@ -77,7 +77,7 @@ fn forgotten_agent() -> ForgottenAgent {
         granted: vec![("env".into(), "prod".into())],
         was_protected: true,
         team_since: WallTime::from_ms(3),
-        removed: 4,
+        removed_index: 4,
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) fn taps() -> GroupTaps {
 
 fn take() -> TakeSample {
     let (id, GroupTaps { group, taps, .. }) = ("3f9a02c1".into(), taps());
-    TakeSample { id, group, signal: Signal::Logs, taps, node: NodeId(2), wanted: 2000, seconds: 60 }
+    TakeSample { id, group, signal: Signal::Logs, taps, node: NodeId(2), wanted_records: 2000, seconds: 60 }
 }
 
 pub(super) fn proposals() -> Vec<Proposal> {
@@ -39,7 +39,7 @@ pub(super) fn proposals() -> Vec<Proposal> {
 }
 
 pub(super) fn rows() -> [Row; 2] {
-    let TakeSample { id, group, signal, taps: opened, node, wanted, seconds } = take();
+    let TakeSample { id, group, signal, taps: opened, node, wanted_records, seconds } = take();
     let (opened_at, taken_at) = (FleetTime::from_ms(3), WallTime::from_ms(4));
     let (team, taken_by) = (Some("pay".into()), "ann".into());
     let sample = Sample {
@@ -49,7 +49,7 @@ pub(super) fn rows() -> [Row; 2] {
         signal,
         taps: opened,
         node,
-        wanted,
+        wanted_records,
         seconds,
         is_open: true,
         opened_at,

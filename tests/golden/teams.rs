@@ -17,8 +17,14 @@ pub(crate) fn proposals() -> [Proposal; 2] {
 
 pub(crate) fn rows() -> Vec<Row> {
     let (created_at, created_by) = (WallTime::from_ms(1), "admin".into());
-    let team =
-        Team { name: "pay".into(), description: "Payments".into(), created: 2, created_at, created_by, audit_after: 4 };
+    let team = Team {
+        name: "pay".into(),
+        description: "Payments".into(),
+        created_index: 2,
+        created_at,
+        created_by,
+        audit_after: 4,
+    };
     let rejections = [
         Rejection::UnknownTeam("pay".into()),
         Rejection::TeamInUse("pay".into(), "agents".into()),

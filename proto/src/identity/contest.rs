@@ -59,7 +59,7 @@ pub(super) struct Contest {
     /// The seniority of the holder.
     pub(super) seniority: Seniority,
     /// The number of polls whose sequence number was already used.
-    pub(super) reused: u8,
+    pub(super) reused_polls: u8,
     /// Until this time, repetitions of the last number do not count as reused.
     pub(super) retries_until: BootTime,
     /// The time of the last activity.

@@ -198,7 +198,7 @@ impl Holder {
             && self.contest.as_ref().is_some_and(|contest| {
                 !contest.newcomers.is_empty()
                     || contest.displaced.iter().any(|agent| agent.connection == POLLS)
-                    || (REUSED_POLLS_TO_ASK..REUSED_POLLS_TO_WARN).contains(&contest.reused)
+                    || (REUSED_POLLS_TO_ASK..REUSED_POLLS_TO_WARN).contains(&contest.reused_polls)
             })
     }
 
@@ -207,8 +207,8 @@ impl Holder {
         let Some(contest) = &mut self.contest else {
             return false;
         };
-        let is_due = contest.reused == REUSED_POLLS_TO_WARN;
-        contest.reused += u8::from(is_due);
+        let is_due = contest.reused_polls == REUSED_POLLS_TO_WARN;
+        contest.reused_polls += u8::from(is_due);
         is_due && contest.displaced.is_empty() && contest.newcomers.is_empty()
     }
 
@@ -280,7 +280,7 @@ impl Holder {
             let last_active_at = contest.map_or(now, |contest| contest.at);
             let contest = self.touch_contest(last_active_at);
             contest.retries_until = now + RETRY_WINDOW_MS;
-            contest.reused = contest.reused.saturating_add(1);
+            contest.reused_polls = contest.reused_polls.saturating_add(1);
         }
         if sender.fingerprint.is_none() {
             self.has_sequence_break = sender.breaks_sequence();

@@ -20,7 +20,7 @@ pub(crate) struct Process {
     /// The lengths of the latest intervals.
     pub(crate) lengths_ms: [u64; INTERVALS],
     /// The number of intervals that were seen in a row.
-    pub(crate) seen: u32,
+    pub(crate) seen_intervals: u32,
 }
 
 /// One component, for one signal.
@@ -51,7 +51,7 @@ pub(crate) struct IntervalCounts {
 impl Process {
     /// Returns the number of intervals whose counts are known.
     pub(crate) fn intervals(&self) -> usize {
-        INTERVALS.min(self.seen as usize)
+        INTERVALS.min(self.seen_intervals as usize)
     }
 
     /// Returns the time between exports. A shutdown cuts one interval short, and a missed export makes one long.
@@ -119,7 +119,7 @@ impl Process {
         self.components.shrink_to_fit();
         self.lengths_ms.rotate_right(1);
         self.lengths_ms[0] = elapsed_ms.unwrap_or(0);
-        self.seen = if plausible { self.seen.saturating_add(1) } else { 0 };
+        self.seen_intervals = if plausible { self.seen_intervals.saturating_add(1) } else { 0 };
         plausible
     }
 

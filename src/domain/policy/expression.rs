@@ -95,12 +95,12 @@ pub(crate) struct Expression {
     text: Arc<str>,
     env: Arc<Env>,
     /// The remaining budget.
-    left: Arc<AtomicUsize>,
+    budget_left: Arc<AtomicUsize>,
 }
 
-fn charge(left: &AtomicUsize, units: usize) -> Result<(), ExecutionError> {
-    let rest = left.load(Ordering::Relaxed).saturating_sub(units);
-    left.store(rest, Ordering::Relaxed);
+fn charge(budget_left: &AtomicUsize, units: usize) -> Result<(), ExecutionError> {
+    let rest = budget_left.load(Ordering::Relaxed).saturating_sub(units);
+    budget_left.store(rest, Ordering::Relaxed);
     if rest == 0 { Err(ExecutionError::Interrupted) } else { Ok(()) }
 }
 
@@ -164,22 +164,23 @@ impl Expression {
             clauses.push(Clause { expr, reads, is_per_component: is_all && reads[2..] == [1, 0] });
         }
         let patterns = rewriter.patterns;
-        let left = Arc::new(AtomicUsize::new(BUDGET));
-        add_functions(&mut env, &left, patterns).map_err(error_at_start)?;
-        Ok(Self { clauses, text: text.into(), env: Arc::new(env), left })
+        let budget_left = Arc::new(AtomicUsize::new(BUDGET));
+        add_functions(&mut env, &budget_left, patterns).map_err(error_at_start)?;
+        Ok(Self { clauses, text: text.into(), env: Arc::new(env), budget_left })
     }
 
     /// Evaluates one of the clauses. `input` is the [`size`] of the variables.
     pub(crate) fn evaluate(&self, clause: &Clause, variables: &Variables<'_>, input: usize) -> Verdict {
         let allowance = BUDGET_REFILL_FACTOR.saturating_mul(input + self.text.len() / 32);
-        self.left.store(self.left.load(Ordering::Relaxed).saturating_add(allowance).min(BUDGET), Ordering::Relaxed);
+        self.budget_left
+            .store(self.budget_left.load(Ordering::Relaxed).saturating_add(allowance).min(BUDGET), Ordering::Relaxed);
         // Each iteration is charged by the length of the expression, because it may build every literal in it.
-        let is_exhausted = || charge(&self.left, 1 + self.text.len() / 32).is_err();
+        let is_exhausted = || charge(&self.budget_left, 1 + self.text.len() / 32).is_err();
         let mut context = Context::with_env(Arc::clone(&self.env));
         context.set_variable_resolver(variables);
         context.set_interrupt(&is_exhausted);
         let reason = match context.resolve(&clause.expr) {
-            _ if self.left.load(Ordering::Relaxed) == 0 => "the expression is too costly".to_owned(),
+            _ if self.budget_left.load(Ordering::Relaxed) == 0 => "the expression is too costly".to_owned(),
             Ok(cel::Value::Bool(holds)) => return if holds { Verdict::Holds } else { Verdict::Broken },
             Ok(_) => "the result is neither true nor false".to_owned(),
             Err(ExecutionError::NoSuchKey(key)) if self.text.contains(&**key) => format!("there is no key {key}"),
@@ -193,8 +194,12 @@ impl Expression {
     }
 }
 
-fn add_functions(env: &mut Env, left: &Arc<AtomicUsize>, patterns: Vec<Regex>) -> Result<(), cel::DeclarationError> {
-    let [for_reads, for_matches] = [left, left].map(Arc::clone);
+fn add_functions(
+    env: &mut Env,
+    budget_left: &Arc<AtomicUsize>,
+    patterns: Vec<Regex>,
+) -> Result<(), cel::DeclarationError> {
+    let [for_reads, for_matches] = [budget_left, budget_left].map(Arc::clone);
     env.add_overload_with(CHARGE, CHARGE, vec![DYN_TYPE], move |mut args| {
         let value = args.pop().ok_or(ExecutionError::MissingArgumentOrTarget)?;
         charge(&for_reads, size(value.as_ref())).map(|()| value)

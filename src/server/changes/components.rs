@@ -57,9 +57,9 @@ pub struct ComponentSurvey {
     /// The types that any of the agents has, by section.
     pub available: BTreeMap<String, BTreeSet<String>>,
     /// The number of agents whose list could not be read in time, or was beyond the limit of distinct lists.
-    pub unread: usize,
+    pub unread_count: usize,
     /// The number of agents that accept configuration, but report no list.
-    pub unreported: usize,
+    pub unreported_count: usize,
 }
 
 /// The connected agents that reported the same component list.
@@ -106,10 +106,10 @@ async fn survey(
     while let Some(agents) = scan.next().await {
         for record in agents.into_iter().filter(|record| fleet.session_valid(record) && is_included(record)) {
             let Some(hash) = record.profile.components else {
-                survey.unreported += usize::from(record.accepts_config());
+                survey.unreported_count += usize::from(record.accepts_config());
                 continue;
             };
-            survey.unread += 1;
+            survey.unread_count += 1;
             if lists.len() < LISTS_MAX || lists.contains_key(&hash) {
                 let new = || AgentsWithList { count: 0, examples: Vec::new(), hash, body_node: record.body_node };
                 let entry = lists.entry(hash).or_insert_with(new);
@@ -123,7 +123,7 @@ async fn survey(
     let mut reads = pin!(stream::iter(reads).buffered(CONCURRENT_READS).take_until(sleep(READ_TIMEOUT)));
     while let Some(read) = reads.next().await {
         let Some((agents, list)) = read else { continue };
-        survey.unread -= agents.count;
+        survey.unread_count -= agents.count;
         add_missing(&mut survey.missing, &agents.examples, agents.count, &list, required);
         for section in ComponentKind::ALL.map(ComponentKind::section) {
             let types = list[section]["components"].as_object().into_iter().flatten().take(AVAILABLE_TYPES_MAX);
@@ -219,15 +219,15 @@ pub(crate) async fn require(
                     .missing,
             );
         }
-        let ComponentSurvey { missing, unread, unreported, .. } =
+        let ComponentSurvey { missing, unread_count, unreported_count, .. } =
             survey(bodies, fleet, &group.selector, |agent| is_checked(agent) && gets_them(agent), &required).await;
         if !missing.is_empty() {
             let missing = without_values(missing, templates).await?;
             return Err(ChangeError::ComponentsMissing { group: name, version, missing });
-        } else if unread > 0 {
-            return Err(ChangeError::ComponentsUnknown { group: name, version, agents: unread });
+        } else if unread_count > 0 {
+            return Err(ChangeError::ComponentsUnknown { group: name, version, agents: unread_count });
         }
-        unchecked = unreported.max(unchecked);
+        unchecked = unreported_count.max(unchecked);
     }
     let agents = pluralize(unchecked, "agent", "agents");
     let report = pluralize(unchecked, "reports", "report");

@@ -141,8 +141,10 @@ impl StoppedNode {
         let members = self.state.fleet.peers().map(|peer| peer.id.0);
         let removed = Vec::from_iter(members.filter(|id| *id != node.0));
         // The audit record of the recovery shows this text as its target.
-        let source =
-            format!("node {node} at index {} ({} unconfirmed) without nodes {removed:?}", end.index, end.unconfirmed);
+        let source = format!(
+            "node {node} at index {} ({} unconfirmed) without nodes {removed:?}",
+            end.index, end.unconfirmed_count
+        );
         let mut backup = tempfile::tempfile_in(&self.data_dir)?;
         self.export(source, &backup, wall_time)?;
         io::Seek::rewind(&mut backup)?;

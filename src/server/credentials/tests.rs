@@ -156,7 +156,7 @@ fn a_rule_gives_each_name_of_its_authority_one_uid_and_its_labels() {
     let attestation = Attestation::Certificate { authorities, pattern: "spiffe://example.org/{node}".into() };
     let labels = vec![("node".into(), "n-{node}".into())];
     let mut fleet = Fleet::default();
-    let rule = EnrollmentRule { name: "spire".into(), attestation, labels, created: 0, resource_version: 0 };
+    let rule = EnrollmentRule { name: "spire".into(), attestation, labels, created_index: 0, resource_version: 0 };
     apply(&mut fleet, PutEnrollmentRule { rule });
     let present = |issuer: &Issuer<'_, KeyPair>, name: &str| {
         let mut params = CertificateParams::default();

@@ -74,11 +74,11 @@ pub trait EventSink: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TrimResult {
     /// Events removed in favor of a later one of the same agent and kind.
-    pub collapsed: u64,
+    pub collapsed_events: u64,
     /// Events removed, oldest first, to meet the size limit.
-    pub dropped: u64,
+    pub dropped_events: u64,
     /// Events removed because they cannot be read.
-    pub damaged: u64,
+    pub damaged_events: u64,
     /// Whether another step may remove more.
     pub more: bool,
 }
@@ -227,9 +227,9 @@ impl HistoryWriter {
         for step in 1..=TRIM_STEPS_MAX {
             match self.sink.trim(wall_time) {
                 Ok(trimmed) => {
-                    DropReason::Collapsed.count(trimmed.collapsed);
-                    DropReason::SpoolFull.count(trimmed.dropped);
-                    DropReason::Damaged.count(trimmed.damaged);
+                    DropReason::Collapsed.count(trimmed.collapsed_events);
+                    DropReason::SpoolFull.count(trimmed.dropped_events);
+                    DropReason::Damaged.count(trimmed.damaged_events);
                     if !trimmed.more || (step >= TRIM_STEPS_WHEN_BUSY && self.queue.is_behind()) {
                         break;
                     }

@@ -66,14 +66,23 @@ impl From<&Notice> for Message {
         let predicate = predicate(notice.kind);
         let (subject, reason, page, mut data) = match &notice.subject {
             Subject::Incident(incident) => about_incident(incident),
-            Subject::Rollout { id, configuration, version, revision, actor, reason, confirmed, stranded } => (
+            Subject::Rollout {
+                id,
+                configuration,
+                version,
+                revision,
+                actor,
+                reason,
+                confirmed_count,
+                stranded_count,
+            } => (
                 match (group.unwrap_or_default(), revision) {
                     (group, Some(RevisionName { number, summary })) => {
                         format!("{group} revision {number}: {summary}. The rollout")
                     }
                     (group, None) => format!("The rollout of {configuration}@{version} to {group}"),
                 },
-                rollout_reason(notice.kind, actor, &ampora_redact::text(reason), *confirmed, *stranded),
+                rollout_reason(notice.kind, actor, &ampora_redact::text(reason), *confirmed_count, *stranded_count),
                 format!("/rollouts/{id}"),
                 json!({"rollout": id.to_string(), "configuration": configuration, "version": version}),
             ),
@@ -88,10 +97,10 @@ impl From<&Notice> for Message {
                 "/admin/policies".to_owned(),
                 json!({"policy": name, "mode": mode.as_str()}),
             ),
-            Subject::Approval { request, groups, omitted, actor, comment, is_excerpt } => {
+            Subject::Approval { request, groups, omitted_count, actor, comment, is_excerpt } => {
                 let reason = approval_reason(request.as_ref().map(|(_, title)| &**title), actor.as_deref(), comment);
                 let data = json!({"change_request": request.as_ref().map(|(id, _)| id.to_string()), "groups": groups});
-                let more = if *omitted > 0 { format!(" and {omitted} more") } else { String::new() };
+                let more = if *omitted_count > 0 { format!(" and {omitted_count} more") } else { String::new() };
                 let groups = groups.join(", ") + &more;
                 let id = request.as_ref().map(|(id, _)| id);
                 let subject =
@@ -161,14 +170,20 @@ fn predicate(kind: NoticeKind) -> &'static str {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "the rollout itself has the reason for the other kinds")]
-fn rollout_reason(kind: NoticeKind, actor: &str, stored_reason: &str, confirmed: u32, stranded: u32) -> String {
+fn rollout_reason(
+    kind: NoticeKind,
+    actor: &str,
+    stored_reason: &str,
+    confirmed_count: u32,
+    stranded_count: u32,
+) -> String {
     match kind {
         NoticeKind::RolloutStarted => format!("started by {actor}"),
         NoticeKind::RolloutWaiting => "a manual stage has passed".to_owned(),
         NoticeKind::RolloutResumed => format!("resumed by {actor}"),
         NoticeKind::RolloutReplaced => format!("{actor} started another rollout"),
-        NoticeKind::RolloutSucceeded => format!("up to date on {}", agents(confirmed)),
-        NoticeKind::RolloutFailed => format!("{stored_reason}; {} could not go back", agents(stranded)),
+        NoticeKind::RolloutSucceeded => format!("up to date on {}", agents(confirmed_count)),
+        NoticeKind::RolloutFailed => format!("{stored_reason}; {} could not go back", agents(stranded_count)),
         _ => stored_reason.to_owned(),
     }
 }
@@ -216,8 +231,8 @@ mod tests {
             revision: Some(RevisionName { number: 7, summary: "added part logs".into() }),
             actor,
             reason,
-            confirmed: 3,
-            stranded: 0,
+            confirmed_count: 3,
+            stranded_count: 0,
         }
     }
 
@@ -273,7 +288,7 @@ mod tests {
     fn a_change_request_has_its_title_and_its_link() {
         let request = Some((ampora_ids::ChangeRequestId(214), "2 agents will send logs to a new host".into()));
         let (groups, actor, comment) = (vec!["prod".into()], Some("mara".into()), "SEC-1182".into());
-        let subject = Subject::Approval { request, groups, omitted: 0, actor, comment, is_excerpt: false };
+        let subject = Subject::Approval { request, groups, omitted_count: 0, actor, comment, is_excerpt: false };
         let message = body(MessageFormat::Json, NoticeKind::RequestOpened, subject);
         assert_eq!(message["text"], "Change request 214 for prod waits for approval.");
         assert_eq!(message["reason"], "2 agents will send logs to a new host\nby mara: SEC-1182");
@@ -284,7 +299,7 @@ mod tests {
     fn an_excerpt_links_to_the_timeline_of_its_team() {
         let (request, groups) = (Some((ampora_ids::ChangeRequestId(214), "".into())), vec!["prod".into()]);
         let subject =
-            Subject::Approval { request, groups, omitted: 2, actor: None, comment: "".into(), is_excerpt: true };
+            Subject::Approval { request, groups, omitted_count: 2, actor: None, comment: "".into(), is_excerpt: true };
         let message = body(MessageFormat::Json, NoticeKind::RequestExpired, subject);
         assert_eq!(message["text"], "Change request 214 for prod and 2 more has expired.");
         assert_eq!(message["link"], "https://ampora.example/timeline");

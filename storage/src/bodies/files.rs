@@ -98,21 +98,21 @@ impl BodyFiles {
                     retained.push((modified, metadata.len(), file.path()));
                 } else {
                     remove_file(&file.path())?;
-                    swept.removed += 1;
+                    swept.removed_count += 1;
                 }
             }
         }
         retained.sort();
         swept.kept_bytes = retained.iter().map(|(_, bytes, _)| bytes).sum();
-        swept.kept = retained.len() as u64;
+        swept.kept_count = retained.len() as u64;
         for (_, bytes, path) in retained {
             if swept.kept_bytes <= bytes_max {
                 break;
             }
             remove_file(&path)?;
             swept.kept_bytes -= bytes;
-            swept.kept -= 1;
-            swept.removed += 1;
+            swept.kept_count -= 1;
+            swept.removed_count += 1;
         }
         Ok(swept)
     }

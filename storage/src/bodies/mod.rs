@@ -57,11 +57,11 @@ impl From<BodyHash> for BodyKey {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BodySweep {
     /// Bodies that were kept.
-    pub kept: u64,
+    pub kept_count: u64,
     /// Total size of the kept bodies.
     pub kept_bytes: u64,
     /// Bodies that were removed.
-    pub removed: u64,
+    pub removed_count: u64,
 }
 
 impl Bodies {
@@ -166,9 +166,9 @@ impl Bodies {
             self.packs.lock().rewrite(number)?;
         }
         Ok(BodySweep {
-            kept: packed.kept + files.kept,
+            kept_count: packed.kept_count + files.kept_count,
             kept_bytes: packed.kept_bytes + files.kept_bytes,
-            removed: packed.removed + files.removed,
+            removed_count: packed.removed_count + files.removed_count,
         })
     }
 }

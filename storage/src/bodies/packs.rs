@@ -147,7 +147,11 @@ impl Packs {
         if let Some((&number, _)) = newest_beyond_limit {
             self.retain(|_, body| body.location.pack > number);
         }
-        BodySweep { kept: self.bodies.len() as u64, kept_bytes, removed: (count_before - self.bodies.len()) as u64 }
+        BodySweep {
+            kept_count: self.bodies.len() as u64,
+            kept_bytes,
+            removed_count: (count_before - self.bodies.len()) as u64,
+        }
     }
 
     /// Returns the packs that a sweep rewrites: all empty ones, then the oldest that are sparse or contain a removed

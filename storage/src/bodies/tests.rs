@@ -187,10 +187,10 @@ fn a_sweep_keeps_referenced_files_within_the_size_limit() {
     let (_dir, bodies) = open();
     let hashes: Vec<_> = (0..4).map(|number| put(&bodies, number, LARGE)).collect();
     let swept = bodies.sweep(u64::MAX, SystemTime::UNIX_EPOCH, |_| false).unwrap();
-    assert_eq!((swept.kept, swept.removed), (4, 0), "all bodies are recent");
+    assert_eq!((swept.kept_count, swept.removed_count), (4, 0), "all bodies are recent");
     let two_bodies_bytes = 2 * LARGE as u64;
     let swept = sweep(&bodies, two_bodies_bytes + 50, |hash| hash != hashes[0].into());
-    assert_eq!((swept.kept, swept.kept_bytes, swept.removed), (2, two_bodies_bytes, 2));
+    assert_eq!((swept.kept_count, swept.kept_bytes, swept.removed_count), (2, two_bodies_bytes, 2));
     assert!(!has(&bodies, hashes[0]));
 }
 
@@ -202,7 +202,7 @@ fn the_third_sweep_erases_an_unreferenced_body_unless_it_was_reported_again() {
         put(&bodies, 2, 9);
         assert!(has(&bodies, abandoned));
         let swept = sweep(&bodies, u64::MAX, |key| key == referenced.into());
-        assert_eq!(swept.removed, removed_count);
+        assert_eq!(swept.removed_count, removed_count);
     }
     assert!(has(&bodies, referenced) && has(&bodies, repeated));
     assert_eq!(pack_files(&dir).len(), 2);

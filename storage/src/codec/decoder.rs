@@ -181,7 +181,7 @@ impl<'de, L: StructLayout> Deserializer<'de> for &mut Decoder<'_, L> {
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, CodecError> {
-        visitor.visit_seq(Items { decoder: self, left: length })
+        visitor.visit_seq(Items { decoder: self, left_count: length })
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -194,8 +194,8 @@ impl<'de, L: StructLayout> Deserializer<'de> for &mut Decoder<'_, L> {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, CodecError> {
-        let left = self.read_length()?;
-        visitor.visit_map(Items { decoder: self, left })
+        let left_count = self.read_length()?;
+        visitor.visit_map(Items { decoder: self, left_count })
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -224,22 +224,22 @@ impl<'de, L: StructLayout> Deserializer<'de> for &mut Decoder<'_, L> {
 /// The items of a list, a tuple or a map.
 struct Items<'d, 'a, L> {
     decoder: &'d mut Decoder<'a, L>,
-    left: usize,
+    left_count: usize,
 }
 
 impl<'de, L: StructLayout> SeqAccess<'de> for Items<'_, '_, L> {
     type Error = CodecError;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, CodecError> {
-        if self.left == 0 {
+        if self.left_count == 0 {
             return Ok(None);
         }
-        self.left -= 1;
+        self.left_count -= 1;
         seed.deserialize(&mut *self.decoder).map(Some)
     }
 
     fn size_hint(&self) -> Option<usize> {
-        Some(self.left)
+        Some(self.left_count)
     }
 }
 

@@ -8,7 +8,7 @@ use ampora_time::FleetTime;
 use super::{selector, uid};
 
 pub(super) fn proposals() -> Vec<Proposal> {
-    let filter = Selection::Filter { text: "state=unhealthy".into(), excepted: 2 };
+    let filter = Selection::Filter { text: "state=unhealthy".into(), excluded_count: 2 };
     let selections = [
         (Selection::Selector(selector()), StopReason::Cancelled),
         (Selection::Agents, StopReason::Unhealthy),

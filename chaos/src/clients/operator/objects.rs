@@ -64,8 +64,15 @@ impl Operator {
 
     async fn take_sample(&mut self, round: u64) {
         let (id, group) = (round.to_string().into(), UPGRADED_GROUP.into());
-        let sample =
-            TakeSample { id, group, signal: Signal::Logs, taps: Vec::new(), node: NodeId(1), wanted: 1, seconds: 1 };
+        let sample = TakeSample {
+            id,
+            group,
+            signal: Signal::Logs,
+            taps: Vec::new(),
+            node: NodeId(1),
+            wanted_records: 1,
+            seconds: 1,
+        };
         self.request(sample.into()).await;
     }
 

@@ -39,7 +39,7 @@ pub enum Selection {
         /// The filter, for display.
         text: Arc<str>,
         /// The number of uids that the request excluded.
-        excepted: u32,
+        excluded_count: u32,
     },
 }
 

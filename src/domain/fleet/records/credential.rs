@@ -59,7 +59,7 @@ pub struct Credential {
     /// The server labels from the source, sorted by key.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
     /// The index of the log entry in which the source granted the credential.
-    pub granted: u64,
+    pub granted_index: u64,
     /// The newest proof. It is a token only if an agent without a credential of its own was revoked.
     pub proof: Proof,
     /// The proof that the agent had before. It stays valid until the agent has connected with the newest one.

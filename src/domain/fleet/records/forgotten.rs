@@ -24,7 +24,7 @@ pub struct ForgottenAgent {
     /// See [`super::RolloutHistory::team_since`].
     pub team_since: WallTime,
     /// The index of the log entry that removed the record.
-    pub removed: u64,
+    pub removed_index: u64,
 }
 
 impl ForgottenAgent {

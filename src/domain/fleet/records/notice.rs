@@ -165,9 +165,9 @@ pub enum Subject {
         /// See [`Rollout::reason`](super::Rollout::reason). It may quote an agent.
         reason: Arc<str>,
         /// The number of agents that ran the revision when they were last counted.
-        confirmed: u32,
+        confirmed_count: u32,
         /// The number of agents that keep the revision after a rollback.
-        stranded: u32,
+        stranded_count: u32,
     },
     /// A node.
     Node {
@@ -183,7 +183,7 @@ pub enum Subject {
         /// a notification asks for.
         groups: Vec<Arc<str>>,
         /// The number of the other groups that demand approval.
-        omitted: u32,
+        omitted_count: u32,
         /// The actor that caused the event, if any.
         actor: Option<Arc<str>>,
         /// The actor's comment, or the reason for the event.

@@ -62,7 +62,7 @@ pub struct Sample {
     /// The node that keeps the records.
     pub node: NodeId,
     /// The number of records at which the taps close.
-    pub wanted: u32,
+    pub wanted_records: u32,
     /// The time after which the taps close at the latest.
     pub seconds: u32,
     /// Whether the taps are still open.

@@ -31,7 +31,7 @@ pub struct Team {
     /// A text for people, at most 512 bytes.
     pub description: Arc<str>,
     /// The index of the log entry that created the team.
-    pub created: u64,
+    pub created_index: u64,
     /// Wall time of the creation, for display.
     pub created_at: WallTime,
     /// The actor that created the team.

@@ -53,7 +53,7 @@ struct Version<'a> {
     /// Numbers that are not written are 0.
     numbers: [u64; NUMBERS_MAX],
     /// How many of `numbers` the text contains.
-    written: usize,
+    written_count: usize,
     /// The text after `-`.
     pre_release: Option<&'a str>,
 }
@@ -74,18 +74,18 @@ impl<'a> Version<'a> {
         let text = text.strip_prefix('v').unwrap_or(text);
         let text = text.split_once('+').map_or(text, |(version, _build)| version);
         let (release, pre_release) = text.split_once('-').map_or((text, None), |(release, rest)| (release, Some(rest)));
-        let mut version = Self { numbers: [0; NUMBERS_MAX], written: 0, pre_release };
+        let mut version = Self { numbers: [0; NUMBERS_MAX], written_count: 0, pre_release };
         for number in release.split('.') {
-            *version.numbers.get_mut(version.written)? = number.parse().ok()?;
-            version.written += 1;
+            *version.numbers.get_mut(version.written_count)? = number.parse().ok()?;
+            version.written_count += 1;
         }
         (pre_release != Some("")).then_some(version)
     }
 
     /// Compares this version with a bound. A bound such as `0.160` equals every version that begins with it.
     fn compare(&self, bound: &Self) -> Ordering {
-        if bound.written < RELEASE_NUMBERS && bound.pre_release.is_none() {
-            return self.numbers.iter().take(bound.written).cmp(bound.numbers.iter().take(bound.written));
+        if bound.written_count < RELEASE_NUMBERS && bound.pre_release.is_none() {
+            return self.numbers.iter().take(bound.written_count).cmp(bound.numbers.iter().take(bound.written_count));
         }
         self.numbers.cmp(&bound.numbers).then_with(|| match (self.pre_release, bound.pre_release) {
             (Some(own), Some(other)) => identifiers(own).cmp(identifiers(other)),

@@ -32,7 +32,7 @@ pub struct TakeSample {
     /// See [`Sample::node`].
     pub node: NodeId,
     /// At most [`SAMPLE_RECORDS_MAX`].
-    pub wanted: u32,
+    pub wanted_records: u32,
     /// At most [`SAMPLE_SECONDS_MAX`].
     pub seconds: u32,
 }
@@ -82,10 +82,10 @@ impl Command for TakeSample {
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
-        let Self { id, group, signal, taps, node, wanted, seconds } = self.clone();
+        let Self { id, group, signal, taps, node, wanted_records, seconds } = self.clone();
         check_length(&id, KEY_BYTES_MAX, "id of a sample")?;
         check_length(&group, KEY_BYTES_MAX, "name")?;
-        if taps.len() > TAPS_MAX || wanted > SAMPLE_RECORDS_MAX || seconds > SAMPLE_SECONDS_MAX {
+        if taps.len() > TAPS_MAX || wanted_records > SAMPLE_RECORDS_MAX || seconds > SAMPLE_SECONDS_MAX {
             return Err(Rejection::TooLarge("sample".into()));
         }
         let team = fleet.existing_group(&group)?.team.clone();
@@ -109,7 +109,7 @@ impl Command for TakeSample {
         }
         let details = Json::object([
             ("agents", Json::List(taps.iter().map(|tap| Json::text(tap.agent)).collect())),
-            ("records", Json::from(wanted)),
+            ("records", Json::from(wanted_records)),
             ("sample", Json::from(&id)),
             ("seconds", Json::from(seconds)),
             ("signal", Json::from(signal.name())),
@@ -126,7 +126,7 @@ impl Command for TakeSample {
             signal,
             taps,
             node,
-            wanted,
+            wanted_records,
             seconds,
             is_open: true,
             opened_at,

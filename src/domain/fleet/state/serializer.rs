@@ -222,13 +222,13 @@ impl_sequence_serializers! {
 struct StructSerializer<'a, S> {
     serializer: &'a mut SinkSerializer<S>,
     /// The number of fields that were omitted since the last one that was passed on.
-    omitted: u64,
+    omitted_count: u64,
 }
 
 impl<'a, S: Sink> StructSerializer<'a, S> {
     fn new(serializer: &'a mut SinkSerializer<S>) -> Self {
         serializer.0.begin_struct();
-        Self { serializer, omitted: 0 }
+        Self { serializer, omitted_count: 0 }
     }
 }
 
@@ -240,14 +240,14 @@ macro_rules! impl_struct_serializers {
 
             #[inline]
             fn serialize_field<T: Serialize + ?Sized>(&mut self, _: &'static str, value: &T) -> SerializeResult {
-                if self.omitted > 0 {
-                    self.serializer.0.number(std::mem::take(&mut self.omitted).to_le_bytes());
+                if self.omitted_count > 0 {
+                    self.serializer.0.number(std::mem::take(&mut self.omitted_count).to_le_bytes());
                 }
                 value.serialize(&mut *self.serializer)
             }
 
             fn skip_field(&mut self, _: &'static str) -> SerializeResult {
-                self.omitted += 1;
+                self.omitted_count += 1;
                 Ok(())
             }
 

@@ -63,7 +63,9 @@ impl<'a> Control<'a> {
         for component in &mut past.components {
             let steady = processes().filter(|process| {
                 let same = process.find(component.kind, component.signal, &component.id);
-                same.is_some_and(|same| is_steady(same, process.seen) || (process.intervals() < 2 && same.passed > 0))
+                same.is_some_and(|same| {
+                    is_steady(same, process.seen_intervals) || (process.intervals() < 2 && same.passed > 0)
+                })
             });
             component.steady = steady.count() * 10 >= processes().count() * 9;
         }
@@ -136,7 +138,7 @@ impl<'a> Control<'a> {
             } else {
                 loss.cause == Cause::Silent || before.is_none_or(|before| items(0) as f64 * 2.0 >= before)
             };
-            let flows = source.activity & 1 == 1 && is_steady(source, process.seen);
+            let flows = source.activity & 1 == 1 && is_steady(source, process.seen_intervals);
             (process.intervals() > 1 && source.activity != 0).then_some(flows && has_held)
         });
         sources.fold(Rate::default(), |rate, flows| Rate {

@@ -156,7 +156,7 @@ impl Past {
                 id: Arc::clone(&component.id),
                 items: passed + if component.kind == Kind::Exporter { dropped } else { 0 },
                 active: component.activity & RECENT != 0 || (known.len() < 2 && component.passed > 0),
-                steady: is_steady(component, process.seen),
+                steady: is_steady(component, process.seen_intervals),
             }
         });
         let suffered = PerSignal::from_fn(|signal| {

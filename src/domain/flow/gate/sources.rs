@@ -45,7 +45,7 @@ impl<'a> Case<'a> {
             };
             let remaining = (items(interval) + self.added_input(past, interval)) as f64;
             let is_silent = now.is_none() && self.has_no_new_receiver(past);
-            let has_fallen = process.seen <= YOUNG_INTERVALS
+            let has_fallen = process.seen_intervals <= YOUNG_INTERVALS
                 && remaining * factor < expected(earlier)
                 && expected(earlier) >= MIN_ITEMS as f64
                 && process.is_even(0..interval + 1, |it| items(it) + self.added_input(past, it));

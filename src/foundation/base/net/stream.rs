@@ -21,7 +21,7 @@ pub struct PeekableTcp {
 #[derive(Debug, Default)]
 struct ReadAhead {
     bytes: Vec<u8>,
-    consumed: usize,
+    consumed_bytes: usize,
 }
 
 impl PeekableTcp {
@@ -31,7 +31,7 @@ impl PeekableTcp {
 
     /// Returns the buffered bytes that have not been consumed.
     pub(super) fn buffered(&self) -> &[u8] {
-        let rest = self.buffer.as_ref().map(|buffer| &buffer.bytes[buffer.consumed..]);
+        let rest = self.buffer.as_ref().map(|buffer| &buffer.bytes[buffer.consumed_bytes..]);
         rest.unwrap_or_default()
     }
 
@@ -52,8 +52,8 @@ impl PeekableTcp {
     /// Consumes `count` buffered bytes.
     pub(super) fn discard(&mut self, count: usize) {
         if let Some(buffer) = &mut self.buffer {
-            buffer.consumed = buffer.bytes.len().min(buffer.consumed + count);
-            if buffer.consumed == buffer.bytes.len() {
+            buffer.consumed_bytes = buffer.bytes.len().min(buffer.consumed_bytes + count);
+            if buffer.consumed_bytes == buffer.bytes.len() {
                 self.buffer = None;
             }
         }

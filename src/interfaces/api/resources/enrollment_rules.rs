@@ -110,7 +110,7 @@ pub(crate) fn validate(fleet: &Fleet, name: Arc<str>, form: NewEnrollmentRule) -
         (None, Some(jwt)) => for_jwts(jwt)?,
         (Some(_), Some(_)) | (None, None) => return Err(invalid("", "a rule has either `certificate` or `jwt`")),
     };
-    let rule = EnrollmentRule { name, attestation, labels, created: 0, resource_version: 0 };
+    let rule = EnrollmentRule { name, attestation, labels, created_index: 0, resource_version: 0 };
     refuse_duplicate(fleet, &rule)?;
     Ok(rule)
 }

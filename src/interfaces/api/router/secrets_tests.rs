@@ -114,7 +114,7 @@ fn open_sample(app: &TestApp) {
         ("1".into(), Arc::<str>::from("edge"), ampora_flow::Signal::Logs, ampora_ids::NodeId(1));
     let put = PutGroup { name: Arc::clone(&group), samples: Some(true), ..PutGroup::default() };
     app.apply(Edit::PutGroup(put).into());
-    app.apply(TakeSample { id, group, signal, taps: Vec::new(), node, wanted: 1, seconds: 1 }.into());
+    app.apply(TakeSample { id, group, signal, taps: Vec::new(), node, wanted_records: 1, seconds: 1 }.into());
 }
 
 /// Replaces the parameters of an OpenAPI path with values that exist in the fixture.

@@ -24,7 +24,7 @@ pub(super) struct Logs(Mutex<BTreeMap<InstanceUid, Buffer>>);
 struct Buffer {
     lines: VecDeque<(u64, LogLine)>,
     bytes: usize,
-    dropped: u64,
+    dropped_lines: u64,
 }
 
 impl Logs {
@@ -43,7 +43,7 @@ impl Logs {
                 && let Some((_, oldest)) = buffer.lines.pop_front()
             {
                 buffer.bytes -= oldest.text.len();
-                buffer.dropped += 1;
+                buffer.dropped_lines += 1;
             }
         }
     }
@@ -52,7 +52,7 @@ impl Logs {
     pub(super) fn page(&self, uid: InstanceUid, after: u64) -> LogPage {
         let page = |buffer: &Buffer| LogPage {
             lines: buffer.lines.iter().filter(|(number, _)| *number > after).cloned().collect(),
-            dropped: buffer.dropped,
+            dropped: buffer.dropped_lines,
         };
         self.0.lock().get(&uid).map(page).unwrap_or_default()
     }

@@ -58,7 +58,7 @@ impl HeldSample {
             self.figures.iter().filter(|(at, _)| at.is_exit() == is_exit).map(|(_, figures)| figures.records).sum();
         let batches = self.batches.iter().filter(|(at, _)| at.is_exit() == is_exit);
         let bytes: usize = batches.map(|(_, request)| BATCH_BYTES + request.len()).sum();
-        let records = usize::try_from(u64::from(sample.wanted).saturating_sub(records)).unwrap_or(0);
+        let records = usize::try_from(u64::from(sample.wanted_records).saturating_sub(records)).unwrap_or(0);
         let bytes_max = if is_exit { EXIT_BYTES_MAX } else { ENTRANCE_BYTES_MAX };
         Room { records, bytes: bytes_max.saturating_sub(bytes + BATCH_BYTES) }
     }

@@ -47,9 +47,9 @@ pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
         });
         match sweep_task.await {
             Ok(Ok(swept)) => tracing::debug!(
-                kept = swept.kept,
+                kept = swept.kept_count,
                 kept_bytes = swept.kept_bytes,
-                removed = swept.removed,
+                removed = swept.removed_count,
                 "swept the bodies that agents reported"
             ),
             Ok(Err(error)) => tracing::warn!(%error, "bodies could not be swept"),

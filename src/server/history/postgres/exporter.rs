@@ -159,13 +159,13 @@ async fn export_flushed(
         let servers = context.postgres.servers.clone();
         let sink = PostgresSink::new(servers, context.retention_days, lineage_number);
         let progress = exporter.step(&context.spool, &sink).await?;
-        let ExportStep { exported, lost_events, more } = progress;
-        history_metrics::count_written(exported);
+        let ExportStep { exported_events, lost_events, more } = progress;
+        history_metrics::count_written(exported_events);
         if lost_events > 0 {
             tracing::warn!(events = lost_events, "Postgres lost events that are no longer in the spool");
             DropReason::DatabaseRestored.count(lost_events);
         }
-        if exported > 0 {
+        if exported_events > 0 {
             checks.last_response_at = Some(context.clock.boot_time());
         }
         // Report success after each step, because a backlog can take long to drain.

@@ -74,7 +74,7 @@ impl EventSink for MemorySink {
         let excess = self.capacity.map_or(0, |capacity| stored_counts.0.saturating_sub(capacity));
         stored_counts.0 -= excess;
         *self.trim_steps.lock() += 1;
-        Ok(TrimResult { dropped: excess as u64, more: self.is_trim_endless, ..TrimResult::default() })
+        Ok(TrimResult { dropped_events: excess as u64, more: self.is_trim_endless, ..TrimResult::default() })
     }
 
     fn bytes(&self) -> u64 {

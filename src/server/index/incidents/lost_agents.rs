@@ -29,7 +29,7 @@ struct Loss<'a> {
     agents: Vec<&'a IndexedAgent>,
     since: WallTime,
     /// The number of agents that are still connected.
-    connected: usize,
+    connected_count: usize,
     /// Whether the silence detection (`SilenceWatches`) has found the group without connected agents.
     is_silent: bool,
     pending_ms: u64,
@@ -40,7 +40,7 @@ struct Departure<'a> {
     /// The latest first.
     agents: Vec<MissingAgent<'a>>,
     /// The number of these agents that no new agent has replaced.
-    unreplaced: usize,
+    unreplaced_count: usize,
 }
 
 /// Returns one alert for the groups of a team that have lost agents at about the same time.
@@ -58,8 +58,14 @@ pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
             let place = TeamInGroup { team: group.team.clone(), group: Some(Arc::clone(&group.name)) };
             let since = silence.since;
             let loss = losses.entry(place.clone());
-            let loss =
-                loss.or_insert(Loss { place, agents: Vec::new(), since, connected: 0, is_silent: true, pending_ms: 0 });
+            let loss = loss.or_insert(Loss {
+                place,
+                agents: Vec::new(),
+                since,
+                connected_count: 0,
+                is_silent: true,
+                pending_ms: 0,
+            });
             loss.is_silent = true;
         }
     }
@@ -98,15 +104,15 @@ fn find_loss<'a>(
     let group = place.group.as_deref().and_then(|name| context.index.fleet.group(name));
     let silence_ms = u64::from(group.map_or(Group::SILENCE_SECONDS, |group| group.silence_seconds())) * 1000;
     let connected = context.survey.of_team(place.team.as_ref(), place.group.as_deref()).connected;
-    let Departure { agents, unreplaced } = worst_departure(missing, ages)?;
-    if silence_ms == 0 || unreplaced * 100 < LOST_PERCENT_MIN * (connected + unreplaced) {
+    let Departure { agents, unreplaced_count } = worst_departure(missing, ages)?;
+    if silence_ms == 0 || unreplaced_count * 100 < LOST_PERCENT_MIN * (connected + unreplaced_count) {
         return None;
     }
     Some(Loss {
         place: place.clone(),
         since: context.now - agents.last()?.missing_ms,
         agents: agents.iter().map(|missing| missing.agent).collect(),
-        connected,
+        connected_count: connected,
         is_silent: false,
         pending_ms: silence_ms.min(AWAY_MS_MAX),
     })
@@ -124,8 +130,8 @@ fn worst_departure<'a>(missing: &[MissingAgent<'a>], ages: &[u64]) -> Option<Dep
         let replacements = ages.partition_point(|age_ms| *age_ms < first.missing_ms + TOGETHER_MS.min(lived_ms / 2));
         ((end + 1 - start).saturating_sub(replacements), start..=end)
     });
-    let (unreplaced, range) = candidates.max_by_key(|(unreplaced, _)| *unreplaced)?;
-    (unreplaced > 0).then(|| Departure { agents: missing[range].to_vec(), unreplaced })
+    let (unreplaced_count, range) = candidates.max_by_key(|(unreplaced_count, _)| *unreplaced_count)?;
+    (unreplaced_count > 0).then(|| Departure { agents: missing[range].to_vec(), unreplaced_count })
 }
 
 fn alert_for(context: &AlertContext<'_>, losses: &[Loss<'_>]) -> Option<ActiveAlert> {
@@ -133,7 +139,7 @@ fn alert_for(context: &AlertContext<'_>, losses: &[Loss<'_>]) -> Option<ActiveAl
     let team = &first.place.team;
     let groups: BTreeSet<_> = losses.iter().map(|loss| loss.place.group.as_ref()).collect();
     let lost: Vec<_> = losses.iter().flat_map(|loss| &loss.agents).copied().collect();
-    let connected: usize = losses.iter().map(|loss| loss.connected).sum();
+    let connected: usize = losses.iter().map(|loss| loss.connected_count).sum();
     // In a group of several teams, only its owner learns that no agent is left.
     let is_empty = |loss: &Loss<'_>| {
         let Some(name) = &loss.place.group else { return false };

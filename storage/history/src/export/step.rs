@@ -42,7 +42,7 @@ impl Default for ExportLimits {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExportStep {
     /// Events that were newly stored in the sink.
-    pub exported: u64,
+    pub exported_events: u64,
     /// Events that the sink lost when it was reset to an older state and that the spool no longer has. This is an
     /// upper bound: it may include events that were already counted when the spool was shrunk.
     pub lost_events: u64,
@@ -114,7 +114,7 @@ impl Exporter {
     pub async fn step(&mut self, spool: &Spool, sink: &dyn Sink) -> Result<ExportStep, SinkError> {
         match self.try_step(spool, sink).await {
             Ok(more) => Ok(ExportStep {
-                exported: std::mem::take(&mut self.unreported_exported),
+                exported_events: std::mem::take(&mut self.unreported_exported),
                 lost_events: std::mem::take(&mut self.unreported_lost),
                 more,
             }),

@@ -16,7 +16,7 @@ pub(super) struct Search {
     /// The segments, oldest first.
     pub(super) sources: Vec<SegmentCursor>,
     /// The number of sources whose first event has been read.
-    started: usize,
+    started_count: usize,
     /// The next event of each source.
     heads: BinaryHeap<Reverse<Found>>,
     /// The latest event so far of the agent and kind that are being compared.
@@ -81,15 +81,20 @@ impl Search {
     pub(super) fn new(spool: &Spool) -> Self {
         let source = |name| SegmentCursor { name, next_row: 0, buffer: Vec::new(), superseded: Vec::new() };
         let names = spool.names(&|segment| segment.draft.is_none());
-        Self { sources: names.into_iter().map(source).collect(), started: 0, heads: BinaryHeap::new(), latest: None }
+        Self {
+            sources: names.into_iter().map(source).collect(),
+            started_count: 0,
+            heads: BinaryHeap::new(),
+            latest: None,
+        }
     }
 
     /// Compares up to `step_events` events. Returns whether the search is complete.
     pub(super) fn step(&mut self, spool: &Spool) -> io::Result<bool> {
         for _ in 0..spool.limits.step_events.max(1) {
-            let source = if self.started < self.sources.len() {
-                self.started += 1;
-                self.started - 1
+            let source = if self.started_count < self.sources.len() {
+                self.started_count += 1;
+                self.started_count - 1
             } else if let Some(Reverse(found)) = self.heads.pop() {
                 self.compare(found);
                 found.source

@@ -22,20 +22,20 @@ const MARKS_BYTES_MAX: u32 = 2 * 1024 * 1024;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SentCursor {
     /// The sink has all events up to here.
-    pub(super) confirmed: u64,
-    /// The events up to here were sent, but the sink may not have stored those after `confirmed`.
-    pub(super) attempted: u64,
+    pub(super) confirmed_seq: u64,
+    /// The events up to here were sent, but the sink may not have stored those after `confirmed_seq`.
+    pub(super) attempted_seq: u64,
 }
 
 impl SentCursor {
     /// Returns whether an event may be on its way to the sink.
     pub(super) fn is_in_flight(self, seq: u64) -> bool {
-        seq > self.confirmed && seq <= self.attempted
+        seq > self.confirmed_seq && seq <= self.attempted_seq
     }
 
     /// Returns whether any of the events from `first_seq` to `last_seq` may be on its way to the sink.
     pub(super) fn is_any_in_flight(self, first_seq: u64, last_seq: u64) -> bool {
-        first_seq.max(self.confirmed.saturating_add(1)) <= last_seq.min(self.attempted)
+        first_seq.max(self.confirmed_seq.saturating_add(1)) <= last_seq.min(self.attempted_seq)
     }
 }
 

@@ -78,7 +78,7 @@ pub struct Spool {
     /// The number of the current stream within this spool.
     pub(super) current_ordinal: u64,
     /// The number of the last event of the current stream that survives a crash.
-    pub(super) flushed: AtomicU64,
+    pub(super) flushed_seq: AtomicU64,
     /// Number of segments that were rewritten or deleted. The exporter uses it to detect concurrent removals.
     pub(super) removals: AtomicU64,
     /// The lock is held during every change, including its syncs.
@@ -151,7 +151,7 @@ impl Spool {
             limits,
             current: Stream { id: stream, node },
             current_ordinal: names.last().map_or(0, |name| name.ordinal + 1),
-            flushed: AtomicU64::new(0),
+            flushed_seq: AtomicU64::new(0),
             removals: AtomicU64::new(0),
             writer: Mutex::new(WriteState {
                 last_appended_seq: 0,
@@ -233,7 +233,7 @@ impl Spool {
 
     /// Returns the number of the last flushed event of the current stream.
     pub fn flushed(&self) -> u64 {
-        self.flushed.load(Ordering::Acquire)
+        self.flushed_seq.load(Ordering::Acquire)
     }
 
     /// Returns the size of all segments, including the space that is needed to seal the newest one.

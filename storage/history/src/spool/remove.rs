@@ -34,9 +34,9 @@ pub struct RemovalResult {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Removed {
     /// Events that the sink has stored.
-    pub(super) exported: u64,
+    pub(super) exported_events: u64,
     /// Events that no sink has.
-    pub(super) lost: u64,
+    pub(super) lost_events: u64,
 }
 
 impl Spool {
@@ -159,8 +159,8 @@ impl Spool {
         let sent = writer.sent(name.stream.id);
         let (kept, mut damaged) = reader.select(&mut |row, entry| {
             let is_kept = keep(row, entry) || sent.is_in_flight(entry.seq);
-            removed.exported += u64::from(!is_kept && entry.seq <= sent.confirmed);
-            removed.lost += u64::from(!is_kept && entry.seq > sent.confirmed);
+            removed.exported_events += u64::from(!is_kept && entry.seq <= sent.confirmed_seq);
+            removed.lost_events += u64::from(!is_kept && entry.seq > sent.confirmed_seq);
             is_kept
         })?;
         if kept.is_empty() {
@@ -175,7 +175,7 @@ impl Spool {
         if damaged > 0 {
             let file = name.file_name();
             tracing::warn!(file, events = damaged, "removed damaged events from history");
-            writer.unreported.damaged += damaged;
+            writer.unreported.damaged_events += damaged;
         }
         Ok(Some(removed))
     }

@@ -31,14 +31,14 @@ pub enum ShrinkPolicy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShrinkResult {
     /// Events that were removed because a later event of the same agent and kind exists.
-    pub collapsed: u64,
+    pub collapsed_events: u64,
     /// Events that were removed because they were the oldest.
-    pub dropped: u64,
+    pub dropped_events: u64,
     /// Events that were removed after the sink had stored them. They are not lost, but the sink's latest state of an
     /// agent may not reflect them.
-    pub exported: u64,
+    pub exported_events: u64,
     /// Events that were found to be damaged and were removed since the last step.
-    pub damaged: u64,
+    pub damaged_events: u64,
     /// Whether the spool is still too large.
     pub more: bool,
 }
@@ -72,7 +72,7 @@ impl Spool {
     pub fn mark_sending(&self, stream: StreamId, upto: u64) -> io::Result<()> {
         let mut writer = self.writer.lock();
         let mut sent = writer.sent(stream);
-        sent.attempted = sent.attempted.max(upto);
+        sent.attempted_seq = sent.attempted_seq.max(upto);
         writer.set_sent(stream, sent);
         self.save_marks(&mut writer, true)
     }
@@ -84,7 +84,7 @@ impl Spool {
     /// Fails if the disk fails.
     pub fn confirm_sent(&self, stream: StreamId, upto: u64) -> io::Result<()> {
         let mut writer = self.writer.lock();
-        let sent = SentCursor { confirmed: upto, attempted: upto };
+        let sent = SentCursor { confirmed_seq: upto, attempted_seq: upto };
         if writer.sent(stream) == sent {
             return Ok(());
         }
@@ -170,8 +170,8 @@ impl Spool {
                 };
                 let keep = |row, _: &_| !source.is_superseded(row);
                 let removed = self.rewrite(writer, source.name, &keep)?.unwrap_or_default();
-                writer.unreported.exported += removed.exported;
-                writer.unreported.collapsed += removed.lost;
+                writer.unreported.exported_events += removed.exported_events;
+                writer.unreported.collapsed_events += removed.lost_events;
                 ShrinkState::Collapsing(sources)
             }
             ShrinkState::Dropping(after) => self.drop_next(writer, after)?,
@@ -190,8 +190,8 @@ impl Spool {
             return Ok(ShrinkState::Idle);
         };
         let removed = self.rewrite(writer, name, &|_, _| false)?.unwrap_or_default();
-        writer.unreported.exported += removed.exported;
-        writer.unreported.dropped += removed.lost;
+        writer.unreported.exported_events += removed.exported_events;
+        writer.unreported.dropped_events += removed.lost_events;
         Ok(ShrinkState::Dropping(Some(name)))
     }
 
@@ -218,12 +218,12 @@ impl Spool {
                     let file = name.file_name();
                     tracing::warn!(file, %error, "deleted a history file that cannot be read");
                     let live = u64::from(segment.live_events);
-                    let lost = live.min(last_seq.saturating_sub(sent.confirmed));
-                    Removed { exported: live - lost, lost }
+                    let lost = live.min(last_seq.saturating_sub(sent.confirmed_seq));
+                    Removed { exported_events: live - lost, lost_events: lost }
                 }
             };
-            writer.unreported.exported += removed.exported;
-            writer.unreported.dropped += removed.lost;
+            writer.unreported.exported_events += removed.exported_events;
+            writer.unreported.dropped_events += removed.lost_events;
         }
         self.sync_directory(writer)
     }

@@ -101,7 +101,7 @@ impl Spool {
             let synced = draft.file.sync().and_then(|()| self.sync_directory(writer));
             synced.inspect_err(|_| self.discard_unflushed(writer))?;
             let seq = writer.last_appended_seq;
-            self.flushed.store(seq, Ordering::Release);
+            self.flushed_seq.store(seq, Ordering::Release);
         }
         Ok(())
     }

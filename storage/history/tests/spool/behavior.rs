@@ -182,9 +182,9 @@ fn shrinking_is_bounded_and_keeps_events_that_may_be_in_the_sink() {
     let mut steps = 0;
     loop {
         let shrunk = spool.shrink_to(cap / 2, ShrinkPolicy::Oldest).unwrap();
-        assert_eq!(shrunk.collapsed, 0);
-        assert!(shrunk.dropped <= 10, "a step drops at most one segment");
-        dropped += shrunk.dropped;
+        assert_eq!(shrunk.collapsed_events, 0);
+        assert!(shrunk.dropped_events <= 10, "a step drops at most one segment");
+        dropped += shrunk.dropped_events;
         steps += 1;
         if !shrunk.more {
             break;
@@ -210,8 +210,8 @@ fn collapsing_keeps_the_last_event_by_fence_then_time() {
     let mut collapsed = 0;
     loop {
         let shrunk = spool.shrink_to(2000, ShrinkPolicy::Collapse).unwrap();
-        assert_eq!(shrunk.dropped, 0);
-        collapsed += shrunk.collapsed;
+        assert_eq!(shrunk.dropped_events, 0);
+        collapsed += shrunk.collapsed_events;
         if !shrunk.more {
             break;
         }

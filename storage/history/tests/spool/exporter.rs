@@ -64,14 +64,14 @@ fn cursors_are_cached_until_an_error_occurs() {
     let mut exporter = Exporter::new(limits(2, 9));
     append_and_flush(&spool, 5);
     for _ in 0..2 {
-        assert_eq!(step(&mut exporter, &spool, &sink).unwrap().exported, 2);
+        assert_eq!(step(&mut exporter, &spool, &sink).unwrap().exported_events, 2);
     }
     assert_eq!(sink.tables.lock().cursor_requests, 1);
     sink.tables.lock().fault = Some((0, FailurePoint::After));
     assert_eq!(step(&mut exporter, &spool, &sink).unwrap_err().to_string(), "the response was lost");
     sink.tables.lock().fault = None;
     // the response was lost, but the event was stored
-    assert_eq!(step(&mut exporter, &spool, &sink).unwrap().exported, 1);
+    assert_eq!(step(&mut exporter, &spool, &sink).unwrap().exported_events, 1);
     assert_eq!(sink.tables.lock().cursor_requests, 2);
     assert_eq!(exported_seqs(&sink), [1, 2, 3, 4, 5]);
 }
@@ -88,7 +88,7 @@ fn exported_events_are_reported_once_despite_failures() {
         let fault = [FailurePoint::Before, FailurePoint::After][usize::from(round % 2)];
         sink.tables.lock().fault = (round < 40).then_some((round % 4, fault));
         match step(&mut exporter, &spool, &sink) {
-            Ok(progress) => reported += progress.exported,
+            Ok(progress) => reported += progress.exported_events,
             Err(_) => failures += 1,
         }
     }
@@ -109,7 +109,7 @@ fn batches_shrink_after_a_failure_and_grow_again() {
     }
     sink.tables.lock().fault = None;
     let sizes = [2, 4, 8, 8].map(|size| {
-        let exported = step(&mut exporter, &spool, &sink).unwrap().exported;
+        let exported = step(&mut exporter, &spool, &sink).unwrap().exported_events;
         (exported, size)
     });
     assert!(sizes.iter().all(|(exported_count, size)| exported_count == size), "{sizes:?}");
@@ -230,7 +230,7 @@ fn events_that_may_be_in_the_sink_are_not_counted_as_dropped() {
     let mut dropped = 0;
     loop {
         let shrunk = spool.shrink_to(0, ShrinkPolicy::Oldest).unwrap();
-        dropped += shrunk.dropped;
+        dropped += shrunk.dropped_events;
         if !shrunk.more {
             break;
         }

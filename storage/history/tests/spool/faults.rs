@@ -64,9 +64,9 @@ fn shrink(spool: &Spool, bytes_max: u64, policy: ShrinkPolicy) -> std::io::Resul
     let mut sum = ShrinkResult::default();
     for _ in 0..1000 {
         let shrunk = spool.shrink_to(bytes_max, policy)?;
-        sum.collapsed += shrunk.collapsed;
-        sum.dropped += shrunk.dropped;
-        sum.damaged += shrunk.damaged;
+        sum.collapsed_events += shrunk.collapsed_events;
+        sum.dropped_events += shrunk.dropped_events;
+        sum.damaged_events += shrunk.damaged_events;
         if !shrunk.more {
             return Ok(sum);
         }
@@ -77,7 +77,7 @@ fn shrink(spool: &Spool, bytes_max: u64, policy: ShrinkPolicy) -> std::io::Resul
 /// Takes many steps, even if some fail. Returns the number of events that are reported as lost.
 fn shrink_despite_errors(spool: &Spool, bytes_max: u64, policy: ShrinkPolicy) -> u64 {
     let steps = (0..99).filter_map(|_| spool.shrink_to(bytes_max, policy).ok());
-    steps.map(|shrunk| shrunk.collapsed + shrunk.dropped).sum()
+    steps.map(|shrunk| shrunk.collapsed_events + shrunk.dropped_events).sum()
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_full_disk_deletes_segments_but_rewrites_none() {
     spool.mark_sending(STREAM, 1).unwrap();
     disk.fill();
     let shrunk = shrink(&spool, 2600, ShrinkPolicy::Collapse).unwrap();
-    assert_eq!((shrunk.collapsed, shrunk.dropped), (0, 20));
+    assert_eq!((shrunk.collapsed_events, shrunk.dropped_events), (0, 20));
     assert_eq!(seqs(&spool), (1..=10).chain(31..=40).collect::<Vec<_>>());
     while spool.expire(WallTime::from_ms(35)).unwrap().more {}
     assert_eq!((spool.events(), disk.segments().len()), (6, 1));
@@ -139,7 +139,7 @@ fn a_rewrite_that_fails_briefly_deletes_no_segment() {
         }
         disk.reject_writes(false);
         let shrunk = shrink(&spool, 1000, ShrinkPolicy::Collapse).unwrap();
-        assert_eq!((shrunk.dropped, spool.events()), (0, 4));
+        assert_eq!((shrunk.dropped_events, spool.events()), (0, 4));
         for batch in events.chunks(10) {
             spool.append(batch, &[]).unwrap();
         }
@@ -176,7 +176,7 @@ fn expired_events_are_hidden_at_once_and_leave_the_disk_later() {
 fn the_number_of_segments_is_limited() {
     let (disk, spool) = filled(17);
     let shrunk = shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).unwrap();
-    assert_eq!((shrunk.dropped, disk.segments().len()), (30, 14));
+    assert_eq!((shrunk.dropped_events, disk.segments().len()), (30, 14));
 }
 
 #[test]
@@ -190,8 +190,8 @@ fn a_damaged_byte_costs_at_most_one_event_which_is_counted() {
         let left = stored(&spool);
         assert!(left.iter().all(|(seq, event)| expected[seq] == *event));
         let shrunk = shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).unwrap();
-        assert!(shrunk.damaged <= 1, "byte {at}");
-        assert_eq!(left.len() as u64 + shrunk.damaged, 20, "byte {at}");
+        assert!(shrunk.damaged_events <= 1, "byte {at}");
+        assert_eq!(left.len() as u64 + shrunk.damaged_events, 20, "byte {at}");
         assert_eq!(spool.events(), left.len() as u64, "byte {at}");
     }
 }
@@ -202,7 +202,7 @@ fn the_events_of_a_missing_file_are_counted() {
     disk.remove(&disk.segments()[0].0).unwrap();
     assert_eq!(seqs(&spool), (11..=20).collect::<Vec<_>>());
     let shrunk = shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).unwrap();
-    assert_eq!((shrunk.damaged, spool.events()), (10, 10));
+    assert_eq!((shrunk.damaged_events, spool.events()), (10, 10));
 }
 
 #[test]

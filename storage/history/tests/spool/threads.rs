@@ -52,8 +52,8 @@ fn write(spool: &Spool, batches: Range<u64>, policy: ShrinkPolicy) -> u64 {
         for _ in 0..4 {
             let shrunk = spool.shrink_to(SPOOL_BYTES, policy);
             let shrunk = shrunk.unwrap();
-            assert_eq!(shrunk.damaged, 0);
-            lost += shrunk.collapsed + shrunk.dropped;
+            assert_eq!(shrunk.damaged_events, 0);
+            lost += shrunk.collapsed_events + shrunk.dropped_events;
         }
     }
     lost
@@ -107,7 +107,7 @@ fn check_threads(policy: ShrinkPolicy) {
             }
         });
         while watch.strong_count() > 0 {
-            exported += export(&mut exporter, spool, &sink).exported;
+            exported += export(&mut exporter, spool, &sink).exported_events;
             thread::yield_now();
         }
         lost += writer.join().unwrap();
@@ -115,7 +115,7 @@ fn check_threads(policy: ShrinkPolicy) {
     let is_drained = (0..1000).any(|_| {
         exporter.make_latest_due();
         let step = export(&mut exporter, spool, &sink);
-        exported += step.exported;
+        exported += step.exported_events;
         !step.more
     });
     assert!(is_drained, "the export does not end");

@@ -284,8 +284,8 @@ impl World {
         let removed: BTreeSet<EventKey> = before.difference(&after).copied().collect();
         let exported = self.exported();
         let lost: BTreeSet<EventKey> = removed.difference(&exported).copied().collect();
-        let counted = shrunk.collapsed + shrunk.dropped;
-        assert_eq!(counted + shrunk.exported, removed.len() as u64);
+        let counted = shrunk.collapsed_events + shrunk.dropped_events;
+        assert_eq!(counted + shrunk.exported_events, removed.len() as u64);
         if self.is_restored {
             let newly_lost = lost.difference(&self.reported_removed).count();
             assert!(counted >= newly_lost as u64, "{lost:?}");
@@ -294,7 +294,7 @@ impl World {
         }
         let removed_latest = self.removed_latest_events(&removed, &after);
         self.has_all_latest_events &= removed_latest.is_empty();
-        if shrunk.dropped == 0 && !self.is_restored {
+        if shrunk.dropped_events == 0 && !self.is_restored {
             assert!(
                 removed_latest.is_subset(&exported),
                 "{removed_latest:?} were the latest of their agent and kind, but were removed unexported"
@@ -303,7 +303,7 @@ impl World {
         if !shrunk.more {
             assert!(self.spool.disk_bytes() <= cap || self.is_sink_uncertain || after.is_empty());
         }
-        assert_eq!(shrunk.damaged, 0);
+        assert_eq!(shrunk.damaged_events, 0);
         self.reported_removed.extend(lost);
         shrunk.more
     }

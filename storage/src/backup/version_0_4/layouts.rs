@@ -174,7 +174,7 @@ fn credential(input: &mut Input<'_>) -> Result<Credential, CodecError> {
         agent: input.read()?,
         source: input.read()?,
         labels: input.read()?,
-        granted: input.read()?,
+        granted_index: input.read()?,
         proof: input.read()?,
         previous: input.read()?,
         issued_at: input.read()?,

@@ -20,7 +20,8 @@ impl Fleet {
     /// Returns the row of a forgotten agent, unless its team has been deleted since.
     fn forgotten_agent(&self, uid: InstanceUid) -> Option<&Arc<ForgottenAgent>> {
         let row = self.forgotten.get_own_or_teamless(&uid)?;
-        let has_team = |name| self.teams.get_own_or_teamless(name).is_some_and(|team| team.created <= row.removed);
+        let has_team =
+            |name| self.teams.get_own_or_teamless(name).is_some_and(|team| team.created_index <= row.removed_index);
         team_in(&row.labels).is_none_or(has_team).then_some(row)
     }
 
@@ -35,7 +36,7 @@ impl Fleet {
             granted: self.granted_labels(uid).to_vec(),
             was_protected: self.is_protected(agent),
             team_since: agent.rollout_history.team_since,
-            removed: cx.index,
+            removed_index: cx.index,
         };
         self.drop_forgotten(cx, uid);
         if !row.was_protected && row.operator_labels().next().is_none() {
@@ -113,5 +114,5 @@ impl Fleet {
 /// Returns the key by which rows are evicted: oldest first, and rows with labels from operators last.
 fn eviction_key_of(row: &ForgottenAgent) -> EvictionKey {
     let keep_longer_bit = u64::from(row.operator_labels().next().is_some()) << 63;
-    (Arc::clone(&row.account), keep_longer_bit | row.removed, row.agent)
+    (Arc::clone(&row.account), keep_longer_bit | row.removed_index, row.agent)
 }

@@ -66,9 +66,15 @@ impl Fleet {
             self.audit_groups(cx, recipient.team, AuditAction::ChangeSkipApproval, recipient.groups, &after);
             let actor = Some(Arc::clone(cx.actor));
             let comment = Arc::clone(reason);
-            let (groups, omitted) = self.groups_to_name(recipient.groups);
-            let subject =
-                Subject::Approval { request: None, groups, omitted, actor, comment, is_excerpt: recipient.is_excerpt };
+            let (groups, omitted_count) = self.groups_to_name(recipient.groups);
+            let subject = Subject::Approval {
+                request: None,
+                groups,
+                omitted_count,
+                actor,
+                comment,
+                is_excerpt: recipient.is_excerpt,
+            };
             let first_group = recipient.groups.first().cloned();
             self.announce(cx, NoticeKind::SkipApproval, recipient.team.cloned(), first_group, subject);
         }
@@ -83,11 +89,11 @@ impl Fleet {
         comment: &Arc<str>,
     ) {
         for recipient in Recipient::of_request(request) {
-            let (groups, omitted) = self.groups_to_name(recipient.groups);
+            let (groups, omitted_count) = self.groups_to_name(recipient.groups);
             let subject = Subject::Approval {
                 request: Some((request.id, recipient.text(&request.summary.title))),
                 groups,
-                omitted,
+                omitted_count,
                 actor: actor.cloned(),
                 comment: recipient.text(comment),
                 is_excerpt: recipient.is_excerpt,
@@ -130,7 +136,7 @@ impl Fleet {
             self.notifications.values().any(|notification| notification.settings.group.as_ref() == Some(group))
         };
         let named: Vec<_> = first.iter().chain(further.iter().filter(has_notification)).cloned().collect();
-        let omitted = u32::try_from(groups.len() - named.len()).unwrap_or(u32::MAX);
-        (named, omitted)
+        let omitted_count = u32::try_from(groups.len() - named.len()).unwrap_or(u32::MAX);
+        (named, omitted_count)
     }
 }

@@ -73,11 +73,12 @@ impl Fleet {
     pub fn has_rule_and_team(&self, credential: &Credential) -> bool {
         let has_source = match &credential.source {
             CredentialSource::Token(_) | CredentialSource::Unknown => true,
-            CredentialSource::Rule(name) => {
-                self.enrollment_rules.get_own_or_teamless(name).is_some_and(|rule| rule.created <= credential.granted)
-            }
+            CredentialSource::Rule(name) => self
+                .enrollment_rules
+                .get_own_or_teamless(name)
+                .is_some_and(|rule| rule.created_index <= credential.granted_index),
         };
-        let has_team = |name| self.teams.get(name).is_some_and(|team| team.created <= credential.granted);
+        let has_team = |name| self.teams.get(name).is_some_and(|team| team.created_index <= credential.granted_index);
         has_source && team_in(&credential.labels).is_none_or(has_team)
     }
 

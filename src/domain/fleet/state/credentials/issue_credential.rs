@@ -166,7 +166,7 @@ impl IssueCredential {
             agent,
             source,
             labels,
-            granted: now.index,
+            granted_index: now.index,
             proof: self.proof.clone(),
             previous: previous.cloned().map(Box::new),
             issued_at: now.wall_time,

@@ -156,7 +156,7 @@ impl Derived {
 }
 
 fn eviction_key_of(credential: &Credential) -> EvictionKey {
-    (credential.source.quota_account().cloned().unwrap_or_default(), credential.granted, credential.agent)
+    (credential.source.quota_account().cloned().unwrap_or_default(), credential.granted_index, credential.agent)
 }
 
 /// Returns `true` if the host could enroll with the same uid again if this credential were evicted. The revocation of

@@ -42,7 +42,7 @@ impl Command for PutEnrollmentRule {
             Some(_) | None => {}
         }
         let rule = EnrollmentRule {
-            created: stored.map_or(cx.index, |stored| stored.created),
+            created_index: stored.map_or(cx.index, |stored| stored.created_index),
             resource_version: cx.index,
             ..new.clone()
         };

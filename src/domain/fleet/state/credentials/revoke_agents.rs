@@ -62,7 +62,7 @@ fn credential_of(fleet: &Fleet, cx: &Context<'_>, agent: InstanceUid) -> Result<
         agent,
         source: token.clone().map_or(CredentialSource::Unknown, CredentialSource::Token),
         labels: fleet.granted_labels(agent).to_vec(),
-        granted: cx.index,
+        granted_index: cx.index,
         proof: token.map_or(Proof::Absent, Proof::Token),
         previous: None,
         issued_at: enrollment.map_or(cx.wall_time, |enrollment| enrollment.enrolled_at),

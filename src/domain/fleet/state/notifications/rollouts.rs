@@ -20,8 +20,8 @@ impl Fleet {
             revision: revision.map(|revision| revision.name()),
             actor: Arc::clone(cx.actor),
             reason: Arc::clone(&rollout.reason),
-            confirmed: rollout.progress.counts.confirmed,
-            stranded: rollout.progress.counts.stranded,
+            confirmed_count: rollout.progress.counts.confirmed,
+            stranded_count: rollout.progress.counts.stranded,
         };
         self.announce(cx, kind, rollout.to.team.clone(), Some(Arc::clone(&rollout.group)), subject);
     }

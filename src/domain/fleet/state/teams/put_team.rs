@@ -36,7 +36,7 @@ impl Command for PutTeam {
             None => Team {
                 name: Arc::clone(&self.name),
                 description: Arc::default(),
-                created: cx.index,
+                created_index: cx.index,
                 created_at: cx.wall_time,
                 created_by: Arc::clone(cx.actor),
                 audit_after: fleet.audit().last,

@@ -45,7 +45,7 @@ fn put_rule(env: &str) -> Proposal {
     let attestation = Attestation::Certificate { authorities: Vec::new(), pattern: "{host}".into() };
     let labels = labels(&[("env", env)]);
     PutEnrollmentRule {
-        rule: EnrollmentRule { name: "r".into(), attestation, labels, created: 0, resource_version: 0 },
+        rule: EnrollmentRule { name: "r".into(), attestation, labels, created_index: 0, resource_version: 0 },
     }
     .into()
 }
@@ -354,7 +354,7 @@ fn with_short_lived_agents(identity: &str) -> Log {
     let (issuer, audience, identity) = ("i".into(), "a".into(), identity.into());
     let attestation = Attestation::Jwt { issuer, audience, claims: Vec::new(), identity, keys: None };
     log.accept(PutEnrollmentRule {
-        rule: EnrollmentRule { name: "r".into(), attestation, labels, created: 0, resource_version: 0 },
+        rule: EnrollmentRule { name: "r".into(), attestation, labels, created_index: 0, resource_version: 0 },
     });
     log
 }

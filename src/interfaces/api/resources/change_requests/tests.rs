@@ -252,7 +252,7 @@ async fn a_notification_hears_of_its_group_among_many() {
     site.request("POST /configurations/edge/rollout", json!({})).await;
     let fleet = site.app.memory.view().fleet;
     let notice = fleet.backlog(fleet.notification("chat").unwrap()).next().unwrap();
-    assert!(matches!(notice.subject, Subject::Approval { omitted: 1, .. }), "{notice:?}");
+    assert!(matches!(notice.subject, Subject::Approval { omitted_count: 1, .. }), "{notice:?}");
     // The dashboard marks each group that the request names.
     let summary = site.app.get("/summary").await.ok(200);
     let warning = summary["warnings"].as_array().unwrap().iter().find(|warning| warning["change_request"].is_string());

@@ -86,7 +86,7 @@ pub(super) async fn check_draft(
         }
     };
     limit_findings(&mut report.findings);
-    let has_compared_all = !survey.available.is_empty() && survey.unread == 0;
+    let has_compared_all = !survey.available.is_empty() && survey.unread_count == 0;
     if has_compared_all && unchecked.remove(&Unchecked::Components) {
         unchecked.insert(Unchecked::UnreportedComponents);
     }

@@ -21,7 +21,7 @@ pub(super) struct Recipients {
     /// The agents that get the dispatch.
     pub(super) agents: Vec<InstanceUid>,
     /// The number of `agents` that are not connected. They receive the dispatch when they connect.
-    disconnected: u32,
+    disconnected_count: u32,
     /// The number of agents that are skipped because they are unknown or not connected.
     pub(super) offline: u32,
     /// The number of agents that are skipped because they lack the capability.
@@ -56,7 +56,7 @@ impl Recipients {
                     None => recipients.offline += 1,
                     Some(agent) if supports_action(&agent.record, action, required_capabilities) => {
                         recipients.agents.push(*uid);
-                        recipients.disconnected += u32::from(!is_connected);
+                        recipients.disconnected_count += u32::from(!is_connected);
                     }
                     Some(_) => recipients.incapable += 1,
                 }
@@ -86,7 +86,7 @@ impl Recipients {
 
     pub(super) fn to_dry_run(&self, fleet: &Fleet) -> DispatchDryRun {
         DispatchDryRun {
-            disconnected: self.disconnected,
+            disconnected: self.disconnected_count,
             dry_run: true,
             eligible: self.agents.len(),
             examples: self.agents.iter().take(EXAMPLES_MAX).filter_map(|uid| agent_name(fleet, *uid)).collect(),

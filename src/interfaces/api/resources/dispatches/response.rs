@@ -89,9 +89,9 @@ fn target_body(fleet: &Fleet, target: &Target) -> DispatchTarget {
         Target::Bulk(bulk) => match &bulk.selection {
             Selection::Selector(_) => {}
             Selection::Agents => body.listed = Some(bulk.eligible + bulk.offline + bulk.incapable),
-            Selection::Filter { text, excepted } => {
+            Selection::Filter { text, excluded_count } => {
                 body.filter = Some(ampora_redact::selector(text));
-                body.excepted = Some(*excepted);
+                body.excepted = Some(*excluded_count);
             }
         },
     }

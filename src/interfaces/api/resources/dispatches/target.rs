@@ -74,8 +74,10 @@ pub(super) async fn resolve(target: NewTarget, api: &Api) -> Result<(TargetChoic
             });
             let mut chosen = scan.await?;
             chosen.retain(|uid| !except.contains(uid));
-            let selection =
-                Selection::Filter { text: text.into(), excepted: u32::try_from(except.len()).unwrap_or(u32::MAX) };
+            let selection = Selection::Filter {
+                text: text.into(),
+                excluded_count: u32::try_from(except.len()).unwrap_or(u32::MAX),
+            };
             Ok((TargetChoice::Many(selection), chosen))
         }
         _ => Err(Problem::at(

@@ -187,7 +187,7 @@ fn body(api: &Api, fleet: &Fleet, sample: &Sample, figures: Option<BTreeMap<TapP
         agents: tapped_agents(fleet, &sample.taps),
         records: entrances().map(|point| point.records).sum(),
         bytes: entrances().map(|point| point.bytes).sum(),
-        wanted: sample.wanted,
+        wanted: sample.wanted_records,
         taken_at: rfc3339(sample.taken_at),
         taken_by: Arc::clone(&sample.taken_by),
         closes_at: rfc3339(sample.taken_at + u64::from(sample.seconds) * 1000),

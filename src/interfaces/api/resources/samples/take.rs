@@ -37,9 +37,9 @@ pub(super) async fn take(
     write: WriteRequest,
 ) -> Result<(StatusCode, Json<rest::Sample>), Problem> {
     let request: NewSample = write.json()?;
-    let wanted = request.records.unwrap_or(RECORDS_DEFAULT);
+    let wanted_records = request.records.unwrap_or(RECORDS_DEFAULT);
     let seconds = request.seconds.unwrap_or(SECONDS_DEFAULT);
-    let limits = [("/records", wanted, SAMPLE_RECORDS_MAX), ("/seconds", seconds, SAMPLE_SECONDS_MAX)];
+    let limits = [("/records", wanted_records, SAMPLE_RECORDS_MAX), ("/seconds", seconds, SAMPLE_SECONDS_MAX)];
     if let Some((pointer, _, max)) = limits.into_iter().find(|(_, value, max)| !(1..=*max).contains(value)) {
         return Err(Problem::at(Code::ValidationFailed, pointer, format!("{} must be from 1 to {max}", &pointer[1..])));
     } else if request.agents.len() > TAPS_MAX {
@@ -64,7 +64,7 @@ pub(super) async fn take(
     let group = Arc::clone(&group.name);
     let node = api.backend.status().node;
     let cost = describe_cost(&taps);
-    let proposal = TakeSample { id: Arc::clone(&id), group, signal, taps, node, wanted, seconds };
+    let proposal = TakeSample { id: Arc::clone(&id), group, signal, taps, node, wanted_records, seconds };
     if is_dry_run {
         let (after, _) = api.change_context(write.step_origin()).apply_to_copy(&view, &proposal.into())?;
         let sample = after.fleet.sample(&id).ok_or_else(|| Problem::new(Code::Internal, "the sample was not taken"))?;

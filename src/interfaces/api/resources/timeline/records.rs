@@ -63,12 +63,19 @@ pub(super) struct AuditReader<'a> {
     batch: Vec<Arc<AuditRecord>>,
     /// The lowest number that the last batch covers.
     batch_start: u64,
-    scanned: u64,
+    scanned_count: u64,
 }
 
 impl<'a> AuditReader<'a> {
     pub(super) fn new(api: &'a Api, fleet: &Fleet, since: WallTime) -> Self {
-        Self { api, first: fleet.audit().first.max(1), since, batch: Vec::new(), batch_start: u64::MAX, scanned: 0 }
+        Self {
+            api,
+            first: fleet.audit().first.max(1),
+            since,
+            batch: Vec::new(),
+            batch_start: u64::MAX,
+            scanned_count: 0,
+        }
     }
 
     /// Returns the newest readable record up to `seq`, and lowers `seq` to its number. At the end, `seq` becomes 0.
@@ -88,13 +95,13 @@ impl<'a> AuditReader<'a> {
                 *seq = 0;
                 return Next::End;
             }
-            if self.scanned >= SCANNED_MAX {
+            if self.scanned_count >= SCANNED_MAX {
                 return Next::ScanLimitReached;
             }
             self.batch_start = seq.saturating_sub(RECORDS_PER_READ - 1).max(self.first);
             let rows = read_rows(self.api, self.batch_start, *seq).await;
             self.batch = rows.into_iter().filter_map(|read| read.row.ok().flatten()).collect();
-            self.scanned += RECORDS_PER_READ;
+            self.scanned_count += RECORDS_PER_READ;
         }
     }
 }

@@ -167,7 +167,9 @@ async fn plant(app: &TestApp, name: &'static str, agent: u128) -> Objects {
     let rollout = put(&path, group).await["rollout"].clone();
     put(&path, json!({"samples": "on", "allow_missing": true})).await;
     let (id, group, signal) = (name.into(), name.into(), Signal::Logs);
-    app.apply(TakeSample { id, group, signal, taps: Vec::new(), node: NodeId(1), wanted: 1, seconds: 1 }.into());
+    app.apply(
+        TakeSample { id, group, signal, taps: Vec::new(), node: NodeId(1), wanted_records: 1, seconds: 1 }.into(),
+    );
     let dispatch = post("/dispatches", json!({"action": {"restart": {}}, "target": {"agent": uid}})).await;
     let token = post("/tokens", json!({"name": name, "role": "viewer"})).await;
     let enrollment_token = post("/enrollment-tokens", json!({"name": name})).await;

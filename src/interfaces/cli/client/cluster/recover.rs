@@ -120,7 +120,7 @@ fn survivor_report(survivor: &StoppedNode) -> Report {
         term: log_end.term,
         last_log_index: log_end.index,
         last_entry_at: rfc3339(last_entry_at),
-        unconfirmed_entries: log_end.unconfirmed,
+        unconfirmed_entries: log_end.unconfirmed_count,
         agents: fleet.agents_len(),
         removed_nodes: other_members.collect(),
         may_be_lost: &POSSIBLE_LOSSES,

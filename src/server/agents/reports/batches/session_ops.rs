@@ -16,7 +16,7 @@ pub(super) struct SessionOps {
     /// The operations of each quota key by their position.
     queue: FairQueue<i64, QueuedOp>,
     /// The number of operations that were ever added. Positions are derived from it.
-    added: i64,
+    added_count: i64,
     /// For each agent with queued operations, the quota key under which they are all queued, and their number.
     agents: BTreeMap<InstanceUid, (QuotaKey, usize)>,
 }
@@ -24,14 +24,14 @@ pub(super) struct SessionOps {
 impl SessionOps {
     /// Adds an operation behind those of its quota key.
     pub(super) fn push_back(&mut self, queued: QueuedOp) {
-        self.added += 1;
-        self.insert(self.added, queued);
+        self.added_count += 1;
+        self.insert(self.added_count, queued);
     }
 
     /// Adds an operation in front of those of its quota key.
     pub(super) fn push_front(&mut self, queued: QueuedOp) {
-        self.added += 1;
-        self.insert(-self.added, queued);
+        self.added_count += 1;
+        self.insert(-self.added_count, queued);
     }
 
     fn insert(&mut self, position: i64, queued: QueuedOp) {

@@ -83,7 +83,7 @@ impl Fleet {
             agent,
             source: CredentialSource::Rule(Arc::clone(&grant.rule)),
             labels: self.labels_from(agent, grant).to_vec(),
-            granted: cx.index,
+            granted_index: cx.index,
             proof,
             previous: None,
             issued_at: stored.map_or(cx.wall_time, |stored| stored.issued_at),

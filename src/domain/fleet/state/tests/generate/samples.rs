@@ -29,7 +29,7 @@ pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
     let purpose = prop::sample::select(vec![SampleUse::Read, SampleUse::SaveRaw, SampleUse::Delete]);
     prop_oneof![
         (text(), name(), taps(), 0..400_u32).prop_map(|(id, group, taps, seconds)| {
-            TakeSample { id, group, signal: Signal::Logs, taps, node: NodeId(1), wanted: 10, seconds }.into()
+            TakeSample { id, group, signal: Signal::Logs, taps, node: NodeId(1), wanted_records: 10, seconds }.into()
         }),
         (text(), purpose).prop_map(|(id, purpose)| UseSample { id, purpose }.into()),
         vec(step, 0..4).prop_map(|steps| MoveSamples { steps }.into()),

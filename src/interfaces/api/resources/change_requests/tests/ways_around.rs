@@ -162,7 +162,8 @@ async fn an_edited_rule_neither_relabels_a_member_nor_locks_it_out() {
     let (agent, attestation) = (site.agents[0], Attestation::Certificate { authorities: vec![], pattern: "*".into() });
     for env in ["prod", "dev"] {
         let (name, labels) = ("r".into(), vec![("env".into(), env.into())]);
-        let rule = EnrollmentRule { name, attestation: attestation.clone(), labels, created: 0, resource_version: 0 };
+        let rule =
+            EnrollmentRule { name, attestation: attestation.clone(), labels, created_index: 0, resource_version: 0 };
         site.app.apply(PutEnrollmentRule { rule }.into());
         let rule = site.app.memory.view().fleet.enrollment_rule("r").cloned().unwrap();
         let grant =
