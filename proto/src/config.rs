@@ -3,6 +3,9 @@
 use bytes::{BufMut, Bytes};
 use sha2::{Digest, Sha256};
 
+/// The name of the *unnamed file*, which is the only file of most configurations.
+pub const UNNAMED_FILE: &str = "";
+
 /// Limit for the bodies of all files together.
 pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 /// Limit for the number of files in one version.

@@ -149,7 +149,7 @@ impl Composition {
         let all: Vec<_> = filled.iter().map(|(layer, files)| layer.as_part(files)).collect();
         let merged = match all.split_first() {
             Some((base, parts)) => parts::merge_all(base.name, base.files, parts, is_lenient, generated)?,
-            None => parts::merge("", &Files::default(), &[])?,
+            None => parts::merge(parts::NO_NAME, &Files::default(), &[])?,
         };
         // A temporary part may have newer `FileRules` than the revision, but must not change how the revision is filled
         // in. The first layer that has labels or secrets therefore decides.

@@ -12,6 +12,7 @@ use opentelemetry_proto::tonic::trace::v1::{Span, TracesData};
 use prost::Message;
 
 use crate::record::{Context, Item, Record};
+use crate::sensitive::NO_KEY;
 use crate::wire::{self, Budget};
 
 /// A replay stores each record's number in its `flags`, from this bit upward. OTLP defines the bits below it.
@@ -19,9 +20,6 @@ pub(crate) const NUMBER_SHIFT: u32 = 10;
 
 /// The most [repeated bytes](Batch::repeated_bytes) of a tap's batch, as a multiple of its size.
 const REPETITION_MAX: usize = 100;
-
-/// The key for a text that is not the value of an attribute.
-const NO_KEY: &str = "";
 
 /// An OTLP export request of one signal.
 #[derive(Clone, Debug, PartialEq)]

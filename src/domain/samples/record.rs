@@ -262,7 +262,7 @@ impl Record {
         let mask =
             |name: &str, value| if is_never_masked(name) { text(value) } else { sensitive::masked(name, &text(value)) };
         let fields: BTreeMap<_, _> =
-            all.iter().map(|(name, value)| (sensitive::masked("", name), mask(name, value))).collect();
+            all.iter().map(|(name, value)| (sensitive::masked(sensitive::NO_KEY, name), mask(name, value))).collect();
         let times = ["time_unix_nano", "start_time_unix_nano", "observed_time_unix_nano"];
         let time = times.into_iter().find_map(|name| text(all.get(name)?).parse::<u64>().ok());
         let first = |names: &[&str]| names.iter().find_map(|name| fields.get(*name)).cloned();
@@ -283,7 +283,7 @@ impl Record {
             time: time.map(|ns| rfc3339(WallTime::from_ms(ns / 1_000_000))),
             severity: level.or_else(|| self.is_error().then(|| "Error".to_owned())).unwrap_or_default(),
             error: self.is_error(),
-            service: sensitive::masked("", self.service()),
+            service: sensitive::masked(sensitive::NO_KEY, self.service()),
             text: first(&["body", "name", "event_name"]).unwrap_or_default() + &point.unwrap_or_default(),
             bytes: self.bytes,
             sensitive: self.sensitive().iter().cloned().collect(),

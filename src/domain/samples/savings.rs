@@ -129,7 +129,7 @@ impl Target {
         let is_plain = |text: &str| {
             text.len() <= 200 && !text.contains(|letter: char| letter == '$' || letter == '@' || letter.is_control())
         };
-        texts.into_iter().all(|text| is_plain(text) && sensitive::kinds("", text).next().is_none())
+        texts.into_iter().all(|text| is_plain(text) && sensitive::kinds(sensitive::NO_KEY, text).next().is_none())
     }
 
     /// Returns the words of the part's name, its title, and its condition or statement in OTTL.

@@ -10,6 +10,9 @@ use regex::Regex;
 
 use crate::{Batch, Record};
 
+/// The key for a text that is not the value of an attribute.
+pub const NO_KEY: &str = "";
+
 /// The names of the settings whose value is a secret.
 const SECRET_NAMES: &str = "(?i:password|passwd|secret|api[_-]?key|access[_-]token|refresh[_-]token|auth[_-]token)";
 
@@ -136,7 +139,7 @@ fn replace(key: &str, text: &str, with: impl Fn(&SensitiveKind, &str) -> String)
 }
 
 /// Replaces each sensitive part of `text` with a mask such as `[masked secret]`. `key` is the attribute whose value the
-/// text is, or empty if there is none.
+/// text is, or [`NO_KEY`].
 pub fn masked(key: &str, text: &str) -> String {
     replace(key, text, |kind, _| format!("[masked {}]", noun(kind)))
 }

@@ -9,6 +9,9 @@ use crate::policies::Violation;
 /// Media type of every error.
 pub const MEDIA_TYPE: &str = "application/problem+json";
 
+/// The JSON pointer to a whole document, for an error that concerns no single field.
+pub const ROOT_POINTER: &str = "";
+
 macro_rules! codes {
     ($($(#[doc = $doc:literal])* $name:ident = $text:literal, $status:ident, $retry:literal, $title:literal;)*) => {
         /// Stable codes of REST errors, in alphabetical order. `docs/reference/errors.md` lists them.

@@ -159,6 +159,7 @@ fn open_regular(path: &Path, may_be_link: bool) -> io::Result<File> {
                 return Err(Errno::LOOP.into());
             }
             link_owners.push(found.uid());
+            // With an empty path, `readlinkat` reads the link that the descriptor itself refers to.
             steps.extend(steps_of(Path::new(OsStr::from_bytes(readlinkat(&step, "", Vec::new())?.as_bytes()))));
         } else if steps.is_empty() && found.is_file() {
             // Use `NONBLOCK`: the file may have been replaced with a FIFO, and opening that would wait for a writer.

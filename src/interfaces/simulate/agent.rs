@@ -11,6 +11,9 @@ use super::config::{contains, pipeline_names};
 use super::message::{Sender, encode_frame, key_value, single_file};
 use super::plan::{BAD_MARKER, Profile, SimulationPlan};
 
+const NO_STATUS: &str = "";
+const NO_ERROR: &str = "";
+
 /// The capabilities of a simulated agent, modeled on a supervisor.
 const CAPABILITIES: u64 = bits::REPORTS_STATUS
     | bits::ACCEPTS_REMOTE_CONFIG
@@ -76,7 +79,7 @@ impl SimulatedAgent {
             health: Some(if plan.profile == Profile::Degraded {
                 self.degraded_health()
             } else {
-                self.health(self.healthy, "StatusOK", "")
+                self.health(self.healthy, "StatusOK", NO_ERROR)
             }),
             effective_config: Some(self.effective_config()),
             remote_config_status: Some(self.status(match (&*self.config_hash, self.failure.is_some()) {
@@ -126,8 +129,8 @@ impl SimulatedAgent {
         } else if self.healthy == breaks {
             self.healthy = !breaks;
             let mut report = self.sender.next_message();
-            let error = if breaks { "exited unexpectedly" } else { "" };
-            report.health = Some(self.health(self.healthy, "", error));
+            let error = if breaks { "exited unexpectedly" } else { NO_ERROR };
+            report.health = Some(self.health(self.healthy, NO_STATUS, error));
             responses.push(encode_frame(&report));
         }
         (bad, responses)
@@ -148,7 +151,8 @@ impl SimulatedAgent {
     fn degraded_health(&self) -> wire::ComponentHealth {
         let failing = || self.health(false, "StatusRecoverableError", EXPORT_ERROR);
         let component = |name: String| {
-            let health = if name.starts_with("exporter:") { failing() } else { self.health(true, "StatusOK", "") };
+            let health =
+                if name.starts_with("exporter:") { failing() } else { self.health(true, "StatusOK", NO_ERROR) };
             (name, health)
         };
         let config = yaml_serde::from_slice(&self.effective_body).unwrap_or_default();
@@ -229,7 +233,7 @@ impl Agent for SimulatedAgent {
             | Profile::Tappable => {}
             Profile::Chatty => {
                 let text = format!("queue {}", self.round % 97);
-                message.health = Some(self.health(true, &text, ""));
+                message.health = Some(self.health(true, &text, NO_ERROR));
                 if self.round.is_multiple_of(10) {
                     let body = format!("# agent {} round {}\n", self.sender.number, self.round);
                     self.effective_body = Bytes::from(body);
@@ -240,7 +244,7 @@ impl Agent for SimulatedAgent {
                 let pid = 1000 + self.sender.number as u64 + self.round;
                 let error =
                     format!("Agent process PID={pid} exited unexpectedly, exit code=1. Will restart in a bit...");
-                message.health = Some(self.health(false, "", &error));
+                message.health = Some(self.health(false, NO_STATUS, &error));
             }
         }
         encode_frame(&message)
@@ -256,7 +260,7 @@ impl Agent for SimulatedAgent {
         if reaction.restarted {
             for healthy in [false, true] {
                 let mut report = self.sender.next_message();
-                report.health = Some(self.health(healthy, "", ""));
+                report.health = Some(self.health(healthy, NO_STATUS, NO_ERROR));
                 reaction.responses.push(encode_frame(&report));
             }
         }

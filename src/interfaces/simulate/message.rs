@@ -8,6 +8,8 @@ use uuid::Uuid;
 
 use super::plan::SimulationPlan;
 
+pub(super) const NO_CONTENT_TYPE: &str = "";
+
 /// The header byte of a WebSocket message.
 const HEADER_BYTE: u8 = 0;
 

@@ -97,7 +97,8 @@ impl Settings {
         let mut root: Value = yaml_serde::from_str(text)?;
         root.apply_merge()?;
         let mut keys = Keys::default();
-        keys.add("", &root, &environment)?;
+        let root_key = "";
+        keys.add(root_key, &root, &environment)?;
         let endpoint: Url = keys.parse("server.endpoint")?.context("server.endpoint is missing")?;
         ensure!(["ws", "wss", "http", "https"].contains(&endpoint.scheme()), "server.endpoint has an unknown scheme");
         let mut capabilities = agent::REPORTS_STATUS;

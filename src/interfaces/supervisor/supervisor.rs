@@ -35,6 +35,8 @@ use crate::packages::{Packages, Trust};
 use crate::settings::Settings;
 use crate::storage::{DESCRIPTION, OWN_TELEMETRY, Storage, disk_failure};
 
+const NO_STATUS: &str = "";
+
 const QUEUE_LENGTH: usize = 16;
 /// The minimum time that a collector gets to become healthy.
 const HEALTH_TIMEOUT_MIN: Duration = Duration::from_secs(30);
@@ -120,7 +122,7 @@ pub(crate) async fn run(mut settings: Settings, trust: Trust) -> Result<()> {
         while let Some(Event::Message(_)) = events.recv().await {}
     }
     // The server recognizes this exact text, which the stock supervisor sends.
-    supervisor.set_health("", "Supervisor is shutdown".to_owned());
+    supervisor.set_health(NO_STATUS, "Supervisor is shutdown".to_owned());
     supervisor.state.send_modify(|state| state.agent_disconnect = Some(AgentDisconnect {}));
     let _ = timeout(GOODBYE_TIMEOUT, link).await;
     Ok(())
@@ -232,7 +234,7 @@ impl Supervisor {
                 self.packages_changed();
             }
             if self.running.is_none() {
-                self.set_health("", failure.message());
+                self.set_health(NO_STATUS, failure.message());
                 self.describe();
             }
         }
@@ -266,7 +268,7 @@ impl Supervisor {
                 let detail = exit.describe("the collector");
                 if !is_stopping {
                     tracing::error!(code = exit.code, "the collector has exited unexpectedly; see agent.log");
-                    self.set_health("", detail.clone());
+                    self.set_health(NO_STATUS, detail.clone());
                     self.describe();
                 }
                 self.handle(Input::Exited(detail));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_api_types::checks::Severity;
+use ampora_api_types::problem::ROOT_POINTER;
 use ampora_base::tasks::heavy;
 use ampora_collector::check::{INVALID_ADDRESS, SETTING_RULES};
 use ampora_collector::composition::{Composition, CompositionError, Layer};
@@ -247,7 +248,7 @@ impl Check<'_, '_> {
             comparison.change.edits.iter().any(|edit| matches!(edit, Edit::PutGroup(put) if put.name == *group));
         match first {
             Some(reason) if held == members && is_edited => {
-                Err(ChangeError::invalid("", format!("no member of {group} can get the version: {reason}")))
+                Err(ChangeError::invalid(ROOT_POINTER, format!("no member of {group} can get the version: {reason}")))
             }
             first => {
                 Ok(first

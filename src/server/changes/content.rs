@@ -312,7 +312,7 @@ impl<'a> Reader<'a> {
             }
             let all: Vec<_> = sources.iter().map(|(layer, files)| layer.as_part(files)).collect();
             let (base, added) = all.split_first()?;
-            let files = parts::merge_leniently("", base.files, added).ok()?.files;
+            let files = parts::merge_leniently(parts::NO_NAME, base.files, added).ok()?.files;
             Some(Arc::new(Content {
                 destinations: destinations::of(&files),
                 topology: destinations::outlets(&files).topology,

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_api_types::problem::ROOT_POINTER;
 use ampora_base::tasks::heavy;
 use ampora_collector::composition::{self, Layer};
 use ampora_collector::files::parses_with_content;
@@ -378,7 +379,7 @@ impl<'a> Renderer<'a> {
         let detail = format!(
             "the changed groups get more than {CHECKED_BYTES_MAX} bytes of files in total: change fewer at once"
         );
-        Err(ChangeError::invalid("", detail))
+        Err(ChangeError::invalid(ROOT_POINTER, detail))
     }
 
     async fn check(&mut self, spec: RenderedSpec) -> Result<(), ChangeError> {

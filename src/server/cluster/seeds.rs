@@ -177,7 +177,8 @@ pub async fn prepare_admission(consensus: &Consensus, key: KeyHash, address: &st
         uses: 1,
         expires_at: fleet.deadline_time(consensus.fleet_time()) + TOKEN_TTL_MS,
         created_at: SystemClock.wall_time(),
-        created_by: Arc::from(""),
+        // Set by `Fleet::apply`.
+        created_by: Arc::default(),
         redeemed: Vec::new(),
     };
     commit(consensus, address, Proposal::CreateJoinToken(CreateJoinToken { token })).await?;

@@ -16,6 +16,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_proto::config::UNNAMED_FILE;
 use ampora_redact::Certainty;
 
 use self::setting::SettingValue;
@@ -70,11 +71,11 @@ pub fn adopt(
     let mut adoption = Adoption::default();
     let find_file = |name| files.iter().find(|file| file.name == name);
     // A collector reports its parsed configuration in the unnamed file. If it also reports the raw file, use that.
-    let raw = find_file("").and(find_file(RAW_FILE_NAME));
+    let raw = find_file(UNNAMED_FILE).and(find_file(RAW_FILE_NAME));
     for (index, file) in files.iter().enumerate() {
         let source = match (file.name, raw) {
             (RAW_FILE_NAME, Some(_)) => continue,
-            ("", Some(raw)) => raw,
+            (UNNAMED_FILE, Some(raw)) => raw,
             _ => file,
         };
         let name = ampora_redact::text(file.name);

@@ -25,6 +25,9 @@ use crate::template::Place;
 use crate::tree::{SourceRange, YamlNode};
 use crate::{bridge, check, files, yaml};
 
+/// The name in a merge for a configuration that has none, or whose name nobody will read.
+pub const NO_NAME: &str = "";
+
 /// Maximum number of parts in one merge.
 pub const PARTS_MAX: usize = 32;
 /// Maximum number of remarks on one part.

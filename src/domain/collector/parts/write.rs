@@ -9,7 +9,8 @@ use crate::yaml::scalar::{fits_plain, is_printable, is_typed, quoted};
 /// Returns the text of a map and the source position of each line, or `None` if the text is too large for a version.
 pub(super) fn write(root: &YamlNode) -> Option<(String, Vec<SourceRange>)> {
     let mut writer = Writer::default();
-    writer.children(root, "", 0)?;
+    let no_lead = "";
+    writer.children(root, no_lead, 0)?;
     Some((writer.text, writer.lines))
 }
 

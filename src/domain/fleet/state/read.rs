@@ -173,7 +173,8 @@ impl Fleet {
 
     /// Returns the API token whose secret has this SHA-256.
     pub fn token(&self, hash: &[u8; 32]) -> Option<&Arc<Token>> {
-        let from = Included((*hash, Arc::<str>::from("")));
+        let lowest_id = Arc::<str>::default();
+        let from = Included((*hash, lowest_id));
         let mut found = keys_in(&self.derived.token_hashes, (from, Unbounded));
         let (_, id) = found.next().filter(|(found, _)| found == hash)?;
         self.tokens.get(id)

@@ -68,7 +68,11 @@ pub(super) fn of(
         outcome: pair.outcome.into(),
         before: pair.before.map(Record::to_masked_api_record),
         after: pair.after.map(Record::to_masked_api_record),
-        changed_fields: pair.differences(ignored).keys().map(|name| sensitive::masked("", name)).collect(),
+        changed_fields: pair
+            .differences(ignored)
+            .keys()
+            .map(|name| sensitive::masked(sensitive::NO_KEY, name))
+            .collect(),
         dropped_by: pair
             .dropped()
             .and_then(|record| pipeline.map(|_| component).or(droppers.get(&record.number).copied()))
@@ -101,8 +105,10 @@ fn services(pairs: &[Pair<'_>]) -> Vec<ServiceOutcome> {
     for pair in pairs {
         by_service.entry(pair.before.or(pair.after).map_or("", Record::service)).or_default().push(pair);
     }
-    let outcome =
-        |(service, pairs)| ServiceOutcome { service: sensitive::masked("", service), counts: matching::count(pairs) };
+    let outcome = |(service, pairs)| ServiceOutcome {
+        service: sensitive::masked(sensitive::NO_KEY, service),
+        counts: matching::count(pairs),
+    };
     let mut services: Vec<_> = by_service.into_iter().map(outcome).collect();
     services.sort_by_key(|service| Reverse((service.counts.dropped, service.counts.bytes_before)));
     services.truncate(LISTED_MAX);
@@ -124,7 +130,9 @@ pub(super) fn field_effects(pairs: &[Pair<'_>], ignored: &BTreeSet<String>) -> V
                 (_, _, Some(to)) => (FieldChange::Renamed, to.len() as i64 - field.len() as i64),
                 (Some(_), None, _) => (FieldChange::Removed, -size(&field, old.as_ref())),
                 (None, ..) => (FieldChange::Added, size(&field, new.as_ref())),
-                (Some(_), Some(_), _) => (FieldChange::Replaced, size("", new.as_ref()) - size("", old.as_ref())),
+                (Some(_), Some(_), _) => {
+                    (FieldChange::Replaced, size(&field, new.as_ref()) - size(&field, old.as_ref()))
+                }
             };
             let (records, values, sum) = effects.entry((field, change, to)).or_default();
             *records += 1;
@@ -134,8 +142,8 @@ pub(super) fn field_effects(pairs: &[Pair<'_>], ignored: &BTreeSet<String>) -> V
     }
     let effects = effects.into_iter().map(|((field, change, to), (records, values, growth))| FieldEffect {
         change,
-        field: sensitive::masked("", &field),
-        to: to.map(|name| sensitive::masked("", &name)),
+        field: sensitive::masked(sensitive::NO_KEY, &field),
+        to: to.map(|name| sensitive::masked(sensitive::NO_KEY, &name)),
         records,
         values: values.len(),
         growth,

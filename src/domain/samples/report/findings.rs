@@ -15,6 +15,8 @@ use super::{Comparison, Delivery, StepPairs, detail, step_pairs};
 use crate::matching::Pair;
 use crate::{Failure, Record, Run, record, sensitive};
 
+const NO_DETAIL: &str = "";
+
 /// The most findings of a replay.
 const FINDINGS_MAX: usize = 50;
 
@@ -59,7 +61,13 @@ pub(super) fn of(comparison: &Comparison, steps: &StepPairs<'_>, deliveries: &[D
 }
 
 fn finding(kind: Kind, component: &str, text: String, detail: &str) -> ReplayFinding {
-    ReplayFinding { kind, component: component.to_owned(), text, detail: sensitive::masked("", detail), known: false }
+    ReplayFinding {
+        kind,
+        component: component.to_owned(),
+        text,
+        detail: sensitive::masked(sensitive::NO_KEY, detail),
+        known: false,
+    }
 }
 
 fn of_steps(run: &Run, steps: &StepPairs<'_>) -> Vec<ReplayFinding> {
@@ -87,7 +95,7 @@ fn of_steps(run: &Run, steps: &StepPairs<'_>) -> Vec<ReplayFinding> {
         } else if step.kind == "transform" {
             for pattern in unmatched_patterns(step, &pairs) {
                 let text = format!("the pattern {pattern} of {} matches none of the {all}", step.id);
-                findings.push(finding(Kind::NoMatch, &step.id, text, ""));
+                findings.push(finding(Kind::NoMatch, &step.id, text, NO_DETAIL));
             }
         }
     }
@@ -131,7 +139,7 @@ fn drops(step: &ReplayedComponent, pairs: &[Pair<'_>]) -> Option<ReplayFinding> 
         Some(finding(Kind::DropsAll, id, format!("{id} drops all {}", records(all.dropped)), ""))
     } else {
         let text = format!("{id} drops {} of {} errors", figure(errors.dropped), figure(errors.total));
-        (errors.dropped > 0).then(|| finding(Kind::DropsErrors, id, text, ""))
+        (errors.dropped > 0).then(|| finding(Kind::DropsErrors, id, text, NO_DETAIL))
     }
 }
 

@@ -187,7 +187,8 @@ impl Comparison {
             let hint = if is_part { " If it is a part, replay it with `--part`." } else { "" };
             format!("No pipeline of {} receives {}{receiver}.{hint}", self.new.name, batch.signal())
         }));
-        let fields: Vec<_> = self.varying.iter().take(10).map(|name| sensitive::masked("", name)).collect();
+        let fields: Vec<_> =
+            self.varying.iter().take(10).map(|name| sensitive::masked(sensitive::NO_KEY, name)).collect();
         notes.extend((!fields.is_empty()).then(|| {
             format!("The replay does not compare {}, whose values differ in every run.", enumerated(&fields))
         }));

@@ -192,5 +192,6 @@ pub(super) fn secret(accepts: &str, check: fn(&str) -> Result<(), String>) -> Ve
         Some(path) => DisplayValue::Text(path.display().to_string()),
         None => DisplayValue::Unset,
     });
-    key("", inline).chain(key("_file", by_file)).collect()
+    let no_suffix = "";
+    key(no_suffix, inline).chain(key("_file", by_file)).collect()
 }

@@ -11,6 +11,9 @@ use parking_lot::Mutex;
 
 use crate::clock::SystemClock;
 
+/// The detail of a refusal whose reason says all.
+pub const NO_DETAIL: &str = "";
+
 /// The same reason from the same address is logged again after this time.
 const REPEAT_AFTER_MS: u64 = 3_600_000;
 
@@ -26,7 +29,7 @@ static REFUSALS: Mutex<RefusalLog> = Mutex::new(RefusalLog::new());
 
 /// Logs that an agent was refused, unless that was logged recently.
 pub fn log_refusal(client: IpAddr, reason: &'static str) {
-    log_refusal_with(client, reason, "");
+    log_refusal_with(client, reason, NO_DETAIL);
 }
 
 /// Like [`log_refusal`], with a detail such as the requested path.

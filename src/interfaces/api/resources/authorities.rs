@@ -3,6 +3,7 @@
 use ampora_api_types::authorities::{
     Authority, AuthorityList, AuthorityState, CREATE_AUTHORITY, LIST_AUTHORITIES, NewAuthority,
 };
+use ampora_api_types::problem::ROOT_POINTER;
 use ampora_base::tasks::heavy;
 use ampora_changes::ChangeError;
 use ampora_credentials::{AuthorityError, Signer, x509};
@@ -66,7 +67,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
         NewAuthority { certificate: Some(certificate), key: Some(key) } => Some((certificate, key)),
         NewAuthority { certificate: None, key: None } => None,
         NewAuthority { .. } => {
-            return Err(Problem::at(Code::ValidationFailed, "", "an import needs `certificate` and `key`"));
+            return Err(Problem::at(Code::ValidationFailed, ROOT_POINTER, "an import needs `certificate` and `key`"));
         }
     };
     let is_imported = imported.is_some();

@@ -6,6 +6,7 @@ use ampora_api_types::enrollment_rules::{
     self as rest, CertificateRule, DELETE_ENROLLMENT_RULE, EnrollmentRuleList, JwtRule, LIST_ENROLLMENT_RULES,
     NewEnrollmentRule, PUT_ENROLLMENT_RULE, SHOW_ENROLLMENT_RULE,
 };
+use ampora_api_types::problem::ROOT_POINTER;
 use ampora_base::config::check_issuer;
 use ampora_changes::names::validate_name;
 use ampora_credentials::{rules, x509};
@@ -108,7 +109,9 @@ pub(crate) fn validate(fleet: &Fleet, name: Arc<str>, form: NewEnrollmentRule) -
     let attestation = match (form.certificate, form.jwt) {
         (Some(certificate), None) => for_certificates(certificate, &used)?,
         (None, Some(jwt)) => for_jwts(jwt)?,
-        (Some(_), Some(_)) | (None, None) => return Err(invalid("", "a rule has either `certificate` or `jwt`")),
+        (Some(_), Some(_)) | (None, None) => {
+            return Err(invalid(ROOT_POINTER, "a rule has either `certificate` or `jwt`"));
+        }
     };
     let rule = EnrollmentRule { name, attestation, labels, created_index: 0, resource_version: 0 };
     refuse_duplicate(fleet, &rule)?;

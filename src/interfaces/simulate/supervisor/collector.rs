@@ -7,7 +7,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::config::{component_names, merge_files, pipeline_names};
-use crate::message::single_file;
+use crate::message::{NO_CONTENT_TYPE, single_file};
 
 /// The target size of an effective configuration. The actual size exceeds it by less than one scrape job, unless the
 /// offered configuration alone is larger.
@@ -60,7 +60,7 @@ impl Collector {
     /// Returns the effective configuration of the agent `uid`.
     pub(super) fn effective_config(&self, uid: Uuid) -> wire::EffectiveConfig {
         let body = self.effective.replace(UID_PLACEHOLDER, &uid.to_string());
-        wire::EffectiveConfig { config_map: Some(single_file(body.into(), "")) }
+        wire::EffectiveConfig { config_map: Some(single_file(body.into(), NO_CONTENT_TYPE)) }
     }
 
     /// Returns the health in a phase that began at `unix_nano`.

@@ -22,7 +22,7 @@ use uuid::Uuid;
 use self::collector::{Collector, Phase};
 pub(super) use self::distribution::Distribution;
 use super::behavior::{Agent, Reaction};
-use super::message::{Sender, encode_frame, single_file};
+use super::message::{NO_CONTENT_TYPE, Sender, encode_frame, single_file};
 use super::plan::{Profile, SimulationPlan};
 
 const CAPABILITIES: u64 = bits::REPORTS_STATUS
@@ -95,7 +95,7 @@ impl Supervisor {
         let effective_config = if self.sender.has_sent() {
             self.collector.effective_config(self.sender.uid)
         } else {
-            wire::EffectiveConfig { config_map: Some(single_file(Default::default(), "")) }
+            wire::EffectiveConfig { config_map: Some(single_file(Default::default(), NO_CONTENT_TYPE)) }
         };
         wire::AgentToServer {
             agent_description: Some(self.description(plan)),

@@ -22,6 +22,8 @@ use crate::behavior::Agent;
 use crate::plan::{OwnMetrics, Profile};
 use crate::stats::{RunStats, increment};
 
+const NO_DEFAULT_PATH: &str = "";
+
 /// The time between the end of a collector's process and the start of the next.
 const RESTART_TIME: Duration = Duration::from_millis(300);
 
@@ -99,7 +101,8 @@ impl Exports {
             let launch = launches.borrow().clone();
             let traffic = Metrics { settings: self.settings, started: since, now: SystemClock.wall_time() };
             for exporter in &launch.added {
-                self.post(Some(&exporter.target), "", || exporter.request(&launch.pipelines, &traffic)).await;
+                self.post(Some(&exporter.target), NO_DEFAULT_PATH, || exporter.request(&launch.pipelines, &traffic))
+                    .await;
             }
             since = traffic.now;
         }

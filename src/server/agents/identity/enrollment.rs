@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::observability::frames::{RejectReason, count_rejected};
+use ampora_base::observability::refusals::NO_DETAIL;
 use ampora_fleet::outcome::{EnrollmentRefusal, OpOutcome};
 use ampora_fleet::records::Principal;
 use ampora_fleet::state::{EnrollmentCheck, EnrollmentLimits};
@@ -174,7 +175,7 @@ pub(crate) fn note_refusal(node: &LocalNode, source: &MessageSource, uid: Instan
 /// Counts and logs a message that its token or credential does not permit, and builds the reply.
 pub fn denial_reply(source: &MessageSource, uid: InstanceUid, text: &'static str) -> wire::ServerToAgent {
     count_rejected(RejectReason::Auth);
-    source.log_refusal(text, "");
+    source.log_refusal(text, NO_DETAIL);
     frame::refusal(
         Bytes::copy_from_slice(uid.as_bytes()),
         wire::ServerErrorResponseType::BadRequest,
@@ -190,7 +191,7 @@ pub(crate) fn overload_reply(
     uid: InstanceUid,
     text: &'static str,
 ) -> wire::ServerToAgent {
-    source.log_refusal(text, "");
+    source.log_refusal(text, NO_DETAIL);
     count_rejected(RejectReason::Overload);
     unavailable_reply(node, uid, text)
 }

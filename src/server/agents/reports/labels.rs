@@ -51,7 +51,8 @@ pub fn select_within_limits<'a>(
             continue;
         }
         has_dropped = true;
-        let bytes = label_bytes(key, "");
+        let no_value = "";
+        let bytes = label_bytes(key, no_value);
         if bytes <= key_bytes_left {
             key_bytes_left -= bytes;
             labels.push(LabelFields::cut(key.into()));

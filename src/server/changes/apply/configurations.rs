@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_api_types::apply::{PlannedChange, PlannedKind};
 use ampora_api_types::checks::{Finding, Severity};
 use ampora_api_types::configurations::NewVersion;
-use ampora_api_types::problem::ProblemDetail;
+use ampora_api_types::problem::{ProblemDetail, ROOT_POINTER};
 use ampora_collector::files::is_valid_after_merge;
 use ampora_fleet::proposal::{CreateVersion, Edit, ExpectedResourceVersion};
 use ampora_fleet::records::RevisionSpecRef;
@@ -44,7 +44,7 @@ impl Planner<'_> {
         requested: NewVersion,
         allow_errors: bool,
     ) -> Result<bool, ChangeError> {
-        let name = validate_name(name, "")?;
+        let name = validate_name(name, ROOT_POINTER)?;
         let team = requested.team.clone().or_else(|| self.before.fleet.scope().cloned());
         let Upload { files, comment, allow_empty } = Upload::of(requested)?;
         let files = self.redact_for_caller(files).await?;
@@ -135,7 +135,10 @@ impl Planner<'_> {
             return Ok(hash);
         }
         if self.request.new_files.len() >= STAGED_BODIES_MAX {
-            return Err(ChangeError::invalid("", format!("one request can create {STAGED_BODIES_MAX} versions")));
+            return Err(ChangeError::invalid(
+                ROOT_POINTER,
+                format!("one request can create {STAGED_BODIES_MAX} versions"),
+            ));
         }
         let hash = if self.context.hides_secrets { hidden::preview_hash(fleet, files) } else { hash };
         self.context.stage(&mut self.with_versions, hash, files)?;

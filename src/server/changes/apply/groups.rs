@@ -9,6 +9,7 @@ use std::sync::Arc;
 use ampora_api_types::apply::{PlannedKind, SkippedGroup};
 use ampora_api_types::flow::Switch;
 use ampora_api_types::groups as rest;
+use ampora_api_types::problem::ROOT_POINTER;
 use ampora_fleet::proposal::{Assign, Claim, Declaration, Edit, ExpectedResourceVersion, PutGroup};
 use ampora_fleet::records::{Group, ObjectKind, Pace, RevisionSpecRef, RolloutState};
 use ampora_fleet::state::Fleet;
@@ -249,7 +250,7 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
         ));
     }
     let resource_version = ExpectedResourceVersion::of(fleet.group(name).map(|group| group.resource_version));
-    let mut put = to_edit(form, validate_name(name, "")?, Some(resource_version))?;
+    let mut put = to_edit(form, validate_name(name, ROOT_POINTER)?, Some(resource_version))?;
     if put.selector.is_none() {
         return Err(ChangeError::invalid("/selector", "a group needs a selector"));
     }

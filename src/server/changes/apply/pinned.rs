@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use ampora_api_types::apply::{ApplyRequest, PlannedKind};
 use ampora_api_types::configurations::NewVersion;
+use ampora_api_types::problem::ROOT_POINTER;
 use ampora_proto::config::Files;
 
 use super::differences::file_differences;
@@ -48,9 +49,10 @@ impl Planner<'_> {
     /// Returns the number of a version with these files, which is added to the change if there is none yet.
     async fn resolve(&mut self, key: &str, form: NewVersion, request: &ApplyRequest) -> Result<u32, ChangeError> {
         let parts = key.split_once('@').and_then(|(name, number)| Some((name, number.parse::<u32>().ok()?)));
-        let (name, number) = parts.ok_or_else(|| ChangeError::invalid("", "expected NAME or NAME@VERSION"))?;
+        let (name, number) =
+            parts.ok_or_else(|| ChangeError::invalid(ROOT_POINTER, "expected NAME or NAME@VERSION"))?;
         if !request.configurations.contains_key(name) {
-            return Err(ChangeError::invalid("", format!("the newest version of {name} must be listed too")));
+            return Err(ChangeError::invalid(ROOT_POINTER, format!("the newest version of {name} must be listed too")));
         }
         if let Some(found) = self.find_equal(name, number, decode_files(form.files.clone())?).await? {
             return Ok(found);

@@ -19,6 +19,9 @@ use super::{NewRoutes, approval_name};
 use crate::content::Additions;
 use crate::effect::Comparison;
 
+/// The [`Route::setting`] of files that could not be analyzed.
+const WHOLE_FILES: &str = "";
+
 /// The maximum number of sentences of one kind.
 const SENTENCES_MAX: usize = 20;
 
@@ -154,7 +157,7 @@ fn other_routes(group: &str, routes: &BTreeSet<Route>, added: &[String]) -> Sent
         settings.entry(address.as_deref().unwrap_or("a new place")).or_default().insert(&**setting);
     }
     let sentence = |(place, settings): (&str, BTreeSet<&str>)| {
-        let detail = if settings.contains("") {
+        let detail = if settings.contains(WHOLE_FILES) {
             READ_THE_DIFF.to_owned()
         } else {
             format!("The change alters {}.", short_list(settings.into_iter()))

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_api_types::problem::ProblemDetail;
+use ampora_api_types::problem::{ProblemDetail, ROOT_POINTER};
 use ampora_collector::composition::{Composition, CompositionError};
 use ampora_collector::parts::Origin;
 use ampora_collector::secrets::HostProblem;
@@ -84,7 +84,7 @@ impl SecretValues {
                 let detail = format!("{origin}: {error}");
                 return Err(ChangeError::SecretHost { errors: vec![at_line(origin.line, &detail)], detail });
             }
-            other => other.map_err(|error| ChangeError::invalid("", error))?,
+            other => other.map_err(|error| ChangeError::invalid(ROOT_POINTER, error))?,
         }
         let placeholder =
             |value: &Arc<SecretValue>| if value.has_brace { "{" } else { "x" }.repeat(value.sealed.bytes.len());
@@ -92,7 +92,7 @@ impl SecretValues {
             ValueKind::Secret => value(name).map(placeholder),
             ValueKind::Label | ValueKind::Variable => Some(String::new()),
         });
-        filled.map_err(|error| ChangeError::invalid("", error))?;
+        filled.map_err(|error| ChangeError::invalid(ROOT_POINTER, error))?;
         let form_warnings = files.secret_forms().filter_map(|(name, form, origin)| {
             let flaw = form.flaw(find(name)?.1.as_ref()?)?;
             Some(format!("the value of the secret {name} {flaw}, so collectors probably cannot use it on {origin}"))

@@ -50,7 +50,8 @@ pub fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Sugg
         for value in values.filter(|value| contains_ignoring_case(value, &part)) {
             *histogram.entry(value).or_default() += 1;
         }
-        return most_frequent_values(&[(key.to_owned(), histogram)], "");
+        let any_part = "";
+        return most_frequent_values(&[(key.to_owned(), histogram)], any_part);
     }
     let part = text.trim().to_lowercase();
     let mut keys = histograms(agents, filter.role);

@@ -14,6 +14,7 @@ use crate::records::{
 use crate::state::Fleet;
 use crate::state::context::Context;
 use crate::state::limits::ROLLBACK_TARGETS_MAX;
+use crate::state::rollouts::NO_REASON;
 use crate::state::rollouts::teams::inherited_stops;
 
 /// What the edits of a change mean for the rollout of one group.
@@ -271,7 +272,7 @@ impl Fleet {
             } else {
                 RolloutState::Replaced
             };
-            self.set_rollout_state(cx, (**open).clone(), state, "");
+            self.set_rollout_state(cx, (**open).clone(), state, NO_REASON);
             if let Some(first) = self.rollouts.get_mut(cx, &rollout.continues) {
                 first.continued_by = Some(id);
             }

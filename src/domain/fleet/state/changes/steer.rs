@@ -14,6 +14,7 @@ use crate::records::{
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
+use crate::state::rollouts::NO_REASON;
 
 /// An operator's action on a rollout. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +72,7 @@ impl Fleet {
                 let counted_since = if keeps_evidence { rollout.counted_since } else { cx.fleet_time };
                 let mut resumed = Rollout { gate: None, counted_since, accepted_loss, offering_since, ..rollout };
                 resumed.stopped_teams.retain(|stop| keeps_evidence || stop.is_returned || stop.spec != resumed.to.id);
-                self.set_rollout_state(cx, resumed, Is::Running, "");
+                self.set_rollout_state(cx, resumed, Is::Running, NO_REASON);
             }
             (Do::RollBack, _) => {
                 self.check_not_revoked(&rollout.group, rollout.from.as_ref())?;

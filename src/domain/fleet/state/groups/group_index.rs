@@ -120,7 +120,8 @@ fn rank(group: &Group) -> Rank {
 }
 
 fn add_to_hash(sum: u32, value: &str) -> u32 {
-    sum.rotate_left(5) ^ label_hash("", value)
+    let no_key = "";
+    sum.rotate_left(5) ^ label_hash(no_key, value)
 }
 
 /// Returns at most [`BUCKETS_MAX`] sets of values. An agent that matches has all values of at least one set.

@@ -20,6 +20,9 @@ use super::limits::{DETAIL_BYTES_MAX, ROLLOUT_KEPT_MS, ROLLOUTS_MAX};
 use crate::effect::Effect;
 use crate::records::{Admission, Attempt, AuditAction, AuditSubject, Group, PauseCause, Rollout, RolloutState};
 
+/// The reason of a rollout whose state needs no explanation.
+pub(super) const NO_REASON: &str = "";
+
 /// The actor in audit records for events that no operator caused, such as the end of a rollout.
 pub(super) const ROLLOUT_ACTOR: &str = "rollout";
 

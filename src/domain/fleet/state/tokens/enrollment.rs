@@ -146,7 +146,8 @@ impl Fleet {
 
     /// Returns the enrollment token whose secret has this SHA-256.
     pub fn enrollment_token_by_hash(&self, hash: &[u8; 32]) -> Option<&Arc<EnrollmentToken>> {
-        let from = Included((*hash, Arc::<str>::from("")));
+        let lowest_id = Arc::<str>::default();
+        let from = Included((*hash, lowest_id));
         let mut entries = keys_in(&self.derived.enrollment_hashes, (from, Unbounded));
         let (_, id) = entries.next().filter(|(found, _)| found == hash)?;
         self.enrollment_tokens.get(id)

@@ -41,7 +41,7 @@ fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String 
             "the agent was unhealthy for too long or too often with this configuration".to_owned()
         }
         Some(failure) if record.config.failed_hash == Some(failure.hash) && is_unexplained => {
-            config_hint(uid, "", class)
+            config_hint(uid, &record.config.error, class)
         }
         Some(_) | None => config_hint(uid, error, class),
     };

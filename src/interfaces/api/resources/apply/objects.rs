@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::apply::{ApplyResult, PlannedAction, PlannedChange, PlannedKind};
+use ampora_api_types::problem::ROOT_POINTER;
 use ampora_changes::ChangeContext;
 use ampora_changes::apply::{planned_deletion, planned_put};
 use ampora_changes::names::validate_name;
@@ -109,7 +110,7 @@ impl Steps<'_> {
         let state = &self.declared.state;
         let fleet = &self.view.fleet;
         let key = &*object.name;
-        let name = validate_name(key, "")?;
+        let name = validate_name(key, ROOT_POINTER)?;
         let exists = fleet.declared_digest(None, object).is_some();
         let proposal = if object.kind == ObjectKind::Team
             && let Some(team) = state.teams.get(key)

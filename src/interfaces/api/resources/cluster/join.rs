@@ -88,7 +88,8 @@ async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Res
         uses,
         expires_at: view.fleet.deadline_time(now.fleet_time) + ttl_ms,
         created_at: now.wall_time,
-        created_by: Arc::from(""),
+        // Set by `Fleet::apply`.
+        created_by: Arc::default(),
         redeemed: Vec::new(),
     };
     let stored_id = write.propose(&api, CreateJoinToken { token: record }).await?;

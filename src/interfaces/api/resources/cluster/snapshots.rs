@@ -69,11 +69,14 @@ impl Snapshots {
         }
     }
 
+    fn drop_expired(&self, boot_time: BootTime) {
+        self.retained.lock().retain(|retained| retained.expires_at > boot_time);
+    }
+
     /// Drops the snapshots that have expired at `boot_time`, then returns the snapshot with the given ID.
     fn get(&self, id: &str, boot_time: BootTime) -> Option<Arc<RetainedSnapshot>> {
-        let mut snapshots = self.retained.lock();
-        snapshots.retain(|retained| retained.expires_at > boot_time);
-        snapshots.iter().find(|retained| retained.header.id == id).cloned()
+        self.drop_expired(boot_time);
+        self.retained.lock().iter().find(|retained| retained.header.id == id).cloned()
     }
 }
 
@@ -84,8 +87,7 @@ impl Api {
         let mut interval = tokio::time::interval(SWEEP_INTERVAL);
         loop {
             tokio::select! {
-                // Any lookup drops the expired snapshots.
-                _ = interval.tick() => drop(snapshots.get("", self.backend.now().boot_time)),
+                _ = interval.tick() => snapshots.drop_expired(self.backend.now().boot_time),
                 () = stop.cancelled() => return,
             }
         }

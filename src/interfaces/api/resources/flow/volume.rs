@@ -79,7 +79,7 @@ pub(super) async fn show(
     let mut items = table(rows);
     let omitted = items.split_off(ROWS_MAX.min(items.len())).len();
     for row in &mut items {
-        row.service = row.service.as_deref().map(|name| sensitive::masked("", name).into());
+        row.service = row.service.as_deref().map(|name| sensitive::masked(sensitive::NO_KEY, name).into());
     }
     Ok(Json(Volume { measure: MEASURE.to_owned(), items, omitted, notes }))
 }

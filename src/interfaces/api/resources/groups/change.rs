@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::groups::{self as rest, DeleteDryRun, GroupRollbackQuery, PutGroup, RetryGroup};
+use ampora_api_types::problem::ROOT_POINTER;
 use ampora_changes::collectors;
 use ampora_changes::groups::{parse_version, to_edit};
 use ampora_changes::names::validate_name;
@@ -35,7 +36,7 @@ pub(super) async fn put(
 ) -> Result<Response, NotApplied> {
     let name = validate_name(&name, "/path/name")?;
     let mut body: PutGroup = write.json()?;
-    authorize_change_selectors(&api, group_selectors(&body, ""), write.caller.role).await?;
+    authorize_change_selectors(&api, group_selectors(&body, ROOT_POINTER), write.caller.role).await?;
     let query =
         query.with_max_affected(body.max_affected).with_plan_overrides(body.skip_plan.take(), body.replaces.take());
     let query = query.with_skip_approval(body.skip_approval.take());

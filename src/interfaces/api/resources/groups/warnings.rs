@@ -6,7 +6,7 @@ use ampora_changes::members::UnableCounts;
 use ampora_changes::versions::read_files;
 use ampora_collector::check::SourceFile;
 use ampora_collector::own_metrics;
-use ampora_collector::parts::{Part, merge_leniently};
+use ampora_collector::parts::{NO_NAME, Part, merge_leniently};
 use ampora_fleet::records::{Group, RevisionSpecRef, Role, TEAM_LABEL};
 use ampora_fleet::state::Fleet;
 use ampora_text::pluralize;
@@ -45,7 +45,7 @@ async fn flow_warning(api: &Api, group: &Group) -> Option<String> {
         // Parts that are meant for different agents may conflict.
         let parts = versions.iter().skip(1).zip(&declared);
         let parts = parts.map(|(files, part)| Part { name: "", files, overrides: part.overrides });
-        let files = merge_leniently("", versions.first()?, &parts.collect::<Vec<_>>()).ok()?.files;
+        let files = merge_leniently(NO_NAME, versions.first()?, &parts.collect::<Vec<_>>()).ok()?.files;
         let sources: Vec<_> = files.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
         own_metrics::obstacle_message(&sources)
     });

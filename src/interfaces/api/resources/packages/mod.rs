@@ -32,6 +32,8 @@ use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{ADMIN, Route, VIEWER};
 
+const NO_EXAMPLE: &str = "";
+
 pub(super) const RESOURCE: Resource = Resource {
     tag: "packages",
     text: "The collectors that groups can give their hosts.",
@@ -64,7 +66,7 @@ fn writes() -> Vec<Route> {
                  majority of the nodes has the file. The same file can be sent again, to restore it or to add a signature.",
             )
             .header(SIGNATURE_HEADER)
-            .text_body("application/octet-stream", "")
+            .text_body("application/octet-stream", NO_EXAMPLE)
             .returns(200, "The package, which had this file")
             .returns(201, "The package with the new file")
             .errors(&[Code::PackageDiffers, Code::PackageInvalid, Code::PackageNotStored, Code::ValidationFailed]),

@@ -95,7 +95,9 @@ async fn accept(
     own_name: Option<Arc<str>>,
 ) -> Result<Contact, CallError> {
     let acceptance = Acceptance { region: Arc::clone(&link.name), invited: own_name, roster: contact::own_roster(api) };
-    let request = remote::request("", &ACCEPT_INVITATION.call().body(&acceptance).request)?;
+    // The name is in the body instead, because this cluster may not have one yet.
+    let no_name = "";
+    let request = remote::request(no_name, &ACCEPT_INVITATION.call().body(&acceptance).request)?;
     let answer = link.call(with_operator_headers(request, write), ACCEPT_TIMEOUT, MESSAGE_BYTES_MAX).await?;
     let contact: Contact = wire::parse(answer.body())?;
     check_cluster_name(&contact.invited).map_err(CallError::invalid)?;

@@ -10,6 +10,7 @@ use ampora_api_types::between_regions::ExportedRollout;
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::data_gate::ExpectedDrop;
 use ampora_api_types::groups::Assignment;
+use ampora_api_types::problem::ROOT_POINTER;
 use ampora_changes::files::validate_files;
 use ampora_changes::members::visit_members;
 use ampora_changes::names::{parse_selector, validate_name};
@@ -59,7 +60,7 @@ pub(crate) async fn import(
     let Assignment { name, version } = rollout.configuration;
     let comment = format!("{name}@{} of {}", version.unwrap_or_default(), invited.name);
     let name = format!("{}.{name}", invited.name);
-    let configuration = validate_name(&name, "").map_err(|_| {
+    let configuration = validate_name(&name, ROOT_POINTER).map_err(|_| {
         Problem::at(Code::ValidationFailed, "/configuration/name", format!("the name {name} is too long"))
     })?;
     let mut import =

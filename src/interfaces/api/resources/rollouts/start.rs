@@ -1,6 +1,7 @@
 //! `POST /rollouts`: starts or previews a rollout.
 
 use ampora_api_types::changes::ChangeQuery;
+use ampora_api_types::problem::ROOT_POINTER;
 use ampora_api_types::rollout_plans::NewRollout;
 use ampora_api_types::rollouts::{Rollout, SHOW_ROLLOUT};
 use ampora_changes::rollouts::{plan, preview};
@@ -37,7 +38,7 @@ pub(super) async fn start(
     }
     authorize_change_selectors(
         &api,
-        stage_selectors(form.stages.as_deref().unwrap_or_default(), ""),
+        stage_selectors(form.stages.as_deref().unwrap_or_default(), ROOT_POINTER),
         write.caller.role,
     )
     .await?;

@@ -199,7 +199,8 @@ async fn sign_out(
     client: ClientAddr,
     url: RequestedUrl,
 ) -> Result<Response, Problem> {
-    let clearing_cookie = ticket::cookie(&api, &url, "", 0)?;
+    let no_ticket = "";
+    let clearing_cookie = ticket::cookie(&api, &url, no_ticket, 0)?;
     if let Credential::Session { scope, hash, .. } = caller.credential
         && let Some(holder) = Holder::with_id(&api, &caller.token_id)
     {

@@ -75,6 +75,6 @@ pub(super) fn merge(sources: &[&LayerFiles]) -> Result<Merged, MergeError> {
         .collect();
     match all.split_first() {
         Some((base, parts)) => parts::merge(base.name, base.files, parts),
-        None => parts::merge("", &Files::default(), &[]),
+        None => parts::merge(parts::NO_NAME, &Files::default(), &[]),
     }
 }

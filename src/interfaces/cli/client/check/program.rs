@@ -13,6 +13,8 @@ use tokio::process::Command;
 
 use crate::{CliError, ProcessContext};
 
+const NO_INPUT: &str = "";
+
 /// The time limit of one run.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum size of each output of a run.
@@ -45,7 +47,7 @@ impl Program {
     /// # Errors
     /// Fails if the program does not answer like a collector. Another program might accept every configuration.
     pub(super) async fn version(&self) -> Result<String, CliError> {
-        let run = self.run(&["--version"], "").await?;
+        let run = self.run(&["--version"], NO_INPUT).await?;
         let is_version = |line: &&str| run.is_success && line.split(' ').nth(1) == Some("version");
         run.stdout.lines().find(is_version).map(str::to_owned).ok_or_else(|| {
             CliError::Failed(format!("{} is not a collector: --version prints no version", self.path.display()))

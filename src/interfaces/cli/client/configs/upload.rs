@@ -4,6 +4,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use ampora_api_types::configurations::{NewFile, NewVersion};
+use ampora_proto::config::UNNAMED_FILE;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -33,10 +34,10 @@ pub(super) fn content(
     let entries = match (files, file_names) {
         ([file], []) => {
             let bytes = read(file)?;
-            if given_type.unwrap_or_else(|| content_type("", file, &bytes)) == "text/yaml" {
+            if given_type.unwrap_or_else(|| content_type(UNNAMED_FILE, file, &bytes)) == "text/yaml" {
                 return Ok(Content::Yaml(Bytes::from(bytes)));
             }
-            vec![new_file("", file, &bytes, given_type)]
+            vec![new_file(UNNAMED_FILE, file, &bytes, given_type)]
         }
         (files, []) => {
             let mut entries = Vec::new();

@@ -13,6 +13,7 @@ use ampora_api_types::groups::{Group, LIST_GROUPS};
 use ampora_api_types::session::SHOW_SESSION;
 use ampora_api_types::tokens::Role;
 use ampora_collector::secrets::plain_secret_variables;
+use ampora_proto::config::UNNAMED_FILE;
 use ampora_redact::Certainty;
 use ampora_text::counted;
 use serde::Serialize;
@@ -188,7 +189,7 @@ impl Export<'_> {
         if files.is_empty() {
             return Err(invalid(&folder, "a version without files cannot be exported"));
         }
-        let old_unnamed_path = self.existing.configurations.get(name).and_then(|paths| paths.files.get(""));
+        let old_unnamed_path = self.existing.configurations.get(name).and_then(|paths| paths.files.get(UNNAMED_FILE));
         let mut paths = Vec::new();
         for file in files {
             let file_name = file.name.as_str();

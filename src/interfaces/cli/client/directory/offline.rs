@@ -56,7 +56,7 @@ pub(in crate::client) fn judge_files(directory: &Path, files: &Files) -> Result<
     let mut judgment = Judgment::default();
     let of_teams = policies.iter().filter(|(_, policy)| policy.team.is_some());
     judgment.not_checked.extend(of_teams.map(|(name, _)| format!("the policy {name}, which belongs to a team")));
-    let merged = parts::merge("", files, &[]).map_or(PolicyInput::None, PolicyInput::Merged);
+    let merged = parts::merge(parts::NO_NAME, files, &[]).map_or(PolicyInput::None, PolicyInput::Merged);
     let combination = Combination { files: merged, is_in_use: true };
     judgment.add(&parse_policies(directory, policies, &paths)?, &GroupFacts::default(), [combination].into_iter());
     Ok(judgment)

@@ -8,7 +8,7 @@ use ampora_api_types::configurations::{SHOW_VERSION, VersionQuery};
 use ampora_api_types::replays::{NewReplay, Outcome, REPLAY_SAMPLE, ReplayConfig, ReplayFocus};
 use ampora_api_types::samples::{EXPORT_SAMPLE, NewSampleExport};
 use ampora_collector::parts::{self, Part};
-use ampora_proto::config::{File, Files};
+use ampora_proto::config::{File, Files, UNNAMED_FILE};
 use ampora_replay::{Collector, Launcher, NamedFiles, ReplayError};
 use ampora_samples::{Input, SampleFile};
 use ampora_time::WallTime;
@@ -154,7 +154,8 @@ pub(in crate::client) async fn run(
 fn requested_configs(args: &ReplayArgs) -> Result<[Option<ReplayConfig>; 2], ClientError> {
     let config = |text: &String, part: bool| {
         if is_file(text) {
-            let file = upload::new_file("", Path::new(text), &upload::read(Path::new(text))?, Some("text/yaml"));
+            let file =
+                upload::new_file(UNNAMED_FILE, Path::new(text), &upload::read(Path::new(text))?, Some("text/yaml"));
             return Ok(ReplayConfig { files: Some(vec![file]), part, ..ReplayConfig::default() });
         }
         let named = parse_version_name(text).map_err(ClientError::Usage)?;
