@@ -1,4 +1,4 @@
-//! Tracks whether this node has applied the committed log. A starting node waits to catch up, and a
+//! Tracks whether this node has applied the committed Raft log. A starting node waits to catch up, and a
 //! node that lags for too long becomes unready.
 
 use std::sync::Arc;

@@ -19,7 +19,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::backend::NodeBackend;
 use super::run::NodeTasks;
 
-/// The share of the drain time that is allowed for closing sockets. The remainder is for the last writes to the log.
+/// The share of the drain time that is allowed for closing sockets. The remainder is for the last writes to the Raft
+/// log.
 const SOCKET_TIME_SHARE: f64 = 0.8;
 
 /// The time limit for exporting the last events to Postgres.

@@ -1,5 +1,5 @@
-//! The life cycle of a node: opens the store, starts the log, registers the node in the replicated state (the fleet),
-//! serves agents and operators, and shuts down gracefully.
+//! The life cycle of a node: opens the store, starts the Raft log, registers the node in the replicated state (the
+//! fleet), serves agents and operators, and shuts down gracefully.
 //!
 //! All other modules are wired together here.
 

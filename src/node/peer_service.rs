@@ -34,7 +34,7 @@ use super::usage::UsageMeter;
 const UNAVAILABLE: u16 = 503;
 
 /// The handler of peer calls. Its parts are set during startup, because the peer listener opens
-/// before the log starts.
+/// before the Raft log starts.
 #[derive(Debug)]
 pub struct PeerService {
     /// The node ID stored in the data directory. While the log loads, this ID tells other seed nodes that this node

@@ -1,7 +1,7 @@
 //! Restarts a cluster member from its data directory.
 //!
 //! Before the node takes part in Raft, this module sets obsolete data aside, detects another process with the same
-//! identity, and discards a log that has lost entries.
+//! identity, and discards a Raft log that has lost entries.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -62,7 +62,7 @@ pub enum RunError {
     /// A move to another cluster could not be completed.
     #[error(transparent)]
     Move(#[from] MoveError),
-    /// The log and the identity file belong to different clusters.
+    /// The Raft log and the identity file belong to different clusters.
     #[error(
         "this data directory belongs to cluster {stored:032x}, and its log to {found:032x}: restore one of them, or start with an empty directory"
     )]

@@ -150,7 +150,7 @@ impl UsageMeter {
 fn entries_needed_by_slowest(status: &RaftStatus, entries_max: u64) -> Option<u64> {
     let slowest = status.matched.iter().map(|(_, index)| *index).min()?;
     let needed = status.last_log_index.saturating_sub(slowest);
-    // The log's size limit can cause a purge before `entries_max` is reached. If the slowest member needs a purged
+    // The Raft log's size limit can cause a purge before `entries_max` is reached. If the slowest member needs a purged
     // entry, report the limit as reached.
     Some(if slowest < status.purged_index { needed.max(entries_max) } else { needed })
 }

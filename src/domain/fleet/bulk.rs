@@ -20,7 +20,7 @@ pub const FIRST_BATCH: u32 = 10;
 
 /// How long the result of a batch must stay the same before the next step.
 ///
-/// A restart is confirmed before the new process's health reaches the log, so an agent may briefly seem healthy.
+/// A restart is confirmed before the new process's health reaches the Raft log, so an agent may briefly seem healthy.
 pub const SETTLE_MS: u64 = 2_000;
 
 /// How long a dispatch for a fixed set of agents waits for disconnected ones before it skips them. Agents disconnect

@@ -1,4 +1,4 @@
-//! Effects: notifications of how a log entry has changed the replicated state.
+//! Effects: notifications of how a Raft log entry has changed the replicated state.
 //!
 //! Effects wake tasks that compare the desired with the actual state. They carry no decisions, so losing or repeating
 //! one is harmless.

@@ -1,6 +1,6 @@
 //! The *fleet* is the state that all nodes replicate: agents, groups, configurations and more.
 //!
-//! - [`state`] is the state machine. `apply` is a function of the state and a log entry.
+//! - [`state`] is the state machine. `apply` is a function of the state and a Raft log entry.
 //! - [`proposal`], [`outcome`], [`effect`] and [`records`] are its inputs, outputs and data.
 //! - [`selector`] is the language that selects agents.
 //! - [`time`] timestamps entries and measures how long leases are valid.

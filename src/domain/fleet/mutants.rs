@@ -16,7 +16,7 @@ pub enum Mutant {
     AckBeforeFlush,
     /// Sessions and leases are accepted under any fence.
     FenceIgnored,
-    /// A restart is sent before the log has recorded it as sent.
+    /// A restart is sent before the Raft log has recorded it as sent.
     RestartBeforeMark,
     /// A batch with an unknown outcome is skipped, and sent again after later batches.
     ReportsOutOfOrder,

@@ -137,7 +137,7 @@ outcomes! {
     Joined as JoinGrant {
         /// The id of the node.
         node: NodeId,
-        /// The lineage of the cluster: the random id of its log.
+        /// The lineage of the cluster: the random id of its Raft log.
         lineage: u128,
     },
     /// The transfer of leadership was recorded.

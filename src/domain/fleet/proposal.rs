@@ -1,4 +1,4 @@
-//! Proposals: the commands that change the fleet, and the log entries made from them.
+//! Proposals: the commands that change the fleet, and the Raft log entries made from them.
 //!
 //! Each kind of proposal is a type with its own file in [`crate::state`]. That file defines who may propose it, its
 //! output, and how it is applied. This module lists the kinds by their features, and re-exports their types.

@@ -1,4 +1,4 @@
-//! Assigns *fleet time*, the replicated monotonic time, to log entries, and measures how long a lease is valid.
+//! Assigns *fleet time*, the replicated monotonic time, to Raft log entries, and measures how long a lease is valid.
 //!
 //! Clocks are arguments, so all functions are deterministic.
 

@@ -70,7 +70,7 @@ pub struct AuditRecord {
     pub from: Arc<str>,
     /// The SHA-256 hash of the record's other fields.
     pub hash: String,
-    /// The log index of the change.
+    /// The Raft log index of the change.
     pub index: u64,
     /// The hash of the previous record.
     pub previous: String,

@@ -30,8 +30,8 @@ pub const REGION_HEADER: &str = "ampora-region";
 /// The header with the percent-encoded name of the operator who makes a change.
 pub const OPERATOR_HEADER: &str = "ampora-operator";
 
-/// A *roster*: the public keys and addresses of a cluster's nodes, as of the log index `index`. The ID and the keys are
-/// hexadecimal.
+/// A *roster*: the public keys and addresses of a cluster's nodes, as of the Raft log index `index`. The ID and the
+/// keys are hexadecimal.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct WireRoster {
     pub cluster_id: String,

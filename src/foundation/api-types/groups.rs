@@ -234,7 +234,7 @@ pub struct Group {
     pub addresses: Vec<Arc<str>>,
     /// Connected members that do not run the target version.
     pub affected: usize,
-    /// The last applied log index. Omitted from list items.
+    /// The last applied Raft log index. Omitted from list items.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub applied_index: Option<u64>,

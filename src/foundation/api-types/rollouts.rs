@@ -125,7 +125,7 @@ pub struct RolloutList {
 /// The change of a group from one version to another.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Rollout {
-    /// The last applied log index. Omitted from list items.
+    /// The last applied Raft log index. Omitted from list items.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub applied_index: Option<u64>,

@@ -17,7 +17,7 @@ endpoints! {
 pub struct Snapshot {
     /// The number of agents in the snapshot.
     pub agents: usize,
-    /// The index of the last log entry in the snapshot.
+    /// The index of the last Raft log entry in the snapshot.
     pub applied_index: u64,
     pub created_at: String,
     /// The time at which the snapshot is dropped, unless newer ones evict it earlier.

@@ -110,7 +110,7 @@ instant! {
 }
 
 instant! {
-    /// An instant of *fleet time*, the replicated monotonic time that the leader assigns to log entries. It stands
+    /// An instant of *fleet time*, the replicated monotonic time that the leader assigns to Raft log entries. It stands
     /// still without a leader.
     FleetTime
 }

@@ -4,7 +4,7 @@
 //!
 //! 1. [`node`]: what all modules share, such as the clock, the lease and the fleet.
 //! 2. [`sessions`]: the state of each agent.
-//! 3. [`reports`]: the path of a report to the log, to history and to the disk.
+//! 3. [`reports`]: the path of a report to the Raft log, to history and to the disk.
 //! 4. [`offers`]: configurations, settings and deliveries for agents.
 //! 5. [`flow`]: the own metrics and logs of collectors.
 //! 6. [`ownership`]: claims and releases, and the tasks that maintain owned sessions.

@@ -44,7 +44,7 @@ pub trait Bodies: Sync {
 #[derive(Clone)]
 pub struct ChangeContext<'a> {
     pub bodies: &'a dyn Bodies,
-    /// The actor and request of the log entries that a dry run applies.
+    /// The actor and request of the Raft log entries that a dry run applies.
     pub origin: Origin,
     /// The fleet time of those entries.
     pub fleet_time: FleetTime,

@@ -69,7 +69,7 @@ impl ChangeContext<'_> {
         if is_explained && !request.change.edits.is_empty() {
             request.change.edits.push(Edit::Explain(request.explanation.clone()));
         }
-        // A dry run must also fail if the change is too large for the log.
+        // A dry run must also fail if the change is too large for the Raft log.
         request.change.clone().split(0)?;
 
         let comparison = Comparison::new(&view.fleet, &after.fleet, &request.change);

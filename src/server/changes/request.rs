@@ -109,7 +109,7 @@ impl RequestedChange {
     }
 
     /// Returns `true` if planning reads groups that another change could alter, so that the change needs a `basis`: the
-    /// log index of the state that it was planned on.
+    /// Raft log index of the state that it was planned on.
     pub fn needs_basis(&self) -> bool {
         let is_independent = |edit: &Edit| {
             matches!(

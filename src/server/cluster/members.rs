@@ -18,7 +18,8 @@ use super::quorum::Voters;
 /// The interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A removed node keeps receiving the log for at least this many checks, so that it receives the entry that removes it.
+/// A removed node keeps receiving the Raft log for at least this many checks, so that it receives the entry that
+/// removes it.
 const LEAVING_CHECKS_MIN: u32 = 3;
 
 /// After this many checks, a removed node stops receiving the log even if it has not caught up.

@@ -239,7 +239,8 @@ impl Peering {
         self.apply_address_changes(&mut endpoints);
         let known_endpoints = self.book.all();
         for (node, endpoint) in &*known_endpoints {
-            // A fleet without any peers says nothing about removals, as on a node that has not received the log yet.
+            // A fleet without any peers says nothing about removals, as on a node that has not received the Raft log
+            // yet.
             if !endpoints.contains_key(node) && (!fleet_has_peers || members().any(|member| member == node)) {
                 endpoints.insert(*node, endpoint.clone());
             }

@@ -21,7 +21,7 @@ pub struct MembershipView {
     pub learners: BTreeSet<NodeId>,
     /// The nodes that have a peer record in the fleet.
     pub peers: BTreeSet<NodeId>,
-    /// The number of log entries by which each follower is behind, where known.
+    /// The number of Raft log entries by which each follower is behind, where known.
     pub lag: BTreeMap<NodeId, u64>,
     /// The current leader.
     pub leader: NodeId,

@@ -1,4 +1,4 @@
-//! Rebuilds a member that has lost log entries: its store is set aside, and it restarts as an empty
+//! Rebuilds a member that has lost Raft log entries: its store is set aside, and it restarts as an empty
 //! learner.
 //!
 //! The node may have acknowledged the lost entries, so the leader may still count it as having a copy of them. The

@@ -57,7 +57,7 @@ pub struct StoppedNode {
 }
 
 impl StoppedNode {
-    /// Opens the data directory and replays its log.
+    /// Opens the data directory and replays its Raft log.
     ///
     /// # Errors
     /// Fails if the directory is in use, belongs to another user, or holds no complete fleet.

@@ -2,7 +2,7 @@
 //!
 //! A peer answers the `Hello` call of a removed node with a removal notice.
 //!
-//! A recovery creates a new cluster from the log of one member, the survivor. The survivor keeps its key and
+//! A recovery creates a new cluster from the Raft log of one member, the survivor. The survivor keeps its key and
 //! answers the other members with a removal notice that names the new cluster. Those members can still form a majority
 //! of their old cluster, so having a quorum does not rule out a recovery.
 //!

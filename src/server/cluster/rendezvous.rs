@@ -88,7 +88,7 @@ impl Directory for Arc<Peering> {
 
     async fn own_address(&self, node: NodeId) -> Option<Arc<str>> {
         let own = self.own_peer(node).await?;
-        // A node that has lost its log keeps quiet until the leader has allowed the rebuild.
+        // A node that has lost its Raft log keeps quiet until the leader has allowed the rebuild.
         if rebuild::is_scheduled(self.data_dir()) { None } else { Some(own.address) }
     }
 

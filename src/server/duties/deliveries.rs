@@ -19,7 +19,7 @@ use crate::leases::LeaseGuard;
 /// The interval between expiry checks. Deadlines have a resolution of seconds.
 const EXPIRY_PERIOD: Duration = Duration::from_secs(1);
 
-/// The maximum number of deliveries expired per log entry.
+/// The maximum number of deliveries expired per Raft log entry.
 const EXPIRED_PER_ENTRY_MAX: u16 = 256;
 
 /// Runs the task while the lease is held.

@@ -189,7 +189,7 @@ pub async fn hold<F>(
             resume_unwind(panic);
         }
         if stop.is_cancelled() {
-            // Do not release the lease here: the shutdown releases all leases of the node in one log entry.
+            // Do not release the lease here: the shutdown releases all leases of the node in one Raft log entry.
             return;
         }
         tracing::debug!(lease = name, fence = ?lease.fence, "lost a lease");

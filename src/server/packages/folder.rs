@@ -21,7 +21,7 @@ use crate::{Chunks, UploadError};
 /// The time within which the next bytes of a file must arrive.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The free space that a file must leave, as a multiple of the watermark below which the log refuses writes.
+/// The free space that a file must leave, as a multiple of the watermark below which the Raft log refuses writes.
 const WATERMARK_FACTOR: u64 = 2;
 
 #[derive(Clone, Debug)]

@@ -27,7 +27,7 @@ pub struct AuditHead {
 pub struct AuditRecord {
     /// The number of the record. Numbers start at 1 and have no gaps.
     pub seq: u64,
-    /// The log index of the entry that made the change.
+    /// The Raft log index of the entry that made the change.
     pub index: u64,
     /// Wall time of the change, for display.
     pub at: WallTime,

@@ -91,6 +91,6 @@ pub struct BodyMeta {
     pub references: u32,
     /// Wall time of the first part. Used to remove unused uploads.
     pub staged_at: WallTime,
-    /// Log index of the first part. If there are too many unused uploads, the oldest are removed first.
+    /// Raft log index of the first part. If there are too many unused uploads, the oldest are removed first.
     pub staged_index: u64,
 }

@@ -58,7 +58,7 @@ pub struct Credential {
     pub source: CredentialSource,
     /// The server labels from the source, sorted by key.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
-    /// The index of the log entry in which the source granted the credential.
+    /// The index of the Raft log entry in which the source granted the credential.
     pub granted_index: u64,
     /// The newest proof. It is a token only if an agent without a credential of its own was revoked.
     pub proof: Proof,

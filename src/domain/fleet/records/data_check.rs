@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The percentage of each signal that a change drops on purpose, up to 100.
 pub type ExpectedDrop = PerSignal<u8>;
 
-/// A verdict of the data gate, with its evidence. The samples behind it never enter the log.
+/// A verdict of the data gate, with its evidence. The samples behind it never enter the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataCheck {
     /// The verdict and the figures of both revisions.

@@ -15,7 +15,7 @@ pub struct EnrollmentRule {
     pub attestation: Attestation,
     /// The server labels of the agents, sorted by key. In a value, `{NAME}` stands for a claim or a part of a name.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
-    /// The index of the log entry that created the rule; set by `Fleet::apply`.
+    /// The index of the Raft log entry that created the rule; set by `Fleet::apply`.
     pub created_index: u64,
     /// The index of the log entry that changed it last; set by `Fleet::apply`.
     pub resource_version: u64,

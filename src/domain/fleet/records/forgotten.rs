@@ -23,7 +23,7 @@ pub struct ForgottenAgent {
     pub was_protected: bool,
     /// See [`super::RolloutHistory::team_since`].
     pub team_since: WallTime,
-    /// The index of the log entry that removed the record.
+    /// The index of the Raft log entry that removed the record.
     pub removed_index: u64,
 }
 

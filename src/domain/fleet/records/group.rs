@@ -55,7 +55,7 @@ pub struct Group {
     pub rollout: Option<RolloutId>,
     /// Wall time of the creation. A team does not see the flow of an earlier group with this name.
     pub created_at: WallTime,
-    /// The log index of the last change by an operator, used as the HTTP `ETag`.
+    /// The Raft log index of the last change by an operator, used as the HTTP `ETag`.
     ///
     /// It always grows, even if the group is deleted and created again. The progress of a rollout does not change it.
     pub resource_version: u64,

@@ -11,7 +11,7 @@ pub struct IdempotencyRow {
     /// The digest of the request.
     pub digest: [u8; 32],
     pub outcome: Outcome,
-    /// The log index of the entry. If there are too many keys, the oldest are removed first.
+    /// The Raft log index of the entry. If there are too many keys, the oldest are removed first.
     pub index: u64,
     /// Fleet time of the entry, for retention.
     pub at: FleetTime,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The default value means that there is none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastBackup {
-    /// The index of the last log entry that the backup includes.
+    /// The index of the last Raft log entry that the backup includes.
     pub index: u64,
     /// The deadline time of the state in the backup.
     pub taken_at: DeadlineTime,

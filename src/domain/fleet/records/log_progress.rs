@@ -1,4 +1,4 @@
-//! The log entries that each member has confirmed.
+//! The Raft log entries that each member has confirmed.
 
 use ampora_ids::NodeId;
 use serde::{Deserialize, Serialize};

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub enum MemberRole {
     /// Takes part in elections and decisions.
     Voter,
-    /// Receives the log without voting.
+    /// Receives the Raft log without voting.
     Learner,
 }
 

@@ -33,7 +33,7 @@ pub struct Node {
 /// The identity and counters of the fleet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FleetMeta {
-    /// Identifies one continuous log; 0 before the fleet was created.
+    /// Identifies one continuous Raft log; 0 before the fleet was created.
     pub lineage: u128,
     /// The latest fleet time of all applied entries.
     pub fleet_time: FleetTime,

@@ -17,8 +17,8 @@ use super::{Incident, PolicyMode, RevisionName};
 pub struct Notice {
     /// The position among all notices, from 1.
     pub seq: u64,
-    /// The lineage of the cluster (the random id of its log) at the time. With `seq`, it identifies the notice across
-    /// clusters and restores.
+    /// The lineage of the cluster (the random id of its Raft log) at the time. With `seq`, it identifies the notice
+    /// across clusters and restores.
     pub lineage: u128,
     /// Wall time of the event, for display.
     pub at: WallTime,

@@ -14,7 +14,7 @@ pub struct Notification {
     pub name: Arc<str>,
     /// The values that an administrator has chosen.
     pub settings: NotificationSettings,
-    /// The log index of the last change of `settings`.
+    /// The Raft log index of the last change of `settings`.
     pub resource_version: u64,
     /// Wall time of that change, for display.
     pub changed_at: WallTime,

@@ -1,7 +1,7 @@
 //! Packages: collector binaries that Ampora distributes. Covers the uploaded packages, the package that a revision
 //! names, and the download state on each host.
 //!
-//! The files themselves never enter the log. See `docs/adr/2026-12-30-upgrades.md`.
+//! The files themselves never enter the Raft log. See `docs/adr/2026-12-30-upgrades.md`.
 
 use std::sync::Arc;
 

@@ -28,7 +28,7 @@ impl Regions {
 /// The keys and addresses of the nodes of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {
-    /// The random id of the cluster's log. A restore assigns a new one.
+    /// The random id of the cluster's Raft log. A restore assigns a new one.
     pub lineage: u128,
     /// The index of that cluster's log at which the roster was read.
     pub index: u64,

@@ -58,7 +58,7 @@ pub struct Rollout {
     pub changed_at: WallTime,
     /// Fleet time of the last change of state.
     pub changed_at_fleet: FleetTime,
-    /// The log index of the last change other than of `progress`, `failures_seen` and `rollback_targets`.
+    /// The Raft log index of the last change other than of `progress`, `failures_seen` and `rollback_targets`.
     pub resource_version: u64,
     /// The number of agent failures so far. A step that advances the rollout is ignored if the planner saw another
     /// number.

@@ -79,7 +79,7 @@ impl SecretValue {
     }
 }
 
-/// A new value of a secret, as it enters the log.
+/// A new value of a secret, as it enters the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EncryptedValue {
     pub id: ValueId,

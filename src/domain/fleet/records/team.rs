@@ -30,7 +30,7 @@ pub struct Team {
     pub name: Arc<str>,
     /// A text for people, at most 512 bytes.
     pub description: Arc<str>,
-    /// The index of the log entry that created the team.
+    /// The index of the Raft log entry that created the team.
     pub created_index: u64,
     /// Wall time of the creation, for display.
     pub created_at: WallTime,

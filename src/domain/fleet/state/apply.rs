@@ -1,4 +1,4 @@
-//! Applies log entries to the fleet, the replicated state. `Fleet::apply` is the only function that changes it.
+//! Applies Raft log entries to the fleet, the replicated state. `Fleet::apply` is the only function that changes it.
 
 use std::sync::Arc;
 

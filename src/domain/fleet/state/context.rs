@@ -21,7 +21,7 @@ use crate::selector::Selector;
 /// The metadata of the entry that is being applied, and the rows and effects that it has produced so far.
 #[derive(Clone)]
 pub struct Context<'a> {
-    /// The log index of the entry.
+    /// The Raft log index of the entry.
     pub(super) index: u64,
     /// Fleet time, the replicated monotonic clock: the later of its current value and the entry's timestamp.
     pub(super) fleet_time: FleetTime,

@@ -1,4 +1,4 @@
-//! Feature levels, which let two versions of the program share one log during an upgrade.
+//! Feature levels, which let two versions of the program share one Raft log during an upgrade.
 //!
 //! A version that changes how entries are encoded or applied adds a [`Feature`], and behaves in the new way only where
 //! [`Fleet::supports`] allows it. An operator raises the level of the fleet once every node runs that version.

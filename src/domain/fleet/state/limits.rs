@@ -1,4 +1,4 @@
-//! Limits on the fleet (the replicated state) and on the log entries that change it.
+//! Limits on the fleet (the replicated state) and on the Raft log entries that change it.
 //!
 //! A row is one key-value pair in the store. Code that proposes an entry uses these limits to keep the entry small
 //! enough. All sizes are in bytes.

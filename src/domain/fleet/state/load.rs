@@ -1,6 +1,6 @@
 //! Loads the fleet (the replicated state) from the rows in the store, and rebuilds all indices.
 //!
-//! Inconsistent rows are rejected with an error that names the row. A node must not apply further log entries to a
+//! Inconsistent rows are rejected with an error that names the row. A node must not apply further Raft log entries to a
 //! state that does not match its log.
 
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! The replicated state of the cluster (agents, groups, configurations, tokens and nodes), called the fleet, and the
-//! function that applies log entries to it.
+//! function that applies Raft log entries to it.
 //!
 //! [`Fleet::apply`] is deterministic: it uses no clock, randomness, storage or network. It returns the rows (key-value
 //! pairs) that the caller must write to the store.

@@ -1,7 +1,7 @@
 //! A persistent array, which holds one value for each agent.
 //!
 //! Each agent has a dense number, its *slot*. Agents that arrive together get neighboring slots, and they also tend to
-//! change together, so a log entry copies few nodes of the array. A pass over all slots reads memory in order.
+//! change together, so a Raft log entry copies few nodes of the array. A pass over all slots reads memory in order.
 
 use std::iter::from_fn;
 use std::sync::Arc;

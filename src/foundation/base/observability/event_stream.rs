@@ -12,7 +12,7 @@ pub enum ResyncReason {
     Expired,
     /// Events were discarded before the client had read them.
     Slow,
-    /// The client's event id belongs to a different log, for example the one from before a restore.
+    /// The client's event id belongs to a different Raft log, for example the one from before a restore.
     Restored,
 }
 

@@ -294,7 +294,7 @@ pub struct Now {
     pub boot_time: BootTime,
     /// The time of day, for display.
     pub wall_time: WallTime,
-    /// The replicated monotonic time (fleet time) that a new log entry would get.
+    /// The replicated monotonic time (fleet time) that a new Raft log entry would get.
     pub fleet_time: FleetTime,
 }
 

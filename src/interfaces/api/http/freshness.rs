@@ -16,7 +16,7 @@ use crate::http::problem::{Code, Problem};
 /// The query parameter that requests a linearizable read.
 pub(crate) const CONSISTENT: &str = "consistent";
 
-/// The log index up to which the response includes all changes.
+/// The Raft log index up to which the response includes all changes.
 pub(crate) const APPLIED_INDEX: HeaderName = HeaderName::from_static("ampora-applied-index");
 /// Milliseconds since the last contact with a leader that had a quorum; absent if there was none.
 pub(crate) const LEADER_CONTACT: HeaderName = HeaderName::from_static("ampora-leader-contact-ms");

@@ -1,7 +1,7 @@
 //! Runs a change: plans it, and then proposes it or requests its approval, unless the request is a dry run.
 //!
-//! The *basis* of a change is the log index of the state from which it was planned. If a group has changed since then,
-//! the change is rejected as outdated and planned again.
+//! The *basis* of a change is the Raft log index of the state from which it was planned. If a group has changed since
+//! then, the change is rejected as outdated and planned again.
 
 use ampora_api_types::change_requests::{ChangeRequest, SHOW_CHANGE_REQUEST};
 use ampora_api_types::changes::Effect;

@@ -55,7 +55,7 @@ impl CallerLimits {
 pub struct Api {
     pub(crate) backend: Arc<dyn Backend>,
     pub(crate) settings: Arc<Settings>,
-    /// The objects that recent log entries have changed.
+    /// The objects that recent Raft log entries have changed.
     pub(crate) journal: Arc<Journal>,
     pub(crate) shared_index: Arc<SharedIndex>,
     pub(crate) caller_limits: Arc<CallerLimits>,

@@ -385,7 +385,8 @@ impl AgentConnection for AgentSocket {
         MessageReply { bytes: reply.bytes, malformed }
     }
 
-    /// Returns whether claims are queuing up for the log, and the next new agent of this socket has to wait for them.
+    /// Returns whether claims are queuing up for the Raft log, and the next new agent of this socket has to wait for
+    /// them.
     ///
     /// The first agent of a socket never waits, because some clients give up after a second. Neither does any agent
     /// while the node has no lease, because the log may then be unavailable for a long time.

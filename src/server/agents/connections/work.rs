@@ -5,8 +5,8 @@ use ampora_base::net::limits::QuotaKey;
 use crate::server::AgentServer;
 
 /// The fixed cost of a message, expressed as the number of input bytes that take as long to process; see
-/// [`SharedWork`]. These costs were measured with `load shares --attacks`, and include the work of the log, the index
-/// and the history.
+/// [`SharedWork`]. These costs were measured with `load shares --attacks`, and include the work of the Raft log, the
+/// index and the history.
 ///
 /// [`SharedWork`]: ampora_base::net::limits::SharedWork
 pub(super) const MESSAGE_WORK_BYTES: usize = 768;

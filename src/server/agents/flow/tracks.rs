@@ -259,7 +259,7 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
             continue;
         };
         let group = fleet.group_of(record);
-        // The first export can overtake the log entry that records the offer.
+        // The first export can overtake the Raft log entry that records the offer.
         if record.reports_own_metrics() && !record.sent_telemetry() && !group.is_some_and(|group| group.flow) {
             count_exports(ExportOutcome::Unwanted, 1);
             continue;

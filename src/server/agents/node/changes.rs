@@ -1,6 +1,6 @@
 //! Collects effects into sets, and wakes the tasks that handle them.
 //!
-//! An *effect* is a notice of what an applied log entry has changed.
+//! An *effect* is a notice of what an applied Raft log entry has changed.
 //!
 //! The sets are only hints. Each task reads the current fleet, so merged, repeated or reordered
 //! effects are harmless.

@@ -126,7 +126,7 @@ async fn run_claim(owner: Arc<Owner>, agent: Arc<Agent>, claim: Claim) -> ClaimS
             expected = Some(None);
         }
         let Some(recorded) = expected else {
-            // Refused agents retry, so refuse them without writing to the log.
+            // Refused agents retry, so refuse them without writing to the Raft log.
             count_claim("agent_limit");
             lock_and_apply(owner, agent, OwnershipEvent::ClaimFailed);
             return ClaimStatus::Refused;

@@ -1,6 +1,6 @@
 //! Updates the desired configuration of this node's sessions when the fleet changes.
 //!
-//! Every offer causes reports, which wait in memory for the log. If a change starts very many offers, most of them
+//! Every offer causes reports, which wait in memory for the Raft log. If a change starts very many offers, most of them
 //! therefore wait in a *backlog*, which is paced by the log. Groups take turns in it, and changes of single agents
 //! overtake it.
 

@@ -1,4 +1,4 @@
-//! Admits new agents only as fast as the log commits their claims and history records their first reports.
+//! Admits new agents only as fast as the Raft log commits their claims and history records their first reports.
 //!
 //! While history is behind, claims wait. While claims queue up, so do gateways (see [`super::batches`]) and new
 //! sockets. Every wait is bounded, so that neither a flood nor a failed disk can lock agents out.

@@ -272,7 +272,7 @@ impl BodyWriter {
     }
 
     /// Writes bodies and returns which of them are new. Drops them if disk space is low, because the remaining space is
-    /// reserved for the log. A lost body can be requested from the agent again.
+    /// reserved for the Raft log. A lost body can be requested from the agent again.
     fn write(&self, bodies: &[(BodyHash, CompactBody)]) -> Vec<bool> {
         let has_space = self.has_space_for(bodies.iter().map(|(_, body)| body.whole_bytes()).sum());
         let results = if has_space { self.files.put_all(bodies) } else { Vec::new() };

@@ -1,7 +1,7 @@
 //! Converts agents' reports into record updates, and stores their large parts (*bodies*) in files.
 //!
 //! All fields are truncated, so that a record stays within its size limit whatever an agent sends. Texts are redacted
-//! here, before the log, the audit or a backup can copy them. Labels are not: selectors must match them exactly.
+//! here, before the Raft log, the audit or a backup can copy them. Labels are not: selectors must match them exactly.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The path of an agent's report to the log, to history and to the disk.
+//! The path of an agent's report to the Raft log, to history and to the disk.
 //!
 //! `scrub` removes secrets from a message. `updates` then converts the report, stores its [`bodies`], passes it to the
 //! [`recorder`] for history, and queues it in [`batches`], which also carry this node's claims and releases. While

@@ -70,8 +70,8 @@ pub(crate) enum Cleaned {
 /// What this node knows about an agent from its connection state.
 #[derive(Clone, Copy, Default)]
 struct Contact {
-    /// Whether this node owns the agent. If so, it has applied every log entry on which another node could have based
-    /// an offer.
+    /// Whether this node owns the agent. If so, it has applied every Raft log entry on which another node could have
+    /// based an offer.
     is_owner: bool,
     /// See [`ConnectionState::was_withheld`].
     was_withheld: bool,

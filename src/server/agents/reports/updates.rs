@@ -1,4 +1,4 @@
-//! Passes an agent's report to the disk, to history, and to the queue for the log.
+//! Passes an agent's report to the disk, to history, and to the queue for the Raft log.
 
 use ampora_fleet::records::AgentUpdate;
 use ampora_proto::session::Report;

@@ -67,7 +67,7 @@ pub struct KeyRejected;
 pub(super) enum Lane {
     /// Election and replication calls, which the peer can answer without waiting for a commit.
     Raft,
-    /// Raft calls that wait until an entry is committed to the log, and therefore stall without a quorum.
+    /// Raft calls that wait until an entry is committed to the Raft log, and therefore stall without a quorum.
     Log,
     /// All other small calls.
     Calls,

@@ -16,7 +16,7 @@ use crate::row::{agent_row, revision_number};
 /// The estimated memory usage of an agent event: its text, and the records that it keeps alive.
 const AGENT_EVENT_BYTES: usize = 1536;
 
-/// An object that a log entry has changed.
+/// An object that a Raft log entry has changed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     Agent(InstanceUid),

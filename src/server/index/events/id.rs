@@ -11,7 +11,7 @@ use crate::index::AgentIndex;
 pub struct EventId {
     /// The random ID of the fleet's history. It changes when the fleet is restored from a backup.
     pub lineage: u128,
-    /// The index of the last applied log entry.
+    /// The index of the last applied Raft log entry.
     pub index: u64,
     /// Fleet time, which orders changes that happen without a log entry.
     pub fleet_time: FleetTime,

@@ -1,4 +1,4 @@
-//! Records which objects the log has changed since the last batch of events.
+//! Records which objects the Raft log has changed since the last batch of events.
 //!
 //! A batch of events is derived by comparing two states of the fleet, so it omits the states in between. A client that
 //! was connected to another node may have seen such an intermediate state. The journal shows whether the batch is

@@ -22,7 +22,7 @@ pub struct EventBatch {
     pub wall_time: WallTime,
     /// The changes, in the order in which they are sent.
     pub events: Vec<LiveEvent>,
-    /// Whether some changes happened without a log entry. Other nodes may have seen them at a later log index.
+    /// Whether some changes happened without a Raft log entry. Other nodes may have seen them at a later log index.
     pub has_unlogged_changes: bool,
     /// Whether an object may have changed and changed back without an event. If so, a client cannot resume from a
     /// state in the middle of this batch.

@@ -42,7 +42,7 @@ pub struct Subscription {
     ring: watch::Receiver<Ring>,
     selection: EventSelection,
     lineage: u128,
-    /// The log index from which the client has resumed, or 0.
+    /// The Raft log index from which the client has resumed, or 0.
     resumed_index: u64,
     /// The number of the next batch.
     batch_number: u64,

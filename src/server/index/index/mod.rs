@@ -45,7 +45,7 @@ const VISITS_BY_UID: usize = 32;
 /// How often the index checks whether agents that lost their node have missed their deadline to reconnect.
 const DEADLINE_CHECK_INTERVAL_MS: u64 = 1_000;
 
-/// All agents that have a description, as of one log entry.
+/// All agents that have a description, as of one Raft log entry.
 #[derive(Clone, Debug, Default)]
 pub struct AgentIndex {
     /// The state from which the index was derived.

@@ -161,7 +161,7 @@ impl Fleet {
 
     /// Finds the revision whose files have this hash, and why the agent has it. `was_sent` is `true` if the hash is
     /// that of a sent offer, and `false` if it comes from the agent's answer. Any change may have been applied between
-    /// the sending of an offer and its log entry.
+    /// the sending of an offer and its Raft log entry.
     fn find_offer(
         &self,
         before: &AgentRecord,

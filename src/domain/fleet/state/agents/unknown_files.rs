@@ -1,6 +1,7 @@
 //! Finds the agents whose files come from a later state of the fleet, and so may hold secrets that this state lacks.
 //!
-//! This happens after a restore, which discards everything since the backup, and on a node that lags behind the log.
+//! This happens after a restore, which discards everything since the backup, and on a node that lags behind the Raft
+//! log.
 
 use std::sync::Arc;
 

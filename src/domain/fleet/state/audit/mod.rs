@@ -1,7 +1,7 @@
 //! Appends audit records for the changes that operators make.
 //!
-//! The record is written by the same log entry as the change. The function that applies a proposal reports its change
-//! once, after all checks:
+//! The record is written by the same Raft log entry as the change. The function that applies a proposal reports its
+//! change once, after all checks:
 //!
 //! ```text
 //! cx.audit(AuditAction::GroupPut, &group.name, Json::or_null(before), Json::or_null(after));

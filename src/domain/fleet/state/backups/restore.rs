@@ -2,7 +2,7 @@
 //!
 //! It is unknown what the old cluster did after the backup. Therefore:
 //!
-//! - The fleet gets a new lineage (the random identifier of its log).
+//! - The fleet gets a new lineage (the random identifier of its Raft log).
 //! - Fences and epochs (counters that invalidate earlier owners) skip all values that the old cluster may have used.
 //! - All sessions become invalid, and every agent is asked for its full state.
 //! - Queued deliveries that must not reach an agent twice, such as restarts, are marked as failed.

@@ -16,8 +16,8 @@ use crate::selector::Selector;
 /// Edits that take effect together or not at all.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// The log index of the state from which the proposer rendered the files and found the agents that move between
-    /// groups. The change is rejected if an operator has changed a group since. `None` for edits that depend on
+    /// The Raft log index of the state from which the proposer rendered the files and found the agents that move
+    /// between groups. The change is rejected if an operator has changed a group since. `None` for edits that depend on
     /// neither.
     pub basis: Option<u64>,
     /// The id and the number of the [`crate::proposal::StageEdits`] whose edits come before `edits`.

@@ -1,6 +1,6 @@
 //! `Initialize`: creates the fleet (the replicated state) by assigning its lineage.
 //!
-//! The lineage is a random id that identifies the cluster's log.
+//! The lineage is a random id that identifies the cluster's Raft log.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! `NoteProgress`: records which log entries each member has confirmed.
+//! `NoteProgress`: records which Raft log entries each member has confirmed.
 //!
 //! If a member restarts with an outdated disk, any leader can use this record to detect that the member has lost
 //! entries.

@@ -1,7 +1,7 @@
 //! `RegisterNode`: registers a starting node and gives it a new epoch, a number that grows with each registration.
 //!
 //! The rows of the node's agents do not change. The node's earlier sessions become invalid because they carry an older
-//! epoch. Later log entries finish the deliveries that the node sent in those sessions.
+//! epoch. Later Raft log entries finish the deliveries that the node sent in those sessions.
 
 use std::sync::Arc;
 

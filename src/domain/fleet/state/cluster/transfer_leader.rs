@@ -18,7 +18,7 @@ use crate::state::context::Context;
 pub struct TransferLeader {
     /// The previous leader, for the audit record.
     pub before: Option<NodeId>,
-    /// The new leader; `None` for the member with the most complete log.
+    /// The new leader; `None` for the member with the most complete Raft log.
     pub to: Option<NodeId>,
     /// The term that the proposer read. The transfer is not carried out in a later term.
     pub term: u64,

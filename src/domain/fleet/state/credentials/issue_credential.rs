@@ -49,7 +49,7 @@ struct Plan {
     charged_token: Option<Arc<str>>,
 }
 
-/// The position of an entry in the log and in time.
+/// The position of an entry in the Raft log and in time.
 #[derive(Clone, Copy)]
 struct Moment {
     index: u64,

@@ -1,6 +1,6 @@
 //! `ExpireDeliveries`: ends queued deliveries whose deadline has passed, earliest first.
 //!
-//! One log entry ends a limited number of deliveries. If none is due, the entry only advances fleet time.
+//! One Raft log entry ends a limited number of deliveries. If none is due, the entry only advances fleet time.
 
 use serde::{Deserialize, Serialize};
 

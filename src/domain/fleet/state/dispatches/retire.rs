@@ -1,6 +1,7 @@
 //! Removes the oldest finished dispatches when there are too many.
 //!
-//! A large dispatch is removed over several log entries, because each entry can only change a limited number of rows.
+//! A large dispatch is removed over several Raft log entries, because each entry can only change a limited number of
+//! rows.
 
 use crate::state::context::Context;
 use crate::state::limits::{DELIVERIES_MAX, DELIVERIES_PER_ENTRY_MAX, DISPATCHES_MAX};
@@ -10,8 +11,8 @@ use crate::state::{Fleet, first};
 const RESERVED_ROWS: usize = DELIVERIES_PER_ENTRY_MAX + 1;
 
 impl Fleet {
-    /// Makes space for one more dispatch and [`DELIVERIES_PER_ENTRY_MAX`] more deliveries, unless this entry reaches its row
-    /// limit first.
+    /// Makes space for one more dispatch and [`DELIVERIES_PER_ENTRY_MAX`] more deliveries, unless this entry reaches
+    /// its row limit first.
     pub(in crate::state) fn retire_oldest_dispatches(&mut self, cx: &mut Context<'_>) {
         while self.lacks_space_for_dispatch() && cx.rows_left() > RESERVED_ROWS {
             let Some(oldest) = first(&self.derived.finished) else {

@@ -1,5 +1,6 @@
 //! A *notification* is a URL that receives events, and a *notice* is an event that waits to be sent. This module reads
-//! notifications, and records each notice in the log entry that causes it. See `docs/adr/2026-12-27-notifications.md`.
+//! notifications, and records each notice in the Raft log entry that causes it. See
+//! `docs/adr/2026-12-27-notifications.md`.
 //!
 //! To announce a new kind of event, append it to [`NoticeKind`], call [`Fleet::announce`] where it happens, and give
 //! it a sentence in `src/server/notifications/message.rs`.

@@ -1,5 +1,5 @@
 //! Removes finished dispatches and their per-agent deliveries when their retention
-//! period ends. A large dispatch is removed over several log entries.
+//! period ends. A large dispatch is removed over several Raft log entries.
 
 use ampora_ids::DispatchId;
 use ampora_time::FleetTime;

@@ -1,4 +1,4 @@
-//! `Retention`: removes data whose retention period has ended, a limited amount per log entry.
+//! `Retention`: removes data whose retention period has ended, a limited amount per Raft log entry.
 //!
 //! A node proposes what to remove. This module checks again that the data is old enough and no longer referenced.
 

@@ -71,7 +71,7 @@ declare::tables! {
     22 cluster_head: Single<ClusterHead> as ClusterHead, parts: 1;
     /// The fact that a node was demoted or removed.
     23 member_notes: ExternalKeyTable<MemberNote> as MemberNote(node: NodeId), parts: 1, on_restore: clear;
-    /// The log entries that members have confirmed.
+    /// The Raft log entries that members have confirmed.
     24 log_progress: Single<LogProgress> as LogProgress, parts: 1, on_restore: clear;
     /// One group's move to a revision.
     25 rollouts: Table<Rollout> as Rollout(id: RolloutId), parts: 20;

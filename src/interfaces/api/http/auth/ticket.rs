@@ -16,7 +16,7 @@ use crate::http::browser::RequestedUrl;
 use crate::http::extract::ClientAddr;
 use crate::http::problem::{Code, Problem};
 
-/// The maximum number of times that a node sleeps while it waits for a ticket's log entry.
+/// The maximum number of times that a node sleeps while it waits for a ticket's Raft log entry.
 const CATCH_UP_SLEEPS_MAX: u32 = 100;
 const CATCH_UP_SLEEP: Duration = Duration::from_millis(20);
 

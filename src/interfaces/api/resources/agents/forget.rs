@@ -13,8 +13,8 @@ use crate::Api;
 use crate::http::extract::{PathParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
 
-/// The maximum number of log entries per request. Forgetting an agent ends its deliveries, about 250 per entry, and an
-/// agent has at most one delivery per dispatch.
+/// The maximum number of Raft log entries per request. Forgetting an agent ends its deliveries, about 250 per entry,
+/// and an agent has at most one delivery per dispatch.
 const STEPS_MAX: usize = 64;
 
 /// `DELETE /agents/{uid}`.

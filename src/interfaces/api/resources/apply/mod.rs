@@ -3,7 +3,7 @@
 //! All new versions and all edits of groups form one atomic change. All new values of secrets form another change,
 //! which is made first. A group that is affected by both gets only one new revision, so that its old files are never
 //! combined with the new values. Objects that only administrators may change, and pruned configurations, each take a
-//! separate log entry. The whole request gets a dry run before the first write.
+//! separate Raft log entry. The whole request gets a dry run before the first write.
 
 mod objects;
 mod run;

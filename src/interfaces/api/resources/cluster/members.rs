@@ -44,7 +44,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-/// Records the desired role in the log, for the leader to carry out.
+/// Records the desired role in the Raft log, for the leader to carry out.
 async fn set_role(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCode, Json<Membership>), Problem> {
     let form: rest::NewMemberRole = write.json()?;
     let node = NodeId(form.node_id);

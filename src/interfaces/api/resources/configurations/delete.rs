@@ -13,8 +13,8 @@ use crate::Api;
 use crate::http::extract::{PathParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
 
-/// Maximum number of log entries per request. Each entry removes about seven or more versions, and a configuration has
-/// at most 1000, so this is enough.
+/// Maximum number of Raft log entries per request. Each entry removes about seven or more versions, and a configuration
+/// has at most 1000, so this is enough.
 const STEPS_MAX: usize = 256;
 
 pub(super) async fn delete(

@@ -272,7 +272,7 @@ async fn cancel(
     Ok(Json(describe_dispatch(&view, &dispatch, &page, None)))
 }
 
-/// Maximum number of log entries per cancellation: a million deliveries in steps of 256.
+/// Maximum number of Raft log entries per cancellation: a million deliveries in steps of 256.
 const CANCEL_STEPS_MAX: usize = 4_096;
 
 #[cfg(test)]

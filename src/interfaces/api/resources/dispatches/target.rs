@@ -30,7 +30,7 @@ const AGENTS_MAX: usize = 10_000;
 /// Maximum number of UIDs in `except`.
 const EXCEPT_MAX: usize = 1_000;
 
-/// The number of proposals that are submitted concurrently when adding agents, so that they share a log write.
+/// The number of proposals that are submitted concurrently when adding agents, so that they share a Raft log write.
 const CONCURRENT_ADDS: usize = 16;
 
 /// Maximum number of attempts to add one chunk of agents. If the fleet is at its limit of deliveries, each attempt

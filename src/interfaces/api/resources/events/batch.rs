@@ -81,7 +81,8 @@ impl Observation {
 pub(super) fn between(api: &Api, old: &Observation, new: &Observation, agent_changes: Vec<AgentChange>) -> EventBatch {
     let from = old.id();
     let id = new.id();
-    // The journal lists the objects that log entries have changed. It returns `None` if it lacks part of the range.
+    // The journal lists the objects that Raft log entries have changed. It returns `None` if it lacks part of the
+    // range.
     let changed_subjects = api.journal.take(from.index, id.index);
     let is_journal_complete = changed_subjects.is_some();
     let mut builder = BatchBuilder { old, new, events: Vec::new(), unreported: changed_subjects.unwrap_or_default() };

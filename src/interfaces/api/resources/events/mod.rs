@@ -111,8 +111,8 @@ async fn subscribe(
     let stream_permit = api.caller_limits.streams.take(reader.caller.quota_key()).ok_or_else(|| {
         Problem::new(Code::Overloaded, "this node's limit of event streams, or this token's share of it, is reached")
     })?;
-    // Event IDs contain the lineage, which identifies the cluster's log. A new node publishes its first state before
-    // it knows the lineage, so publish again if the latest ID has a different one.
+    // Event IDs contain the lineage, which identifies the cluster's Raft log. A new node publishes its first state
+    // before it knows the lineage, so publish again if the latest ID has a different one.
     let lineage = api.backend.view().fleet.meta().lineage;
     if bus.head().is_none_or(|head| head.lineage != lineage) {
         api.publish().await?;

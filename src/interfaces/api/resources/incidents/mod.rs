@@ -128,7 +128,7 @@ fn rank_of(class: u8, place: u64) -> [u8; 9] {
     rank
 }
 
-/// Returns the one incident that the log cannot record: the lack of a quorum.
+/// Returns the one incident that the Raft log cannot record: the lack of a quorum.
 fn no_quorum(api: &Api, status: &RaftStatus) -> Option<IncidentView> {
     if status.quorum {
         return None;

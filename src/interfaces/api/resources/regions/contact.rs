@@ -21,7 +21,7 @@ use crate::Api;
 const CONTACT_INTERVAL: Duration = Duration::from_secs(3);
 /// The time limit of one attempt, which may include a handshake.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
-/// The time limit for writing a roster to the log. After a timeout, the next contact proposes the roster again.
+/// The time limit for writing a roster to the Raft log. After a timeout, the next contact proposes the roster again.
 const ROSTER_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the keys and addresses of this cluster. Voters come first, so that they are included even if the lists are

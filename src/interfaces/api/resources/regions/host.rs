@@ -32,7 +32,7 @@ use crate::resources::summary::summarize;
 
 /// The time limit for receiving a request body when a caller accepts an invitation or sends its roster.
 pub(crate) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The minimum interval at which this node writes an invited cluster's roster to the log.
+/// The minimum interval at which this node writes an invited cluster's roster to the Raft log.
 const ROSTER_WRITE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Held while the roster of an invited cluster is written to the log.

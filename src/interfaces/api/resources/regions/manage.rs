@@ -26,7 +26,7 @@ use crate::http::problem::{Code, Problem};
 use crate::http::route::{ADMIN, Route, VIEWER};
 
 /// The time limit for accepting an invitation, which includes the time that the other cluster needs to write to its
-/// log.
+/// Raft log.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) fn routes() -> Vec<Route> {

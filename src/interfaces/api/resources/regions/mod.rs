@@ -37,7 +37,8 @@ pub(super) const RESOURCE: Resource = Resource {
 };
 
 impl Api {
-    /// Returns this cluster's name. Until an invitation stores a name in the log, the setting `cluster.name` is used.
+    /// Returns this cluster's name. Until an invitation stores a name in the Raft log, the setting `cluster.name` is
+    /// used.
     pub(crate) fn cluster_name(&self, fleet: &Fleet) -> Option<Arc<str>> {
         fleet.regions().name.as_ref().or(self.settings.cluster_name.as_ref()).cloned()
     }

@@ -212,7 +212,7 @@ async fn sign_out(
 }
 
 /// Stores a new session or link in `parent_scope`, so that it can end with its parent. Without a parent, it is stored
-/// in the fleet, or in this node's memory if the log is unavailable.
+/// in the fleet, or in this node's memory if the Raft log is unavailable.
 ///
 /// `make_change` receives the ticket's hash and the current time.
 async fn issue_ticket(

@@ -42,7 +42,7 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
     let fleet = &index.fleet;
     let nodes = cluster::member_ids(&View::from(index), status);
     let unreachable = api.backend.unreachable_members();
-    // Without a quorum, the log cannot record that a node is down, so also treat unreachable nodes as down.
+    // Without a quorum, the Raft log cannot record that a node is down, so also treat unreachable nodes as down.
     let is_down = |id: &_| fleet.node(*id).is_none_or(|node| !node.live) || !status.quorum && unreachable.contains(id);
     let backup_overdue = if api.team().is_none() { BackupAge::of(api).and_then(BackupAge::overdue) } else { None };
     let paused_count = fleet.open_rollouts().filter(|rollout| rollout.state == RolloutState::Paused).count();

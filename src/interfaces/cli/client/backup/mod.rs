@@ -97,7 +97,7 @@ pub(super) fn run_offline(
 struct Backup {
     file: String,
     id: String,
-    /// The random ID of the cluster's log, which changes with each restore.
+    /// The random ID of the cluster's Raft log, which changes with each restore.
     lineage: String,
     applied_index: u64,
     #[serde(rename = "fleet_time_ms")]

@@ -110,8 +110,8 @@ fn survivor_report(survivor: &StoppedNode) -> Report {
     let log_end = &survivor.state.end;
     let other_members = fleet.peers().filter(|peer| peer.id != survivor.node);
     let other_members = other_members.map(|peer| RemovedNode { id: peer.id.0, address: peer.address.clone() });
-    // Log entries have only a fleet time (the cluster's own clock). The last measurement of downtime has both a fleet
-    // time and a wall time, so use it to convert.
+    // Raft log entries have only a fleet time (the cluster's own clock). The last measurement of downtime has both a
+    // fleet time and a wall time, so use it to convert.
     let downtime = fleet.downtime();
     let last_entry_at = downtime.wall_time + fleet.meta().fleet_time.ms_since(downtime.at);
     Report {

@@ -21,7 +21,7 @@ use http::StatusCode;
 use super::{Failure, Material, NO_DIRECT_TLS, Order, count, issue, jwt};
 use crate::identity::{Identities, authentication};
 
-/// The time that a request waits for this node to catch up with the log.
+/// The time that a request waits for this node to catch up with the Raft log.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
 
 /// The time after which a host may repeat a request that the node could not serve.

@@ -34,7 +34,7 @@ use crate::node::LocalNode;
 use crate::node::changes::AgentSet;
 use crate::sessions::agent::{Agent, ConnectionState};
 
-/// The maximum number of marks per log entry.
+/// The maximum number of marks per Raft log entry.
 pub const MARKS_MAX: usize = 256;
 
 /// The retry interval for marks that could not be committed.

@@ -1,4 +1,4 @@
-//! Slows down gateways that introduce agents faster than the log commits their claims.
+//! Slows down gateways that introduce agents faster than the Raft log commits their claims.
 //!
 //! A *gateway* is a socket that carries many agents. A pending claim holds the agent's first report in memory, and
 //! history cannot record that report until the claim is granted. While a gateway waits, its messages stay in the

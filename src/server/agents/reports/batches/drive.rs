@@ -1,4 +1,4 @@
-//! The task that proposes this node's batches of session operations to the log, one at a time.
+//! The task that proposes this node's batches of session operations to the Raft log, one at a time.
 //!
 //! Batches are numbered from 1 in each epoch. A new epoch begins whenever the node registers with the cluster.
 //!

@@ -1,5 +1,5 @@
-//! Collects this node's session operations into batches for the log: claims and releases of the ownership of agents,
-//! and the reports of agents.
+//! Collects this node's session operations into batches for the Raft log: claims and releases of the ownership of
+//! agents, and the reports of agents.
 //!
 //! Only one numbered batch is in flight at a time, so a retry can never overwrite a newer report.
 //! The queue holds at most one update and a few session changes per agent. Quota keys take turns, so an operation waits

@@ -1,4 +1,4 @@
-//! A session operation, such as a claim or a report, that is queued until it can be proposed to the log.
+//! A session operation, such as a claim or a report, that is queued until it can be proposed to the Raft log.
 
 use ampora_base::net::limits::QuotaKey;
 use ampora_fleet::outcome::OpOutcome;

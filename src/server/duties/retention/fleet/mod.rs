@@ -1,6 +1,6 @@
 //! Removes expired data from the fleet (the replicated state).
 //!
-//! This task only proposes what to remove. `Fleet::apply` makes the final decision when it applies the log entry.
+//! This task only proposes what to remove. `Fleet::apply` makes the final decision when it applies the Raft log entry.
 //!
 //! Each pass scans the collections in bounded steps. It makes no proposal if nothing has expired.
 

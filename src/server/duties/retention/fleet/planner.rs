@@ -110,7 +110,7 @@ pub(super) struct RetentionPlanner {
     phase: PassPhase,
     /// A proposal to repeat because it reached the row limit of an entry.
     removal_to_repeat: Option<Retention>,
-    /// A fleet time and the log index at that time. All uploads up to that index were made by that time.
+    /// A fleet time and the Raft log index at that time. All uploads up to that index were made by that time.
     upload_checkpoint: Option<(FleetTime, u64)>,
 }
 

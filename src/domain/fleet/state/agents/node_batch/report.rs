@@ -16,7 +16,7 @@ use crate::state::limits::{DETAIL_BYTES_MAX, OPAQUE_HASH_BYTES_MAX, TELEMETRY_UR
 use crate::state::sizes::record_bytes;
 
 impl Fleet {
-    /// Returns a record as it will be once an offer reaches the log; `None` if it shows that offer already.
+    /// Returns a record as it will be once an offer reaches the Raft log; `None` if it shows that offer already.
     ///
     /// A session chooses its next offer from this record. With the stored record, a pause would withdraw an offer that
     /// has not reached the log yet. When that offer arrived, the session would send the revision again, and the two
