@@ -1,12 +1,12 @@
-//! The pipelines of merged files as plain lists, for the code that adds taps (which send samples), adds counters for
-//! volume, or replays samples.
+//! The pipelines of merged files as plain lists, for the code that adds taps (which send samples), counts the telemetry
+//! of each service (its *volume*), or replays samples.
 
 use ampora_flow::Signal;
 
 use crate::components::normalize_type;
 use crate::tree::{YamlNode, YamlValue};
 
-/// The maximum number of pipelines. Files with more are not rewired.
+/// The maximum number of pipelines. Files with more get no taps, counters or replay.
 const PIPELINES_MAX: usize = 64;
 
 /// The maximum number of components in one list of a pipeline.
@@ -29,15 +29,17 @@ pub(crate) struct Pipeline {
 }
 
 impl Pipeline {
-    /// Returns the length of the leading run of host-bound and transparent processors, up to the last host-bound one. A
-    /// tap is inserted after that run, because a replay cannot run host-bound processors.
+    /// Returns the index in `processors` at which a tap is inserted.
+    ///
+    /// A replay cannot run host-bound processors, so the tap follows the last of those at the start of the pipeline.
+    /// Transparent processors may stand before and between them.
     pub(crate) fn tap_position(&self) -> usize {
         let lead = self.processors.iter().take_while(|id| is_transparent(id) || is_host_bound(id));
         lead.zip(1..).filter(|(id, _)| is_host_bound(id)).last().map_or(0, |(_, count)| count)
     }
 }
 
-/// Returns the pipelines, or `None` if there are too many or a reference may hide a part of them.
+/// Returns the pipelines, or `None` if there are too many or a `${…}` reference may hide a part of them.
 pub(crate) fn read(root: &YamlNode) -> Option<Vec<Pipeline>> {
     let is_literal_map = |node: &YamlNode| node.is_null() || matches!(node.value, YamlValue::Map(_));
     let pipelines = root.at(&["service", "pipelines"]).filter(|pipelines| is_literal_map(pipelines))?;

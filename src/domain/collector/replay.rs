@@ -1,9 +1,10 @@
 //! Rewrites a configuration for a replay, which runs a sample of records through its processors.
 //!
-//! A listener replaces the receivers of each pipeline, and a sink gets the records after each processor, or *step*.
+//! Each pipeline gets one local OTLP receiver instead of its own receivers. After each processor (a *step*), an
+//! exporter posts a copy of the records to a local HTTP server (the *sink*).
 //!
-//! The document has only processors and connectors of listed types, which read no file and open no connection. It has
-//! no reference that a collector would look up.
+//! The generated configuration has only processors and connectors of the types in `EXACT` and `STATEFUL`, which read no
+//! file and open no connection. It has no `${…}` reference that a collector would look up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -55,7 +56,8 @@ const STATEFUL: [&str; 8] = [
     "tailsampling",
 ];
 
-/// The texts in settings that make a step approximate, each with the reason.
+/// The substrings of settings that make a step approximate, each with the reason. The last row is there because a
+/// replay stores the number of each record in its OTLP field `flags`.
 const INEXACT_IF_SETTINGS_CONTAIN: [(&[&str], &str); 3] = [
     (&[PLACEHOLDER], "a placeholder stands for a secret or a label in its settings"),
     (
@@ -69,7 +71,8 @@ const INEXACT_IF_SETTINGS_CONTAIN: [(&[&str], &str); 3] = [
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CollectorBuild {
     pub version: String,
-    /// The names of its types, by section and by normalized type.
+    /// Maps a section and a type without underscores, such as `otlphttp`, to this build's spelling, such as
+    /// `otlp_http`.
     types: BTreeMap<(String, String), String>,
 }
 
@@ -122,7 +125,7 @@ pub struct ReplayedComponent {
     pub treatment: Treatment,
     /// Its settings as they are replayed, in the flow style of YAML.
     pub settings: String,
-    /// The texts in its settings.
+    /// Every scalar string in its settings.
     pub scalar_values: Vec<String>,
 }
 
@@ -135,7 +138,10 @@ impl ReplayedComponent {
     fn new(root: &YamlNode, section: &str, id: &str, build: &CollectorBuild) -> Self {
         let kind = type_of(id);
         let node = pipelines::settings(root, section, id);
-        let settings = node.map_or_else(|| "null".to_owned(), |node| document::write(node, &BTreeSet::new()));
+        // A replay provides no environment variables, so `document::write` replaces references to them with dummy
+        // values.
+        let known_env_vars = BTreeSet::new();
+        let settings = node.map_or_else(|| "null".to_owned(), |node| document::write(node, &known_env_vars));
         let mut scalar_values = Vec::new();
         node.inspect(|node| node.for_each_text(&mut |text| scalar_values.push(text.to_owned())));
         let is_from_host = |text: &String| {
@@ -156,7 +162,7 @@ impl ReplayedComponent {
             _ if scalar_values.iter().any(is_from_host) => skipped("it takes settings from a file or URL of its host"),
             _ if STATEFUL.contains(&&*kind) => approximate("it keeps state, and a sample has gaps and parts of traces"),
             Some((_, reason)) => approximate(reason),
-            None if node.is_some_and(|node| document::has_stand_ins(node, &BTreeSet::new())) => {
+            None if node.is_some_and(|node| document::has_stand_ins(node, &known_env_vars)) => {
                 approximate("the value 1 stands for a reference in its settings")
             }
             None => Treatment::Exact,
@@ -178,10 +184,17 @@ pub struct PlannedPipeline {
     pub exporters: Vec<(String, Option<Arc<str>>)>,
 }
 
+/// One of the generated pipelines into which a [`PlannedPipeline`] is cut. It ends with an exporter to the sink.
+struct SubPipeline<'a> {
+    processor: Option<&'a String>,
+    /// The number of steps before its exporter, including those that do not run.
+    steps_done: usize,
+}
+
 /// The reason why files cannot be replayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
-    /// The files are for another kind of agent, or a reference stands for pipelines or components.
+    /// The files are for another kind of agent, or a `${…}` reference stands for pipelines or components.
     #[error("the files do not spell out the pipelines of a collector")]
     NoPipelines,
     /// The pipelines have too many steps.
@@ -192,12 +205,11 @@ pub enum PlanError {
 /// The replay of one configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// The pipelines.
     pub pipelines: Vec<PlannedPipeline>,
     /// The connectors that the pipelines use. One that does not run counts as an exporter.
     pub connectors: BTreeMap<String, ReplayedComponent>,
-    /// The receivers of the old files with which these are compared. `route` never takes one of them for a renamed
-    /// receiver of the sample.
+    /// The IDs of the receivers in the configuration with which this one is compared. They are not new, so `route` does
+    /// not mistake them for renamed receivers.
     pub earlier_receivers: BTreeSet<String>,
     /// The name of the exporter for OTLP/HTTP.
     exporter: String,
@@ -245,10 +257,10 @@ impl Plan {
         self.connectors.get(id).is_some_and(ReplayedComponent::runs)
     }
 
-    /// Returns the indices of the lanes into which a batch from one of these `receivers` is fed.
+    /// Returns the indices of the pipelines into which a batch from one of these `receivers` is fed.
     ///
-    /// If no lane has such a receiver, a new receiver of the same type is taken to be the renamed one. If `receivers`
-    /// is empty, all lanes of the signal that have a receiver are returned.
+    /// If no pipeline has such a receiver, a new receiver of the same type is taken to be the renamed one. If
+    /// `receivers` is empty, all pipelines of the signal that have a receiver are returned.
     pub fn route(&self, signal: Signal, receivers: &[Arc<str>]) -> Vec<usize> {
         let matching = |is_meant: &dyn Fn(&str) -> bool| {
             let is_fed = |pipeline: &PlannedPipeline| {
@@ -273,16 +285,16 @@ impl Plan {
         steps.any(|step| matches!(step.treatment, Treatment::Approximate(_)))
     }
 
-    /// Returns `true` if an exporter belongs to a lane that a connector feeds.
+    /// Returns `true` if an exporter belongs to a pipeline that a connector feeds.
     pub fn is_downstream_of(&self, exporter: &str, connector: &str) -> bool {
         let mut fed = self.pipelines.iter().filter(|pipeline| pipeline.receivers.iter().any(|id| id == connector));
         fed.any(|pipeline| pipeline.exporters.iter().any(|(id, _)| id == exporter))
     }
 
-    /// Writes the configuration.
+    /// Writes the configuration for the collector of the replay.
     ///
-    /// Lane `n` listens on `ports[n]`, and sends its records after `k` steps to `SINK/n/k`, if the last of those steps
-    /// runs. It sends them before its first step only if a connector feeds it or none of its steps runs.
+    /// Pipeline `n` listens on `ports[n]`. After each step `k` that runs, counted from 1, it posts its records to
+    /// `{sink}/n/k`. It posts its input, with `k = 0`, only if a connector feeds it or none of its steps runs.
     pub fn to_collector_config(&self, ports: &[u16], sink: &str) -> String {
         let mut root = json!({"receivers": {}, "exporters": {}, "service": {"telemetry": {
             "metrics": {"level": "none"},
@@ -301,20 +313,21 @@ impl Plan {
             let mut name = pipeline.id.clone();
             let mut receivers = Vec::from_iter([listener].into_iter().chain(feeders));
             let running = pipeline.steps.iter().zip(1..).filter(|(step, _)| step.runs());
-            let mut pieces: Vec<_> = running.map(|(step, passed)| (Some(&step.id), passed)).collect();
-            if receivers.len() > 1 || pieces.is_empty() {
-                pieces.insert(0, (None, 0));
+            let mut sub_pipelines: Vec<_> =
+                running.map(|(step, steps_done)| SubPipeline { processor: Some(&step.id), steps_done }).collect();
+            if receivers.len() > 1 || sub_pipelines.is_empty() {
+                sub_pipelines.insert(0, SubPipeline { processor: None, steps_done: 0 });
             }
-            for (position, (step, passed)) in pieces.iter().enumerate() {
-                let exporter = format!("{}/replay-{index}-{passed}", self.exporter);
-                let next = format!("replay-{index}-{passed}");
+            for (position, SubPipeline { processor, steps_done }) in sub_pipelines.iter().enumerate() {
+                let exporter = format!("{}/replay-{index}-{steps_done}", self.exporter);
+                let next = format!("replay-{index}-{steps_done}");
                 root["exporters"][&exporter] = json!({
-                    format!("{}_endpoint", pipeline.signal): format!("{sink}/{index}/{passed}"),
+                    format!("{}_endpoint", pipeline.signal): format!("{sink}/{index}/{steps_done}"),
                     "compression": "none",
                     "retry_on_failure": {"enabled": false},
                     "sending_queue": {"enabled": false},
                 });
-                let onward: Vec<_> = if position + 1 < pieces.len() {
+                let onward: Vec<_> = if position + 1 < sub_pipelines.len() {
                     connectors.insert(format!("forward/{next}"), "{}");
                     vec![format!("forward/{next}")]
                 } else {
@@ -327,7 +340,7 @@ impl Plan {
                 };
                 let exporters = [&[exporter], &onward[..]].concat();
                 root["service"]["pipelines"][&name] =
-                    json!({"receivers": receivers, "processors": Vec::from_iter(step), "exporters": exporters});
+                    json!({"receivers": receivers, "processors": Vec::from_iter(processor), "exporters": exporters});
                 name = format!("{}/{next}", pipeline.signal);
                 receivers = onward;
             }

@@ -1,8 +1,8 @@
 //! The statistical comparison that all gates use.
 //!
-//! A *sign* is an event that may indicate a bad revision, such as a failure or the departure of an agent. The *control*
-//! is the set of agents with which those on the new revision are compared. A sign counts against the new revision only
-//! if it is more frequent there than in the control.
+//! A *sign*, in the sense of a warning sign, is an event that may indicate a bad revision, such as a failure or the
+//! departure of an agent. The *control* is the set of agents with which those on the new revision are compared. A sign
+//! counts against the new revision only if it is more frequent there than in the control.
 //!
 //! `docs/reference/gates.md` states the rule for operators. The significance test is the exact conditional test for two
 //! Poisson rates (Przyborowski and Wilenski, Biometrika 31, 1940).
@@ -14,7 +14,7 @@ const FACTOR: f64 = 3.0;
 /// rollout.
 const PROVEN_P_VALUE: f64 = 0.000_1;
 
-/// A difference in an ordinary sign is noise if its p-value is at least this.
+/// For [`Sign::Ordinary`], a p-value of at least this gives [`Answer::Same`] instead of [`Answer::Unproven`].
 const NOISE_P_VALUE: f64 = 0.005;
 
 /// If at least this many agents on the new revision have a fault, a single faulty agent in the control is ignored.
@@ -65,7 +65,7 @@ pub fn compare(sign: Sign, new: Rate, control: Rate) -> Answer {
     if control.exposure == 0 {
         return Answer::NoControl;
     }
-    // One lying agent must not be able to protect a revision.
+    // A single control agent that reports a fault, perhaps falsely, must not mask the faults of the new revision.
     let is_outvoted = control.signs == 1 && control.exposure > 1 && new.signs >= OUTVOTING_AGENTS;
     if sign == Sign::Fault && new.signs > 0 && (control.signs == 0 || is_outvoted) {
         return Answer::Worse;

@@ -1,6 +1,9 @@
 //! Plans the next step of a bulk dispatch, such as a restart of many agents. The plan is a pure function of the
 //! replicated state (the fleet) and the time.
 //!
+//! A *dispatch* is an operator's command to agents, and a *delivery* is one agent's share of it. A dispatch is *bulk*
+//! if it has a fixed set of agents or runs in batches. Its deliveries are *held* until their batch is released.
+//!
 //! A restart begins with [`FIRST_BATCH`] agents. Each batch is twice as large as the one before, up to a quarter of
 //! all agents, and opens when the agents of the previous one are healthy again or have run out of time. Disconnected
 //! agents do not count towards the batch size.
@@ -29,28 +32,32 @@ pub const RECONNECT_MS: u64 = 30_000;
 
 /// How long a dispatch for a fixed set of agents may remain incomplete before it is stopped.
 ///
-/// The agents of a large set are added by several entries.
+/// A large set is added over several Raft log entries, so the creation of a dispatch can be interrupted halfway.
 pub const INCOMPLETE_MS: u64 = 60_000;
+
+const NO_DELAY_MS: u64 = 0;
 
 /// The next step of a bulk dispatch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BulkStep {
     /// The step is taken once [`plan`] has returned the same kind of step for this long.
     pub after_ms: u64,
-    /// The entries to propose, in order. There is at least one.
+    /// The changes to the dispatch, in order. Each is proposed as one log entry. There is at least one.
     pub moves: Vec<DispatchMove>,
 }
 
-/// Returns the next step at fleet time `now`; `None` while the dispatch waits for agents.
+/// Returns the next step at `now` on the replicated monotonic clock; `None` while the dispatch waits for agents.
 pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now: FleetTime) -> Option<BulkStep> {
     let bulk = dispatch.target.bulk()?;
     let has_selector = dispatch.target.selector().is_some();
     let stop_step = |after_ms, reason, unhealthy| {
+        // Each `Stop` cancels only a limited number of deliveries.
         let entry_count = (dispatch.counts.queued as usize).div_ceil(DELIVERIES_PER_ENTRY_MAX);
         let moves = vec![DispatchMove::Stop { reason, unhealthy }; entry_count.max(1)];
         Some(BulkStep { after_ms, moves })
     };
     match dispatch.state {
+        // The deliveries are still being created.
         DispatchState::Expanding { .. } if !has_selector => {
             return stop_step(INCOMPLETE_MS, StopReason::Incomplete, Vec::new());
         }
@@ -60,7 +67,7 @@ pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now: FleetTime) -> Option<BulkSt
         }
     }
     if let Some(reason) = bulk.progress.stopped {
-        return stop_step(0, reason, Vec::new());
+        return stop_step(NO_DELAY_MS, reason, Vec::new());
     }
     let mut unhealthy = Vec::new();
     if bulk.in_batches {
@@ -83,10 +90,11 @@ pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now: FleetTime) -> Option<BulkSt
 
 /// Returns the step that releases the next batch of held deliveries; `None` if none of their agents is connected.
 fn next_batch(fleet: &Fleet, dispatch: &Dispatch, bulk: &Bulk, unhealthy: &[InstanceUid]) -> Option<BulkStep> {
+    // Batches are numbered from 1, and the current one has finished by now.
     let finished_batches = bulk.progress.batch;
     let (size, after_ms) = match (bulk.in_batches, finished_batches) {
-        (false, _) => (u32::MAX, 0),
-        (true, 0) => (FIRST_BATCH, 0),
+        (false, _) => (u32::MAX, NO_DELAY_MS),
+        (true, 0) => (FIRST_BATCH, NO_DELAY_MS),
         (true, _) => {
             let doubled = FIRST_BATCH.saturating_mul(2_u32.saturating_pow(finished_batches));
             (doubled.min(bulk.eligible / 4).max(FIRST_BATCH), SETTLE_MS)
@@ -151,13 +159,13 @@ fn has_recovered(fleet: &Fleet, delivery: &Delivery) -> bool {
     };
     if !fleet.session_valid(agent) {
         // An agent that came back and was then shut down, like a pod that is scaled away, has not failed.
-        let reason = agent.released().map(|released| released.reason);
-        return is_confirmed && reason == Some(ReleaseReason::Goodbye);
+        let disconnect_reason = agent.released().map(|released| released.reason);
+        return is_confirmed && disconnect_reason == Some(ReleaseReason::Goodbye);
     }
     (is_confirmed || is_unobserved) && agent.health.as_ref().is_none_or(|health| health.healthy)
 }
 
-/// Returns `true` if an agent has a valid session and is not recorded as silent.
+/// Returns `true` if an agent has a valid session and is not recorded as having missed its heartbeats.
 pub(crate) fn is_connected(fleet: &Fleet, uid: InstanceUid) -> bool {
     fleet.agent(uid).is_some_and(|agent| fleet.session_valid(agent) && fleet.silence(agent).is_none())
 }

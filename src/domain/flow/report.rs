@@ -95,8 +95,7 @@ pub struct ExporterRates {
     pub delivery: Delivery,
 }
 
-/// Whether an exporter's items reach their destination. The first two variants are encoded like the `bool` that they
-/// replace.
+/// Whether an exporter's items reach their destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Delivery {
     /// The items that it counts as sent were delivered.

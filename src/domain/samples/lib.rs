@@ -2,7 +2,7 @@
 //!
 //! A [`Batch`] is one OTLP export request. A replay [numbers](Input) the records of some batches, runs them through a
 //! collector, and gathers the output of each step in a [`Run`]. A [`Comparison`] matches the records by their numbers.
-//! In a replay, a *lane* is a pipeline, a *step* is one of its processors, and an *exit* is an exporter with a signal.
+//! In a replay, a *step* is a processor of a pipeline, and an *exit* is an exporter with a signal.
 //! See `docs/adr/2026-12-30-samples.md`.
 
 mod batch;

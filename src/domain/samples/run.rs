@@ -67,14 +67,14 @@ pub struct Run {
     pub(crate) plan: Plan,
     pub(crate) input: Arc<Input>,
     pub(crate) failures: Vec<Failure>,
-    /// The records that the collector has sent back, by the index of their lane and the number of steps that they have
-    /// passed.
+    /// The records that the collector has sent back, by the index of their pipeline and the number of steps that they
+    /// have passed.
     points: BTreeMap<(usize, usize), Vec<Record>>,
 }
 
 impl Run {
-    /// Decodes the requests that the collector has sent back. Each comes with the index of its lane and the number of
-    /// steps that it has passed.
+    /// Decodes the requests that the collector has sent back. Each comes with the index of its pipeline and the number
+    /// of steps that it has passed.
     ///
     /// # Errors
     /// Fails if a request is malformed, or if the repeated resources and scopes exceed `REPEATED_BYTES_MAX`.
@@ -94,7 +94,7 @@ impl Run {
         Ok(Self { name, plan, input, failures, points })
     }
 
-    /// Returns the records of the lane at `index` after its first `passed` steps.
+    /// Returns the records of the pipeline at `index` after its first `passed` steps.
     pub(crate) fn after(&self, index: usize, passed: usize) -> Vec<&Record> {
         let pipeline = &self.plan.pipelines[index];
         let passed = pipeline.steps[..passed].iter().rposition(|step| step.runs()).map_or(0, |last| last + 1);
@@ -111,12 +111,12 @@ impl Run {
         self.input.batches().all(|batch| batch.passed.iter().any(|own| **own == *id))
     }
 
-    /// Returns the indices of the lanes that records enter.
+    /// Returns the indices of the pipelines that records enter.
     pub(crate) fn used_pipelines(&self) -> BTreeSet<usize> {
         (0..self.plan.pipelines.len()).filter(|index| !self.after(*index, 0).is_empty()).collect()
     }
 
-    /// Returns the address and the records of each exporter of the lanes that records enter.
+    /// Returns the address and the records of each exporter of the pipelines that records enter.
     pub(crate) fn exits(&self) -> BTreeMap<Exit, (Option<Arc<str>>, Vec<&Record>)> {
         let mut exits = BTreeMap::<_, (_, Vec<_>)>::new();
         for index in self.used_pipelines() {

@@ -80,7 +80,7 @@ pub struct EnrollmentToken {
     pub labels: BTreeMap<Arc<str>, Arc<str>>,
     pub name: Arc<str>,
     pub state: EnrollmentTokenState,
-    /// The secret. Returned only on creation, and not when the request is replayed.
+    /// The secret. Returned only on creation, and not when the request is retried.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub token: Option<String>,

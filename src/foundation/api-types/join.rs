@@ -39,7 +39,7 @@ pub struct NewJoinToken {
     pub ttl_seconds: Option<u64>,
 }
 
-/// A new join token. The secret is omitted when the request is replayed.
+/// A new join token. The secret is omitted when the request is retried.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct JoinToken {
     /// A shell command that starts a node and joins it to the cluster.

@@ -137,9 +137,9 @@ pub struct NewInvitation {
 /// A new invitation.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct CreatedInvitation {
-    /// The single-use invitation token. Null when the request is replayed.
+    /// The single-use invitation token. Null when the request is retried.
     pub token: Option<String>,
-    /// A shell command that accepts the invitation in the other cluster. Null when the request is replayed.
+    /// A shell command that accepts the invitation in the other cluster. Null when the request is retried.
     pub command: Option<String>,
     /// The name of this cluster. If it has none, `command` has the placeholder `NAME`.
     pub cluster_name: Option<Arc<str>>,

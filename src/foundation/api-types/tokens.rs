@@ -64,7 +64,7 @@ pub struct Token {
     /// The person as whom the token counts; null for the token of a program.
     pub owner: Option<Arc<str>>,
     pub role: Role,
-    /// The secret. Returned only on creation, and not when the request is replayed.
+    /// The secret. Returned only on creation, and not when the request is retried.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub token: Option<String>,

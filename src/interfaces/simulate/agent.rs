@@ -1,4 +1,4 @@
-//! A simulated agent that sends few and small messages. It plays every profile except that of a supervisor.
+//! A simulated agent that sends few and small messages. It implements every [`Profile`] except [`Profile::Supervisor`].
 
 use ampora_proto::capabilities::agent as bits;
 use ampora_proto::wire;
@@ -26,7 +26,7 @@ const CAPABILITIES: u64 = bits::REPORTS_STATUS
 /// The error of each exporter of an agent with [`Profile::Degraded`].
 const EXPORT_ERROR: &str = "rpc error: code = Unavailable desc = connection refused";
 
-/// The components of an agent with [`Profile::Tappable`], by kind.
+/// The components of an agent with [`Profile::Tappable`], by kind. They include those that samples and volume need.
 const COMPONENTS: [(&str, &[&str]); 5] = [
     ("receivers", &["filelog", "hostmetrics", "otlp", "prometheus"]),
     ("processors", &["attributes", "batch", "filter", "memory_limiter", "probabilistic_sampler", "transform"]),
@@ -93,7 +93,8 @@ impl SimulatedAgent {
         encode_frame(&message)
     }
 
-    /// Applies an offer like a supervisor: APPLYING, then APPLIED with the effective configuration.
+    /// Applies an offer like a supervisor: APPLYING, then APPLIED with the effective configuration. A configuration is
+    /// *bad* if it contains [`BAD_MARKER`].
     ///
     /// The profile decides the reaction to a bad configuration. Returns whether the configuration is bad, and the
     /// messages to send.

@@ -1,7 +1,7 @@
 //! One run of a collector: sends it the batches, and gathers its output in the *sink*, a local HTTP server.
 //!
-//! A *lane* is a pipeline of the replayed configuration, and a *step* is one of its processors. No exporter has a
-//! queue, so a batch is fully processed once it is answered. Only stateful processors send more, when they stop.
+//! A *step* is a processor in a pipeline of the replayed configuration. No exporter has a queue, so a batch is fully
+//! processed once it is answered. Only stateful processors send more, when they stop.
 
 use std::convert::Infallible;
 use std::io;
@@ -35,7 +35,7 @@ const SINK_CONNECTIONS_MAX: usize = 512;
 
 const PROTOBUF: &str = "application/x-protobuf";
 
-/// The bodies that the sink has received, each with its lane and the number of steps that its records have passed.
+/// The bodies that the sink has received, each with its pipeline and the number of steps that its records have passed.
 pub(crate) type Requests = Vec<((usize, usize), Bytes)>;
 
 pub(crate) async fn run(
@@ -91,7 +91,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Sends each batch to the lanes that would get it. A refusal is an ordinary result, which the log explains.
+/// Sends each batch to the pipelines that would get it. A refusal is an ordinary result, which the log explains.
 async fn send_all(plan: &Plan, input: &Input, ports: &[u16]) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     for batch in input.batches() {
         let body = Bytes::from(batch.encode());

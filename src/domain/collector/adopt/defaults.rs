@@ -1,4 +1,5 @@
-//! Undoes the changes that a collector makes when it reports its configuration.
+//! Undoes the changes that a collector makes when it reports its configuration. This is a part of *adoption*, which
+//! turns an agent's effective configuration into a stored one.
 //!
 //! A collector reports its configuration by serializing the parsed form. Defaults are therefore filled in, `$$` is
 //! unescaped, and some settings are lost. A value is removed only if it is known to be the default, because even `0` or
@@ -18,7 +19,7 @@ pub(super) static DEFAULTS: LazyLock<SettingValue> =
 const KNOWN_RELEASE: &str = "0.164";
 
 /// Turns a reported configuration back into its written form, mainly by removing defaults. Settings that cannot be
-/// restored are recorded in `adoption`.
+/// restored are recorded in `adoption`: as `gaps` if they are known to be lost, and otherwise as `warnings`.
 pub(super) fn undo_report_changes(root: &mut SettingValue, labels: &RedactedLabels, adoption: &mut Adoption) {
     adoption.warnings.push(
         "the copy may not be exact, because the collector does not set `reports_raw_config`: each `${env:…}` and \
@@ -38,7 +39,7 @@ pub(super) fn undo_report_changes(root: &mut SettingValue, labels: &RedactedLabe
             let type_name =
                 Component::from_id(kind, id).map_or_else(String::new, |component| normalize_type(&component.name));
             let component = format!("{} {id}", kind.name());
-            // Another release may not have these settings at all.
+            // Add omitted zero values only for the known release, because another one may reject their keys.
             if is_known_release && let Some(zeros) = DEFAULTS.get(&["omitted", kind.section(), &type_name]) {
                 restore_omitted(settings, zeros);
             }

@@ -1,9 +1,10 @@
-//! Finds the facts that decide where a collector sends data or secrets, so that two revisions can be compared.
+//! Finds the settings that decide where a collector sends data or secrets, so that two rendered configurations can be
+//! compared.
 //!
-//! A *fact* is a digest of something that could redirect data: a setting, a component with all its settings, or such a
-//! component together with a signal that it handles. The components in [`LOCAL`] and the settings in [`HARMLESS`] yield
-//! no facts, except for values with references. Files that these rules do not understand yield a single fact: the
-//! digest of their whole content.
+//! A *route* is something that could redirect data: a setting, a component with all its settings, or such a component
+//! together with a signal that it handles. A digest identifies it. The components in [`LOCAL`] and the settings in
+//! [`HARMLESS`] yield no routes, except for values with `${…}` references. Files that these rules do not understand
+//! yield a single route, with the digest of their whole content.
 
 use std::collections::BTreeMap;
 
@@ -50,18 +51,19 @@ const HARMLESS: [(&str, &str); 3] = [
     ("service", "logs::level metrics::level traces::level logs::encoding logs::sampling metrics::readers::pull"),
 ];
 
-/// The fields of a bridge's resource that cannot redirect its collector.
+/// The `spec` fields of an `OpenTelemetryCollector` resource, as an OpAMP Bridge gets it, that cannot redirect its
+/// collector.
 const HARMLESS_FIELDS: [&str; 3] = ["autoscaler", "replicas", "resources"];
 
-/// The maximum number of facts. Files with more are treated as a single fact.
+/// The maximum number of routes. Files with more are treated as a single route.
 const ROUTES_MAX: usize = 65_536;
 
-/// The facts about some files, by their digests.
+/// The routes of some files, by their digests.
 ///
-/// If all facts of new files are among those of the old files, the new files send nothing to a new place.
+/// If all routes of new files are among those of the old files, the new files send nothing to a new place.
 pub type Routes = BTreeMap<[u8; 32], Route>;
 
-/// The part of a fact that may be shown. It contains no credential.
+/// The description of a route, which may be shown. It contains no credential.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Route {
     /// The path of the component or setting, such as `exporters::kafka::brokers`. It is empty for whole files.
@@ -84,7 +86,7 @@ pub fn routes(files: &Files) -> Routes {
     analyze(files).unwrap_or_else(|| [(files_digest(), Route::default())].into())
 }
 
-/// Returns the facts about the files, or `None` unless each file is for a collector or a bridge, and a collector
+/// Returns the routes of the files, or `None` unless each file is for a collector or a bridge, and a collector
 /// certainly parses it as Ampora does.
 fn analyze(files: &Files) -> Option<Routes> {
     let roots: Vec<_> = files.iter().map(|file| synopsis::parse_yaml(&file.body)).collect::<Option<_>>()?;
@@ -93,6 +95,7 @@ fn analyze(files: &Files) -> Option<Routes> {
     for (file, root) in files.iter().zip(&roots) {
         if !bridge::is_resource(root) {
             sources.push(SourceFile { name: &file.name, body: &file.body });
+            // Gives up unless this file alone is a configuration for a collector.
             check::merged(&sources[sources.len() - 1..])?;
             continue;
         }
@@ -141,6 +144,7 @@ fn add_collector(root: &YamlNode, routes: &mut Routes) -> Option<()> {
                     if id.contains('$') {
                         definitions.extend(sections().flat_map(BTreeMap::values).flatten().cloned());
                     }
+                    // The unknown definition is a route too. Only its ID identifies it, and it has no known address.
                     definitions.push(Some((digest([&id]), None)));
                 }
                 for (component_digest, address) in definitions.into_iter().flatten() {
@@ -166,13 +170,13 @@ struct Component<'a> {
 }
 
 impl Component<'_> {
-    /// Adds the facts about the component and its settings. Returns the component's digest and its first address, or
-    /// `None` if the component itself is not a fact.
+    /// Adds the routes of the component and its settings. Returns the component's digest and its first address, or
+    /// `None` if the component itself is not a route.
     fn add_to(&self, routes: &mut Routes) -> Option<([u8; 32], Option<String>)> {
         let (kind, name) = self.id.split_once('/').unwrap_or((self.id, ""));
         let kind = normalize_type(kind.trim());
         let is_local = words_for_section(&LOCAL, self.section).any(|local| local == kind);
-        // Renaming an exporter changes nothing: only pipelines refer to it, and their facts use the digest of its
+        // Renaming an exporter changes nothing: only pipelines refer to it, and their routes use the digest of its
         // settings.
         let identity = digest([self.section, &kind, if self.section == "exporters" { "" } else { name.trim() }]);
         let mut relevant_digests = Vec::new();
@@ -185,7 +189,8 @@ impl Component<'_> {
                 let route = Route::new(&[&[self.section, self.id], path].concat(), address.as_deref());
                 first_address = first_address.take().or(address);
                 let setting = digest([&identity, position, value.as_bytes()]);
-                // This fact omits the position, so that a list in a local component can gain harmless items.
+                // Omit the indices in lists, so that an item inserted before a `${…}` value does not look like a new
+                // route.
                 routes.insert(digest([identity, digest(path), digest([value])]), route);
                 relevant_digests.push(setting);
             }

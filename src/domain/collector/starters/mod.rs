@@ -1,7 +1,7 @@
 //! Writes a first configuration from the sources and destinations in `library.yaml`.
 //!
-//! These *starter parts* are [merged](crate::parts) like any other parts. The result is an ordinary file that does not
-//! depend on the library, so the library may change with every version.
+//! These *starter parts* are [merged](crate::parts) like the *parts* (fragments of configuration) of a group. The
+//! result is an ordinary file that does not depend on the library, so the library may change with every version.
 
 #[cfg(test)]
 mod tests;
@@ -34,8 +34,8 @@ struct Library {
 struct Entry {
     #[serde(flatten)]
     starter: Starter,
-    /// The ID of the receiver or exporter. For a source without signals, it is the ID of a processor that every
-    /// pipeline gets.
+    /// The ID of the receiver or exporter. A source without signals only enriches data, for example with Kubernetes
+    /// attributes. For such a source, this is the ID of a processor that every pipeline gets.
     component: String,
     /// The processors that only the pipelines of this source get.
     #[serde(default)]
@@ -43,7 +43,8 @@ struct Entry {
     yaml: Vec<String>,
 }
 
-/// The reason why a choice gives no file. It never contains a value.
+/// The reason why no configuration can be written for a choice. It never repeats the value of a field, which may be a
+/// secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StarterError {
     /// The library has no part of this name.
@@ -68,7 +69,7 @@ pub enum StarterError {
     /// A value belongs to no field of the chosen parts.
     #[error("no chosen source or destination has the field {0:?}")]
     UnknownField(String),
-    /// A field lacks its value, or the value has another form than the described one.
+    /// The value of a field is missing or malformed. Holds the key of the field, and a description of what it expects.
     #[error("the field {0} needs {1}")]
     InvalidValue(String, String),
     /// The parts cannot be merged.

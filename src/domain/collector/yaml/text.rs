@@ -13,8 +13,8 @@ const DEPTH_MAX: usize = 128;
 /// Maximum number of opening brackets after a syntax error. [`check_depth`] cannot measure the depth past an error,
 /// so it counts the remaining brackets instead.
 const BRACKETS_MAX: usize = 1024;
-/// Characters that [`substitute_for_parser`] may hide from a parser, each with its substitute. The substitutes are Unicode
-/// noncharacters, which are reserved for such internal use.
+/// Characters that [`substitute_for_parser`] may hide from a parser, each with its substitute. The substitutes are
+/// Unicode noncharacters, which are reserved for such internal use.
 const SUBSTITUTES: [(char, char); 6] = [
     ('{', '\u{fdd4}'),
     ('}', '\u{fdd5}'),
@@ -110,7 +110,8 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
 /// - In a plain scalar inside brackets, go-yaml reads `:` before a comma or bracket as text.
 /// - Within double quotes, go-yaml knows the escape `\'`, and does not know `\/`.
 /// - go-yaml reads a byte order mark after the start as text.
-/// - go-yaml never sees the braces of `${ampora:NAME}`, so that reference needs no quotes inside brackets.
+/// - Ampora replaces `${ampora:NAME}` before go-yaml parses the file, so that reference needs no quotes inside
+///   brackets.
 ///
 /// In all other contexts, both the originals and their substitutes are ordinary text.
 pub(crate) fn substitute_for_parser(text: &str) -> String {

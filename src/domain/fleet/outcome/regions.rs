@@ -8,13 +8,14 @@ use serde::{Deserialize, Serialize};
 /// Why a change to the link to another cluster was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum RegionRejection {
-    /// The region does not exist.
+    /// No linked cluster (*region*) has this name.
     #[error("there is no region {0}")]
     UnknownRegion(Arc<str>),
     /// The invitation does not exist.
     #[error("there is no invitation for {0}")]
     UnknownInvitation(Arc<str>),
-    /// A link to the cluster already exists in this direction, or the name belongs to a different cluster.
+    /// Links are one-way, from the calling cluster to the called one. This link exists already, or the name belongs to
+    /// a different cluster.
     #[error("{0} is already connected: remove it first")]
     NameTaken(Arc<str>),
     /// The other cluster has the same name as this cluster.
@@ -40,7 +41,8 @@ pub enum RegionRejection {
     /// The calling cluster does not control the rollout.
     #[error("rollout {0} was not started by the calling cluster, or a local operator has stopped it")]
     ForeignRollout(RolloutId),
-    /// The calling cluster tried to skip a stage or a gate of the local group's own plan.
+    /// The calling cluster tried to skip a stage or a gate (an automatic check) of the rollout plan that is set on the
+    /// local group.
     #[error("rollout {0} follows its group's plan, so only a local operator can skip a stage or a gate")]
     CannotOverrideGroupPlan(RolloutId),
 }

@@ -23,8 +23,8 @@ pub struct ApplySource {
     pub applied_by: Arc<str>,
     /// The objects that it owns.
     pub objects: BTreeMap<Object, Listing>,
-    /// The team of each owned object that has a team. The source does not own a later object of that name in another
-    /// team.
+    /// The team of each owned object that has a team. If the object is deleted and another team reuses its name, the
+    /// source does not own the new object.
     pub teams: BTreeMap<Object, Arc<str>>,
 }
 
@@ -81,11 +81,12 @@ impl fmt::Display for Object {
     }
 }
 
-/// The claim of a source to an object. New variants must be added at the end.
+/// Whether the directory of a source still defines an object that the source owns. New variants must be added at the
+/// end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Listing {
-    /// The directory defines the object, which had this [digest](crate::state::Fleet::declared_digest) when it last
-    /// matched.
+    /// The directory defines the object. Holds the [digest](crate::state::Fleet::declared_digest) from the last time
+    /// that the stored object equalled its definition, or zeros if it never has.
     Listed([u8; 16]),
     /// The directory no longer defines the object. Pruning deletes it, and another source may take it.
     Unlisted,

@@ -40,7 +40,7 @@ impl CredentialSource {
         if let Self::Token(id) = self { Some(id) } else { None }
     }
 
-    /// Returns the id of the token or the name of the rule.
+    /// Returns the id of the token or the name of the rule, to which the use of shared limits is charged.
     pub fn quota_account(&self) -> Option<&Arc<str>> {
         match self {
             Self::Token(account) | Self::Rule(account) => Some(account),
@@ -56,11 +56,13 @@ pub struct Credential {
     pub agent: InstanceUid,
     /// The token or rule that granted the credential.
     pub source: CredentialSource,
-    /// The server labels from the source, sorted by key.
+    /// The labels that the server assigns to the agent (*server labels*). They come from the source, and are sorted by
+    /// key.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
     /// The index of the Raft log entry in which the source granted the credential.
     pub granted_index: u64,
-    /// The newest proof. It is a token only if an agent without a credential of its own was revoked.
+    /// The newest proof. Revoking an agent that has no credential creates one, only to block its uid. Only then is this
+    /// [`Proof::Token`] or [`Proof::Absent`].
     pub proof: Proof,
     /// The proof that the agent had before. It stays valid until the agent has connected with the newest one.
     pub previous: Option<Box<Proof>>,

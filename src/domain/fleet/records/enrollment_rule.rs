@@ -13,7 +13,8 @@ pub struct EnrollmentRule {
     pub name: Arc<str>,
     /// The evidence that the rule accepts.
     pub attestation: Attestation,
-    /// The server labels of the agents, sorted by key. In a value, `{NAME}` stands for a claim or a part of a name.
+    /// The server labels of the agents, sorted by key. In a value, `{NAME}` is replaced with a claim of the JWT, or
+    /// with the part of the certificate's name that `pattern` captures.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
     /// The index of the Raft log entry that created the rule; set by `Fleet::apply`.
     pub created_index: u64,
@@ -24,7 +25,7 @@ pub struct EnrollmentRule {
 /// The evidence that an enrollment rule accepts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Attestation {
-    /// A client certificate. Each name is one agent.
+    /// A client certificate. Its URI or DNS name that matches `pattern` identifies the agent.
     Certificate {
         /// The certificates of the trusted authorities, in DER.
         authorities: Vec<Vec<u8>>,

@@ -48,7 +48,7 @@ pub struct Person {
     pub name: PersonName,
     /// The URL of the provider.
     pub issuer: Arc<str>,
-    /// The claims of the last sign-in that a role binding asked for, sorted.
+    /// Those claims from the last sign-in to which some role binding referred, sorted.
     pub claims: Vec<Claim>,
     /// Wall time of the last sign-in.
     pub signed_in_at: WallTime,

@@ -28,7 +28,7 @@ impl Fleet {
         self.nodes.get(&id)
     }
 
-    /// All nodes.
+    /// Iterates over the nodes that have registered, whether they are live or not.
     pub fn nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.nodes.values()
     }

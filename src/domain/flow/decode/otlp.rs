@@ -102,7 +102,9 @@ pub(super) struct AnyValue {
     pub(super) int_value: Option<i64>,
 }
 
-/// Returns the attribute `service.instance.id` of a request's resource. A collector's own telemetry has only one.
+/// Returns the attribute `service.instance.id` of a request's resource.
+///
+/// Returns `None` unless the request has exactly one resource, as a collector's own telemetry does.
 ///
 /// # Errors
 /// Fails if the request is malformed.

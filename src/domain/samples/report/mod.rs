@@ -49,7 +49,7 @@ struct Delivery<'a> {
     pairs: Vec<Pair<'a>>,
 }
 
-/// The records before and after each step, by the index of the lane and the step's position in it.
+/// The records before and after each step, by the index of the pipeline and the step's position in it.
 type StepPairs<'a> = BTreeMap<(usize, usize), Vec<Pair<'a>>>;
 
 impl Comparison {
@@ -247,7 +247,7 @@ struct Remarks {
     approximate: Vec<StepRemark>,
 }
 
-/// Returns the skipped and the approximate steps of the lanes that records enter.
+/// Returns the skipped and the approximate steps of the pipelines that records enter.
 fn remarks(run: &Run) -> Remarks {
     let mut lists = Remarks::default();
     for pipeline in run.used_pipelines().into_iter().map(|index| &run.plan.pipelines[index]) {

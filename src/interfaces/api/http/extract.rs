@@ -111,7 +111,7 @@ impl WriteRequest {
         Ok(api.backend.submit(self.step_origin(), self.client.audited(proposal)).await?.outcome.check()?)
     }
 
-    /// Returns the stored outcome if this request is a replay.
+    /// Returns the stored outcome if this request is a retry, with the idempotency key of an earlier one.
     ///
     /// Handlers then skip their checks, which could fail because the original request has already taken effect.
     ///

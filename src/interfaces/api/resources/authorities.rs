@@ -43,6 +43,7 @@ fn routes() -> Vec<Route> {
 }
 
 async fn list(State(api): State<Api>) -> Json<AuthorityList> {
+    // The fleet is the whole replicated state, not only the agents.
     let fleet = api.backend.view().fleet;
     let items = fleet.authorities().map(|authority| Authority {
         number: authority.number,

@@ -17,6 +17,7 @@ use crate::resources::backup_age::BackupAge;
 struct Resource {
     name: &'static str,
     unit: CapacityUnit,
+    /// What to adjust when the resource runs short: a setting, or something outside Ampora.
     knob: &'static str,
     advice: &'static str,
 }
@@ -58,12 +59,14 @@ const RESOURCES: &[Resource] = &[
         knob: "node.data_dir",
         advice: "Enlarge the disk, or lower history.spool_max_bytes.",
     },
+    // The age of the oldest status of an agent that waits to be written to the Raft log.
     Resource {
         name: "report_lag",
         unit: CapacityUnit::Seconds,
         knob: "nodes",
         advice: "Look for agents in a crash loop and for a slow disk. Otherwise, add nodes.",
     },
+    // Until Postgres has them, events wait in the *spool*, the files of history on each node.
     Resource {
         name: "postgres_lag",
         unit: CapacityUnit::Seconds,
@@ -76,6 +79,7 @@ const RESOURCES: &[Resource] = &[
         knob: "postgres.max_pool_size",
         advice: "Lower it, or raise max_connections in Postgres.",
     },
+    // The difference between the clocks of the listed node and of the node that serves the request.
     Resource {
         name: "clock_skew",
         unit: CapacityUnit::Seconds,

@@ -111,7 +111,7 @@ async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest
     let proposal = CreateEnrollmentToken { token };
     let created = write.propose(&api, proposal).await?;
     let mut body = to_body(&api.backend.view(), now, &created);
-    // The IDs differ if the request was replayed. It then returns the original token, whose secret is not stored.
+    // The IDs differ if the request was retried. It then returns the original token, whose secret is not stored.
     if created.id == id {
         body.token = Some(secret);
     }

@@ -15,7 +15,7 @@ const MISSING: &str = "-";
 /// Length of an abbreviated hash.
 const HASH_CHARS: usize = 12;
 
-/// Formats a value.
+/// Formats a value for the terminal, in a table or elsewhere: escapes it, and shows `MISSING` if it is empty.
 pub(super) fn cell(value: impl Display) -> String {
     match value.to_string() {
         text if text.is_empty() => MISSING.to_owned(),

@@ -39,14 +39,17 @@ pub(crate) fn authenticate(
     })
 }
 
-/// Returns the sender of an export; `None` if it has no valid credential. Failures do not count toward the limit of
-/// attempts, because the collector of a forgotten agent would lock out its own supervisor.
+/// Returns the sender of an OTLP export; `None` if it has no valid credential.
+///
+/// Failures do not count toward the limit of attempts. After an agent's record is deleted, its collector goes on
+/// exporting with an invalid credential, which would otherwise lock out the supervisor at the same address.
 pub(crate) fn authenticate_export(node: &LocalNode, client: IpAddr, headers: &HeaderMap) -> Option<ExportSender> {
     let fleet = &node.consensus.view().fleet;
     let needs_token = node.settings.needs_token;
     if let Some(offered) = bearer_token(headers).filter(|text| text.starts_with(credential::PREFIX)) {
         let uid = credential::verify(fleet, offered, needs_token)?;
-        let quota_key = fleet.quota_key(Some(uid), None, Some(client));
+        let no_principal = None;
+        let quota_key = fleet.quota_key(Some(uid), no_principal, Some(client));
         let tap_points = headers.get(ampora_flow::TAP_POINTS_HEADER).cloned();
         return Some(ExportSender { origin: ExportOrigin::OfferedCredential(uid), quota_key, tap_points });
     }
@@ -82,6 +85,7 @@ fn bearer(fleet: &Fleet, text: &str) -> Result<Principal, AuthFailure> {
     let Some(secret) = AgentSecret::parse(text) else {
         let token = enrollment_token(fleet, text).ok_or(AuthFailure::Unknown)?;
         let principal = Principal::Token(Arc::clone(&token.id));
+        // Some tokens can only be exchanged for the credential of one agent, and open no connection themselves.
         return if token.exchange_only { Err(refused(EnrollmentRefusal::ExchangeOnly)) } else { Ok(principal) };
     };
     let hash = secret.hash();

@@ -48,6 +48,8 @@ static BY_HAND: LazyLock<BTreeMap<String, SettingType>> =
 const HEADER_KEYS: [&str; 3] = ["const_labels", "headers", "response_headers"];
 
 /// Checks every component that is defined. Collectors read the settings of unused components too.
+///
+/// `outline` has the IDs of the components and pipelines that the configuration defines and uses.
 pub(super) fn check(
     root: &YamlNode,
     outline: &Outline<'_>,
@@ -69,7 +71,7 @@ pub(super) fn check(
                 unchecked.extend((!settings.entries().is_empty()).then_some(Unchecked::ComponentsWithoutSchema));
                 continue;
             };
-            // `wrong_type` reports settings that are not a map.
+            // Settings that are not a map are reported elsewhere, by the rule `wrong_type`.
             if !settings.entries().is_empty() {
                 checker.check(settings, type_name);
             }
@@ -173,7 +175,7 @@ fn refined_type<'t>(key: &YamlNode, value: &YamlNode, listed: &'t str) -> &'t st
     }
 }
 
-/// Returns whether a value can be checked: it is not null, has no reference, and is not redacted.
+/// Returns whether a value can be checked: it is not null, has no `${…}` reference, and is not redacted.
 fn is_checkable(node: &YamlNode) -> bool {
     // Without quotes, `[REDACTED]` is parsed as a list.
     let is_redacted = matches!(node.items(), [item] if item.text() == Some(REPLACEMENT.trim_matches(['[', ']'])));

@@ -64,7 +64,7 @@ impl Fleet {
         self.lease(name).is_some_and(|lease| lease.fence == fence && self.is_lease_held(lease))
     }
 
-    /// All peers.
+    /// Iterates over the peer address and the key of each member, including this node.
     pub fn peers(&self) -> impl Iterator<Item = &Arc<Peer>> {
         self.peers.values()
     }

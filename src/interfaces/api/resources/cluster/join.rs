@@ -86,6 +86,7 @@ async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Res
         id: id.clone(),
         hash,
         uses,
+        // Deadline time is the replicated clock for expiries. It also advances while there is no leader.
         expires_at: view.fleet.deadline_time(now.fleet_time) + ttl_ms,
         created_at: now.wall_time,
         // Set by `Fleet::apply`.
@@ -97,9 +98,10 @@ async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Res
     api.backend.open_peer_listener().await?;
     let fleet = api.backend.view().fleet;
     let stored = fleet.join_tokens().find(|token| token.id == stored_id);
-    // If a request is replayed after its token was removed, report the token as expiring now.
+    // If a request is retried with the same idempotency key after its token was removed, report the token as expiring
+    // now.
     let expires_at = rfc3339(stored.map_or(now.wall_time, |token| token.created_at + ttl_ms));
-    // A replayed request returns the original token, whose secret is not stored.
+    // A retried request returns the original token, whose secret is not stored.
     let secret = (stored_id == id).then(|| new_token.encode());
     let first_address = new_token.addresses.first().map_or("", |address| &**address);
     let commands = secret.as_deref().map(|token| join_commands(token, first_address, &view, uses));
@@ -109,7 +111,7 @@ async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Res
     Ok((StatusCode::CREATED, Json(body)).into_response())
 }
 
-/// Validates the lifetime of a join token or an invitation, and returns it in milliseconds.
+/// Validates the lifetime of a join token or of an invitation for another cluster, and returns it in milliseconds.
 pub(crate) fn token_ttl_ms(seconds: Option<u64>) -> Result<u64, Problem> {
     Ok(check_range("/ttl_seconds", seconds.unwrap_or(DEFAULT_TTL_SECONDS), TTL_SECONDS_MAX)? * 1_000)
 }
@@ -135,6 +137,7 @@ pub(crate) fn generate_token(api: &Api, view: &View) -> DecodedJoinToken {
     let addresses = peers.iter().take(ADDRESSES_MAX);
     let keys = peers.iter().take(KEYS_MAX);
     DecodedJoinToken {
+        // The lineage is the random ID of the cluster. A restore assigns a new one.
         cluster: view.fleet.meta().lineage,
         addresses: addresses.map(|peer| peer.address.clone()).collect(),
         keys: keys.map(|peer| peer.key).collect(),
@@ -181,7 +184,8 @@ fn join_commands(token: &str, peer_address: &str, view: &View, uses: u32) -> Vec
     lines.collect()
 }
 
-/// Returns the ports that any member uses.
+/// Returns the ports that any member uses. Its `Peer` record has the port for other nodes, and its `Node` record the
+/// rest.
 fn ports_in_use(view: &View) -> BTreeSet<u16> {
     let port = |address: &str| address.rsplit_once(':')?.1.parse().ok();
     let peers = view.fleet.peers().filter_map(|peer| port(&peer.address));

@@ -65,7 +65,7 @@ async fn set_role(State(api): State<Api>, write: WriteRequest) -> Result<(Status
     let before = role_of(&status, node);
     let proposal = SetMemberRole { node, before, role };
     write.propose(&api, proposal).await?;
-    // A replayed request may have been superseded by a newer one.
+    // A retried request may have been superseded by a newer one.
     let is_still_requested = api.backend.view().fleet.is_demoted(node) == (role == MemberRole::Learner);
     let is_done = !is_still_requested || is_immediate && api.backend.wait_for_role(node, role).await;
     let membership = membership(&api.backend.status());
@@ -141,7 +141,8 @@ async fn demote_before_removal(api: &Api, write: &WriteRequest, node: NodeId) ->
     Err(Problem::new(Code::OutcomeUnknown, detail))
 }
 
-/// Returns whether a request is a replay, which gets its original outcome without validation.
+/// Returns whether a request is a retry with the same idempotency key, which gets its original outcome without
+/// validation.
 fn is_replay(view: &View, write: &WriteRequest) -> bool {
     stored_result(view, write).is_some()
 }

@@ -59,7 +59,7 @@ async fn replayed_role_change_is_audited_once() {
     let promoted = app.set_member_role(3, "voter", "k2").await.ok(200);
     assert_eq!(promoted["voters"], json!([1, 2, 3]));
     assert_eq!((app.audit_count("node.promote").await, app.is_demoted(3)), (1, false));
-    // A late replay does not undo the newer change.
+    // A late retry does not undo the newer change.
     let step_count = app.membership_steps().len();
     let late_replay = app.set_member_role(3, "learner", "k1").await.ok(200);
     assert_eq!(late_replay["voters"], json!([1, 2, 3]));

@@ -120,6 +120,7 @@ pub(crate) fn describe_node(
     ClusterNode {
         admin_address: node_text(|node| &node.admin_address),
         feature_level: peer.map(|peer| peer.level),
+        // A node that an operator has demoted is held back from automatic promotion.
         held: view.fleet.is_demoted(id),
         id: id.0,
         lag: lag(view, status, progress, id),
@@ -145,7 +146,8 @@ fn lag(view: &View, status: &RaftStatus, progress: &Progress, id: NodeId) -> Opt
     Some(committed.saturating_sub(node_index))
 }
 
-/// Counts the sessions of a node, with those of agents that have no description yet.
+/// Counts the sessions of a node, including those of agents that have not sent an `AgentDescription` and so are not in
+/// the index.
 fn count_sessions(index: &AgentIndex, node: NodeId) -> usize {
     let undescribed = index.fleet.undescribed_agents().filter_map(|record| index.fleet.valid_session(record));
     index.count_owned(node) + undescribed.filter(|session| session.node == node).count()
@@ -157,6 +159,7 @@ fn count_agents(index: &AgentIndex) -> AgentCounts {
         unhealthy: index.count(Condition::Unhealthy),
         unknown: index.count(Condition::Unknown),
         stale: index.count(Condition::Stale),
+        // An agent has *left* if it announced its disconnection.
         disconnected: index.count(Condition::Disconnected) + index.count(Condition::Left),
         left: index.count(Condition::Left),
         config_failed: index.count_config(ConfigCondition::Failed),

@@ -55,6 +55,7 @@ struct RetainedSnapshot {
     header: Header,
     fleet: Fleet,
     agent_count: usize,
+    /// The expiry on this node's monotonic clock, `CLOCK_BOOTTIME`.
     expires_at: BootTime,
     expires_at_wall: WallTime,
 }
@@ -117,11 +118,12 @@ pub(super) fn routes() -> Vec<Route> {
             .response_as::<String>(200, "application/octet-stream", "The backup")
             .response_header("Content-Disposition", "A suggested file name")
             .errors(&[Code::SnapshotNotFound])
+            // The audit record of the download is written to the Raft log.
             .with_proposal_errors(),
     ]
 }
 
-/// Takes a snapshot. A replayed request returns the same one as long as it is retained.
+/// Takes a snapshot. A retried request returns the same one as long as it is retained.
 async fn take(
     State(api): State<Api>,
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
@@ -238,6 +240,7 @@ fn stream_backup(
 ) -> impl Stream<Item = io::Result<Bytes>> {
     let (sender, receiver) = mpsc::channel(CHUNKS_BUFFERED);
     drop(tokio::task::spawn_blocking(move || {
+        // The files of configurations are not in memory, but in the node's own store.
         let read_stored_row = |key: &_| backend.row(key);
         let write_chunk = |chunk| send_chunk(&sender, BackupChunk::Bytes(Bytes::from(chunk)), stall_timeout);
         let last_chunk = match backup::export(&retained.fleet, &retained.header, read_stored_row, write_chunk) {

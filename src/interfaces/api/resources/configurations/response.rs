@@ -15,10 +15,11 @@ use ampora_time::timestamp::rfc3339;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-/// The maximum number of failures that a configuration or a version lists.
+/// The maximum number of failures that a configuration or a version lists. These are the failures that still block a
+/// version in some group.
 const FAILURES_MAX: usize = 20;
 
-/// Returns a configuration as an item of a list.
+/// Returns a configuration as an item of a list. `used_by` has the groups that use it.
 pub(crate) fn configuration_summary(
     fleet: &Fleet,
     configuration: &Configuration,
@@ -55,6 +56,7 @@ pub(super) fn configuration_body(
     let ConfigurationSummary { failures, hash, name, newest, team, updated_at, updated_by, versions_count, .. } =
         configuration_summary(fleet, configuration, Vec::new());
     rest::Configuration {
+        // The directory of `ampora apply` that manages the configuration, if any.
         source: source_ownership(fleet, &ObjectKind::Configuration.named(configuration.name.clone())),
         applied_index,
         r#continue,

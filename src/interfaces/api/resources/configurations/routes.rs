@@ -69,6 +69,7 @@ fn routes() -> Vec<Route> {
 /// Returns the routes that check and delete configurations.
 fn check_and_delete_routes() -> Vec<Route> {
     vec![
+        // This changes nothing, but reads its body as a `WriteRequest`, and so has the errors of a write.
         Route::write(CHECK_CONFIGURATION, VIEWER, draft::check_draft)
             .description(
                 "Stores nothing. Files are merged in name order, with the unnamed file last. An \
@@ -83,8 +84,8 @@ fn check_and_delete_routes() -> Vec<Route> {
             .returns(200, "The result of the check")
             .errors(&[Code::GroupNotFound, Code::InvalidSelector]),
         Route::new(SHOW_COLLECTOR_SETTINGS, VIEWER, draft::show_settings)
-            .description("Checks use this table, and editors can complete settings from it.")
-            .returns(200, "The table"),
+            .description("Checks use this schema of the settings of components, and editors can complete from it.")
+            .returns(200, "The schema of the settings of common components"),
         Route::write(DELETE_CONFIGURATION, OPERATOR, delete::delete)
             .description(
                 "Fails while a group uses the configuration. Agents that run it keep running it. If \

@@ -88,6 +88,7 @@ fn target_body(fleet: &Fleet, target: &Target) -> DispatchTarget {
         Target::Selector(_) => {}
         Target::Bulk(bulk) => match &bulk.selection {
             Selection::Selector(_) => {}
+            // `listed` counts the uids in the request, including agents that were offline or lack the capability.
             Selection::Agents => body.listed = Some(bulk.eligible + bulk.offline + bulk.incapable),
             Selection::Filter { text, excluded_count } => {
                 body.filter = Some(ampora_redact::selector(text));

@@ -74,7 +74,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
     });
     let own_name = api.cluster_name(&view.fleet);
     write.propose(&api, region_proposal(&form.name, own_name.clone(), step)).await?;
-    // On a replay, the stored invitation is the original one. Only its hash is stored, so no token can be returned.
+    // On a retry, the stored invitation is the original one. Only its hash is stored, so no token can be returned.
     let fleet = api.backend.view().fleet;
     let stored = fleet.regions().invitations.get(&*form.name);
     let token_text = stored.filter(|stored| stored.hash == hash).map(|_| token.encode_invitation());

@@ -126,7 +126,7 @@ async fn remove(
 ) -> Result<StatusCode, Problem> {
     let remote = api.remote(&name);
     write.propose(&api, region_proposal(&name, None, RegionStep::Remove)).await?;
-    // Notify the region only if it is no longer listed here. If this request is a replay, the region may have been
+    // Notify the region only if it is no longer listed here. If this request is a retry, the region may have been
     // added again since the original request.
     if let (Ok(remote), Err(_)) = (remote, api.remote(&name)) {
         let notify_region = async {

@@ -90,7 +90,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response,
     };
     let created = write.propose(&api, CreateToken { token }).await?;
     let mut body = to_body(&api.backend.view(), now, &created);
-    // A replayed request returns the original token, whose secret is not stored.
+    // A retried request returns the original token, whose secret is not stored.
     if created.id == id {
         body.token = Some(secret);
     }

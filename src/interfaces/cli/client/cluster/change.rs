@@ -79,6 +79,7 @@ const LEADER: Renderers<Leader> = Renderers {
     names: |leader| vec![optional(leader.leader_id)],
 };
 
+/// The feature level is the cluster-wide version that enables features once all nodes have them.
 const FEATURE_LEVEL: Renderers<FeatureLevel> = Renderers {
     text: |FeatureLevel { feature_level, previous_level, irreversible, dry_run }, _| {
         if irreversible.is_empty() {
