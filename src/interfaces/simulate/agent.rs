@@ -26,7 +26,8 @@ const CAPABILITIES: u64 = bits::REPORTS_STATUS
 /// The error of each exporter of an agent with [`Profile::Degraded`].
 const EXPORT_ERROR: &str = "rpc error: code = Unavailable desc = connection refused";
 
-/// The components of an agent with [`Profile::Tappable`], by kind. They include those that samples and volume need.
+/// The components of an agent with [`Profile::SupportsSampling`], by kind. They include those that samples and volume
+/// need.
 const COMPONENTS: [(&str, &[&str]); 5] = [
     ("receivers", &["filelog", "hostmetrics", "otlp", "prometheus"]),
     ("processors", &["attributes", "batch", "filter", "memory_limiter", "probabilistic_sampler", "transform"]),
@@ -58,7 +59,8 @@ impl SimulatedAgent {
     pub(super) fn new(plan: &SimulationPlan, number: usize, wall_time: WallTime) -> Self {
         let mut effective_body = format!("# agent {number}\n").into_bytes();
         effective_body.resize(plan.effective_bytes.max(effective_body.len()), b'#');
-        let reports_components = if plan.profile == Profile::Tappable { bits::REPORTS_AVAILABLE_COMPONENTS } else { 0 };
+        let reports_components =
+            if plan.profile == Profile::SupportsSampling { bits::REPORTS_AVAILABLE_COMPONENTS } else { 0 };
         Self {
             sender: Sender::new(plan, number, CAPABILITIES | reports_components),
             effective_body: Bytes::from(effective_body),
@@ -87,7 +89,7 @@ impl SimulatedAgent {
                 (_, true) => wire::RemoteConfigStatuses::Failed,
                 (_, false) => wire::RemoteConfigStatuses::Applied,
             })),
-            available_components: (plan.profile == Profile::Tappable).then(components),
+            available_components: (plan.profile == Profile::SupportsSampling).then(components),
             ..self.sender.next_message()
         };
         encode_frame(&message)
@@ -231,7 +233,7 @@ impl Agent for SimulatedAgent {
             | Profile::Breaking
             | Profile::Silent
             | Profile::Degraded
-            | Profile::Tappable => {}
+            | Profile::SupportsSampling => {}
             Profile::Chatty => {
                 let text = format!("queue {}", self.round % 97);
                 message.health = Some(self.health(true, &text, NO_ERROR));

@@ -32,7 +32,7 @@ pub enum Profile {
     Degraded,
     /// As idle, but it reports the components for taps and volume. With own metrics, it feeds both with made-up logs.
     #[value(skip)]
-    Tappable,
+    SupportsSampling,
 }
 
 /// The marker of a bad configuration for [`Profile::Refusing`] and similar profiles.

@@ -366,7 +366,7 @@ fn period(plan: &SimulationPlan) -> Duration {
         | Profile::Breaking
         | Profile::Silent
         | Profile::Degraded
-        | Profile::Tappable => plan.heartbeat,
+        | Profile::SupportsSampling => plan.heartbeat,
         Profile::Chatty => Duration::from_secs(1),
         Profile::CrashLooping => Duration::from_secs(5),
     }

@@ -58,7 +58,7 @@ impl Exports {
     /// Gives an agent a collector, which runs until `tasks` stop.
     pub(crate) fn attach(self: &Arc<Self>, agent: Box<dyn Agent>, profile: Profile, tasks: &Tasks) -> Box<dyn Agent> {
         let (launch, launches) = watch::channel(Launch::default());
-        if profile == Profile::Tappable {
+        if profile == Profile::SupportsSampling {
             tasks.spawn(tasks.stopping().run_until_cancelled_owned(self.clone().run_added_exporters(launches.clone())));
         }
         tasks.spawn(tasks.stopping().run_until_cancelled_owned(self.clone().run(launches)));

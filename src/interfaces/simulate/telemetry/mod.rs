@@ -90,7 +90,7 @@ impl Agent for ReportingAgent {
                 && let Some(config) = config
             {
                 launch.pipelines = self.cache.pipelines(&config);
-                if plan.profile == Profile::Tappable {
+                if plan.profile == Profile::SupportsSampling {
                     launch.added = AddedExporter::all_in(&config);
                 }
                 restarts = true;

@@ -58,7 +58,7 @@ async fn set_role(State(api): State<Api>, write: WriteRequest) -> Result<(Status
     let view = api.backend.view();
     let status = api.backend.status();
     let mut is_immediate = true;
-    if !is_replay(&view, &write) {
+    if !is_retry(&view, &write) {
         require_member(&view, &status, node)?;
         is_immediate = check_role_change(&api, &view, &status, node, role)?;
     }
@@ -110,7 +110,7 @@ async fn remove(
     let node = NodeId(id);
     let view = api.backend.view();
     let status = api.backend.status();
-    if !is_replay(&view, &write) {
+    if !is_retry(&view, &write) {
         require_member(&view, &status, node)?;
         let voters = current_voters(&view, &status);
         require_quorum(voters.check_removal(node, &format!("removing node {node}")))?;
@@ -143,7 +143,7 @@ async fn demote_before_removal(api: &Api, write: &WriteRequest, node: NodeId) ->
 
 /// Returns whether a request is a retry with the same idempotency key, which gets its original outcome without
 /// validation.
-fn is_replay(view: &View, write: &WriteRequest) -> bool {
+fn is_retry(view: &View, write: &WriteRequest) -> bool {
     stored_result(view, write).is_some()
 }
 

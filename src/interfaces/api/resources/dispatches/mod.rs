@@ -136,8 +136,8 @@ async fn create(
             .await;
     // A retried request returns its original result, even if more agents match by now.
     let key = write.origin.idempotency.as_ref().map(|idempotency| RowKey::Idempotency(idempotency.key.clone()));
-    let is_replay = key.is_some_and(|key| api.backend.view().fleet.row(&key).is_some());
-    if is_dry_run || !is_replay {
+    let is_retry = key.is_some_and(|key| api.backend.view().fleet.row(&key).is_some());
+    if is_dry_run || !is_retry {
         recipients.check_max_affected(query.max_affected.into_iter().chain(form.max_affected).min())?;
     }
     if is_dry_run {

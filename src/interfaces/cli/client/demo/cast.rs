@@ -58,7 +58,7 @@ pub(super) const PAYMENTS: Group = Group {
     parts: &[LONG_RETRY],
     addresses: &[],
     traffic: Some([730, 240, 410]),
-    agents: &[("eu-west", 20, OLDER, Profile::Tappable)],
+    agents: &[("eu-west", 20, OLDER, Profile::SupportsSampling)],
 };
 
 pub(super) const PROD_GATEWAYS: Group = Group {
