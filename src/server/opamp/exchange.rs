@@ -190,7 +190,8 @@ pub struct ExportSender {
     pub origin: ExportOrigin,
     /// The party that is charged for the export.
     pub quota_key: QuotaKey,
-    /// The value of [`ampora_flow::TAP_POINTS_HEADER`], which names the places in the pipelines that the data comes from.
+    /// The value of [`ampora_flow::TAP_POINTS_HEADER`], which names the places in the pipelines that the data comes
+    /// from.
     pub tap_points: Option<http::HeaderValue>,
 }
 

@@ -8,8 +8,8 @@ use ampora_redact::{Certainty, REPLACEMENT};
 use super::setting::SettingValue;
 use super::{Adoption, LIST_LEN_MAX};
 
-/// The marks of likely and of possible secrets. They are Unicode noncharacters. `yaml::substitute_for_parser` uses different ones,
-/// so the two cannot collide.
+/// The marks of likely and of possible secrets. They are Unicode noncharacters. `yaml::substitute_for_parser` uses
+/// different ones, so the two cannot collide.
 const LIKELY_MARK: &str = "\u{fdee}";
 const POSSIBLE_MARK: &str = "\u{fdef}";
 

@@ -164,7 +164,8 @@ impl Relation {
     }
 }
 
-/// Returns the value of a setting, unless it cannot be checked (see `is_checkable`) or an enclosing map may be disabled.
+/// Returns the value of a setting, unless it cannot be checked (see `is_checkable`) or an enclosing map may be
+/// disabled.
 fn checkable_value<'a>(settings: &'a YamlNode, name: &str) -> Option<&'a YamlNode> {
     let is_on =
         |map: &YamlNode| map.get("enabled").is_none_or(|enabled| enabled.text().is_some_and(|text| text == "true"));
