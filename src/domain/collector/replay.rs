@@ -1,9 +1,10 @@
 //! Rewrites a configuration for a replay, which runs a sample of records through its processors.
 //!
-//! A listener replaces the receivers of each pipeline, and a sink gets the records after each processor, or *step*.
+//! Each pipeline gets one local OTLP receiver instead of its own receivers. After each processor (a *step*), an
+//! exporter posts a copy of the records to a local HTTP server (the *sink*).
 //!
-//! The document has only processors and connectors of listed types, which read no file and open no connection. It has
-//! no reference that a collector would look up.
+//! The generated configuration has only processors and connectors of the types in `EXACT` and `STATEFUL`, which read no
+//! file and open no connection. It has no `${…}` reference that a collector would look up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -55,8 +56,9 @@ const STATEFUL: [&str; 8] = [
     "tailsampling",
 ];
 
-/// The texts in settings that make a step approximate, each with the reason.
-const APPROXIMATION_SIGNS: [(&[&str], &str); 3] = [
+/// The substrings of settings that make a step approximate, each with the reason. The last row is there because a
+/// replay stores the number of each record in its OTLP field `flags`.
+const INEXACT_IF_SETTINGS_CONTAIN: [(&[&str], &str); 3] = [
     (&[PLACEHOLDER], "a placeholder stands for a secret or a label in its settings"),
     (
         &["from_context", "request[", "otelcol.client", "otelcol.grpc"],
@@ -69,7 +71,8 @@ const APPROXIMATION_SIGNS: [(&[&str], &str); 3] = [
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CollectorBuild {
     pub version: String,
-    /// The names of its types, by section and by normalized type.
+    /// Maps a section and a type without underscores, such as `otlphttp`, to this build's spelling, such as
+    /// `otlp_http`.
     types: BTreeMap<(String, String), String>,
 }
 
@@ -80,7 +83,7 @@ impl CollectorBuild {
     /// Fails with the reason if the text is something else, or if the collector lacks a component that every replay
     /// needs.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let root = crate::synopsis::parse(text.as_bytes());
+        let root = crate::synopsis::parse_yaml(text.as_bytes());
         let version = root.as_ref().and_then(|root| root.at(&["buildinfo", "version"])?.text());
         let (root, version) = root.as_ref().zip(version).ok_or("it does not list its components like a collector")?;
         let mut build = Self { version: version.to_owned(), ..Self::default() };
@@ -122,8 +125,8 @@ pub struct ReplayedComponent {
     pub treatment: Treatment,
     /// Its settings as they are replayed, in the flow style of YAML.
     pub settings: String,
-    /// The texts in its settings.
-    pub texts: Vec<String>,
+    /// Every scalar string in its settings.
+    pub scalar_values: Vec<String>,
 }
 
 impl ReplayedComponent {
@@ -135,16 +138,20 @@ impl ReplayedComponent {
     fn new(root: &YamlNode, section: &str, id: &str, build: &CollectorBuild) -> Self {
         let kind = type_of(id);
         let node = pipelines::settings(root, section, id);
-        let settings = node.map_or_else(|| "null".to_owned(), |node| document::write(node, &BTreeSet::new()));
-        let mut texts = Vec::new();
-        node.inspect(|node| node.for_each_text(&mut |text| texts.push(text.to_owned())));
+        // A replay provides no environment variables, so `document::write` replaces references to them with dummy
+        // values.
+        let known_env_vars = BTreeSet::new();
+        let settings = node.map_or_else(|| "null".to_owned(), |node| document::write(node, &known_env_vars));
+        let mut scalar_values = Vec::new();
+        node.inspect(|node| node.for_each_text(&mut |text| scalar_values.push(text.to_owned())));
         let is_from_host = |text: &String| {
             text.starts_with("${")
                 && text.contains(':')
                 && !["${env:", "${ampora:"].iter().any(|prefix| text.starts_with(prefix))
         };
-        let approximation =
-            APPROXIMATION_SIGNS.into_iter().find(|(signs, _)| signs.iter().any(|sign| settings.contains(sign)));
+        let approximation = INEXACT_IF_SETTINGS_CONTAIN
+            .into_iter()
+            .find(|(needles, _)| needles.iter().any(|needle| settings.contains(needle)));
         let skipped = |reason: &str| Treatment::Skipped(reason.to_owned());
         let approximate = |reason: &str| Treatment::Approximate(reason.to_owned());
         let treatment = match approximation {
@@ -152,21 +159,21 @@ impl ReplayedComponent {
             _ if pipelines::is_host_bound(id) => skipped("it asks its host or the network"),
             _ if !EXACT.contains(&&*kind) && !STATEFUL.contains(&&*kind) => skipped("Ampora does not replay its type"),
             _ if build.name_of(section, id).is_none() => skipped("the collector of the replay lacks its type"),
-            _ if texts.iter().any(is_from_host) => skipped("it takes settings from a file or URL of its host"),
+            _ if scalar_values.iter().any(is_from_host) => skipped("it takes settings from a file or URL of its host"),
             _ if STATEFUL.contains(&&*kind) => approximate("it keeps state, and a sample has gaps and parts of traces"),
             Some((_, reason)) => approximate(reason),
-            None if node.is_some_and(|node| document::has_stand_ins(node, &BTreeSet::new())) => {
+            None if node.is_some_and(|node| document::has_stand_ins(node, &known_env_vars)) => {
                 approximate("the value 1 stands for a reference in its settings")
             }
             None => Treatment::Exact,
         };
-        Self { id: id.to_owned(), kind, treatment, settings, texts }
+        Self { id: id.to_owned(), kind, treatment, settings, scalar_values }
     }
 }
 
 /// A pipeline in a replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lane {
+pub struct PlannedPipeline {
     pub id: String,
     pub signal: Signal,
     /// The IDs of its receivers, including connectors.
@@ -177,10 +184,17 @@ pub struct Lane {
     pub exporters: Vec<(String, Option<Arc<str>>)>,
 }
 
+/// One of the generated pipelines into which a [`PlannedPipeline`] is cut. It ends with an exporter to the sink.
+struct SubPipeline<'a> {
+    processor: Option<&'a String>,
+    /// The number of steps before its exporter, including those that do not run.
+    steps_done: usize,
+}
+
 /// The reason why files cannot be replayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
-    /// The files are for another kind of agent, or a reference stands for pipelines or components.
+    /// The files are for another kind of agent, or a `${…}` reference stands for pipelines or components.
     #[error("the files do not spell out the pipelines of a collector")]
     NoPipelines,
     /// The pipelines have too many steps.
@@ -191,12 +205,11 @@ pub enum PlanError {
 /// The replay of one configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// The pipelines.
-    pub lanes: Vec<Lane>,
+    pub pipelines: Vec<PlannedPipeline>,
     /// The connectors that the pipelines use. One that does not run counts as an exporter.
     pub connectors: BTreeMap<String, ReplayedComponent>,
-    /// The receivers of the old files with which these are compared. `route` never takes one of them for a renamed
-    /// receiver of the sample.
+    /// The IDs of the receivers in the configuration with which this one is compared. They are not new, so `route` does
+    /// not mistake them for renamed receivers.
     pub earlier_receivers: BTreeSet<String>,
     /// The name of the exporter for OTLP/HTTP.
     exporter: String,
@@ -208,7 +221,7 @@ impl Plan {
     /// # Errors
     /// See [`PlanError`].
     pub fn new(files: &Files, build: &CollectorBuild) -> Result<Self, PlanError> {
-        let root = destinations::merged(files).ok_or(PlanError::NoPipelines)?;
+        let root = destinations::merge_readable_files(files).ok_or(PlanError::NoPipelines)?;
         let all = pipelines::read(&root).filter(|all| !all.is_empty()).ok_or(PlanError::NoPipelines)?;
         if all.iter().map(|pipeline| pipeline.processors.len()).sum::<usize>() > STEPS_MAX {
             return Err(PlanError::TooLarge);
@@ -217,7 +230,7 @@ impl Plan {
         let connectors: BTreeSet<_> = ends.filter(|id| pipelines::is_connector(&root, id)).collect();
         let connectors =
             connectors.into_iter().map(|id| (id.clone(), ReplayedComponent::new(&root, "connectors", id, build)));
-        let lane = |pipeline: &Pipeline| Lane {
+        let plan_pipeline = |pipeline: &Pipeline| PlannedPipeline {
             id: pipeline.id.clone(),
             signal: pipeline.signal,
             receivers: pipeline.receivers.clone(),
@@ -234,9 +247,9 @@ impl Plan {
             ),
         };
         let exporter = build.name_of("exporters", "otlphttp").cloned().unwrap_or_default();
-        let lanes = all.iter().map(lane).collect();
+        let pipelines = all.iter().map(plan_pipeline).collect();
         let connectors = connectors.collect();
-        Ok(Self { lanes, connectors, earlier_receivers: BTreeSet::new(), exporter })
+        Ok(Self { pipelines, connectors, earlier_receivers: BTreeSet::new(), exporter })
     }
 
     /// Returns `true` if an ID is that of a connector which runs.
@@ -244,40 +257,45 @@ impl Plan {
         self.connectors.get(id).is_some_and(ReplayedComponent::runs)
     }
 
-    /// Returns the indices of the lanes into which a batch from one of these `receivers` is fed.
+    /// Returns the indices of the pipelines into which a batch from one of these `receivers` is fed.
     ///
-    /// If no lane has such a receiver, a new receiver of the same type is taken to be the renamed one. If `receivers`
-    /// is empty, all lanes of the signal that have a receiver are returned.
+    /// If no pipeline has such a receiver, a new receiver of the same type is taken to be the renamed one. If
+    /// `receivers` is empty, all pipelines of the signal that have a receiver are returned.
     pub fn route(&self, signal: Signal, receivers: &[Arc<str>]) -> Vec<usize> {
         let matching = |is_meant: &dyn Fn(&str) -> bool| {
-            let is_fed =
-                |lane: &Lane| lane.receivers.iter().any(|id| !self.connectors.contains_key(id) && is_meant(id));
-            let lanes = self.lanes.iter().zip(0..).filter(|(lane, _)| lane.signal == signal && is_fed(lane));
-            Some(Vec::from_iter(lanes.map(|(_, index)| index))).filter(|found| !found.is_empty())
+            let is_fed = |pipeline: &PlannedPipeline| {
+                pipeline.receivers.iter().any(|id| !self.connectors.contains_key(id) && is_meant(id))
+            };
+            let pipelines =
+                self.pipelines.iter().zip(0..).filter(|(pipeline, _)| pipeline.signal == signal && is_fed(pipeline));
+            Some(Vec::from_iter(pipelines.map(|(_, index)| index))).filter(|found| !found.is_empty())
         };
-        let by_id = matching(&|id| receivers.is_empty() || receivers.iter().any(|own| **own == *id));
-        let is_renamed =
-            |id: &str| !self.earlier_receivers.contains(id) && receivers.iter().any(|own| type_of(own) == type_of(id));
+        let by_id =
+            matching(&|id| receivers.is_empty() || receivers.iter().any(|sample_receiver| **sample_receiver == *id));
+        let is_renamed = |id: &str| {
+            !self.earlier_receivers.contains(id)
+                && receivers.iter().any(|sample_receiver| type_of(sample_receiver) == type_of(id))
+        };
         by_id.or_else(|| matching(&is_renamed)).unwrap_or_default()
     }
 
     /// Returns `true` if a step is approximate, as every step with state is.
     pub fn has_approximate_step(&self) -> bool {
-        let mut steps = self.lanes.iter().flat_map(|lane| &lane.steps).chain(self.connectors.values());
+        let mut steps = self.pipelines.iter().flat_map(|pipeline| &pipeline.steps).chain(self.connectors.values());
         steps.any(|step| matches!(step.treatment, Treatment::Approximate(_)))
     }
 
-    /// Returns `true` if an exporter belongs to a lane that a connector feeds.
-    pub fn lies_behind(&self, exporter: &str, connector: &str) -> bool {
-        let mut fed = self.lanes.iter().filter(|lane| lane.receivers.iter().any(|id| id == connector));
-        fed.any(|lane| lane.exporters.iter().any(|(id, _)| id == exporter))
+    /// Returns `true` if an exporter belongs to a pipeline that a connector feeds.
+    pub fn is_downstream_of(&self, exporter: &str, connector: &str) -> bool {
+        let mut fed = self.pipelines.iter().filter(|pipeline| pipeline.receivers.iter().any(|id| id == connector));
+        fed.any(|pipeline| pipeline.exporters.iter().any(|(id, _)| id == exporter))
     }
 
-    /// Writes the configuration.
+    /// Writes the configuration for the collector of the replay.
     ///
-    /// Lane `n` listens on `ports[n]`, and sends its records after `k` steps to `SINK/n/k`, if the last of those steps
-    /// runs. It sends them before its first step only if a connector feeds it or none of its steps runs.
-    pub fn document(&self, ports: &[u16], sink: &str) -> String {
+    /// Pipeline `n` listens on `ports[n]`. After each step `k` that runs, counted from 1, it posts its records to
+    /// `{sink}/n/k`. It posts its input, with `k = 0`, only if a connector feeds it or none of its steps runs.
+    pub fn to_collector_config(&self, ports: &[u16], sink: &str) -> String {
         let mut root = json!({"receivers": {}, "exporters": {}, "service": {"telemetry": {
             "metrics": {"level": "none"},
             "logs": {"encoding": "json", "sampling": {"enabled": false}, "disable_stacktrace": true},
@@ -288,40 +306,46 @@ impl Plan {
             .filter(|connector| connector.runs())
             .map(|connector| (connector.id.clone(), connector.settings.as_str()))
             .collect();
-        for ((index, lane), port) in self.lanes.iter().enumerate().zip(ports) {
+        for ((index, pipeline), port) in self.pipelines.iter().enumerate().zip(ports) {
             let listener = format!("otlp/replay-{index}");
             root["receivers"][&listener] = json!({"protocols": {"http": {"endpoint": format!("127.0.0.1:{port}")}}});
-            let feeders = lane.receivers.iter().filter(|id| self.is_running_connector(id)).cloned();
-            let mut name = lane.id.clone();
+            let feeders = pipeline.receivers.iter().filter(|id| self.is_running_connector(id)).cloned();
+            let mut name = pipeline.id.clone();
             let mut receivers = Vec::from_iter([listener].into_iter().chain(feeders));
-            let running = lane.steps.iter().zip(1..).filter(|(step, _)| step.runs());
-            let mut pieces: Vec<_> = running.map(|(step, passed)| (Some(&step.id), passed)).collect();
-            if receivers.len() > 1 || pieces.is_empty() {
-                pieces.insert(0, (None, 0));
+            let running = pipeline.steps.iter().zip(1..).filter(|(step, _)| step.runs());
+            let mut sub_pipelines: Vec<_> =
+                running.map(|(step, steps_done)| SubPipeline { processor: Some(&step.id), steps_done }).collect();
+            if receivers.len() > 1 || sub_pipelines.is_empty() {
+                sub_pipelines.insert(0, SubPipeline { processor: None, steps_done: 0 });
             }
-            for (position, (step, passed)) in pieces.iter().enumerate() {
-                let exporter = format!("{}/replay-{index}-{passed}", self.exporter);
-                let next = format!("replay-{index}-{passed}");
+            for (position, SubPipeline { processor, steps_done }) in sub_pipelines.iter().enumerate() {
+                let exporter = format!("{}/replay-{index}-{steps_done}", self.exporter);
+                let next = format!("replay-{index}-{steps_done}");
                 root["exporters"][&exporter] = json!({
-                    format!("{}_endpoint", lane.signal): format!("{sink}/{index}/{passed}"),
+                    format!("{}_endpoint", pipeline.signal): format!("{sink}/{index}/{steps_done}"),
                     "compression": "none",
                     "retry_on_failure": {"enabled": false},
                     "sending_queue": {"enabled": false},
                 });
-                let onward: Vec<_> = if position + 1 < pieces.len() {
+                let onward: Vec<_> = if position + 1 < sub_pipelines.len() {
                     connectors.insert(format!("forward/{next}"), "{}");
                     vec![format!("forward/{next}")]
                 } else {
-                    lane.exporters.iter().map(|(id, _)| id.clone()).filter(|id| self.is_running_connector(id)).collect()
+                    pipeline
+                        .exporters
+                        .iter()
+                        .map(|(id, _)| id.clone())
+                        .filter(|id| self.is_running_connector(id))
+                        .collect()
                 };
                 let exporters = [&[exporter], &onward[..]].concat();
                 root["service"]["pipelines"][&name] =
-                    json!({"receivers": receivers, "processors": Vec::from_iter(step), "exporters": exporters});
-                name = format!("{}/{next}", lane.signal);
+                    json!({"receivers": receivers, "processors": Vec::from_iter(processor), "exporters": exporters});
+                name = format!("{}/{next}", pipeline.signal);
                 receivers = onward;
             }
         }
-        let steps = self.lanes.iter().flat_map(|lane| &lane.steps).filter(|step| step.runs());
+        let steps = self.pipelines.iter().flat_map(|pipeline| &pipeline.steps).filter(|step| step.runs());
         let processors = steps.map(|step| (step.id.clone(), step.settings.as_str())).collect();
         let section = |all: &BTreeMap<String, &str>| {
             Vec::from_iter(all.iter().map(|(id, settings)| format!("{}: {settings}", Value::from(id.as_str()))))

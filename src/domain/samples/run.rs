@@ -67,14 +67,14 @@ pub struct Run {
     pub(crate) plan: Plan,
     pub(crate) input: Arc<Input>,
     pub(crate) failures: Vec<Failure>,
-    /// The records that the collector has sent back, by the index of their lane and the number of steps that they have
-    /// passed.
+    /// The records that the collector has sent back, by the index of their pipeline and the number of steps that they
+    /// have passed.
     points: BTreeMap<(usize, usize), Vec<Record>>,
 }
 
 impl Run {
-    /// Decodes the requests that the collector has sent back. Each comes with the index of its lane and the number of
-    /// steps that it has passed.
+    /// Decodes the requests that the collector has sent back. Each comes with the index of its pipeline and the number
+    /// of steps that it has passed.
     ///
     /// # Errors
     /// Fails if a request is malformed, or if the repeated resources and scopes exceed `REPEATED_BYTES_MAX`.
@@ -86,7 +86,7 @@ impl Run {
         let mut points = BTreeMap::<_, Vec<_>>::new();
         let mut room = REPEATED_BYTES_MAX;
         for (point, request) in requests {
-            let signal = plan.lanes.get(point.0).ok_or(BatchError::Malformed)?.signal;
+            let signal = plan.pipelines.get(point.0).ok_or(BatchError::Malformed)?.signal;
             let batch = Batch::decode(signal, request.as_ref())?;
             room = room.checked_sub(batch.repeated_bytes()).ok_or(BatchError::TooLarge)?;
             points.entry(point).or_default().extend(batch.into_records());
@@ -94,11 +94,11 @@ impl Run {
         Ok(Self { name, plan, input, failures, points })
     }
 
-    /// Returns the records of the lane at `index` after its first `passed` steps.
+    /// Returns the records of the pipeline at `index` after its first `passed` steps.
     pub(crate) fn after(&self, index: usize, passed: usize) -> Vec<&Record> {
-        let lane = &self.plan.lanes[index];
-        let passed = lane.steps[..passed].iter().rposition(|step| step.runs()).map_or(0, |last| last + 1);
-        if passed > 0 || lane.receivers.iter().any(|id| self.plan.is_running_connector(id)) {
+        let pipeline = &self.plan.pipelines[index];
+        let passed = pipeline.steps[..passed].iter().rposition(|step| step.runs()).map_or(0, |last| last + 1);
+        if passed > 0 || pipeline.receivers.iter().any(|id| self.plan.is_running_connector(id)) {
             return self.points.get(&(index, passed)).into_iter().flatten().collect();
         }
         let batches = self.input.batches.iter();
@@ -111,20 +111,20 @@ impl Run {
         self.input.batches().all(|batch| batch.passed.iter().any(|own| **own == *id))
     }
 
-    /// Returns the indices of the lanes that records enter.
-    pub(crate) fn used_lanes(&self) -> BTreeSet<usize> {
-        (0..self.plan.lanes.len()).filter(|index| !self.after(*index, 0).is_empty()).collect()
+    /// Returns the indices of the pipelines that records enter.
+    pub(crate) fn used_pipelines(&self) -> BTreeSet<usize> {
+        (0..self.plan.pipelines.len()).filter(|index| !self.after(*index, 0).is_empty()).collect()
     }
 
-    /// Returns the address and the records of each exporter of the lanes that records enter.
+    /// Returns the address and the records of each exporter of the pipelines that records enter.
     pub(crate) fn exits(&self) -> BTreeMap<Exit, (Option<Arc<str>>, Vec<&Record>)> {
         let mut exits = BTreeMap::<_, (_, Vec<_>)>::new();
-        for index in self.used_lanes() {
-            let lane = &self.plan.lanes[index];
-            let ends = lane.exporters.iter().filter(|(id, _)| !self.plan.is_running_connector(id));
+        for index in self.used_pipelines() {
+            let pipeline = &self.plan.pipelines[index];
+            let ends = pipeline.exporters.iter().filter(|(id, _)| !self.plan.is_running_connector(id));
             for (id, address) in ends.filter(|(id, _)| id.split('/').next() != Some("nop")) {
-                let exit = exits.entry((id.clone(), lane.signal)).or_insert_with(|| (address.clone(), Vec::new()));
-                exit.1.extend(self.after(index, lane.steps.len()));
+                let exit = exits.entry((id.clone(), pipeline.signal)).or_insert_with(|| (address.clone(), Vec::new()));
+                exit.1.extend(self.after(index, pipeline.steps.len()));
             }
         }
         exits

@@ -1,4 +1,4 @@
-//! A simulated agent that sends few and small messages. It plays every profile except that of a supervisor.
+//! A simulated agent that sends few and small messages. It implements every [`Profile`] except [`Profile::Supervisor`].
 
 use ampora_proto::capabilities::agent as bits;
 use ampora_proto::wire;
@@ -10,6 +10,9 @@ use super::behavior::{Agent, Reaction};
 use super::config::{contains, pipeline_names};
 use super::message::{Sender, encode_frame, key_value, single_file};
 use super::plan::{BAD_MARKER, Profile, SimulationPlan};
+
+const NO_STATUS: &str = "";
+const NO_ERROR: &str = "";
 
 /// The capabilities of a simulated agent, modeled on a supervisor.
 const CAPABILITIES: u64 = bits::REPORTS_STATUS
@@ -23,7 +26,8 @@ const CAPABILITIES: u64 = bits::REPORTS_STATUS
 /// The error of each exporter of an agent with [`Profile::Degraded`].
 const EXPORT_ERROR: &str = "rpc error: code = Unavailable desc = connection refused";
 
-/// The components of an agent with [`Profile::Tappable`], by kind.
+/// The components of an agent with [`Profile::SupportsSampling`], by kind. They include those that samples and volume
+/// need.
 const COMPONENTS: [(&str, &[&str]); 5] = [
     ("receivers", &["filelog", "hostmetrics", "otlp", "prometheus"]),
     ("processors", &["attributes", "batch", "filter", "memory_limiter", "probabilistic_sampler", "transform"]),
@@ -62,7 +66,8 @@ impl SimulatedAgent {
     pub(super) fn new(plan: &SimulationPlan, number: usize, wall_time: WallTime) -> Self {
         let mut effective_body = format!("# agent {number}\n").into_bytes();
         effective_body.resize(plan.effective_bytes.max(effective_body.len()), b'#');
-        let reports_components = if plan.profile == Profile::Tappable { bits::REPORTS_AVAILABLE_COMPONENTS } else { 0 };
+        let reports_components =
+            if plan.profile == Profile::SupportsSampling { bits::REPORTS_AVAILABLE_COMPONENTS } else { 0 };
         Self {
             sender: Sender::new(plan, number, CAPABILITIES | reports_components),
             effective_body: Bytes::from(effective_body),
@@ -83,7 +88,7 @@ impl SimulatedAgent {
             health: Some(if plan.profile == Profile::Degraded {
                 self.degraded_health()
             } else {
-                self.health(self.healthy, "StatusOK", "")
+                self.health(self.healthy, "StatusOK", NO_ERROR)
             }),
             effective_config: Some(self.effective_config()),
             remote_config_status: Some(self.status(match (&*self.config_hash, self.failure.is_some()) {
@@ -91,13 +96,14 @@ impl SimulatedAgent {
                 (_, true) => wire::RemoteConfigStatuses::Failed,
                 (_, false) => wire::RemoteConfigStatuses::Applied,
             })),
-            available_components: (plan.profile == Profile::Tappable).then(components),
+            available_components: (plan.profile == Profile::SupportsSampling).then(components),
             ..self.sender.next_message()
         };
         encode_frame(&message)
     }
 
-    /// Applies an offer like a supervisor: APPLYING, then APPLIED with the effective configuration.
+    /// Applies an offer like a supervisor: APPLYING, then APPLIED with the effective configuration. A configuration is
+    /// *bad* if it contains [`BAD_MARKER`].
     ///
     /// The profile decides the reaction to a bad configuration.
     fn apply(&mut self, profile: Profile, offer: wire::AgentRemoteConfig) -> OfferOutcome {
@@ -132,8 +138,8 @@ impl SimulatedAgent {
         } else if self.healthy == breaks {
             self.healthy = !breaks;
             let mut report = self.sender.next_message();
-            let error = if breaks { "exited unexpectedly" } else { "" };
-            report.health = Some(self.health(self.healthy, "", error));
+            let error = if breaks { "exited unexpectedly" } else { NO_ERROR };
+            report.health = Some(self.health(self.healthy, NO_STATUS, error));
             responses.push(encode_frame(&report));
         }
         OfferOutcome { is_bad: bad, responses }
@@ -154,7 +160,8 @@ impl SimulatedAgent {
     fn degraded_health(&self) -> wire::ComponentHealth {
         let failing = || self.health(false, "StatusRecoverableError", EXPORT_ERROR);
         let component = |name: String| {
-            let health = if name.starts_with("exporter:") { failing() } else { self.health(true, "StatusOK", "") };
+            let health =
+                if name.starts_with("exporter:") { failing() } else { self.health(true, "StatusOK", NO_ERROR) };
             (name, health)
         };
         let config = yaml_serde::from_slice(&self.effective_body).unwrap_or_default();
@@ -232,10 +239,10 @@ impl Agent for SimulatedAgent {
             | Profile::Breaking
             | Profile::Silent
             | Profile::Degraded
-            | Profile::Tappable => {}
+            | Profile::SupportsSampling => {}
             Profile::Chatty => {
                 let text = format!("queue {}", self.round % 97);
-                message.health = Some(self.health(true, &text, ""));
+                message.health = Some(self.health(true, &text, NO_ERROR));
                 if self.round.is_multiple_of(10) {
                     let body = format!("# agent {} round {}\n", self.sender.number, self.round);
                     self.effective_body = Bytes::from(body);
@@ -246,7 +253,7 @@ impl Agent for SimulatedAgent {
                 let pid = 1000 + self.sender.number as u64 + self.round;
                 let error =
                     format!("Agent process PID={pid} exited unexpectedly, exit code=1. Will restart in a bit...");
-                message.health = Some(self.health(false, "", &error));
+                message.health = Some(self.health(false, NO_STATUS, &error));
             }
         }
         encode_frame(&message)
@@ -264,7 +271,7 @@ impl Agent for SimulatedAgent {
         if reaction.restarted {
             for healthy in [false, true] {
                 let mut report = self.sender.next_message();
-                report.health = Some(self.health(healthy, "", ""));
+                report.health = Some(self.health(healthy, NO_STATUS, NO_ERROR));
                 reaction.responses.push(encode_frame(&report));
             }
         }

@@ -1,7 +1,7 @@
 //! One run of a collector: sends it the batches, and gathers its output in the *sink*, a local HTTP server.
 //!
-//! A *lane* is a pipeline of the replayed configuration, and a *step* is one of its processors. No exporter has a
-//! queue, so a batch is fully processed once it is answered. Only stateful processors send more, when they stop.
+//! A *step* is a processor in a pipeline of the replayed configuration. No exporter has a queue, so a batch is fully
+//! processed once it is answered. Only stateful processors send more, when they stop.
 
 use std::convert::Infallible;
 use std::io;
@@ -35,7 +35,7 @@ const SINK_CONNECTIONS_MAX: usize = 512;
 
 const PROTOBUF: &str = "application/x-protobuf";
 
-/// The bodies that the sink has received, each with its lane and the number of steps that its records have passed.
+/// The bodies that the sink has received, each with its pipeline and the number of steps that its records have passed.
 pub(crate) type Requests = Vec<((usize, usize), Bytes)>;
 
 pub(crate) async fn run(
@@ -46,11 +46,11 @@ pub(crate) async fn run(
 ) -> Result<(Requests, Vec<Failure>), ReplayError> {
     let sink = Sink::bind().await?;
     let free_listeners =
-        plan.lanes.iter().map(|_| StdListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<io::Result<Vec<_>>>()?;
+        plan.pipelines.iter().map(|_| StdListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<io::Result<Vec<_>>>()?;
     let ports =
         free_listeners.into_iter().map(|listener| Ok(listener.local_addr()?.port())).collect::<io::Result<Vec<_>>>()?;
     let address = sink.listener.local_addr()?;
-    let document = plan.document(&ports, &format!("http://{address}{}", sink.path));
+    let document = plan.to_collector_config(&ports, &format!("http://{address}{}", sink.path));
     let allowed_ports = [&ports[..], &[address.port()]].concat();
     let argument = "--config=file:/dev/stdin";
     let mut process = Process::start(&collector.launcher, &collector.program, &allowed_ports, argument)
@@ -91,12 +91,12 @@ pub(crate) async fn run(
     }
 }
 
-/// Sends each batch to the lanes that would get it. A refusal is an ordinary result, which the log explains.
+/// Sends each batch to the pipelines that would get it. A refusal is an ordinary result, which the log explains.
 async fn send_all(plan: &Plan, input: &Input, ports: &[u16]) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     for batch in input.batches() {
         let body = Bytes::from(batch.encode());
-        for lane in plan.route(batch.signal(), &batch.receivers) {
-            let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, ports[lane])).await?;
+        for pipeline_index in plan.route(batch.signal(), &batch.receivers) {
+            let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, ports[pipeline_index])).await?;
             let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
             let request = Request::post(format!("/v1/{}", batch.signal())).header(HOST, "localhost");
             let request = request.header(CONTENT_TYPE, PROTOBUF).body(Full::new(body.clone()))?;
@@ -155,7 +155,9 @@ impl Sink {
         let numbers =
             request.uri().path().strip_prefix(&self.path).and_then(|rest| rest.strip_prefix('/')?.split_once('/'));
         let mut response = Response::new(Full::default());
-        if let Some(point) = numbers.and_then(|(lane, passed)| Some((lane.parse().ok()?, passed.parse().ok()?))) {
+        if let Some(point) =
+            numbers.and_then(|(pipeline_index, passed)| Some((pipeline_index.parse().ok()?, passed.parse().ok()?)))
+        {
             let body = Limited::new(request.into_body(), self.room().unwrap_or(0)).collect().await;
             let body = body.ok().map(|body| body.to_bytes());
             let Received { requests, room } = &mut *self.received.lock();

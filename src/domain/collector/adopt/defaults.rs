@@ -1,4 +1,5 @@
-//! Undoes the changes that a collector makes when it reports its configuration.
+//! Undoes the changes that a collector makes when it reports its configuration. This is a part of *adoption*, which
+//! turns an agent's effective configuration into a stored one.
 //!
 //! A collector reports its configuration by serializing the parsed form. Defaults are therefore filled in, `$$` is
 //! unescaped, and some settings are lost. A value is removed only if it is known to be the default, because even `0` or
@@ -18,7 +19,7 @@ pub(super) static DEFAULTS: LazyLock<SettingValue> =
 const KNOWN_RELEASE: &str = "0.164";
 
 /// Turns a reported configuration back into its written form, mainly by removing defaults. Settings that cannot be
-/// restored are recorded in `adoption`.
+/// restored are recorded in `adoption`: as `gaps` if they are known to be lost, and otherwise as `warnings`.
 pub(super) fn undo_report_changes(root: &mut SettingValue, labels: &RedactedLabels, adoption: &mut Adoption) {
     adoption.warnings.push(
         "the copy may not be exact, because the collector does not set `reports_raw_config`: each `${env:…}` and \
@@ -34,11 +35,11 @@ pub(super) fn undo_report_changes(root: &mut SettingValue, labels: &RedactedLabe
         ));
     }
     for kind in ComponentKind::ALL {
-        for (id, settings) in root.map_mut(&[kind.section()]).into_iter().flatten() {
+        for (id, settings) in root.map_at_mut(&[kind.section()]).into_iter().flatten() {
             let type_name =
                 Component::from_id(kind, id).map_or_else(String::new, |component| normalize_type(&component.name));
             let component = format!("{} {id}", kind.name());
-            // Another release may not have these settings at all.
+            // Add omitted zero values only for the known release, because another one may reject their keys.
             if is_known_release && let Some(zeros) = DEFAULTS.get(&["omitted", kind.section(), &type_name]) {
                 restore_omitted(settings, zeros);
             }
@@ -66,18 +67,18 @@ pub(super) fn undo_report_changes(root: &mut SettingValue, labels: &RedactedLabe
             }
         }
     }
-    if let Some(service) = root.map_mut(&[]).and_then(|root| root.get_mut("service")) {
+    if let Some(service) = root.as_map_mut().and_then(|root| root.get_mut("service")) {
         undo_service_changes(service);
     }
 }
 
 fn undo_service_changes(service: &mut SettingValue) {
     // In the resource, null removes an attribute that the collector would add.
-    let resource = service.map_mut(&["telemetry", "resource"]).into_iter().flatten();
+    let resource = service.map_at_mut(&["telemetry", "resource"]).into_iter().flatten();
     let removed: Vec<_> =
         resource.filter(|(_, value)| **value == SettingValue::Null).map(|(name, _)| name.clone()).collect();
     rewrite_for_file(service);
-    if let Some(resource) = service.map_mut(&["telemetry", "resource"]) {
+    if let Some(resource) = service.map_at_mut(&["telemetry", "resource"]) {
         resource.extend(removed.into_iter().map(|name| (name, SettingValue::Null)));
     }
     if let Some(defaults) = DEFAULTS.get(&["service"]) {
@@ -93,7 +94,7 @@ fn restore_omitted(settings: &mut SettingValue, zeros: &SettingValue) {
     for (path, zero) in zeros {
         let mut parents: Vec<_> = path.split("::").collect();
         if let Some(key) = parents.pop()
-            && let Some(parent) = settings.map_mut(&parents)
+            && let Some(parent) = settings.map_at_mut(&parents)
         {
             parent.entry(key.to_owned()).or_insert_with(|| zero.clone());
         }
@@ -109,7 +110,7 @@ fn remove_unused_secret(type_name: &str, settings: &mut SettingValue) {
         "basicauth" if !text(&["client_auth", "password_file"]).is_empty() => (&["client_auth"], "password"),
         _ => return,
     };
-    if let Some(parent) = settings.map_mut(parents) {
+    if let Some(parent) = settings.map_at_mut(parents) {
         parent.remove(key);
     }
 }
@@ -156,7 +157,7 @@ pub(super) fn remove_matching(setting: &mut SettingValue, defaults: &SettingValu
     if let (SettingValue::List(items), Some(defaults)) = (&mut *setting, defaults.get(&["*"])) {
         items.iter_mut().for_each(|item| remove_matching(item, defaults));
     }
-    let Some(entries) = setting.map_mut(&[]) else {
+    let Some(entries) = setting.as_map_mut() else {
         return;
     };
     entries.retain(|key, value| match defaults.get(&[key]).or_else(|| defaults.get(&["*"])) {

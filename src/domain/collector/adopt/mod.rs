@@ -16,6 +16,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_proto::config::UNNAMED_FILE;
 use ampora_redact::Certainty;
 
 use self::setting::SettingValue;
@@ -70,11 +71,11 @@ pub fn adopt(
     let mut adoption = Adoption::default();
     let find_file = |name| files.iter().find(|file| file.name == name);
     // A collector reports its parsed configuration in the unnamed file. If it also reports the raw file, use that.
-    let raw = find_file("").and(find_file(RAW_FILE_NAME));
+    let raw = find_file(UNNAMED_FILE).and(find_file(RAW_FILE_NAME));
     for (index, file) in files.iter().enumerate() {
         let source = match (file.name, raw) {
             (RAW_FILE_NAME, Some(_)) => continue,
-            ("", Some(raw)) => raw,
+            (UNNAMED_FILE, Some(raw)) => raw,
             _ => file,
         };
         let name = ampora_redact::text(file.name);
@@ -145,7 +146,7 @@ impl Adoption {
             defaults::undo_report_changes(&mut root, labels, self);
         }
         for path in [&["service", "telemetry"][..], &["service"], &[]] {
-            if let Some(entries) = root.map_mut(path) {
+            if let Some(entries) = root.map_at_mut(path) {
                 entries.retain(|_, value| !value.is_empty());
             }
         }
@@ -157,7 +158,7 @@ impl Adoption {
         }
         self.warnings.extend(host::warnings(&mut root, form, labels));
         self.replace_nested_secrets(&mut root);
-        let mut entries: Vec<_> = root.map_mut(&[]).into_iter().flatten().collect();
+        let mut entries: Vec<_> = root.as_map_mut().into_iter().flatten().collect();
         entries.sort_by_key(|(key, _)| sections.iter().position(|section| section == key).unwrap_or(sections.len()));
         let mut text = String::new();
         for (key, value) in entries {

@@ -1,9 +1,10 @@
-//! Finds the facts that decide where a collector sends data or secrets, so that two revisions can be compared.
+//! Finds the settings that decide where a collector sends data or secrets, so that two rendered configurations can be
+//! compared.
 //!
-//! A *fact* is a digest of something that could redirect data: a setting, a component with all its settings, or such a
-//! component together with a signal that it handles. The components in [`LOCAL`] and the settings in [`HARMLESS`] yield
-//! no facts, except for values with references. Files that these rules do not understand yield a single fact: the
-//! digest of their whole content.
+//! A *route* is something that could redirect data: a setting, a component with all its settings, or such a component
+//! together with a signal that it handles. A digest identifies it. The components in [`LOCAL`] and the settings in
+//! [`HARMLESS`] yield no routes, except for values with `${…}` references. Files that these rules do not understand
+//! yield a single route, with the digest of their whole content.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ use crate::address::{host_and_port, resolver};
 use crate::check::{self, SourceFile};
 use crate::components::normalize_type;
 use crate::endpoints::settings::is_address_setting;
-use crate::inventory::is_unambiguous;
+use crate::inventory::parses_same_in_collector;
 use crate::tree::{YamlNode, YamlValue};
 use crate::{bridge, synopsis};
 
@@ -50,18 +51,19 @@ const HARMLESS: [(&str, &str); 3] = [
     ("service", "logs::level metrics::level traces::level logs::encoding logs::sampling metrics::readers::pull"),
 ];
 
-/// The fields of a bridge's resource that cannot redirect its collector.
+/// The `spec` fields of an `OpenTelemetryCollector` resource, as an OpAMP Bridge gets it, that cannot redirect its
+/// collector.
 const HARMLESS_FIELDS: [&str; 3] = ["autoscaler", "replicas", "resources"];
 
-/// The maximum number of facts. Files with more are treated as a single fact.
+/// The maximum number of routes. Files with more are treated as a single route.
 const ROUTES_MAX: usize = 65_536;
 
-/// The facts about some files, by their digests.
+/// The routes of some files, by their digests.
 ///
-/// If all facts of new files are among those of the old files, the new files send nothing to a new place.
+/// If all routes of new files are among those of the old files, the new files send nothing to a new place.
 pub type Routes = BTreeMap<[u8; 32], Route>;
 
-/// The part of a fact that may be shown. It contains no credential.
+/// The description of a route, which may be shown. It contains no credential.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Route {
     /// The path of the component or setting, such as `exporters::kafka::brokers`. It is empty for whole files.
@@ -84,15 +86,16 @@ pub fn routes(files: &Files) -> Routes {
     analyze(files).unwrap_or_else(|| [(files_digest(), Route::default())].into())
 }
 
-/// Returns the facts about the files, or `None` unless each file is for a collector or a bridge, and a collector
+/// Returns the routes of the files, or `None` unless each file is for a collector or a bridge, and a collector
 /// certainly parses it as Ampora does.
 fn analyze(files: &Files) -> Option<Routes> {
-    let roots: Vec<_> = files.iter().map(|file| synopsis::parse(&file.body)).collect::<Option<_>>()?;
+    let roots: Vec<_> = files.iter().map(|file| synopsis::parse_yaml(&file.body)).collect::<Option<_>>()?;
     let mut routes = Routes::new();
     let mut sources = Vec::new();
     for (file, root) in files.iter().zip(&roots) {
         if !bridge::is_resource(root) {
             sources.push(SourceFile { name: &file.name, body: &file.body });
+            // Gives up unless this file alone is a configuration for a collector.
             check::merged(&sources[sources.len() - 1..])?;
             continue;
         }
@@ -105,7 +108,7 @@ fn analyze(files: &Files) -> Option<Routes> {
         add_collector(&check::expand_paths(config?), &mut routes)?;
     }
     check::merged(&sources).map_or(Some(()), |root| add_collector(&root, &mut routes))?;
-    is_unambiguous(&roots).then_some(routes)
+    parses_same_in_collector(&roots).then_some(routes)
 }
 
 fn add_collector(root: &YamlNode, routes: &mut Routes) -> Option<()> {
@@ -141,6 +144,7 @@ fn add_collector(root: &YamlNode, routes: &mut Routes) -> Option<()> {
                     if id.contains('$') {
                         definitions.extend(sections().flat_map(BTreeMap::values).flatten().cloned());
                     }
+                    // The unknown definition is a route too. Only its ID identifies it, and it has no known address.
                     definitions.push(Some((digest([&id]), None)));
                 }
                 for (component_digest, address) in definitions.into_iter().flatten() {
@@ -166,16 +170,16 @@ struct Component<'a> {
 }
 
 impl Component<'_> {
-    /// Adds the facts about the component and its settings. Returns the component's digest and its first address, or
-    /// `None` if the component itself is not a fact.
+    /// Adds the routes of the component and its settings. Returns the component's digest and its first address, or
+    /// `None` if the component itself is not a route.
     fn add_to(&self, routes: &mut Routes) -> Option<([u8; 32], Option<String>)> {
         let (kind, name) = self.id.split_once('/').unwrap_or((self.id, ""));
         let kind = normalize_type(kind.trim());
         let is_local = words_for_section(&LOCAL, self.section).any(|local| local == kind);
-        // Renaming an exporter changes nothing: only pipelines refer to it, and their facts use the digest of its
+        // Renaming an exporter changes nothing: only pipelines refer to it, and their routes use the digest of its
         // settings.
         let identity = digest([self.section, &kind, if self.section == "exporters" { "" } else { name.trim() }]);
-        let mut counted = Vec::new();
+        let mut relevant_digests = Vec::new();
         let mut first_address = None;
         visit_values(self.settings, &mut Vec::new(), &[0; 32], &mut |path, position, value| {
             let is_exempt = is_local || words_for_section(&HARMLESS, self.section).any(|pattern| covers(pattern, path));
@@ -185,16 +189,17 @@ impl Component<'_> {
                 let route = Route::new(&[&[self.section, self.id], path].concat(), address.as_deref());
                 first_address = first_address.take().or(address);
                 let setting = digest([&identity, position, value.as_bytes()]);
-                // This fact omits the position, so that a list in a local component can gain harmless items.
+                // Omit the indices in lists, so that an item inserted before a `${…}` value does not look like a new
+                // route.
                 routes.insert(digest([identity, digest(path), digest([value])]), route);
-                counted.push(setting);
+                relevant_digests.push(setting);
             }
         });
-        if is_local || counted.is_empty() && self.section == "service" {
+        if is_local || relevant_digests.is_empty() && self.section == "service" {
             return None;
         }
-        counted.sort_unstable();
-        let component_digest = digest([identity].iter().chain(&counted));
+        relevant_digests.sort_unstable();
+        let component_digest = digest([identity].iter().chain(&relevant_digests));
         routes.insert(component_digest, Route::new(&[self.section, self.id], None));
         Some((component_digest, first_address))
     }

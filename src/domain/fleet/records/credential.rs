@@ -40,8 +40,8 @@ impl CredentialSource {
         if let Self::Token(id) = self { Some(id) } else { None }
     }
 
-    /// Returns the id of the token or the name of the rule.
-    pub fn account(&self) -> Option<&Arc<str>> {
+    /// Returns the id of the token or the name of the rule, to which the use of shared limits is charged.
+    pub fn quota_account(&self) -> Option<&Arc<str>> {
         match self {
             Self::Token(account) | Self::Rule(account) => Some(account),
             Self::Unknown => None,
@@ -56,11 +56,13 @@ pub struct Credential {
     pub agent: InstanceUid,
     /// The token or rule that granted the credential.
     pub source: CredentialSource,
-    /// The server labels from the source, sorted by key.
+    /// The labels that the server assigns to the agent (*server labels*). They come from the source, and are sorted by
+    /// key.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
-    /// The index of the log entry in which the source granted the credential.
-    pub granted: u64,
-    /// The newest proof. It is a token only if an agent without a credential of its own was revoked.
+    /// The index of the Raft log entry in which the source granted the credential.
+    pub granted_index: u64,
+    /// The newest proof. Revoking an agent that has no credential creates one, only to block its uid. Only then is this
+    /// [`Proof::Token`] or [`Proof::Absent`].
     pub proof: Proof,
     /// The proof that the agent had before. It stays valid until the agent has connected with the newest one.
     pub previous: Option<Box<Proof>>,
@@ -143,10 +145,10 @@ impl Principal {
 
     /// Returns the id of the token or the name of the rule. All agents with the same account share one quota in each
     /// limit of a node.
-    pub fn account(&self) -> Option<&Arc<str>> {
+    pub fn quota_account(&self) -> Option<&Arc<str>> {
         match self {
             Self::Token(id) => Some(id),
-            Self::Agent(identity) => identity.source.account(),
+            Self::Agent(identity) => identity.source.quota_account(),
         }
     }
 }

@@ -23,8 +23,8 @@ pub struct ForgottenAgent {
     pub was_protected: bool,
     /// See [`super::RolloutHistory::team_since`].
     pub team_since: WallTime,
-    /// The index of the log entry that removed the record.
-    pub removed: u64,
+    /// The index of the Raft log entry that removed the record.
+    pub removed_index: u64,
 }
 
 impl ForgottenAgent {

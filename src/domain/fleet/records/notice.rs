@@ -17,8 +17,8 @@ use super::{Incident, PolicyMode, RevisionName};
 pub struct Notice {
     /// The position among all notices, from 1.
     pub seq: u64,
-    /// The lineage of the cluster (the random id of its log) at the time. With `seq`, it identifies the notice across
-    /// clusters and restores.
+    /// The lineage of the cluster (the random id of its Raft log) at the time. With `seq`, it identifies the notice
+    /// across clusters and restores.
     pub lineage: u128,
     /// Wall time of the event, for display.
     pub at: WallTime,
@@ -165,9 +165,9 @@ pub enum Subject {
         /// See [`Rollout::reason`](super::Rollout::reason). It may quote an agent.
         reason: Arc<str>,
         /// The number of agents that ran the revision when they were last counted.
-        confirmed: u32,
+        confirmed_count: u32,
         /// The number of agents that keep the revision after a rollback.
-        stranded: u32,
+        stranded_count: u32,
     },
     /// A node.
     Node {
@@ -183,7 +183,7 @@ pub enum Subject {
         /// a notification asks for.
         groups: Vec<Arc<str>>,
         /// The number of the other groups that demand approval.
-        omitted: u32,
+        omitted_count: u32,
         /// The actor that caused the event, if any.
         actor: Option<Arc<str>>,
         /// The actor's comment, or the reason for the event.

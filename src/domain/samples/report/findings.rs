@@ -15,6 +15,8 @@ use super::{Comparison, Delivery, StepPairs, detail, step_pairs};
 use crate::matching::Pair;
 use crate::{Failure, Record, Run, record, sensitive};
 
+const NO_DETAIL: &str = "";
+
 /// The most findings of a replay.
 const FINDINGS_MAX: usize = 50;
 
@@ -59,14 +61,20 @@ pub(super) fn of(comparison: &Comparison, steps: &StepPairs<'_>, deliveries: &[D
 }
 
 fn finding(kind: Kind, component: &str, text: String, detail: &str) -> ReplayFinding {
-    ReplayFinding { kind, component: component.to_owned(), text, detail: sensitive::masked("", detail), known: false }
+    ReplayFinding {
+        kind,
+        component: component.to_owned(),
+        text,
+        detail: sensitive::masked(sensitive::NO_KEY, detail),
+        known: false,
+    }
 }
 
 fn of_steps(run: &Run, steps: &StepPairs<'_>) -> Vec<ReplayFinding> {
     // A processor that several pipelines share is judged by all its records.
     let mut by_id = BTreeMap::<_, (&ReplayedComponent, Vec<Pair<'_>>)>::new();
-    for ((lane, position), pairs) in steps {
-        let step = &run.plan.lanes[*lane].steps[*position];
+    for ((pipeline_index, position), pairs) in steps {
+        let step = &run.plan.pipelines[*pipeline_index].steps[*position];
         by_id.entry(&step.id).or_insert((step, Vec::new())).1.extend(pairs);
     }
     let mut findings: Vec<_> = run.failures.iter().map(failure).collect();
@@ -87,7 +95,7 @@ fn of_steps(run: &Run, steps: &StepPairs<'_>) -> Vec<ReplayFinding> {
         } else if step.kind == "transform" {
             for pattern in unmatched_patterns(step, &pairs) {
                 let text = format!("the pattern {pattern} of {} matches none of the {all}", step.id);
-                findings.push(finding(Kind::NoMatch, &step.id, text, ""));
+                findings.push(finding(Kind::NoMatch, &step.id, text, NO_DETAIL));
             }
         }
     }
@@ -131,14 +139,14 @@ fn drops(step: &ReplayedComponent, pairs: &[Pair<'_>]) -> Option<ReplayFinding> 
         Some(finding(Kind::DropsAll, id, format!("{id} drops all {}", records(all.dropped)), ""))
     } else {
         let text = format!("{id} drops {} of {} errors", figure(errors.dropped), figure(errors.total));
-        (errors.dropped > 0).then(|| finding(Kind::DropsErrors, id, text, ""))
+        (errors.dropped > 0).then(|| finding(Kind::DropsErrors, id, text, NO_DETAIL))
     }
 }
 
 /// Returns the patterns of a step's replacements that match no name and no value before or after it. Go and Rust have
 /// nearly the same syntax, and a pattern that cannot be compiled here is not judged.
 fn unmatched_patterns<'a>(step: &'a ReplayedComponent, pairs: &[Pair<'_>]) -> Vec<&'a str> {
-    let calls = step.texts.iter().flat_map(|text| REPLACE_PATTERN_CALL.captures_iter(text));
+    let calls = step.scalar_values.iter().flat_map(|text| REPLACE_PATTERN_CALL.captures_iter(text));
     let written = calls.filter_map(|captures| captures.get(1));
     let compiled =
         written.take(PATTERNS_MAX).filter(|pattern| !pattern.as_str().contains("${")).filter_map(|written| {

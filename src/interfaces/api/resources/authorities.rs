@@ -3,6 +3,7 @@
 use ampora_api_types::authorities::{
     Authority, AuthorityList, AuthorityState, CREATE_AUTHORITY, LIST_AUTHORITIES, NewAuthority,
 };
+use ampora_api_types::problem::ROOT_POINTER;
 use ampora_base::tasks::heavy;
 use ampora_changes::ChangeError;
 use ampora_credentials::{AuthorityError, Signer, x509};
@@ -22,8 +23,8 @@ use crate::http::route::{ADMIN, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "authorities",
     text: "The certificate authorities that sign the certificates of agents.",
-    team_routes: &[],
-    cluster_routes: &[routes],
+    routes_open_to_teams: &[],
+    routes_denied_to_teams: &[routes],
     parameters: &[],
 };
 
@@ -42,6 +43,7 @@ fn routes() -> Vec<Route> {
 }
 
 async fn list(State(api): State<Api>) -> Json<AuthorityList> {
+    // The fleet is the whole replicated state, not only the agents.
     let fleet = api.backend.view().fleet;
     let items = fleet.authorities().map(|authority| Authority {
         number: authority.number,
@@ -66,7 +68,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
         NewAuthority { certificate: Some(certificate), key: Some(key) } => Some((certificate, key)),
         NewAuthority { certificate: None, key: None } => None,
         NewAuthority { .. } => {
-            return Err(Problem::at(Code::ValidationFailed, "", "an import needs `certificate` and `key`"));
+            return Err(Problem::at(Code::ValidationFailed, ROOT_POINTER, "an import needs `certificate` and `key`"));
         }
     };
     let is_imported = imported.is_some();
@@ -80,7 +82,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
                 if matches!(error, AuthorityError::Key | AuthorityError::Mismatch) { "/key" } else { "/certificate" };
             Problem::at(Code::ValidationFailed, pointer, error)
         })?;
-    let fleet = key::create_if_absent(&api, &write).await?.fleet;
+    let fleet = key::ensure_secrets_key(&api, &write).await?.fleet;
     let proposal = signer.to_proposal(is_imported, &fleet, api.backend.vault()).map_err(ChangeError::from)?;
     write.propose(&api, proposal).await?;
     Ok((StatusCode::CREATED, list(State(api)).await))

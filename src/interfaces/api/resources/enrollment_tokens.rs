@@ -43,8 +43,8 @@ pub(super) const OPERATOR_TTL_SECONDS_MAX: u64 = 86_400;
 pub(super) const RESOURCE: Resource = Resource {
     tag: "enrollment-tokens",
     text: "Credentials for agents.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter::TOKEN_ID],
 };
 
@@ -111,7 +111,7 @@ async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest
     let proposal = CreateEnrollmentToken { token };
     let created = write.propose(&api, proposal).await?;
     let mut body = to_body(&api.backend.view(), now, &created);
-    // The IDs differ if the request was replayed. It then returns the original token, whose secret is not stored.
+    // The IDs differ if the request was retried. It then returns the original token, whose secret is not stored.
     if created.id == id {
         body.token = Some(secret);
     }

@@ -165,7 +165,7 @@ impl Watched {
         FlowStatus::Silent(match outlets().and_then(|outlets| outlets.obstacle) {
             _ if is_heard => SilenceCause::Starting,
             Some(Obstacle::LevelNone | Obstacle::EmptyKey) => SilenceCause::MetricsOff,
-            Some(Obstacle::OwnReaders) => SilenceCause::OwnReaders,
+            Some(Obstacle::CustomReadersOnly) => SilenceCause::OwnReaders,
             None if was_heard => SilenceCause::Stopped,
             None if now.ms_since(self.asked_at()) < STARTING_MS => SilenceCause::Starting,
             None if self.heard_at.is_some() => SilenceCause::Stopped,
@@ -259,7 +259,7 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
             continue;
         };
         let group = fleet.group_of(record);
-        // The first export can overtake the log entry that records the offer.
+        // The first export can overtake the Raft log entry that records the offer.
         if record.reports_own_metrics() && !record.sent_telemetry() && !group.is_some_and(|group| group.flow) {
             count_exports(ExportOutcome::Unwanted, 1);
             continue;

@@ -49,7 +49,7 @@ struct Plan {
     charged_token: Option<Arc<str>>,
 }
 
-/// The position of an entry in the log and in time.
+/// The position of an entry in the Raft log and in time.
 #[derive(Clone, Copy)]
 struct Moment {
     index: u64,
@@ -157,16 +157,16 @@ impl IssueCredential {
             (_, Some(_)) => match (stored, fleet.live_enrollment(agent)) {
                 (Some(stored), _) => (stored.source.clone(), stored.labels.clone()),
                 (None, Some(enrollment)) => (enrollment.source(), enrollment.labels.clone()),
-                (None, None) => return Err(EnrollmentRefusal::Ended),
+                (None, None) => return Err(EnrollmentRefusal::CredentialInvalid),
             },
-            (_, None) => return Err(EnrollmentRefusal::Ended),
+            (_, None) => return Err(EnrollmentRefusal::CredentialInvalid),
         };
         let previous = valid_proof.or(stored.map(|stored| &stored.proof)).filter(|previous| **previous != self.proof);
         let credential = Credential {
             agent,
             source,
             labels,
-            granted: now.index,
+            granted_index: now.index,
             proof: self.proof.clone(),
             previous: previous.cloned().map(Box::new),
             issued_at: now.wall_time,

@@ -44,7 +44,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-/// Records the desired role in the log, for the leader to carry out.
+/// Records the desired role in the Raft log, for the leader to carry out.
 async fn set_role(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCode, Json<Membership>), Problem> {
     let form: rest::NewMemberRole = write.json()?;
     let node = NodeId(form.node_id);
@@ -58,14 +58,14 @@ async fn set_role(State(api): State<Api>, write: WriteRequest) -> Result<(Status
     let view = api.backend.view();
     let status = api.backend.status();
     let mut is_immediate = true;
-    if !is_replay(&view, &write) {
+    if !is_retry(&view, &write) {
         require_member(&view, &status, node)?;
         is_immediate = check_role_change(&api, &view, &status, node, role)?;
     }
     let before = role_of(&status, node);
     let proposal = SetMemberRole { node, before, role };
     write.propose(&api, proposal).await?;
-    // A replayed request may have been superseded by a newer one.
+    // A retried request may have been superseded by a newer one.
     let is_still_requested = api.backend.view().fleet.is_demoted(node) == (role == MemberRole::Learner);
     let is_done = !is_still_requested || is_immediate && api.backend.wait_for_role(node, role).await;
     let membership = membership(&api.backend.status());
@@ -110,7 +110,7 @@ async fn remove(
     let node = NodeId(id);
     let view = api.backend.view();
     let status = api.backend.status();
-    if !is_replay(&view, &write) {
+    if !is_retry(&view, &write) {
         require_member(&view, &status, node)?;
         let voters = current_voters(&view, &status);
         require_quorum(voters.check_removal(node, &format!("removing node {node}")))?;
@@ -141,8 +141,9 @@ async fn demote_before_removal(api: &Api, write: &WriteRequest, node: NodeId) ->
     Err(Problem::new(Code::OutcomeUnknown, detail))
 }
 
-/// Returns whether a request is a replay, which gets its original outcome without validation.
-fn is_replay(view: &View, write: &WriteRequest) -> bool {
+/// Returns whether a request is a retry with the same idempotency key, which gets its original outcome without
+/// validation.
+fn is_retry(view: &View, write: &WriteRequest) -> bool {
     stored_result(view, write).is_some()
 }
 

@@ -13,7 +13,7 @@ use ampora_api_types::paging::NoQuery;
 use ampora_api_types::snapshots::{READ_SNAPSHOT, Snapshot, TAKE_SNAPSHOT};
 use ampora_fleet::proposal::{NoteSnapshot, SnapshotStep};
 use ampora_fleet::state::Fleet;
-use ampora_storage::backup::{self, BodyRemoved, Header};
+use ampora_storage::backup::{self, ConfigBodyRemoved, Header};
 use ampora_time::timestamp::rfc3339;
 use ampora_time::{BootTime, WallTime};
 use axum::Json;
@@ -55,6 +55,7 @@ struct RetainedSnapshot {
     header: Header,
     fleet: Fleet,
     agent_count: usize,
+    /// The expiry on this node's monotonic clock, `CLOCK_BOOTTIME`.
     expires_at: BootTime,
     expires_at_wall: WallTime,
 }
@@ -69,11 +70,14 @@ impl Snapshots {
         }
     }
 
+    fn drop_expired(&self, boot_time: BootTime) {
+        self.retained.lock().retain(|retained| retained.expires_at > boot_time);
+    }
+
     /// Drops the snapshots that have expired at `boot_time`, then returns the snapshot with the given ID.
     fn get(&self, id: &str, boot_time: BootTime) -> Option<Arc<RetainedSnapshot>> {
-        let mut snapshots = self.retained.lock();
-        snapshots.retain(|retained| retained.expires_at > boot_time);
-        snapshots.iter().find(|retained| retained.header.id == id).cloned()
+        self.drop_expired(boot_time);
+        self.retained.lock().iter().find(|retained| retained.header.id == id).cloned()
     }
 }
 
@@ -84,8 +88,7 @@ impl Api {
         let mut interval = tokio::time::interval(SWEEP_INTERVAL);
         loop {
             tokio::select! {
-                // Any lookup drops the expired snapshots.
-                _ = interval.tick() => drop(snapshots.get("", self.backend.now().boot_time)),
+                _ = interval.tick() => snapshots.drop_expired(self.backend.now().boot_time),
                 () = stop.cancelled() => return,
             }
         }
@@ -115,11 +118,12 @@ pub(super) fn routes() -> Vec<Route> {
             .response_as::<String>(200, "application/octet-stream", "The backup")
             .response_header("Content-Disposition", "A suggested file name")
             .errors(&[Code::SnapshotNotFound])
+            // The audit record of the download is written to the Raft log.
             .with_proposal_errors(),
     ]
 }
 
-/// Takes a snapshot. A replayed request returns the same one as long as it is retained.
+/// Takes a snapshot. A retried request returns the same one as long as it is retained.
 async fn take(
     State(api): State<Api>,
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
@@ -129,8 +133,8 @@ async fn take(
         let EmptyBody {} = write.json()?;
     }
     let id = snapshot_id(&write);
-    let note = NoteSnapshot { id: Arc::from(&*id), step: SnapshotStep::Take };
-    write.propose(&api, note).await?;
+    let audit_proposal = NoteSnapshot { id: Arc::from(&*id), step: SnapshotStep::Take };
+    write.propose(&api, audit_proposal).await?;
     let retained = match api.state::<Snapshots>().get(&id, api.backend.now().boot_time) {
         Some(retained) => retained,
         None => {
@@ -205,8 +209,8 @@ async fn read(
     let Ok(permit) = permit else {
         return Err(Problem::new(Code::Overloaded, "too many snapshot downloads are in progress"));
     };
-    let note = NoteSnapshot { id: Arc::from(&*snapshot.header.id), step: SnapshotStep::Read };
-    reader.audit(&api, note).await?;
+    let audit_proposal = NoteSnapshot { id: Arc::from(&*snapshot.header.id), step: SnapshotStep::Read };
+    reader.audit(&api, audit_proposal).await?;
     let disposition = format!(
         "attachment; filename=\"ampora-{:08x}-{}.backup\"",
         snapshot.header.lineage >> 96,
@@ -236,13 +240,14 @@ fn stream_backup(
 ) -> impl Stream<Item = io::Result<Bytes>> {
     let (sender, receiver) = mpsc::channel(CHUNKS_BUFFERED);
     drop(tokio::task::spawn_blocking(move || {
-        let read_row = |key: &_| backend.row(key);
+        // The files of configurations are not in memory, but in the node's own store.
+        let read_stored_row = |key: &_| backend.row(key);
         let write_chunk = |chunk| send_chunk(&sender, BackupChunk::Bytes(Bytes::from(chunk)), stall_timeout);
-        let last_chunk = match backup::export(&retained.fleet, &retained.header, read_row, write_chunk) {
+        let last_chunk = match backup::export(&retained.fleet, &retained.header, read_stored_row, write_chunk) {
             Ok(()) => BackupChunk::End,
             Err(error) => {
-                let is_body_removed = error.get_ref().is_some_and(|inner| inner.is::<BodyRemoved>());
-                tracing::warn!(%error, snapshot.id = retained.header.id, moved = is_body_removed, "snapshot download failed");
+                let is_body_removed = error.get_ref().is_some_and(|inner| inner.is::<ConfigBodyRemoved>());
+                tracing::warn!(%error, snapshot.id = retained.header.id, is_body_removed, "snapshot download failed");
                 BackupChunk::Failed(error)
             }
         };

@@ -41,8 +41,8 @@ use crate::http::route::{OPERATOR, Route, VIEWER};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "dispatches",
     text: "Restarts, pushes and custom messages to agents, and their deliveries.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter::number("{id}", "The number of a dispatch.", "1")],
 };
 
@@ -134,10 +134,10 @@ async fn create(
     let recipients =
         Recipients::of(&index, &chosen_agents, target_choice.waits_for_disconnected(), &action, required_capabilities)
             .await;
-    // A replayed request returns its original result, even if more agents match by now.
+    // A retried request returns its original result, even if more agents match by now.
     let key = write.origin.idempotency.as_ref().map(|idempotency| RowKey::Idempotency(idempotency.key.clone()));
-    let is_replay = key.is_some_and(|key| api.backend.view().fleet.row(&key).is_some());
-    if is_dry_run || !is_replay {
+    let is_retry = key.is_some_and(|key| api.backend.view().fleet.row(&key).is_some());
+    if is_dry_run || !is_retry {
         recipients.check_max_affected(query.max_affected.into_iter().chain(form.max_affected).min())?;
     }
     if is_dry_run {
@@ -272,7 +272,7 @@ async fn cancel(
     Ok(Json(describe_dispatch(&view, &dispatch, &page, None)))
 }
 
-/// Maximum number of log entries per cancellation: a million deliveries in steps of 256.
+/// Maximum number of Raft log entries per cancellation: a million deliveries in steps of 256.
 const CANCEL_STEPS_MAX: usize = 4_096;
 
 #[cfg(test)]

@@ -88,10 +88,11 @@ fn target_body(fleet: &Fleet, target: &Target) -> DispatchTarget {
         Target::Selector(_) => {}
         Target::Bulk(bulk) => match &bulk.selection {
             Selection::Selector(_) => {}
+            // `listed` counts the uids in the request, including agents that were offline or lack the capability.
             Selection::Agents => body.listed = Some(bulk.eligible + bulk.offline + bulk.incapable),
-            Selection::Filter { text, excepted } => {
+            Selection::Filter { text, excluded_count } => {
                 body.filter = Some(ampora_redact::selector(text));
-                body.excepted = Some(*excepted);
+                body.excepted = Some(*excluded_count);
             }
         },
     }

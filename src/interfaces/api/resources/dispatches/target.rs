@@ -13,7 +13,7 @@ use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{DispatchMove, MoveDispatch};
 use ampora_fleet::records::{Bulk, BulkProgress, Dispatch, DispatchState, Role, Selection, Target};
 use ampora_fleet::selector::Selector;
-use ampora_fleet::state::limits::DELIVERIES_STEP;
+use ampora_fleet::state::limits::DELIVERIES_PER_ENTRY_MAX;
 use ampora_ids::{DispatchId, InstanceUid};
 use ampora_index::index::IndexedAgent;
 use futures_util::future::try_join_all;
@@ -30,7 +30,7 @@ const AGENTS_MAX: usize = 10_000;
 /// Maximum number of UIDs in `except`.
 const EXCEPT_MAX: usize = 1_000;
 
-/// The number of proposals that are submitted concurrently when adding agents, so that they share a log write.
+/// The number of proposals that are submitted concurrently when adding agents, so that they share a Raft log write.
 const CONCURRENT_ADDS: usize = 16;
 
 /// Maximum number of attempts to add one chunk of agents. If the fleet is at its limit of deliveries, each attempt
@@ -74,8 +74,10 @@ pub(super) async fn resolve(target: NewTarget, api: &Api) -> Result<(TargetChoic
             });
             let mut chosen = scan.await?;
             chosen.retain(|uid| !except.contains(uid));
-            let selection =
-                Selection::Filter { text: text.into(), excepted: u32::try_from(except.len()).unwrap_or(u32::MAX) };
+            let selection = Selection::Filter {
+                text: text.into(),
+                excluded_count: u32::try_from(except.len()).unwrap_or(u32::MAX),
+            };
             Ok((TargetChoice::Many(selection), chosen))
         }
         _ => Err(Problem::at(
@@ -162,11 +164,11 @@ pub(super) async fn add_agents(
         return Ok(created);
     }
     let current_dispatch = || Arc::clone(api.backend.view().fleet.dispatch(created.id).unwrap_or(&created));
-    for chunk in agents.chunks(DELIVERIES_STEP * CONCURRENT_ADDS) {
+    for chunk in agents.chunks(DELIVERIES_PER_ENTRY_MAX * CONCURRENT_ADDS) {
         if !matches!(current_dispatch().state, DispatchState::Expanding { .. }) {
             break;
         }
-        let steps = chunk.chunks(DELIVERIES_STEP);
+        let steps = chunk.chunks(DELIVERIES_PER_ENTRY_MAX);
         try_join_all(steps.map(|step| propose_add(api, write, created.id, step))).await?;
     }
     Ok(current_dispatch())

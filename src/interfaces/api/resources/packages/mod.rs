@@ -32,11 +32,13 @@ use crate::http::problem::{Code, Problem};
 use crate::http::resource::{PathParameter, Resource};
 use crate::http::route::{ADMIN, Route, VIEWER};
 
+const NO_EXAMPLE: &str = "";
+
 pub(super) const RESOURCE: Resource = Resource {
     tag: "packages",
     text: "The collectors that groups can give their hosts.",
-    team_routes: &[reads],
-    cluster_routes: &[writes],
+    routes_open_to_teams: &[reads],
+    routes_denied_to_teams: &[writes],
     parameters: &[
         PathParameter { example: "otelcol-contrib", ..PathParameter::NAME },
         PathParameter::opaque("{version}", "A semantic version.", "0.164.0"),
@@ -64,7 +66,7 @@ fn writes() -> Vec<Route> {
                  majority of the nodes has the file. The same file can be sent again, to restore it or to add a signature.",
             )
             .header(SIGNATURE_HEADER)
-            .text_body("application/octet-stream", "")
+            .text_body("application/octet-stream", NO_EXAMPLE)
             .returns(200, "The package, which had this file")
             .returns(201, "The package with the new file")
             .errors(&[Code::PackageDiffers, Code::PackageInvalid, Code::PackageNotStored, Code::ValidationFailed]),

@@ -26,7 +26,7 @@ use crate::http::problem::{Code, Problem};
 use crate::http::route::{ADMIN, Route, VIEWER};
 
 /// The time limit for accepting an invitation, which includes the time that the other cluster needs to write to its
-/// log.
+/// Raft log.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) fn routes() -> Vec<Route> {
@@ -66,7 +66,7 @@ async fn add(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCode,
     check_name(&name)?;
     let token = DecodedJoinToken::decode_invitation(&token)
         .map_err(|why| Problem::at(Code::ValidationFailed, "/token", why))?;
-    let key = token.key().map_err(|error| Problem::new(Code::Internal, error))?;
+    let key = token.derive_holder_key().map_err(|error| Problem::new(Code::Internal, error))?;
     let roster = Roster { lineage: token.cluster, index: 0, keys: token.keys, addresses: token.addresses };
     // The token works only once, so run all local checks before using it.
     api.backend.read_barrier().await?;
@@ -95,7 +95,9 @@ async fn accept(
     own_name: Option<Arc<str>>,
 ) -> Result<Contact, CallError> {
     let acceptance = Acceptance { region: Arc::clone(&link.name), invited: own_name, roster: contact::own_roster(api) };
-    let request = remote::request("", &ACCEPT_INVITATION.call().body(&acceptance).request)?;
+    // The name is in the body instead, because this cluster may not have one yet.
+    let no_name = "";
+    let request = remote::request(no_name, &ACCEPT_INVITATION.call().body(&acceptance).request)?;
     let answer = link.call(with_operator_headers(request, write), ACCEPT_TIMEOUT, MESSAGE_BYTES_MAX).await?;
     let contact: Contact = wire::parse(answer.body())?;
     check_cluster_name(&contact.invited).map_err(CallError::invalid)?;
@@ -124,7 +126,7 @@ async fn remove(
 ) -> Result<StatusCode, Problem> {
     let remote = api.remote(&name);
     write.propose(&api, region_proposal(&name, None, RegionStep::Remove)).await?;
-    // Notify the region only if it is no longer listed here. If this request is a replay, the region may have been
+    // Notify the region only if it is no longer listed here. If this request is a retry, the region may have been
     // added again since the original request.
     if let (Ok(remote), Err(_)) = (remote, api.remote(&name)) {
         let notify_region = async {

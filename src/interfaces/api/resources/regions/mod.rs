@@ -31,13 +31,14 @@ use crate::http::resource::{PathParameter, Resource};
 pub(super) const RESOURCE: Resource = Resource {
     tag: "regions",
     text: "Other clusters, and their invitations.",
-    team_routes: &[],
-    cluster_routes: &[manage::routes, invitations::routes],
+    routes_open_to_teams: &[],
+    routes_denied_to_teams: &[manage::routes, invitations::routes],
     parameters: &[PathParameter::NAME],
 };
 
 impl Api {
-    /// Returns this cluster's name. Until an invitation stores a name in the log, the setting `cluster.name` is used.
+    /// Returns this cluster's name. Until an invitation stores a name in the Raft log, the setting `cluster.name` is
+    /// used.
     pub(crate) fn cluster_name(&self, fleet: &Fleet) -> Option<Arc<str>> {
         fleet.regions().name.as_ref().or(self.settings.cluster_name.as_ref()).cloned()
     }

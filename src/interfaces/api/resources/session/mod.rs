@@ -56,8 +56,8 @@ const ANONYMOUS_BODY_ERRORS: &[Code] = &[
 pub(super) const RESOURCE: Resource = Resource {
     tag: "session",
     text: "Sessions of the dashboard and of the command line.",
-    team_routes: &[routes, links::routes, provider::routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes, links::routes, provider::routes],
+    routes_denied_to_teams: &[],
     parameters: &[],
 };
 
@@ -199,7 +199,8 @@ async fn sign_out(
     client: ClientAddr,
     url: RequestedUrl,
 ) -> Result<Response, Problem> {
-    let clearing_cookie = ticket::cookie(&api, &url, "", 0)?;
+    let no_ticket = "";
+    let clearing_cookie = ticket::cookie(&api, &url, no_ticket, 0)?;
     if let Credential::Session { scope, hash, .. } = caller.credential
         && let Some(holder) = Holder::with_id(&api, &caller.token_id)
     {
@@ -211,7 +212,7 @@ async fn sign_out(
 }
 
 /// Stores a new session or link in `parent_scope`, so that it can end with its parent. Without a parent, it is stored
-/// in the fleet, or in this node's memory if the log is unavailable.
+/// in the fleet, or in this node's memory if the Raft log is unavailable.
 ///
 /// `make_change` receives the ticket's hash and the current time.
 async fn issue_ticket(

@@ -32,8 +32,8 @@ const NAME_BYTES_MAX: usize = 63;
 pub(super) const RESOURCE: Resource = Resource {
     tag: "tokens",
     text: "Credentials for this API.",
-    team_routes: &[routes],
-    cluster_routes: &[],
+    routes_open_to_teams: &[routes],
+    routes_denied_to_teams: &[],
     parameters: &[PathParameter::TOKEN_ID],
 };
 
@@ -90,7 +90,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response,
     };
     let created = write.propose(&api, CreateToken { token }).await?;
     let mut body = to_body(&api.backend.view(), now, &created);
-    // A replayed request returns the original token, whose secret is not stored.
+    // A retried request returns the original token, whose secret is not stored.
     if created.id == id {
         body.token = Some(secret);
     }
