@@ -11,7 +11,7 @@ use ampora_api_types::agents::{
 };
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::endpoint::{Call, Request};
-use ampora_api_types::groups::{LIST_GROUPS, Pace, PutGroup, SHOW_GROUP};
+use ampora_api_types::groups::{LIST_GROUPS, PlanPreset, PutGroup, SHOW_GROUP};
 use ampora_api_types::summary::SHOW_SUMMARY;
 use ampora_fleet::records::{
     AgentRecord, ConfigState, ConfigStatus, DescriptionFields, FleetMeta, Health, LabelFields, Profile, TEAM_LABEL,
@@ -110,7 +110,7 @@ async fn create_groups(server: &Server) -> anyhow::Result<()> {
     for team in 0..10 {
         let group = PutGroup {
             configuration: Some((team == 0).then(|| requests::version("edge", None))),
-            pace: Some(Pace::AllAtOnce),
+            plan: Some(Some(PlanPreset::AllAtOnce.into())),
             ..requests::selecting(&format!("team=t{team}"))
         };
         server.call(put_group(&format!("g{team}"), &group)).await?;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_api_types::flow::{SHOW_FLOW, Switch};
-use ampora_api_types::groups::{Pace, PutGroup};
+use ampora_api_types::groups::{PlanPreset, PutGroup};
 use ampora_api_types::volume::SHOW_VOLUME;
 use ampora_base::clock::SystemClock;
 use ampora_flow::volume::INTERVAL_SECONDS;
@@ -108,7 +108,11 @@ impl Flow {
         });
         let Some(services) = self.services else { return Ok(results) };
 
-        let volume = PutGroup { volume: Some(Switch::On), pace: Some(Pace::AllAtOnce), ..PutGroup::default() };
+        let volume = PutGroup {
+            volume: Some(Switch::On),
+            plan: Some(Some(PlanPreset::AllAtOnce.into())),
+            ..PutGroup::default()
+        };
         server.call(requests::put_group("all", &volume)).await?;
         server.wait_until_quiet().await?;
         let names = Vec::from_iter((0..services).map(|number| format!("service-{number}")));

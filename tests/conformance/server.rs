@@ -158,11 +158,11 @@ impl Server {
     }
 
     /// Creates or changes a group. Its configuration is offered to all agents at once unless `body` sets another
-    /// pace.
+    /// plan.
     pub(crate) fn put_group_with(&self, name: &str, body: &Value) {
         let mut body = body.clone();
-        if body.get("pace").is_none() {
-            body["pace"] = json!("all-at-once");
+        if body.get("plan").is_none() {
+            body["plan"] = json!("all-at-once");
         }
         self.put(&format!("/groups/{name}"), &body).expect_success();
     }

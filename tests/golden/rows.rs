@@ -97,16 +97,16 @@ pub(crate) fn telemetry_offer() -> Arc<TelemetryOffer> {
     Arc::new(TelemetryOffer { url: "https://opamp.example".into(), credential_tag: [7; 4], has_logs: true })
 }
 
-pub(crate) fn group(pace: Pace, admission: Admission) -> Arc<Group> {
-    let spec = |version| (pace == Pace::SlowStart).then(|| rollouts::spec(version));
+pub(crate) fn group(plan_preset: PlanPreset, admission: Admission) -> Arc<Group> {
+    let spec = |version| (plan_preset == PlanPreset::SlowStart).then(|| rollouts::spec(version));
     Arc::new(Group {
         name: "edge".into(),
         selector: selector(),
         priority: -7,
         flow: true,
         addresses: vec!["gateway.example:4317".into()],
-        pace,
-        plan: (pace == Pace::AllAtOnce).then(|| rollouts::plan(GateAction::RollBack)),
+        plan_preset,
+        plan: (plan_preset == PlanPreset::AllAtOnce).then(|| rollouts::plan(GateAction::RollBack)),
         variables: rollouts::variables(),
         assigned: spec(3),
         temporary: vec![rollouts::temporary_part()],
@@ -124,7 +124,7 @@ pub(crate) fn group(pace: Pace, admission: Admission) -> Arc<Group> {
         approval: Approval::Destinations,
         own_silence_seconds: Some(600),
         volume: true,
-        samples: pace == Pace::SlowStart,
+        samples: plan_preset == PlanPreset::SlowStart,
     })
 }
 
@@ -198,7 +198,7 @@ fn outcomes() -> Vec<Outcome> {
         Outcome::Batch(op_outcomes()),
         Outcome::Version { version: version(), created: true },
         Outcome::Changed {
-            group: Some(group(Pace::SlowStart, Admission::All)),
+            group: Some(group(PlanPreset::SlowStart, Admission::All)),
             created: false,
             rollout: Some(rollouts::ROLLOUT),
         },
@@ -249,8 +249,8 @@ fn rows() -> Vec<Row> {
         Row::BodyPart(Arc::new(vec![1, 2, 3].into())),
     ];
     rows.extend(agents().into_iter().map(Arc::new).map(Row::Agent));
-    rows.push(Row::Group(group(Pace::SlowStart, Admission::All)));
-    rows.extend(rollouts::ADMISSIONS.map(|admission| Row::Group(group(Pace::AllAtOnce, admission))));
+    rows.push(Row::Group(group(PlanPreset::SlowStart, Admission::All)));
+    rows.extend(rollouts::ADMISSIONS.map(|admission| Row::Group(group(PlanPreset::AllAtOnce, admission))));
     rows.extend(dispatches().into_iter().map(Row::Dispatch));
     rows.extend(deliveries().into_iter().map(Arc::new).map(Row::Delivery));
     rows.extend([Role::Viewer, Role::Operator, Role::Admin].map(|r| Row::Token(Arc::new(token(r)))));

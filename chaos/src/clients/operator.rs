@@ -15,7 +15,7 @@ use ampora_fleet::proposal::{
     Assign, Change, CreateDispatch, CreateVersion, Edit, ExpectedResourceVersion, Idempotency, Origin, Proposal,
     ProposerKind, PutGroup, StageBody, StageEdits,
 };
-use ampora_fleet::records::{DispatchAction, FileMeta, Pace, Synopsis, Target};
+use ampora_fleet::records::{DispatchAction, FileMeta, PlanPreset, Synopsis, Target};
 use ampora_fleet::selector::Selector;
 use ampora_ids::{ConfigHash, InstanceUid};
 use ampora_proto::config::{File, Files, encode_files, hash};
@@ -149,7 +149,7 @@ impl Operator {
         let Some((version, _)) = self.create_version(round, quality).await else {
             return;
         };
-        self.change_group(assign(version, Pace::SlowStart)).await;
+        self.change_group(assign(version, PlanPreset::SlowStart)).await;
     }
 
     /// Gives all linked groups a new priority. All edits but the last are staged, each in an entry of its own.
@@ -302,12 +302,12 @@ impl Operator {
 }
 
 /// Assigns a version of `edge` to all agents.
-fn assign(version: u32, pace: Pace) -> Proposal {
+fn assign(version: u32, plan_preset: PlanPreset) -> Proposal {
     Edit::PutGroup(PutGroup {
         name: "all".into(),
         selector: Some(Selector::everyone()),
         assign: Assign::version("edge", Some(version)),
-        pace: Some(pace),
+        plan_preset: Some(plan_preset),
         ..PutGroup::default()
     })
     .into()

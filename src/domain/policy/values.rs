@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_fleet::records::{Approval, Collector, Group, Pace};
+use ampora_fleet::records::{Approval, Collector, Group, PlanPreset};
 use cel::common::types::{
     CelBool, CelBytes, CelDouble, CelInt, CelList, CelMap, CelMapKey, CelNull, CelOptional, CelString,
 };
@@ -23,10 +23,10 @@ pub fn group_value(group: &Group, collector: Option<&Arc<Collector>>) -> Value {
         Approval::Destinations => "destinations",
         Approval::Always => "always",
     };
-    let plan = match (&group.plan, group.pace) {
+    let plan = match (&group.plan, group.plan_preset) {
         (Some(_), _) => "staged",
-        (None, Pace::SlowStart) => "slow-start",
-        (None, Pace::AllAtOnce) => "all-at-once",
+        (None, PlanPreset::SlowStart) => "slow-start",
+        (None, PlanPreset::AllAtOnce) => "all-at-once",
     };
     let team = group.team.as_deref().unwrap_or_default();
     let collector_version = collector.map(|collector| collector.package.version().to_string()).unwrap_or_default();

@@ -130,7 +130,7 @@ mod tests {
     fn group_json(version: u32, priority: i32) -> Value {
         json!({
             "assignment": {"next": {"configuration": "edge", "hash": "ab", "version": version}, "settled": null},
-            "pace": "slow-start", "priority": priority, "resource_version": version * 100, "selector": "env=prod",
+            "plan": "slow-start", "priority": priority, "resource_version": version * 100, "selector": "env=prod",
         })
     }
 
@@ -147,7 +147,7 @@ mod tests {
         assert_eq!(change(group_json(6, 0), group_json(6, 5)), "priority 0 -> 5");
         assert_eq!(
             change(Value::Null, group_json(6, 0)),
-            "configuration edge@6, pace slow-start, priority 0, selector env=prod"
+            "configuration edge@6, plan slow-start, priority 0, selector env=prod"
         );
         assert_eq!(change(json!({"name": "ci", "role": "viewer"}), Value::Null), "was name ci, role viewer");
         assert_eq!(change(json!([]), json!(["a=b", "c=d"])), "none -> a=b, c=d");

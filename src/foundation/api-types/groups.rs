@@ -35,8 +35,8 @@ endpoints! {
 }
 
 named_enum! {
-    /// The plan of a group that has no `plan`.
-    Pace {
+    /// A built-in plan.
+    PlanPreset {
         /// Ten agents first, doubling as they confirm.
         SlowStart = "slow-start",
         /// All agents at once.
@@ -112,9 +112,8 @@ pub struct PutGroup {
     /// a new version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parts: Option<Vec<Part>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub pace: Option<Pace>,
-    /// The plan that every later change of the group follows, or null to follow `pace`.
+    /// The plan that every later change of the group follows, or null for the default, `slow-start`. It replaces the
+    /// whole previous plan.
     #[serde(default, deserialize_with = "deserialize_present")]
     #[schema(value_type = Option<GroupPlan>)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -270,11 +269,9 @@ pub struct Group {
     pub name: Arc<str>,
     /// The version that is being rolled out.
     pub next: Option<GroupVersion>,
-    pub pace: Pace,
     /// The parts of the assigned version in the order in which they are merged, followed by the temporary ones.
     pub parts: Vec<Part>,
-    /// The standing plan, which takes precedence over `pace`.
-    pub plan: Option<GroupPlan>,
+    pub plan: GroupPlan,
     /// The previous fully rolled-out version, which a rollback restores.
     pub previous: Option<GroupVersion>,
     pub priority: i32,

@@ -1,17 +1,75 @@
 //! The plan of a rollout: its stages, its failure limits (*gates*), and the hours in which it may run.
 
+use std::fmt;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{self, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use crate::data_gate::ExpectedDrop;
-use crate::groups::Assignment;
+use crate::groups::{Assignment, PlanPreset};
 
-/// The standing plan of a group. Every change of what the group runs follows it.
+/// The plan of a group: a preset, or an object with stages. Every change of what the group runs follows it.
+#[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
+#[serde(untagged)]
+pub enum GroupPlan {
+    Preset(PlanPreset),
+    Staged(StagedPlan),
+}
+
+impl GroupPlan {
+    /// Returns the name of the preset, or `staged`.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Preset(preset) => preset.as_str(),
+            Self::Staged(_) => "staged",
+        }
+    }
+}
+
+impl Default for GroupPlan {
+    fn default() -> Self {
+        Self::Preset(PlanPreset::SlowStart)
+    }
+}
+
+impl From<PlanPreset> for GroupPlan {
+    fn from(preset: PlanPreset) -> Self {
+        Self::Preset(preset)
+    }
+}
+
+// The derived implementation would report any mistake in the object as "did not match any variant".
+impl<'de> Deserialize<'de> for GroupPlan {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(GroupPlanVisitor)
+    }
+}
+
+struct GroupPlanVisitor;
+
+impl<'de> Visitor<'de> for GroupPlanVisitor {
+    type Value = GroupPlan;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("slow-start, all-at-once or an object with stages")
+    }
+
+    fn visit_str<E: de::Error>(self, name: &str) -> Result<GroupPlan, E> {
+        Ok(GroupPlan::Preset(name.into()))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<GroupPlan, A::Error> {
+        StagedPlan::deserialize(MapAccessDeserializer::new(map)).map(GroupPlan::Staged)
+    }
+}
+
+/// A plan with stages of its own.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct GroupPlan {
+pub struct StagedPlan {
     /// One to ten stages, of which the last covers 100 percent.
     pub stages: Vec<NewStage>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,7 +123,7 @@ pub struct NewRollout {
 }
 
 impl NewRollout {
-    /// Creates a request for a rollout at the group's pace.
+    /// Creates a request for a rollout that follows the group's plan.
     pub fn new(group: String, configuration: Assignment) -> Self {
         Self {
             group,
@@ -184,5 +242,34 @@ named_enum! {
         Fri = "fri",
         Sat = "sat",
         Sun = "sun",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_plan_is_a_name_or_an_object() {
+        for (plan, name) in [(json!("all-at-once"), "all-at-once"), (json!({"stages": [{"percent": 100}]}), "staged")] {
+            let parsed = GroupPlan::deserialize(&plan).unwrap();
+            assert_eq!(parsed.name(), name);
+            assert_eq!(json!(parsed), plan);
+        }
+    }
+
+    #[test]
+    fn a_mistake_in_a_plan_is_named_and_located() {
+        for (text, expected, line) in [
+            ("{\"stages\": [\n{\"percnt\": 100}\n]}", "unknown field `percnt`", 2),
+            ("{}", "missing field `stages`", 1),
+            ("[10, 100]", "expected slow-start, all-at-once or an object with stages", 1),
+        ] {
+            let error = serde_json::from_str::<GroupPlan>(text).unwrap_err();
+            assert!(error.to_string().contains(expected), "{error}");
+            assert_eq!(error.line(), line, "{error}");
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_api_types::changes::{Effect, EndedRollout, MovedAgents, StartedRollout};
 use ampora_api_types::revisions::VersionFailure;
 use ampora_fleet::proposal::{Change, Edit, PutGroup};
-use ampora_fleet::records::{Group, Pace, RevisionSpecRef, Rollout, RolloutPlan, TemporaryPart};
+use ampora_fleet::records::{Group, PlanPreset, RevisionSpecRef, Rollout, RolloutPlan, TemporaryPart};
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::impact::Impact;
 use ampora_rollouts::phase;
@@ -208,7 +208,8 @@ impl<'a> Comparison<'a> {
             self.before.blocked_revisions(&group.name).iter().chain(self.after.blocked_revisions(&group.name));
         let has_failed =
             blocked_revisions.any(|blocked| rollout.to.may_fail_like(&blocked.spec, rollout.from.as_ref()));
-        let is_slowed = rollout.plan == RolloutPlan::SlowStart && group.pace == Pace::AllAtOnce;
+        let is_all_at_once = group.plan.is_none() && group.plan_preset == PlanPreset::AllAtOnce;
+        let is_slowed = rollout.plan == RolloutPlan::SlowStart && is_all_at_once;
         let consequence = if is_slowed { ", so the rollout uses slow start" } else { "" };
         (has_failed && !rollout.is_group_rollback && self.is_new_spec(rollout)).then(|| {
             let name = revision_name(self.after, &group.name, &rollout.to);

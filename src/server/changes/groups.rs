@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{self as rest, GroupVersion};
+use ampora_api_types::rollout_plans::GroupPlan;
 use ampora_api_types::rollouts;
 use ampora_collector::variables;
 use ampora_fleet::proposal::{Assign, ExpectedResourceVersion, PutGroup};
-use ampora_fleet::records::{Pace, RevisionSpecRef, RolloutPlan, Variables};
+use ampora_fleet::records::{PlanPreset, RevisionSpecRef, RolloutPlan, Variables};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::SILENCE_SECONDS_MAX;
 use ampora_redact::REPLACEMENT;
@@ -25,31 +26,30 @@ use crate::rollouts::plan::to_plan;
 /// The parts are left to [`DeclaredParts`](crate::parts::DeclaredParts), and the collector to [`crate::collectors::set`].
 ///
 /// # Errors
-/// Fails if the variables, the selector, the pace, the plan, the approval or the silence are not valid.
+/// Fails if the variables, the selector, the plan, the approval or the silence are not valid.
 pub fn to_edit(
+    fleet: &Fleet,
     request: rest::PutGroup,
     name: Arc<str>,
     resource_version: Option<ExpectedResourceVersion>,
 ) -> Result<PutGroup, ChangeError> {
     request.variables.as_ref().map_or(Ok(()), validate_variables)?;
     let selector = request.selector.map(|text| parse_group_selector(&text, "/selector")).transpose()?;
-    let pace = match request.pace {
-        None => None,
-        Some(rest::Pace::AllAtOnce) => Some(Pace::AllAtOnce),
-        Some(rest::Pace::SlowStart) => Some(Pace::SlowStart),
-        Some(rest::Pace::Other(_)) => {
-            return Err(ChangeError::invalid("/pace", "pace must be all-at-once or slow-start"));
-        }
-    };
     let assign = match request.configuration {
         None => Assign::Keep,
         Some(None) => Assign::Nothing,
         Some(Some(version)) => Assign::version(version.name, version.version),
     };
-    let plan = match request.plan {
-        None => None,
-        Some(None) => Some(None),
-        Some(Some(plan)) => Some(Some(Arc::new(to_plan(&plan).map_err(|error| error.within("/plan"))?))),
+    let (plan_preset, plan) = match request.plan.map(Option::unwrap_or_default) {
+        None => (None, None),
+        Some(GroupPlan::Preset(preset)) => (Some(to_preset(&preset)?), Some(None)),
+        Some(GroupPlan::Staged(plan)) => {
+            let plan = Arc::new(to_plan(&plan).map_err(|error| error.within("/plan"))?);
+            // The preset is hidden behind the stages, but it is an input of a source's digest. It is reset, so that
+            // equal plans have equal digests, unless that would be the only change of the plan.
+            let is_unchanged = fleet.group(&name).is_some_and(|group| group.plan.as_ref() == Some(&plan));
+            ((!is_unchanged).then_some(PlanPreset::SlowStart), Some(Some(plan)))
+        }
     };
     let approval = request.approval.as_ref().map(parse_approval).transpose()?;
     let priority = request.priority;
@@ -71,7 +71,7 @@ pub fn to_edit(
         resource_version,
         selector,
         priority,
-        pace,
+        plan_preset,
         plan,
         approval,
         variables,
@@ -85,6 +85,16 @@ pub fn to_edit(
         temporary: None,
         start: None,
     })
+}
+
+fn to_preset(preset: &rest::PlanPreset) -> Result<PlanPreset, ChangeError> {
+    match preset {
+        rest::PlanPreset::SlowStart => Ok(PlanPreset::SlowStart),
+        rest::PlanPreset::AllAtOnce => Ok(PlanPreset::AllAtOnce),
+        rest::PlanPreset::Other(_) => {
+            Err(ChangeError::invalid("/plan", "a plan must be slow-start, all-at-once or an object with stages"))
+        }
+    }
 }
 
 /// Checks that each address is `HOST` or `HOST:PORT`. Returns them in lower case, sorted and without duplicates.
@@ -136,11 +146,11 @@ fn validate_variables(values: &Variables) -> Result<(), ChangeError> {
     variables::validate(values).map_err(|error| ChangeError::invalid("/variables", error))
 }
 
-/// Returns the name of a pace in the API.
-pub fn pace_name(pace: Pace) -> rest::Pace {
-    match pace {
-        Pace::SlowStart => rest::Pace::SlowStart,
-        Pace::AllAtOnce => rest::Pace::AllAtOnce,
+/// Returns the name of a preset in the API.
+pub fn preset_name(preset: PlanPreset) -> rest::PlanPreset {
+    match preset {
+        PlanPreset::SlowStart => rest::PlanPreset::SlowStart,
+        PlanPreset::AllAtOnce => rest::PlanPreset::AllAtOnce,
     }
 }
 

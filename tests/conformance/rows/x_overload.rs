@@ -68,7 +68,7 @@ fn c_311_slow_start() {
     let (version, hash) = server.create_version_of(&label, &[("", "text/yaml", b"a: 1\n")]);
     let configuration = json!({"name": label, "version": version});
     let group = json!({
-        "selector": format!("conf={label}"), "configuration": configuration, "pace": "slow-start",
+        "selector": format!("conf={label}"), "configuration": configuration, "plan": "slow-start",
     });
     server.put_group_with(&label, &group);
     let mut offered = BTreeSet::new();

@@ -14,7 +14,12 @@ fn puts() -> [PutGroup; 6] {
     let rendered = Some(Box::new(rendered()));
     [
         put(Assign::Keep),
-        PutGroup { pace: Some(Pace::SlowStart), plan: Some(None), collector: Some(None), ..put(Assign::Nothing) },
+        PutGroup {
+            plan_preset: Some(PlanPreset::SlowStart),
+            plan: Some(None),
+            collector: Some(None),
+            ..put(Assign::Nothing)
+        },
         PutGroup { start: Some(Start::default()), ..put(Assign::version("conf", None)) },
         PutGroup {
             flow: Some(true),
@@ -35,7 +40,7 @@ fn puts() -> [PutGroup; 6] {
             resource_version: Some(ExpectedResourceVersion::At(u64::MAX)),
             selector: Some(selector()),
             priority: Some(-5),
-            pace: Some(Pace::AllAtOnce),
+            plan_preset: Some(PlanPreset::AllAtOnce),
             plan: Some(Some(plan(GateAction::RollBack))),
             variables: Some(variables()),
             approval: Some(Approval::Always),

@@ -7,7 +7,7 @@ use ampora_api_types::dispatches::{
     CREATE_DISPATCH, Dispatch, DispatchQuery, NewAction, NewDispatch, NewTarget, NoOptions,
 };
 use ampora_api_types::endpoint::Call;
-use ampora_api_types::groups::{Assignment, Group, PUT_GROUP, Pace, PutGroup};
+use ampora_api_types::groups::{Assignment, Group, PUT_GROUP, PlanPreset, PutGroup};
 use ampora_api_types::regions::NewInvitation;
 use ampora_api_types::rollout_plans::NewStage;
 use ampora_api_types::tokens::{CREATE_TOKEN, NewToken, Role, Token};
@@ -63,14 +63,18 @@ pub fn selecting(selector: &str) -> PutGroup {
     PutGroup { selector: Some(selector.to_owned()), ..PutGroup::default() }
 }
 
-/// The change that assigns the newest version of a configuration to a group. Without `pace`, the group keeps its pace.
-pub fn assigning(configuration: &str, pace: Option<Pace>) -> PutGroup {
-    PutGroup { configuration: Some(Some(version(configuration, None))), pace, ..PutGroup::default() }
+/// The change that assigns the newest version of a configuration to a group. Without `plan`, the group keeps its own.
+pub fn assigning(configuration: &str, plan: Option<PlanPreset>) -> PutGroup {
+    PutGroup {
+        configuration: Some(Some(version(configuration, None))),
+        plan: plan.map(|preset| Some(preset.into())),
+        ..PutGroup::default()
+    }
 }
 
 /// The change that assigns the newest version of a configuration to all agents of a selector at once.
 pub fn assigning_at_once(configuration: &str, selector: &str) -> PutGroup {
-    PutGroup { selector: Some(selector.to_owned()), ..assigning(configuration, Some(Pace::AllAtOnce)) }
+    PutGroup { selector: Some(selector.to_owned()), ..assigning(configuration, Some(PlanPreset::AllAtOnce)) }
 }
 
 /// A stage of a rollout that reaches this share of the group.
@@ -104,7 +108,7 @@ fn dispatch(action: NewAction, target: NewTarget) -> Call<Dispatch, DispatchQuer
         target,
         expires_in_seconds: None,
         max_affected: None,
-        pace: None,
+        plan: None,
     })
 }
 

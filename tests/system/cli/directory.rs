@@ -18,7 +18,7 @@ const PROD: (&str, &str) = (
 # Every agent.
 selector: '*'
 configuration: {name: edge}
-pace: all-at-once
+plan: all-at-once
 variables: {rate: 1.10}
 ",
 );
@@ -103,7 +103,7 @@ fn a_viewer_sees_the_redacted_diff_and_cannot_apply_it() {
     let node = AMPORA.start(&[]);
     let mut agent = connect_agent(&node, 1, CAPABLE);
     let with_limit = |limit: u32| {
-        let group = "{selector: '*', configuration: {name: edge}, pace: all-at-once}";
+        let group = "{selector: '*', configuration: {name: edge}, plan: all-at-once}";
         directory(&[(EDGE.0, &format!("limit: {limit}\npassword: hunter22\n")), (PROD.0, group)])
     };
     apply(&node, with_limit(512), "").ok();
@@ -151,14 +151,14 @@ plan:
   window: {days: [tue, mon], from: '22:00', to: '04:00', time_zone: Europe/Berlin}
 ";
     let (source, copy) =
-        (directory(&[(PROD.0, &(PROD.1.replace("pace: all-at-once\n", "") + plan))]), TempDir::new().unwrap());
+        (directory(&[(PROD.0, &(PROD.1.replace("plan: all-at-once\n", "") + plan))]), TempDir::new().unwrap());
     apply(&node, &source, "").ok();
-    assert_eq!(node.group("prod").plan.unwrap().stages[0].soak_seconds, Some(600));
+    assert_eq!(json(&node, "groups show prod")["plan"]["stages"][0]["soak_seconds"], 600);
     assert_contains(&export(&node, &source, "").ok(), &["0 files written"]);
     export(&node, &copy, "").ok();
     assert_contains(&apply(&node, &copy, "--prune").ok(), &["nothing to change"]);
     apply(&node, directory(&[]), "").ok();
-    assert!(node.group("prod").plan.is_none());
+    assert_eq!(node.group("prod").plan.name(), "all-at-once");
 }
 
 #[test]
@@ -179,6 +179,9 @@ fn an_invalid_file_is_reported_and_changes_nothing() {
         (group, "selector: a=b\nnow: outage\n", "z.yaml:2:1: unknown field"),
         (group, "selector: a=b\nemergency: outage\n", "z.yaml:2:1: unknown field"),
         (group, "selector: a=b\ntelemetry: on\n", "z.yaml:2:1: unknown field"),
+        (group, "selector: a=b\npace: all-at-once\n", "z.yaml:2:1: unknown field"),
+        (group, "selector: a=b\nplan: brisk\n", "z.yaml:2:1"),
+        (group, "selector: a=b\nplan:\n  stages:\n  - percnt: 100\n", "z.yaml:4:5"),
         (group, "priority: 1\nselector: a in (\n", "z.yaml:2:1"),
         (group, "selector: a=b\nconfiguration: {name: no}", "z.yaml:2:1"),
         (group, "selector: a=b\nconfiguration: {name: edge}", "variable rate"),

@@ -45,14 +45,13 @@ fn every_kind_of_file_may_have_a_byte_order_mark() {
 fn an_input_without_effect_is_named() {
     let node = AMPORA.start(&[]);
     write(&node, "fleet/configurations/edge.yaml", CONFIG);
-    let group =
-        "selector: env=prod\nconfiguration: {name: edge}\npace: all-at-once\nplan: {stages: [{percent: 100}]}\n";
+    let group = "selector: env=prod\nconfiguration: {name: edge}\nplan: {stages: [{percent: 100}]}\n";
     write(&node, "fleet/groups/prod.yaml", group);
     write(&node, "fleet/group/dev.yaml", "selector: env=dev\n");
     write(&node, "fleet/docs/README.md", "");
     write(&node, "plan.yaml", "stages: [{percent: 100}]\nallow_missing: true\n");
     for (line, inputs) in [
-        ("apply -f fleet", &["fleet/group", "`pace` in fleet/groups/prod.yaml"][..]),
+        ("apply -f fleet", &["fleet/group"][..]),
         ("groups put prod --priority 1", &[]),
         ("groups put prod --unset var.a", &["--unset var.a"]),
         ("groups put prod --var a=1 --var a=2", &["--var a", "the variable a"]),

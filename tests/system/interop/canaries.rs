@@ -1,6 +1,6 @@
 //! Tests that a bad version hurts only the first of several real supervisors, and only briefly.
 
-use ampora_api_types::groups::Pace;
+use ampora_api_types::groups::PlanPreset;
 use ampora_test_kit::requests::{assigning, put_group};
 use ampora_test_kit::{TIMEOUT, is_healthy};
 
@@ -43,7 +43,7 @@ fn a_misspelt_setting_hurts_only_the_first_agent() {
     let (supervisors, first) = start_three(&testbed);
     let offers = supervisors.each_ref().map(Supervisor::offers);
     testbed.node.create_version("edge", &pipeline("second").replace("timeout:", "timeuot:"));
-    testbed.node.call(&put_group("everyone", &assigning("edge", Some(Pace::SlowStart))));
+    testbed.node.call(&put_group("everyone", &assigning("edge", Some(PlanPreset::SlowStart))));
     assert_only_one_was_hurt(&testbed, &supervisors, offers, &first);
 }
 

@@ -2,7 +2,7 @@
 //! rolled back.
 
 use ampora_api_types::agents::{Agent, ConfigCondition, ConfigStatus};
-use ampora_api_types::groups::{Pace, PutGroup};
+use ampora_api_types::groups::{PlanPreset, PutGroup};
 use ampora_api_types::problem::Code;
 use ampora_test_kit::requests::{assigning, create_version_as, put_group};
 use ampora_test_kit::{TIMEOUT, eventually, is_healthy, refusal, runs_desired};
@@ -116,9 +116,10 @@ fn check_rolled_back(content_type: &str, text: &str, transport: Transport) {
     let testbed = Testbed::new(&[]);
     let (supervisor, uid) = start_configured(&testbed, transport);
     testbed.node.call(&create_version_as("edge", content_type, text));
-    testbed
-        .node
-        .call(&put_group("everyone", &PutGroup { allow_missing: true, ..assigning("edge", Some(Pace::SlowStart)) }));
+    testbed.node.call(&put_group(
+        "everyone",
+        &PutGroup { allow_missing: true, ..assigning("edge", Some(PlanPreset::SlowStart)) },
+    ));
     let agent =
         testbed.node.within(POLL_TIMEOUT).until_agent(&uid, "the agent runs the previous version again", |agent| {
             agent.config.reason == ConfigCondition::RevisionBlocked.into()

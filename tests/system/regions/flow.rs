@@ -5,7 +5,7 @@ use ampora_api_types::flow::{FlowState, SHOW_AGENT_FLOW, SHOW_FLOW, Switch};
 use ampora_api_types::groups::PutGroup;
 use ampora_api_types::problem::Code;
 use ampora_api_types::regions::{Grant, NewInvitation};
-use ampora_api_types::rollout_plans::{GroupPlan, NewRollout, RolloutGates};
+use ampora_api_types::rollout_plans::{GroupPlan, NewRollout, RolloutGates, StagedPlan};
 use ampora_api_types::rollouts::START_ROLLOUT;
 use ampora_proto::capabilities::agent::REPORTS_OWN_METRICS;
 use ampora_test_kit::requests::{assigning_at_once, invitation, put_group, stage, version};
@@ -43,7 +43,7 @@ fn flows_add_up_and_only_a_local_operator_excuses_a_loss() {
     assert_eq!((flow.state, flow.region.as_deref()), (FlowState::Flowing.into(), Some("eu")));
 
     let gates = Some(RolloutGates { require_data: true, ..RolloutGates::default() });
-    let plan = GroupPlan { stages: vec![stage(100)], gates, ..GroupPlan::default() };
+    let plan = GroupPlan::Staged(StagedPlan { stages: vec![stage(100)], gates, ..StagedPlan::default() });
     eu[1].call(&put_group("edge", &PutGroup { plan: Some(Some(plan)), ..PutGroup::default() }));
     let start = NewRollout {
         region: Some("eu".to_owned()),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ampora_api_types::groups::{Group, GroupVersion, Pace};
+use ampora_api_types::groups::{Group, GroupVersion, PlanPreset};
 use ampora_simulate::{Profile, SimulationPlan};
 use ampora_test_kit::{Node, Wait, requests, within};
 
@@ -71,9 +71,9 @@ impl Fleet {
         }
     }
 
-    /// Assigns the newest version of `edge` to the group. Without `pace`, the group keeps its pace.
-    pub(crate) fn assign(&self, pace: Option<Pace>) {
-        self.node.call(&requests::put_group("all", &requests::assigning("edge", pace)));
+    /// Assigns the newest version of `edge` to the group. Without `plan`, the group keeps its own.
+    pub(crate) fn assign(&self, plan: Option<PlanPreset>) {
+        self.node.call(&requests::put_group("all", &requests::assigning("edge", plan)));
     }
 
     /// Stops all agents and starts only the first `count` of them again. The records of the others remain.

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use ampora_api_types::agents::ConfigCondition;
 use ampora_api_types::changes::ChangeQuery;
-use ampora_api_types::groups::{Group, Pace, PutGroup, RETRY_GROUP, ROLL_BACK_GROUP};
+use ampora_api_types::groups::{Group, PlanPreset, PutGroup, RETRY_GROUP, ROLL_BACK_GROUP};
 use ampora_simulate::Profile;
 use ampora_test_kit::requests::{assigning, put_group};
 use fleet::{BAD_CONFIG, Fleet, GOOD_CONFIG};
@@ -87,7 +87,7 @@ fn a_version_that_makes_agents_unhealthy_is_rolled_back() {
     // An agent must stay unhealthy for some time before it counts as failed. This setting caps that time.
     let fleet = Fleet::start_configured(AGENTS, Profile::Breaking, &["rollout.confirm_timeout_seconds=10"]);
     fleet.create_version(BAD_CONFIG);
-    fleet.assign(Some(Pace::SlowStart));
+    fleet.assign(Some(PlanPreset::SlowStart));
     fleet.until("the version is blocked and all agents run the previous one", |group| {
         assert!(fleet.bad_offers() <= FIRST_BATCH, "{group:?}");
         blocked_version(group) == Some(2) && group.confirmed == AGENTS
@@ -101,7 +101,7 @@ fn a_version_that_makes_agents_unhealthy_is_rolled_back() {
 fn a_rollout_waits_for_silent_agents_and_can_be_rolled_back() {
     let fleet = Fleet::start_configured(AGENTS, Profile::Silent, &["rollout.confirm_timeout_seconds=1"]);
     fleet.create_version(BAD_CONFIG);
-    fleet.assign(Some(Pace::SlowStart));
+    fleet.assign(Some(PlanPreset::SlowStart));
     fleet.until("the first batch has received the version", |_| fleet.bad_offers() == FIRST_BATCH);
     std::thread::sleep(OBSERVATION_TIME);
     let group = fleet.group();
@@ -118,7 +118,7 @@ fn a_rollout_waits_for_silent_agents_and_can_be_rolled_back() {
 fn a_restart_of_the_server_does_not_enlarge_the_batch() {
     let mut fleet = Fleet::start_configured(AGENTS, Profile::Silent, &["rollout.confirm_timeout_seconds=600"]);
     fleet.create_version(BAD_CONFIG);
-    fleet.assign(Some(Pace::SlowStart));
+    fleet.assign(Some(PlanPreset::SlowStart));
     fleet.until("the first batch has received the version", |_| fleet.bad_offers() == FIRST_BATCH);
     fleet.restart();
     std::thread::sleep(OBSERVATION_TIME);
@@ -135,7 +135,7 @@ fn a_rollout_does_not_wait_for_disconnected_agents() {
     let fleet = Fleet::start_configured(200, Profile::Idle, &["rollout.confirm_timeout_seconds=86400"]);
     let fleet = fleet.shrink_to(20);
     let good = fleet.create_version("good: 2\n");
-    let change = put_group("all", &assigning("edge", Some(Pace::SlowStart)));
+    let change = put_group("all", &assigning("edge", Some(PlanPreset::SlowStart)));
     let dry_run = change.clone().query(&ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() });
     let effect = fleet.node.call(&dry_run).effect.unwrap();
     assert_eq!((effect.changed, effect.offline), (20, 180));

@@ -1,6 +1,6 @@
 //! Tests the messages about a version that fails on its agents.
 
-use ampora_api_types::groups::Pace;
+use ampora_api_types::groups::PlanPreset;
 use ampora_simulate::Profile;
 
 use super::fleet::{BAD_CONFIG, Fleet};
@@ -12,7 +12,7 @@ fn a_blocked_revision_is_announced_with_its_reason_and_a_link() {
     let (fleet, receiver) = (Fleet::start_configured(20, Profile::Refusing, &settings), Receiver::start());
     receiver.subscribe(&fleet.node, "chat", &["rollout.rolling_back", "rollout.rolled_back"]);
     fleet.create_version(BAD_CONFIG);
-    fleet.assign(Some(Pace::SlowStart));
+    fleet.assign(Some(PlanPreset::SlowStart));
     fleet.until("the blocked revision", |group| group.blocked.is_some());
     let (messages, group) = (receiver.until_messages(2), fleet.group());
     assert_eq!(messages[0]["text"], "all revision 2: edge@1 → edge@2. The rollout is being rolled back.");

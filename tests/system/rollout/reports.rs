@@ -1,7 +1,7 @@
 //! Tests what becomes of the reports of agents: their kind, their errors and their effective configurations.
 
 use ampora_api_types::agents::{AgentListQuery, ConfigCondition};
-use ampora_api_types::groups::{Pace, PutGroup};
+use ampora_api_types::groups::{PlanPreset, PutGroup};
 use ampora_api_types::incidents::IncidentCode;
 use ampora_api_types::rollout_plans::{NewRollout, NewStage};
 use ampora_api_types::rollouts::{Gate, START_ROLLOUT};
@@ -23,7 +23,7 @@ fn wait_for(node: &Node, agent: &Agent, reason: ConfigCondition) {
 /// Assigns [`CONFIG`] to all agents by slow start.
 fn start_slowly(node: &Node) {
     node.create_version("edge", CONFIG);
-    let group = PutGroup { pace: Some(Pace::SlowStart), ..requests::assigning_at_once("edge", "*") };
+    let group = PutGroup { plan: Some(Some(PlanPreset::SlowStart.into())), ..requests::assigning_at_once("edge", "*") };
     node.call(&requests::put_group("edge", &group));
 }
 

@@ -7,7 +7,7 @@ use ampora_fleet::proposal::{
     Assign, Change, Claim, Declaration, DeletePackage, Edit, IncidentStep, NoteIncidents, PutGroup, PutPackage,
     PutPolicy, TakeSample,
 };
-use ampora_fleet::records::{Alert, AlertCode, Cause, Collector, Explanation, ObjectKind, Pace, Policy};
+use ampora_fleet::records::{Alert, AlertCode, Cause, Collector, Explanation, ObjectKind, PlanPreset, Policy};
 use ampora_fleet::selector::Selector;
 use ampora_flow::Signal;
 use ampora_ids::NodeId;
@@ -42,7 +42,7 @@ impl Operator {
                 name: group,
                 selector: Selector::parse("nobody=here").ok(),
                 assign: Assign::version("edge", Some(1)),
-                pace: Some(Pace::AllAtOnce),
+                plan_preset: Some(PlanPreset::AllAtOnce),
                 collector: Some(collector),
                 samples: Some(true),
                 ..PutGroup::default()

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ampora_fleet::outcome::Outcome;
 use ampora_fleet::proposal::{Arrival, Assign, Change, Edit, Proposal, PutGroup, RolloutCommand, SetLabels, Start};
-use ampora_fleet::records::{Gates, Pace, Stage, StageScope, StageState, StagedPlan};
+use ampora_fleet::records::{Gates, PlanPreset, Stage, StageScope, StageState, StagedPlan};
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 use ampora_ids::{ConfigHash, RolloutId};
@@ -78,11 +78,11 @@ pub(crate) async fn assign_blocked(clients: Clients, rng: Rng) -> anyhow::Result
     let blocked = &fleet.blocked_assignment(group).context("no blocked revision")?.spec;
     operator.allow(blocked.hash, Allowed::Blocked);
     for spec in group.settled.iter().chain([blocked]) {
-        operator.propose_retrying(assign(spec.version, Pace::AllAtOnce)).await;
+        operator.propose_retrying(assign(spec.version, PlanPreset::AllAtOnce)).await;
     }
     let heir = PutGroup {
         assign: Assign::version("edge", Some(blocked.version)),
-        pace: Some(Pace::AllAtOnce),
+        plan_preset: Some(PlanPreset::AllAtOnce),
         ..overriding_group("heir", Selector::everyone())
     };
     let arrival = Arrival {
@@ -149,7 +149,7 @@ impl Operator {
     async fn settle_fleet(&mut self) -> anyhow::Result<ConfigHash> {
         self.clients.must_heal.store(true, Ordering::Relaxed);
         let (version, hash) = self.create_version(0, Quality::Good).await.context("no good version")?;
-        self.propose_retrying(assign(version, Pace::AllAtOnce)).await;
+        self.propose_retrying(assign(version, PlanPreset::AllAtOnce)).await;
         self.until(|fleet| {
             let works = fleet.agents(None).filter(|agent| agent.running_hash() == Some(hash) && !agent.is_unhealthy());
             works.filter(|agent| fleet.session_valid(agent)).count() >= AGENTS

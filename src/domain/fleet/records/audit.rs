@@ -80,7 +80,7 @@ pub struct AuditSubject {
     /// The present name of the action, if an earlier Ampora version has recorded it under another one.
     pub renamed_action: Option<Arc<str>>,
     /// The fields of `before` and `after` that an earlier Ampora version has recorded under other names, as pairs of
-    /// the recorded and the present name.
+    /// the recorded and the present name. If a state has a value under both, that of the present name counts.
     pub renamed_fields: Vec<(Arc<str>, Arc<str>)>,
 }
 

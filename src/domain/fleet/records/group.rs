@@ -25,8 +25,8 @@ pub struct Group {
     pub selector: Selector,
     /// The priority; higher values take precedence. The default is 0.
     pub priority: i32,
-    /// The rollout plan to use if `plan` is `None`.
-    pub pace: Pace,
+    /// The rollout plan to use if `plan` is `None`. Otherwise it has no effect, and users do not see it.
+    pub plan_preset: PlanPreset,
     /// The *standing plan*: the default for all rollouts of the group. It has no start time.
     pub plan: Option<Arc<StagedPlan>>,
     /// The changes that need a second person.
@@ -104,7 +104,7 @@ pub enum Admission {
 
 /// The plan of a group that has no standing plan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Pace {
+pub enum PlanPreset {
     /// To ten agents first, then to twice as many each time they work.
     #[default]
     SlowStart,

@@ -90,7 +90,7 @@ pub use enrollment::{Enrollment, EnrollmentToken, FORGET_AFTER_LABEL, FORGET_AFT
 pub use enrollment_rule::{Attestation, EnrollmentRule};
 pub use file_rules::FileRules;
 pub use forgotten::ForgottenAgent;
-pub use group::{Admission, Group, Pace};
+pub use group::{Admission, Group, PlanPreset};
 pub use hash_key::HashKey;
 pub use health::{Condition, ErrorFingerprint, Health, normalized_words};
 pub use idempotency::IdempotencyRow;

@@ -10,11 +10,11 @@ fn next_week(world: &World) -> StagedPlan {
     StagedPlan { start_at: Some(world.wall_time_in(7 * 24 * 3_600)), ..canaries_first(60) }
 }
 
-/// Returns a world in which version 3 is blocked in `prod`, whose pace is all at once.
+/// Returns a world in which version 3 is blocked in `prod`, whose plan is all at once.
 fn with_blocked_version() -> World {
     let mut world = prod(2, 4);
     world.spoil(3, Flaw::Rejected);
-    world.settle(put("prod").version(3).gateway(1).pace(Pace::AllAtOnce));
+    world.settle(put("prod").version(3).gateway(1).plan_preset(PlanPreset::AllAtOnce));
     assert_eq!((world.rollout("prod").state, world.running(1)), (RolloutState::RolledBack, 6));
     world
 }
@@ -24,7 +24,7 @@ fn a_changed_variable_keeps_the_start_time() {
     let mut world = prod(3, 9);
     world.edit(put("prod").version(3).gateway(1).start(next_week(&world)));
     let scheduled = world.rollout("prod").clone();
-    let impact = world.edit(put("prod").gateway(2).pace(Pace::AllAtOnce));
+    let impact = world.edit(put("prod").gateway(2).plan_preset(PlanPreset::AllAtOnce));
     world.run(300);
     assert_eq!((impact.changed, impact.at_once), (12, 0));
     assert_eq!((world.reached(3), world.rollout("prod").plan_of), (0, Some(scheduled.id)));
@@ -37,7 +37,7 @@ fn a_small_edit_keeps_the_approval_and_begins_at_the_first_stage() {
     let stages = plan([canaries(5), Stage { is_manual: true, ..percent(50, 5) }, percent(100, 0)]);
     world.edit(put("prod").version(2).start(stages));
     world.run(60);
-    world.edit(put("prod").version(3).pace(Pace::AllAtOnce));
+    world.edit(put("prod").version(3).plan_preset(PlanPreset::AllAtOnce));
     assert_eq!(world.running(1), 10);
     world.run(2);
     assert_eq!((world.running(3), world.running(1)), (2, 8));
@@ -52,7 +52,7 @@ fn only_replaces_or_skip_plan_ends_a_plan() {
     let refused = world.try_edit(put("prod").version(3).start(None));
     assert!(matches!(refused, Err(Rejection::RolloutOpen { .. })));
     for (mut world, version) in [(world, 3), (soaking(3, 9, 60), 2), (soaking(3, 9, 60), 3)] {
-        world.edit(put("prod").pace(Pace::AllAtOnce));
+        world.edit(put("prod").plan_preset(PlanPreset::AllAtOnce));
         let (old, change) = (world.rollout("prod").id, Change::from(Edit::from(put("prod").version(version))));
         for (change, plan) in [
             (Change { replaces: vec![old], ..change.clone() }, RolloutPlan::AllAtOnce),
@@ -92,7 +92,7 @@ fn a_blocked_version_with_another_value_uses_slow_start() {
 fn no_change_offers_a_blocked_release_and_a_corrected_one_replaces_it() {
     let mut world = prod(0, 6);
     world.spoil(2, Flaw::Rejected);
-    world.settle(put("prod").version(2).pace(Pace::AllAtOnce));
+    world.settle(put("prod").version(2).plan_preset(PlanPreset::AllAtOnce));
     let refused = world.try_edit(put("prod").version(2).start(None));
     assert!(matches!(refused, Err(Rejection::RevisionBlocked(_))));
     for version in [2, 1, 2, 1] {
@@ -135,7 +135,7 @@ fn a_retry_replaces_a_rollback_that_has_not_ended() {
 
 #[test]
 fn a_blocked_revision_follows_the_agents_into_any_group() {
-    let new = put("new").selector("env=prod").version(3).gateway(1).pace(Pace::AllAtOnce);
+    let new = put("new").selector("env=prod").version(3).gateway(1).plan_preset(PlanPreset::AllAtOnce);
     let changes: [&[&[Edit]]; 4] = [
         &[&[new.clone().into(), delete("prod")]],
         &[&[new.clone().selector("canary=yes").priority(1).into()]],
@@ -180,10 +180,10 @@ fn apply_sends_no_agent_through_another_group() {
     world.join(3, Kind::Supervisor, "env=prod,tier=web");
     world.join(3, Kind::Supervisor, "env=prod,tier=db");
     let main = put("main").selector("env=prod").priority(10).version(1);
-    let legacy = put("legacy").selector("tier=db").priority(5).version(2).pace(Pace::AllAtOnce);
+    let legacy = put("legacy").selector("tier=db").priority(5).version(2).plan_preset(PlanPreset::AllAtOnce);
     world.apply([main.into(), legacy.into(), put("rest").selector("*").version(1).into()]);
     world.run(120);
-    let web = put("web").selector("env=prod").priority(10).version(3).pace(Pace::AllAtOnce);
+    let web = put("web").selector("env=prod").priority(10).version(3).plan_preset(PlanPreset::AllAtOnce);
     for (edits, changed) in [
         ([put("main").selector("tier=web").into(), delete("legacy")], 0),
         ([web.into(), put("main").selector("tier=db").priority(20).into()], 3),
@@ -243,8 +243,8 @@ fn former_members_that_an_edit_brings_back_follow_the_plan() {
 fn the_effect_counts_agents_that_failed_with_the_settled_release() {
     let mut world = prod(0, 6);
     world.spoil_on([0], 2, Flaw::Rejected);
-    world.settle(put("prod").version(2).pace(Pace::AllAtOnce));
-    assert_eq!(world.edit(put("prod").version(3).pace(Pace::SlowStart)).changed, 6);
+    world.settle(put("prod").version(2).plan_preset(PlanPreset::AllAtOnce));
+    assert_eq!(world.edit(put("prod").version(3).plan_preset(PlanPreset::SlowStart)).changed, 6);
 }
 
 #[test]

@@ -93,7 +93,7 @@ fn weak_evidence_and_on_gate_pause_only_pause() {
     one_agent.traffic.edits.insert(2, Leak::Rejected);
     let mut no_old_agent = one_agent.clone();
     one_agent.edit(put("prod").version(2));
-    no_old_agent.edit(put("prod").version(2).pace(Pace::AllAtOnce));
+    no_old_agent.edit(put("prod").version(2).plan_preset(PlanPreset::AllAtOnce));
     let silence = rolling(Some(Leak::DrySource), canaries_first(0));
     let planned = rolling(Some(Leak::Rejected), StagedPlan { on_gate: GateAction::Pause, ..canaries_first(0) });
     for (mut world, reached) in [(one_agent, 1), (no_old_agent, 4), (silence, 2), (planned, 2)] {

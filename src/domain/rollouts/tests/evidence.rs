@@ -134,7 +134,7 @@ fn bad_health_that_begins_within_the_watch_counts_after_its_end() {
         let mut world = prod(0, 6);
         world.commit(PutRolloutRules { rules: RolloutRules { confirm_timeout_ms, ..RolloutRules::default() } });
         world.spoil(2, Flaw::UnhealthyFrom(unhealthy_from));
-        world.edit(put("prod").version(2).pace(Pace::AllAtOnce));
+        world.edit(put("prod").version(2).plan_preset(PlanPreset::AllAtOnce));
         assert_stopped(&mut world, Gate::Unhealthy, 6);
     }
 }
@@ -293,9 +293,9 @@ fn a_version_that_no_agent_confirms_does_not_settle() {
 
 #[test]
 fn a_rollout_in_an_empty_group_stays_open_until_an_agent_works() {
-    for pace in [Pace::SlowStart, Pace::AllAtOnce] {
+    for plan_preset in [PlanPreset::SlowStart, PlanPreset::AllAtOnce] {
         let mut world = World::new();
-        world.edit(put("prod").selector("env=prod").version(2).pace(pace));
+        world.edit(put("prod").selector("env=prod").version(2).plan_preset(plan_preset));
         world.run(600);
         assert_eq!(world.rollout("prod").progress.obstacle, Some(Obstacle::NoAgent));
         world.join(3, Kind::Supervisor, "env=prod");

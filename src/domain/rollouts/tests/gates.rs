@@ -16,7 +16,7 @@ fn is_blocked(world: &World) -> bool {
 /// Returns `true` if a release that fails on some agents of a group is blocked.
 fn is_stopped_by(mut world: World, failures: usize) -> bool {
     world.spoil_on(0..failures, 2, Flaw::Rejected);
-    world.settle(put("prod").version(2).pace(Pace::AllAtOnce));
+    world.settle(put("prod").version(2).plan_preset(PlanPreset::AllAtOnce));
     is_blocked(&world)
 }
 
@@ -35,7 +35,7 @@ fn all_at_once_in_a_tiny_group_is_stopped_only_if_all_agents_fail() {
     assert!(is_stopped_by(prod(0, 1), 1) && is_stopped_by(prod(0, 2), 2));
     let mut world = prod(0, 2);
     world.spoil_on([0], 2, Flaw::Rejected);
-    world.edit(put("prod").version(2).pace(Pace::AllAtOnce));
+    world.edit(put("prod").version(2).plan_preset(PlanPreset::AllAtOnce));
     world.run(300);
     assert_eq!((is_blocked(&world), world.runners(2)), (false, vec![1]));
 }
@@ -97,7 +97,7 @@ fn a_gate_can_pause_and_counts_from_zero_after_the_resume() {
 fn the_census_groups_errors_and_keeps_its_counts_during_the_rollback() {
     let mut world = prod(0, 6);
     world.spoil(2, Flaw::Rejected);
-    world.settle(put("prod").version(2).pace(Pace::AllAtOnce));
+    world.settle(put("prod").version(2).plan_preset(PlanPreset::AllAtOnce));
     let progress = &world.rollout("prod").progress;
     assert_eq!((progress.counts.agents, progress.counts.failed, progress.counts.confirmed), (6, 6, 0));
     let failures: Vec<_> = progress.failures.iter().map(|it| (&*it.message, it.agents)).collect();

@@ -24,7 +24,7 @@ mod world;
 
 use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{Edit, RolloutCommand};
-use ampora_fleet::records::{Gate, GateAction, Obstacle, Pace, ReleaseReason, RolloutState, StagedPlan};
+use ampora_fleet::records::{Gate, GateAction, Obstacle, PlanPreset, ReleaseReason, RolloutState, StagedPlan};
 
 use self::agent::{Flaw, Kind};
 use self::operator::{canaries, delete, percent, plan, put, retry, roll_back};

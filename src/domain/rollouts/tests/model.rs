@@ -149,8 +149,8 @@ impl Plan {
 
     /// Makes this the plan of the group.
     fn stand(self, put: Put) -> Put {
-        let pace = if matches!(self, Self::AllAtOnce) { Pace::AllAtOnce } else { Pace::SlowStart };
-        Put(PutGroup { plan: Some(self.staged().map(Into::into)), ..put.pace(pace).0 })
+        let plan_preset = if matches!(self, Self::AllAtOnce) { PlanPreset::AllAtOnce } else { PlanPreset::SlowStart };
+        Put(PutGroup { plan: Some(self.staged().map(Into::into)), ..put.plan_preset(plan_preset).0 })
     }
 }
 

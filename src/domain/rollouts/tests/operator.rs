@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{Assign, Change, Edit, PutGroup, Rendered, RolloutCommand, Start};
-use ampora_fleet::records::{Pace, Stage, StageScope, StagedPlan, Variables};
+use ampora_fleet::records::{PlanPreset, Stage, StageScope, StagedPlan, Variables};
 use ampora_fleet::selector::Selector;
 use ampora_fleet::state::Fleet;
 
@@ -29,8 +29,8 @@ impl Put {
         Self(PutGroup { priority: Some(priority), ..self.0 })
     }
 
-    pub(super) fn pace(self, pace: Pace) -> Self {
-        Self(PutGroup { pace: Some(pace), ..self.0 })
+    pub(super) fn plan_preset(self, plan_preset: PlanPreset) -> Self {
+        Self(PutGroup { plan_preset: Some(plan_preset), ..self.0 })
     }
 
     pub(super) fn standing_plan(self, plan: StagedPlan) -> Self {

@@ -27,7 +27,7 @@ fn slow_start_begins_with_ten_agents_or_one_and_then_doubles() {
 
 #[test]
 fn the_gates_watch_a_release_for_as_long_as_its_offers_go_out() {
-    for edit in [put("prod").pace(Pace::AllAtOnce), put("prod").start(plan([percent(100, 10)]))] {
+    for edit in [put("prod").plan_preset(PlanPreset::AllAtOnce), put("prod").start(plan([percent(100, 10)]))] {
         let mut world = prod(0, 40);
         for (agent, at) in world.agents.iter_mut().zip((world.now..).step_by(10)) {
             agent.deferred_until = at;

@@ -219,9 +219,9 @@ fn instances_that_have_ended_hold_nothing_back() {
     let mut world = World::new();
     world.join(180, Kind::Poller(5), "env=prod");
     let living = world.join(20, Kind::Poller(5), "env=prod");
-    world.settle(put("prod").selector("env=prod").version(1).pace(Pace::AllAtOnce));
+    world.settle(put("prod").selector("env=prod").version(1).plan_preset(PlanPreset::AllAtOnce));
     (0..180).for_each(|index| world.end(index, false));
-    world.edit(put("prod").version(2).pace(Pace::SlowStart));
+    world.edit(put("prod").version(2).plan_preset(PlanPreset::SlowStart));
     world.run_until(75, "the living instances have the version", |world| {
         world.runners(2) == Vec::from_iter(living.clone())
     });

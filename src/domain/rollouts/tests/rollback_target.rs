@@ -22,7 +22,7 @@ fn is_deletable(world: &World, configuration: &str) -> bool {
 fn an_agent_that_fails_returns_at_once_and_is_not_offered_the_release_again() {
     let mut world = prod(0, 10);
     world.spoil_on([0], 2, Flaw::Rejected);
-    world.edit(put("prod").version(2).pace(Pace::AllAtOnce));
+    world.edit(put("prod").version(2).plan_preset(PlanPreset::AllAtOnce));
     world.run(1);
     assert_eq!(world.runners(1), [0]);
     world.finish();
@@ -34,7 +34,7 @@ fn an_agent_that_fails_returns_at_once_and_is_not_offered_the_release_again() {
 #[test]
 fn the_rollback_target_cannot_be_deleted_while_the_gates_watch() {
     let mut world = prod(0, 6);
-    world.edit(put("prod").version(2).pace(Pace::AllAtOnce));
+    world.edit(put("prod").version(2).plan_preset(PlanPreset::AllAtOnce));
     assert!(!is_deletable(&world, "v1"));
     world.run(30);
     assert!(!is_deletable(&world, "v1"));
@@ -44,14 +44,14 @@ fn the_rollback_target_cannot_be_deleted_while_the_gates_watch() {
 
 #[test]
 fn the_agents_of_a_new_group_return_to_what_their_former_group_gave_them() {
-    let split = |pace| put("canary").selector("canary=yes").priority(1).version(2).pace(pace);
-    for (pace, reached) in [(Pace::AllAtOnce, 4), (Pace::SlowStart, 1)] {
+    let split = |plan_preset| put("canary").selector("canary=yes").priority(1).version(2).plan_preset(plan_preset);
+    for (plan_preset, reached) in [(PlanPreset::AllAtOnce, 4), (PlanPreset::SlowStart, 1)] {
         let (mut gated, mut rolled_back) = (prod(4, 4), prod(4, 4));
         gated.spoil(2, Flaw::Rejected);
-        gated.edit(split(pace));
+        gated.edit(split(plan_preset));
         gated.edit(delete("prod"));
         assert!(!is_deletable(&gated, "v1"));
-        rolled_back.edit(split(pace));
+        rolled_back.edit(split(plan_preset));
         rolled_back.run(2);
         rolled_back.edit(roll_back("canary", None));
         for mut world in [gated, rolled_back] {
@@ -140,10 +140,10 @@ fn assert_nothing_to_roll_back(mut world: World, version: u8) {
 
 #[test]
 fn a_group_rollback_ends_an_open_rollout_as_a_rollout_rollback_does() {
-    for (pace, reached) in [(Pace::SlowStart, 1), (Pace::AllAtOnce, 6)] {
+    for (plan_preset, reached) in [(PlanPreset::SlowStart, 1), (PlanPreset::AllAtOnce, 6)] {
         let mut world = prod(0, 6);
         world.settle(put("prod").version(2));
-        world.edit(put("prod").version(3).pace(pace));
+        world.edit(put("prod").version(3).plan_preset(plan_preset));
         world.run(1);
         let (rollout, withdrawn) = (world.rollout("prod").id, world.rollout("prod").to.id);
         for edit in [roll_back("prod", None), Edit::Steer { rollout, command: RolloutCommand::RollBack }] {
@@ -225,7 +225,7 @@ fn the_effect_counts_agents_that_have_been_away_since_a_restore() {
     let mut world = prod(0, 3);
     world.disconnect([0], ReleaseReason::Lost);
     world.restore(&world.clone());
-    let impact = world.edit(put("prod").version(2).pace(Pace::AllAtOnce));
+    let impact = world.edit(put("prod").version(2).plan_preset(PlanPreset::AllAtOnce));
     assert_eq!((impact.changed, impact.offline, impact.ahead_of_backup), (2, 1, 0));
 }
 
@@ -266,9 +266,9 @@ fn slow_start_begins_with_an_agent_that_has_a_rollback_target() {
         let mut world = World::new();
         world.join(4, Kind::Supervisor, "env=prod");
         world.spoil_on((0..4).filter(|agent| *agent != has_confirmed), 1, Flaw::Hangs);
-        world.edit(put("prod").selector("env=prod").version(1).pace(Pace::AllAtOnce));
+        world.edit(put("prod").selector("env=prod").version(1).plan_preset(PlanPreset::AllAtOnce));
         world.run(5);
-        world.edit(put("prod").version(2).pace(Pace::SlowStart));
+        world.edit(put("prod").version(2).plan_preset(PlanPreset::SlowStart));
         world.run_until(5, "the first batch runs the version", |world| world.running(2) > 0);
         assert_eq!(world.runners(2), [has_confirmed]);
     }
@@ -347,7 +347,7 @@ fn a_release_that_was_withdrawn_and_then_settled_is_a_rollback_target() {
     world.join(1, Kind::Supervisor, "env=dev");
     world.run(5);
     world.edit(delete("dev"));
-    world.edit(put("dev").selector("env=dev").version(2).pace(Pace::AllAtOnce));
+    world.edit(put("dev").selector("env=dev").version(2).plan_preset(PlanPreset::AllAtOnce));
     world.edit(put("dev").version(3).standing_plan(plan([percent(100, 60)])));
     world.run(5);
     assert_eq!(world.running(3), 1);

@@ -76,7 +76,7 @@ fn warmed_up((platform, _, lifetime): (Platform, &str, u32), seed: u64) -> World
     world.traffic.pipeline = *Pipeline::ALL.choose(&mut world.dice.0).unwrap();
     world.traffic.pattern = Pattern::Steady;
     world.churn.platform = platform;
-    let group = put("prod").selector("env=prod").version(1).pace(Pace::AllAtOnce);
+    let group = put("prod").selector("env=prod").version(1).plan_preset(PlanPreset::AllAtOnce);
     world.edit(if is_bridge { group } else { group.flow() });
     // Agents start at different seconds, so they poll and export at different seconds.
     for number in 0..size {
@@ -111,7 +111,7 @@ fn start(world: &mut World, fault: Fault) {
     expected_drop[world.traffic.pipeline.signal()] = if matches!(fault, Fault::Data(Edited::Filter)) { 90 } else { 0 };
     let soak_seconds = *[None, Some(180), Some(300)].choose(&mut world.dice.0).unwrap();
     let stages = soak_seconds.map(|seconds| plan([percent(20, seconds), percent(100, 60)]));
-    let edit = Edit::from(put("prod").version(version).pace(Pace::SlowStart).start(stages));
+    let edit = Edit::from(put("prod").version(version).plan_preset(PlanPreset::SlowStart).start(stages));
     world.change(Change { expected_drop: Some(expected_drop), ..edit.into() }).unwrap();
 }
 

@@ -44,7 +44,7 @@ fn reporting(sizes: &[usize]) -> World {
 
 /// Returns the ways to roll version 2 out: in stages, by slow start, and all at once.
 fn ways() -> [Put; 3] {
-    [staged(), put("prod").version(2), put("prod").version(2).pace(Pace::AllAtOnce)]
+    [staged(), put("prod").version(2), put("prod").version(2).plan_preset(PlanPreset::AllAtOnce)]
 }
 
 fn staged() -> Put {

@@ -18,7 +18,7 @@ pub const DEFAULT_EXPIRY_SECONDS: u64 = 3600;
 
 closed_enum! {
     /// How fast agents are restarted.
-    RestartPace {
+    RestartPlan {
         /// In batches. Each batch starts once the agents of the previous batch are healthy again.
         SlowStart = "slow-start",
         /// All agents at the same time.
@@ -41,7 +41,7 @@ pub struct NewDispatch {
     pub max_affected: Option<usize>,
     /// A restart of more than ten agents runs in batches unless this is `all-at-once`. Other actions have no batches.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub pace: Option<RestartPace>,
+    pub plan: Option<RestartPlan>,
 }
 
 /// The action to perform. Exactly one field must be set.

@@ -5,7 +5,7 @@
 //! name of the label is harmless.
 
 use ampora_api_types::groups::PutGroup;
-use ampora_api_types::rollout_plans::NewStage;
+use ampora_api_types::rollout_plans::{GroupPlan, NewStage};
 use ampora_changes::names::parse_selector;
 use ampora_fleet::records::{AgentRecord, Role};
 use ampora_fleet::selector::{Expr, Field, Key, Term, Test};
@@ -79,7 +79,10 @@ pub(crate) async fn authorize_change_selectors(
 
 /// Returns the selectors of the group at `pointer` in a request, for [`authorize_change_selectors`].
 pub(crate) fn group_selectors<'a>(group: &'a PutGroup, pointer: &str) -> Vec<(String, &'a str)> {
-    let stages = group.plan.as_ref().and_then(Option::as_ref).map_or(&[][..], |plan| &plan.stages);
+    let stages = match &group.plan {
+        Some(Some(GroupPlan::Staged(plan))) => plan.stages.as_slice(),
+        Some(Some(GroupPlan::Preset(_)) | None) | None => &[],
+    };
     let mut selectors = stage_selectors(stages, &format!("{pointer}/plan"));
     selectors.extend(group.selector.as_deref().map(|text| (format!("{pointer}/selector"), text)));
     let of_parts =

@@ -39,7 +39,7 @@ async fn app() -> (TestApp, InstanceUid) {
     let group = json!({
         "selector": format!("env=prod, db.password={SECRET}"),
         "configuration": {"name": "edge"},
-        "pace": "all-at-once",
+        "plan": "all-at-once",
         "max_affected": 10,
         "variables": {"site": SECRET},
     });

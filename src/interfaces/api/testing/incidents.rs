@@ -78,7 +78,7 @@ impl Watched {
         let agents = (1..=10).map(add).collect();
         app.upload_version("edge", "a: 1\n").await;
         let edge = json!({"name": "edge"});
-        let group = json!({"selector": "env=prod", "pace": "all-at-once", "flow": "on", "configuration": edge});
+        let group = json!({"selector": "env=prod", "plan": "all-at-once", "flow": "on", "configuration": edge});
         app.set_group("prod", group).await;
         let watched = Self { app, agents, steps: 0, watches: SilenceWatches::default(), recorder: Recorder::default() };
         watched.settle();

@@ -12,7 +12,6 @@ use ampora_api_types::change_requests::Approval;
 use ampora_api_types::client::Reply;
 use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{BlockedRevision, Group, GroupList, GroupVersion, LIST_GROUPS, SHOW_GROUP};
-use ampora_api_types::rollouts::RolloutPlan;
 use clap::Subcommand;
 
 use self::delete::DeleteArgs;
@@ -148,7 +147,7 @@ fn list_text(list: &GroupList, options: &RenderOptions) -> String {
         .column("SELECTOR", |group| &group.selector)
         .column("CONFIG", configuration_text);
     with_progress(table)
-        .wide("PLAN", |group| if group.plan.is_some() { cell(RolloutPlan::Staged) } else { cell(&group.pace) })
+        .wide("PLAN", |group| cell(group.plan.name()))
         .wide("FLOW", |group| group.flow)
         .wide("CHANGED", |group| age(&group.changed_at, options.now))
         .wide("BY", |group| &group.changed_by)
@@ -194,7 +193,7 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     lines.extend(parts::lines(group));
     lines.extend(group.collector.as_ref().map(|collector| ("collector", cell(collector))));
     lines.extend(super::sources::line(group.source.as_ref()));
-    lines.extend(group.plan.as_ref().map_or_else(|| vec![("plan", cell(&group.pace))], plan::lines));
+    lines.extend(plan::lines(&group.plan));
     lines.extend((group.approval != Approval::None).then(|| ("approval", cell(&group.approval))));
     lines.push(("flow", cell(group.flow)));
     let switches = [("volume", group.volume), ("samples", group.samples)];

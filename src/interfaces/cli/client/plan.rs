@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use ampora_api_types::groups::Pace;
+use ampora_api_types::groups::PlanPreset;
 use ampora_api_types::rollout_plans::{ChangeWindow, GateAction, GroupPlan, NewStage, RolloutGates, StageAdvance};
 
 use super::cells::{cell, joined};
@@ -25,14 +25,14 @@ pub(super) struct PlanArgs {
 /// The value of `--plan`.
 #[derive(Clone, Debug)]
 pub(super) enum Plan {
-    Preset(Pace),
+    Preset(PlanPreset),
     Stages(Vec<NewStage>),
     File(PathBuf),
 }
 
 fn parse_plan(text: &str) -> Result<Plan, &'static str> {
-    if let Some(pace) = Pace::ALL.iter().find(|pace| pace.as_str() == text) {
-        Ok(Plan::Preset(pace.clone()))
+    if let Some(preset) = PlanPreset::ALL.iter().find(|preset| preset.as_str() == text) {
+        Ok(Plan::Preset(preset.clone()))
     } else if let Ok(percentages) = text.split(',').map(str::parse).collect::<Result<Vec<_>, _>>() {
         Ok(Plan::of(&percentages))
     } else if text == "-" || text.contains(['.', '/']) || Path::new(text).try_exists().unwrap_or(true) {
@@ -69,7 +69,8 @@ impl PlanArgs {
 }
 
 /// Returns the shortest form of a plan. Plans with the same meaning are equal in this form.
-pub(super) fn without_defaults(mut plan: GroupPlan) -> GroupPlan {
+pub(super) fn without_defaults(plan: GroupPlan) -> GroupPlan {
+    let GroupPlan::Staged(mut plan) = plan else { return plan };
     for stage in &mut plan.stages {
         stage.name.take_if(|name| name.is_empty());
         stage.soak_seconds.take_if(|seconds| *seconds == 0);
@@ -81,11 +82,12 @@ pub(super) fn without_defaults(mut plan: GroupPlan) -> GroupPlan {
         window.days.sort();
         window.days.dedup();
     }
-    plan
+    GroupPlan::Staged(plan)
 }
 
 /// Returns the lines of a group's detail view that describe its plan.
 pub(super) fn lines(plan: &GroupPlan) -> Vec<(&'static str, String)> {
+    let GroupPlan::Staged(plan) = plan else { return vec![("plan", cell(plan.name()))] };
     let stages: Vec<_> = (1..).zip(&plan.stages).map(|(position, stage)| stage_text(position, stage)).collect();
     let RolloutGates { disconnected_percent, failed_percent, min_agents, require_data, unhealthy_percent } =
         plan.gates.unwrap_or_default();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ampora_api_types::client::Reply;
 use ampora_api_types::dispatches::{
     CREATE_DISPATCH, DEFAULT_EXPIRY_SECONDS, Delivery, Dispatch, DispatchDryRun, DispatchQuery, DispatchState,
-    DispatchSummary, NewAction, NewDispatch, NewMessage, NewTarget, NoOptions, RestartPace, SHOW_DISPATCH, UidText,
+    DispatchSummary, NewAction, NewDispatch, NewMessage, NewTarget, NoOptions, RestartPlan, SHOW_DISPATCH, UidText,
 };
 use ampora_api_types::paging::PageQuery;
 use ampora_base::clock::SystemClock;
@@ -66,9 +66,9 @@ pub struct RestartArgs {
     #[command(flatten)]
     pub(super) dispatch: DispatchArgs,
     /// Restart more than ten agents in stages, or all at once [default: slow-start]
-    #[arg(long = "plan", value_name = "PLAN")]
-    #[arg(value_parser = one_of(RestartPace::ALL, RestartPace::as_str))]
-    pub(super) pace: Option<RestartPace>,
+    #[arg(long, value_name = "PLAN")]
+    #[arg(value_parser = one_of(RestartPlan::ALL, RestartPlan::as_str))]
+    pub(super) plan: Option<RestartPlan>,
 }
 
 /// Either named agents or those that a selector matches.
@@ -108,7 +108,7 @@ fn parse_expiry(text: &str) -> Result<u64, String> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum RequestedAction {
     Restart {
-        pace: Option<RestartPace>,
+        plan: Option<RestartPlan>,
     },
     /// Offer the desired configuration again.
     PushConfig,
@@ -129,10 +129,10 @@ impl RequestedAction {
         }
     }
 
-    fn into_request(self) -> (NewAction, Option<RestartPace>) {
+    fn into_request(self) -> (NewAction, Option<RestartPlan>) {
         let none = NewAction::default();
         match self {
-            Self::Restart { pace } => (NewAction { restart: Some(NoOptions {}), ..none }, pace),
+            Self::Restart { plan } => (NewAction { restart: Some(NoOptions {}), ..none }, plan),
             Self::PushConfig => (NewAction { push_config: Some(NoOptions {}), ..none }, None),
             Self::Message { capability, message_type, data } => {
                 let message =
@@ -146,14 +146,14 @@ impl RequestedAction {
 /// Creates a dispatch and waits for its outcome, unless `--no-wait` is given.
 pub(super) async fn run(context: &CommandContext, action: RequestedAction, args: DispatchArgs) -> Result<(), CliError> {
     let effect = action.effect();
-    let (action, pace) = action.into_request();
+    let (action, plan) = action.into_request();
     let limit = |agents: u64| usize::try_from(agents).unwrap_or(usize::MAX);
     let mut body = NewDispatch {
         action,
         target: target(context, &args).await?,
         expires_in_seconds: args.expires_in,
         max_affected: args.bulk.max_affected.map(limit),
-        pace,
+        plan,
     };
     let is_bulk = args.target.agents.len() != 1;
     if args.bulk.dry_run || (is_bulk && args.bulk.needs_count()) {

@@ -9,7 +9,7 @@ use ampora_fleet::records::Group;
 use ampora_proto::config::Files;
 
 use crate::approval::approval_name;
-use crate::groups::{pace_name, switch_name};
+use crate::groups::{preset_name, switch_name};
 
 /// Describes the creation or update of an object. `resource_version` is its current one, or 0 for a new object.
 pub fn planned_put(kind: PlannedKind, name: &Arc<str>, resource_version: u64) -> PlannedChange {
@@ -59,9 +59,10 @@ pub(crate) fn group_differences(old: Option<&Group>, group: &Group, hides_values
     let [old_optional, optional] = [old, Some(group)].map(optional_settings);
     let changed = old_optional.into_iter().zip(optional).filter(|(old, new)| old != new);
     lines.extend(changed.map(|((field, old), (_, new))| format!("{field}: {old} -> {new}")));
-    let [old_plan, plan] = [old, Some(group)].map(|group| group.and_then(|group| Some(("plan", group.plan.as_ref()?))));
-    let [old_plan, plan] = [old_plan, plan].map(BTreeMap::from_iter);
-    lines.extend(differences(&old_plan, &plan).map(|(field, how)| format!("{field} {how}")));
+    let staged_plans = old.and_then(|old| old.plan.as_ref()).zip(group.plan.as_ref());
+    if staged_plans.is_some_and(|(old, new)| old != new) {
+        lines.push("plan changed".to_owned());
+    }
     let [old_values, values] = [old, Some(group)].map(|group| {
         let variables = group.into_iter().flat_map(|group| &group.variables);
         variables.map(|(name, value)| (name, (!hides_values).then_some(value))).collect()
@@ -76,7 +77,7 @@ fn group_settings(group: &Group) -> [(&'static str, String); 4] {
         ("selector", ampora_redact::selector(&group.selector.source).to_string()),
         ("priority", group.priority.to_string()),
         ("configuration", version.unwrap_or_else(|| "none".to_owned())),
-        ("pace", pace_name(group.pace).to_string()),
+        ("plan", if group.plan.is_some() { "staged".to_owned() } else { preset_name(group.plan_preset).to_string() }),
     ]
 }
 

@@ -10,7 +10,7 @@ use ampora_api_types::apply::{PlannedKind, SkippedGroup};
 use ampora_api_types::flow::Switch;
 use ampora_api_types::groups as rest;
 use ampora_fleet::proposal::{Assign, Claim, Declaration, Edit, ExpectedResourceVersion, PutGroup};
-use ampora_fleet::records::{Group, ObjectKind, Pace, RevisionSpecRef, RolloutState};
+use ampora_fleet::records::{Group, ObjectKind, RevisionSpecRef, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_ids::RolloutId;
 
@@ -237,7 +237,7 @@ fn declared_parts(parts: Vec<rest::Part>) -> Result<DeclaredParts, ChangeError> 
 }
 
 /// Converts a declared group. Omitted fields are reset, so that removing a setting from a file restores its default.
-fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutGroup, ChangeError> {
+fn declared_edit(fleet: &Fleet, name: &str, mut form: rest::PutGroup) -> Result<PutGroup, ChangeError> {
     let request_only_fields = [
         ("skip_plan", form.skip_plan.is_some()),
         ("skip_approval", form.skip_approval.is_some()),
@@ -251,14 +251,13 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
         ));
     }
     let resource_version = ExpectedResourceVersion::of(fleet.group(name).map(|group| group.resource_version));
-    let mut put = to_edit(form, validate_name(name, "")?, Some(resource_version))?;
+    form.plan.get_or_insert(None);
+    let mut put = to_edit(fleet, form, validate_name(name, "")?, Some(resource_version))?;
     if put.selector.is_none() {
         return Err(ChangeError::invalid("/selector", "a group needs a selector"));
     }
     put.team = put.team.or_else(|| fleet.scope().cloned());
     put.priority.get_or_insert(0);
-    put.pace.get_or_insert(Pace::SlowStart);
-    put.plan.get_or_insert(None);
     put.approval.get_or_insert_default();
     put.variables.get_or_insert_default();
     put.flow.get_or_insert(false);
@@ -276,7 +275,8 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
 /// Returns `true` if a declared edit, which assigns `spec`, would leave the group as it is.
 fn is_unchanged(group: &Group, put: &PutGroup, spec: Option<&RevisionSpecRef>) -> bool {
     put.selector.as_ref() == Some(&group.selector)
-        && (put.priority, put.pace) == (Some(group.priority), Some(group.pace))
+        && put.priority == Some(group.priority)
+        && put.plan_preset.is_none_or(|preset| preset == group.plan_preset)
         && put.team == group.team
         && put.teams.as_ref() == Some(&group.teams)
         && put.plan.as_ref() == Some(&group.plan)

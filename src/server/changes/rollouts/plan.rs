@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::rollout_plans::{
-    self as rest, GroupPlan, NewRollout, NewStage, RolloutGates, StageAdvance, Weekday,
-};
+use ampora_api_types::rollout_plans::{self as rest, NewRollout, NewStage, RolloutGates, StageAdvance, Weekday};
 use ampora_fleet::proposal::{Assign, PutGroup, Start};
 use ampora_fleet::records::{ChangeWindow, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
 use ampora_rollouts::schedule::is_time_zone;
@@ -43,7 +41,7 @@ fn to_scheduled_plan(request: &NewRollout, wall_time: WallTime) -> Result<Option
         }
         return Ok(None);
     };
-    let plan = to_plan(&GroupPlan { stages, gates, on_gate, window })?;
+    let plan = to_plan(&rest::StagedPlan { stages, gates, on_gate, window })?;
     let start_at = start_at.map(|text| {
         let start_at = parse_rfc3339(&text).filter(|at| at.ms_since(wall_time) <= START_AHEAD_MS_MAX);
         start_at.ok_or_else(|| ChangeError::invalid("/start_at", "expected an RFC 3339 time, at most a year ahead"))
@@ -52,7 +50,7 @@ fn to_scheduled_plan(request: &NewRollout, wall_time: WallTime) -> Result<Option
 }
 
 /// Validates a plan without a start time.
-pub(crate) fn to_plan(request: &GroupPlan) -> Result<StagedPlan, ChangeError> {
+pub(crate) fn to_plan(request: &rest::StagedPlan) -> Result<StagedPlan, ChangeError> {
     StagedPlan::check_stage_count(request.stages.len())?;
     let stages = request.stages.iter().enumerate().map(|(index, stage)| to_stage(stage, index));
     let plan = StagedPlan {

@@ -282,7 +282,7 @@ fn group(input: &mut Input<'_>) -> Result<Group, CodecError> {
     let teams = input.read()?;
     let selector = input.read()?;
     let priority = input.read()?;
-    let pace = input.read()?;
+    let plan_preset = input.read()?;
     let plan = input.read()?;
     let approval = input.read()?;
     let variables = input.read()?;
@@ -293,7 +293,7 @@ fn group(input: &mut Input<'_>) -> Result<Group, CodecError> {
         teams,
         selector,
         priority,
-        pace,
+        plan_preset,
         plan,
         approval,
         variables,

@@ -14,7 +14,7 @@ receivers: {otlp: {protocols: {http: {endpoint: "127.0.0.1:0", cors: {allowed_or
 exporters: {debug: {verbosity: basic}}
 service: {pipelines: {traces: {receivers: [otlp], exporters: [debug]}}}
 "#;
-const PROD: &str = "{selector: '*', configuration: {name: edge}, pace: all-at-once}";
+const PROD: &str = "{selector: '*', configuration: {name: edge}, plan: all-at-once}";
 
 /// A Vault in development mode, and its agent.
 struct Vault {
@@ -118,7 +118,7 @@ fn a_repository_and_a_vault_own_a_fleet() {
     let _repeating = Process::with_log(&mut apply("--every 1s"), &log);
     node.until("/groups/prod", "the repair", |it| it["priority"] == 0 && it["source"]["state"] == "in_sync");
 
-    commit(checkout, "groups/prod.yaml", &PROD.replace("pace", "approval: always, pace"));
+    commit(checkout, "groups/prod.yaml", &PROD.replace("plan", "approval: always, plan"));
     node.until("/groups/prod", "the protection", |group| group["approval"] == "always");
     commit(checkout, "configurations/edge.yaml", &EDGE.replace("basic", "normal"));
     node.until("/change-requests", "the request", |list| list["items"][0]["state"] == "open");

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use super::Json;
 use crate::records::{
     Approval, Attestation, Authority, CredentialSource, Dispatch, DispatchAction, EnrollmentRule, EnrollmentToken,
-    Group, JoinToken, Pace, Part, RevisionSpecRef, Role, RoleBinding, Selection, StageScope, StagedPlan, Target, Team,
-    TemporaryPart, Token, Version,
+    Group, JoinToken, Part, PlanPreset, RevisionSpecRef, Role, RoleBinding, Selection, StageScope, StagedPlan, Target,
+    Team, TemporaryPart, Token, Version,
 };
 use crate::state::serializer::serialize;
 
@@ -19,8 +19,7 @@ impl From<&Group> for Json {
         let mut object = Self::object([
             ("addresses", Self::List(group.addresses.iter().map(Self::from).collect())),
             ("assignment", Self::or_null(assignment)),
-            ("plan", Self::or_null(group.plan.as_deref())),
-            ("pace", Self::from(pace_name(group.pace))),
+            ("plan", group.plan.as_deref().map_or_else(|| Self::from(preset_name(group.plan_preset)), Self::from)),
             ("priority", Self::from(group.priority)),
             ("resource_version", Self::from(group.resource_version)),
             ("selector", Self::from(&group.selector.source)),
@@ -82,10 +81,10 @@ impl Json {
     }
 }
 
-fn pace_name(pace: Pace) -> &'static str {
-    match pace {
-        Pace::SlowStart => "slow-start",
-        Pace::AllAtOnce => "all-at-once",
+fn preset_name(preset: PlanPreset) -> &'static str {
+    match preset {
+        PlanPreset::SlowStart => "slow-start",
+        PlanPreset::AllAtOnce => "all-at-once",
     }
 }
 

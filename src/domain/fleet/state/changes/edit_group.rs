@@ -8,8 +8,8 @@ use crate::effect::Effect;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::records::{
-    Admission, Approval, AuditAction, AuditSubject, Collector, Group, Pace, RevisionSpec, RevisionSpecRef, StagedPlan,
-    Variables,
+    Admission, Approval, AuditAction, AuditSubject, Collector, Group, PlanPreset, RevisionSpec, RevisionSpecRef,
+    StagedPlan, Variables,
 };
 use crate::selector::Selector;
 use crate::state::audit::Json;
@@ -72,7 +72,7 @@ impl Fleet {
         }
         group.selector = put.selector.clone().unwrap_or(group.selector);
         group.priority = put.priority.unwrap_or(group.priority);
-        group.pace = put.pace.unwrap_or(group.pace);
+        group.plan_preset = put.plan_preset.unwrap_or(group.plan_preset);
         group.plan = put.plan.clone().unwrap_or(group.plan);
         group.approval = put.approval.unwrap_or(group.approval);
         group.variables = put.variables.clone().unwrap_or(group.variables);
@@ -84,7 +84,8 @@ impl Fleet {
             let seconds = seconds.min(SILENCE_SECONDS_MAX);
             group.own_silence_seconds = (seconds != Group::SILENCE_SECONDS).then_some(seconds);
         }
-        intent.has_new_plan = stored.as_ref().is_some_and(|old| (old.pace, &old.plan) != (group.pace, &group.plan));
+        intent.has_new_plan =
+            stored.as_ref().is_some_and(|old| (old.plan_preset, &old.plan) != (group.plan_preset, &group.plan));
         let switches = Switches { flow: group.flow, volume: group.volume };
         let collector = put.collector.clone();
         let differs = |spec: &RevisionSpecRef| {
@@ -337,7 +338,7 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
         teams: Vec::new(),
         selector: selector.clone(),
         priority: 0,
-        pace: Pace::SlowStart,
+        plan_preset: PlanPreset::SlowStart,
         plan: None,
         approval: Approval::None,
         variables: Variables::new(),

@@ -100,7 +100,7 @@ fn starts_rollout(edit: &Edit) -> bool {
                 teams: None,
                 selector: None,
                 priority: None,
-                pace: None,
+                plan_preset: None,
                 plan: None,
                 approval: None,
                 variables: None,

@@ -9,7 +9,7 @@ use super::{PutSecret, RolloutCommand, SetLabels};
 use crate::outcome::Rejection;
 use crate::proposal::{CreateVersion, Declaration, Proposal};
 use crate::records::{
-    Approval, Collector, ExpectedDrop, Explanation, LayerSource, Pace, Part, StagedPlan, TemporaryPart, Variables,
+    Approval, Collector, ExpectedDrop, Explanation, LayerSource, Part, PlanPreset, StagedPlan, TemporaryPart, Variables,
 };
 use crate::selector::Selector;
 
@@ -139,8 +139,8 @@ pub struct PutGroup {
     pub selector: Option<Selector>,
     /// The priority; 0 for a new group.
     pub priority: Option<i32>,
-    /// The pace; slow start for a new group.
-    pub pace: Option<Pace>,
+    /// The plan to use without `plan`; slow start for a new group.
+    pub plan_preset: Option<PlanPreset>,
     /// The plan for all rollouts of the group, or `Some(None)` to remove it.
     pub plan: Option<Option<Arc<StagedPlan>>>,
     /// The changes that need approval; none in a new group.

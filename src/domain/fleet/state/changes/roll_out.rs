@@ -8,7 +8,7 @@ use super::{Arrival, Change, ChangeState};
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::records::{
-    AcceptedLoss, Admission, ExpectedDrop, Gate, Group, Pace, Progress, RevisionSpecRef, Rollout, RolloutPlan,
+    AcceptedLoss, Admission, ExpectedDrop, Gate, Group, PlanPreset, Progress, RevisionSpecRef, Rollout, RolloutPlan,
     RolloutState, StagedPlan,
 };
 use crate::state::Fleet;
@@ -20,7 +20,7 @@ use crate::state::rollouts::teams::inherited_stops;
 #[derive(Debug, Default)]
 pub(super) struct Intent {
     pub(super) cause: Cause,
-    /// Whether the pace or the standing plan has changed.
+    /// Whether the preset or the standing plan has changed.
     pub(super) has_new_plan: bool,
     /// The deleted group whose place this one takes.
     pub(super) renames: Option<Arc<Group>>,
@@ -325,8 +325,7 @@ fn take_over_from(situation: &Situation<'_>, open: &Rollout, new: &mut Rollout) 
 }
 
 /// Returns `true` if a rollout must start again although its revision is unchanged: the group was renamed or created
-/// anew, the operator skips or replaces the plan or expects another drop of data, or the group's pace or plan has
-/// changed.
+/// anew, the operator skips or replaces the plan or expects another drop of data, or the group's plan has changed.
 fn must_restart(situation: &Situation<'_>, open: &Rollout, group: &Group) -> bool {
     let skips_plan = situation.change.skip_plan.is_some() && open.plan != RolloutPlan::SlowStart;
     let has_new_plan =
@@ -340,10 +339,10 @@ fn must_restart(situation: &Situation<'_>, open: &Rollout, group: &Group) -> boo
 }
 
 fn standing_plan(group: &Group) -> RolloutPlan {
-    match (&group.plan, group.pace) {
+    match (&group.plan, group.plan_preset) {
         (Some(plan), _) => RolloutPlan::Staged(Arc::clone(plan)),
-        (None, Pace::SlowStart) => RolloutPlan::SlowStart,
-        (None, Pace::AllAtOnce) => RolloutPlan::AllAtOnce,
+        (None, PlanPreset::SlowStart) => RolloutPlan::SlowStart,
+        (None, PlanPreset::AllAtOnce) => RolloutPlan::AllAtOnce,
     }
 }
 

@@ -43,7 +43,7 @@ fn a_record_contains_actor_address_action_and_both_states() {
     let changed = written_record(&apply_as_operator(&mut log, put_group(6))).unwrap();
     let group_json = |priority: i32, resource_version: u64| {
         format!(
-            "{{\"addresses\":[],\"assignment\":null,\"flow\":false,\"pace\":\"slow-start\",\"plan\":null,\
+            "{{\"addresses\":[],\"assignment\":null,\"flow\":false,\"plan\":\"slow-start\",\
              \"priority\":{priority},\"resource_version\":{resource_version},\"selector\":\"env=prod\"}}"
         )
     };

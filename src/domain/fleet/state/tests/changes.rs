@@ -107,7 +107,7 @@ impl Log {
     /// Returns a log in which slow start offers version 2 to all four agents, and has not settled.
     fn offering() -> Self {
         let mut log = Self::settled();
-        log.assign(2, Pace::SlowStart);
+        log.assign(2, PlanPreset::SlowStart);
         assert!(log.step(OPEN));
         log
     }
@@ -134,8 +134,8 @@ impl Log {
         self.change(Edit::PutGroup(put))
     }
 
-    pub(super) fn assign(&mut self, version: u32, pace: Pace) {
-        self.put(PutGroup { pace: Some(pace), ..put(version) }).unwrap();
+    pub(super) fn assign(&mut self, version: u32, plan_preset: PlanPreset) {
+        self.put(PutGroup { plan_preset: Some(plan_preset), ..put(version) }).unwrap();
     }
 
     /// Applies an operator's command to the newest rollout.

@@ -93,7 +93,7 @@ fn raising_the_threshold_moves_more_agents_to_the_next_version() {
     for n in 5..=agents {
         log.add_agent(n, "prod");
     }
-    log.assign(2, Pace::SlowStart);
+    log.assign(2, PlanPreset::SlowStart);
     let agents_on_next = |log: &Log| (1..=agents).filter(|n| log.desired_version(*n) == 2).collect::<Vec<_>>();
     let mut previous = agents_on_next(&log);
     assert_eq!(previous, [0_u64; 0]);

@@ -42,8 +42,8 @@ use crate::proposal::{
     Proposal, PutGroup, RegisterNode, Retention, SessionOp, SetLabels, StageBody,
 };
 use crate::records::{
-    AgentUpdate, DeliveryState, Description, DescriptionFields, DispatchAction, LabelFields, Pace, Synopsis, Target,
-    Transport,
+    AgentUpdate, DeliveryState, Description, DescriptionFields, DispatchAction, LabelFields, PlanPreset, Synopsis,
+    Target, Transport,
 };
 use crate::selector::Selector;
 
@@ -179,11 +179,11 @@ impl Log {
         }
     }
 
-    /// Creates or changes a group whose pace is all-at-once. Panics if the change is rejected.
+    /// Creates or changes a group whose plan is all-at-once. Panics if the change is rejected.
     fn put_group(&mut self, name: &str, priority: i32, selector_text: &str, assign: Assign) {
         let (selector, priority) = (Some(selector(selector_text)), Some(priority));
-        let pace = Some(Pace::AllAtOnce);
-        let put = PutGroup { name: name.into(), selector, priority, assign, pace, ..PutGroup::default() };
+        let plan_preset = Some(PlanPreset::AllAtOnce);
+        let put = PutGroup { name: name.into(), selector, priority, assign, plan_preset, ..PutGroup::default() };
         self.outcome(Edit::PutGroup(put).into()).check().unwrap();
     }
 

@@ -103,7 +103,7 @@ fn a_notification_gets_only_later_notices_of_its_kinds_and_group() {
     assert_eq!(log.open_incident(loss("g")), later);
     log.close_incident(early);
     log.close_incident(later);
-    log.assign(2, Pace::SlowStart);
+    log.assign(2, PlanPreset::SlowStart);
     assert_eq!(log.backlog("starts"), ["data_loss", "rollout.started"]);
     assert_eq!(log.backlog("group"), ["data_loss", "data_loss.ended"]);
     (0..2).for_each(|_| drop(log.apply(log.next_attempt("group", None))));

@@ -74,7 +74,7 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
             name: text.clone(),
             selector: Some(selector("*")),
             assign: Assign::version(text.clone(), None),
-            pace: Some(if n == 1 { Pace::AllAtOnce } else { Pace::SlowStart }),
+            plan_preset: Some(if n == 1 { PlanPreset::AllAtOnce } else { PlanPreset::SlowStart }),
             ..PutGroup::default()
         })));
     }

@@ -19,7 +19,7 @@ fn uid(number: u128) -> InstanceUid {
 /// Assigns a new version to `prod` all at once, and returns its hash and the id of its rollout.
 async fn assign(app: &TestApp, text: &str) -> (String, String) {
     app.upload_version("edge", text).await;
-    let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
+    let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}, "plan": "all-at-once"});
     let group = app.set_group("prod", body).await;
     let [hash, rollout] = [&group["configuration"]["hash"], &group["latest_rollout"]].map(|it| it.as_str().unwrap());
     (hash.to_owned(), rollout.to_owned())
@@ -153,7 +153,7 @@ async fn nothing_is_withheld_from_an_agent_that_is_stranded_on_a_blocked_version
 async fn an_agent_that_was_moved_in_waits_for_a_rollout_and_is_held_without_one() {
     let (app, ..) = running_fleet().await;
     app.report_config(app.add_agent(5, &[("env", "lab")]), "ab", ConfigStatus::Applied, "");
-    let group = app.set_group("prod", json!({"selector": "env", "pace": "slow-start"})).await;
+    let group = app.set_group("prod", json!({"selector": "env", "plan": "slow-start"})).await;
     assert_eq!(rollout_history(&app, 5).await, json!(["waiting", null, 1]));
     assert_eq!(agents_of_incident(&app, "held").await, None);
     steer(&app, group["rollout"].as_str().unwrap(), "cancel").await;
@@ -165,7 +165,7 @@ async fn an_agent_that_was_moved_in_waits_for_a_rollout_and_is_held_without_one(
 async fn after_a_restore_an_agent_is_pending_until_it_reports_and_held_if_it_runs_something_unknown() {
     let (app, ..) = running_fleet().await;
     app.report_config(app.add_agent(5, &[("env", "lab")]), "ab", ConfigStatus::Applied, "");
-    let group = app.set_group("prod", json!({"selector": "env", "pace": "slow-start"})).await;
+    let group = app.set_group("prod", json!({"selector": "env", "plan": "slow-start"})).await;
     let condition = |is_unverified, state| {
         let fleet = app.memory.view().fleet;
         let restored = Group { admission: Admission::Restored, ..Group::clone(fleet.group("prod").unwrap()) };
@@ -198,7 +198,7 @@ async fn an_agent_stays_stranded_during_a_rollout_that_cannot_reach_it() {
     steer(&app, &rollout, "rollback").await;
     app.write(Method::PUT, &format!("/agents/{}/labels", uid(1))).json(&json!({"zone": "a"})).send().await.ok(200);
     app.upload_version("edge", "a: ${ampora:label.zone}\n").await;
-    app.set_group("prod", json!({"configuration": {"name": "edge"}, "pace": "slow-start"})).await;
+    app.set_group("prod", json!({"configuration": {"name": "edge"}, "plan": "slow-start"})).await;
     assert_eq!(rollout_history(&app, 1).await[0], "waiting");
     assert_eq!(rollout_history(&app, 2).await[0], "cannot_render");
     assert_eq!(agents_of_incident(&app, "stranded").await, Some(vec![2, 3, 4]));

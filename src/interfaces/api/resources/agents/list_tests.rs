@@ -28,7 +28,7 @@ async fn app_with_agents() -> TestApp {
     }
     app.add_agent(6, &[("state", "texas")]);
     let version = app.upload_version("edge", "a: 1\n").await;
-    let group = json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
+    let group = json!({"selector": "env=prod", "configuration": {"name": "edge"}, "plan": "all-at-once"});
     app.set_group("prod", group).await;
     let hash = version["hash"].as_str().unwrap();
     app.report_config(uid(1), hash, ConfigStatus::Applied, "");
@@ -341,7 +341,7 @@ async fn make_random_change(app: &TestApp, rng: &mut StdRng) {
         (0 | 1, _) => app.write(Method::PUT, &group).json(&json!({
             "selector": (["env=a", "env!=a", "*"][choice]), "priority": rng.random_range(0..2), "max_affected": 99,
             "configuration": {"name": "edge", "version": rng.random_range(1..3)},
-            "pace": (["slow-start", "all-at-once"][rng.random_range(0..2)]),
+            "plan": (["slow-start", "all-at-once"][rng.random_range(0..2)]),
         })),
         (2, false) => app.write(Method::DELETE, &group),
         (2 | 3, _) => {

@@ -22,7 +22,7 @@ async fn forget(app: &TestApp, uid: InstanceUid, idempotency_key: &str) -> TestR
 /// Creates a group for `env=prod` with a configuration.
 async fn create_prod_group(app: &TestApp) {
     app.upload_version("edge", "a: 1\n").await;
-    let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
+    let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}, "plan": "all-at-once"});
     let put = app.write(Method::PUT, "/groups/prod").json(&body);
     put.send().await.ok(201);
 }

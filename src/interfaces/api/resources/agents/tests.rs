@@ -58,7 +58,7 @@ async fn drift_follows_the_latest_status_report() {
 
     let app = TestApp::new();
     app.upload_version("edge", "a: 1\n").await;
-    app.set_group("all", json!({"selector": "*", "configuration": {"name": "edge"}, "pace": "all-at-once"})).await;
+    app.set_group("all", json!({"selector": "*", "configuration": {"name": "edge"}, "plan": "all-at-once"})).await;
     let fleet = crate::http::backend::Backend::view(&*app.memory).fleet;
     let desired = fleet.desired(&record());
     let desired_hash = desired.version.as_ref().unwrap().hash;
@@ -126,7 +126,7 @@ async fn agent_response_has_every_documented_field() {
     let app = TestApp::new();
     let uid = app.add_agent(1, &[("env", "prod"), ("service.name", "otelcol")]);
     let hash = app.upload_version("edge", "a: 1\n").await["hash"].as_str().unwrap().to_owned();
-    let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
+    let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}, "plan": "all-at-once"});
     app.write(Method::PUT, "/groups/all").json(&body).send().await.ok(201);
     app.report(uid, unhealthy_report(&app));
     app.report_config(uid, &hash, ConfigStatus::Failed, "no such receiver");

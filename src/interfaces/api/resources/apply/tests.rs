@@ -23,7 +23,7 @@ fn version(body: &str) -> Value {
 }
 
 fn group(selector: &str, configuration: &str) -> Value {
-    json!({"selector": selector, "configuration": {"name": configuration}, "pace": "all-at-once"})
+    json!({"selector": selector, "configuration": {"name": configuration}, "plan": "all-at-once"})
 }
 
 /// Returns the value of `field` for each change in the response.
@@ -145,7 +145,7 @@ async fn pruning_keeps_a_configuration_that_agents_still_need() {
     assert_eq!(field_of_changes(&result, "name"), ["new", "a", "b"]);
     assert_eq!(field_of_changes(&result, "action"), ["create", "update", "delete"]);
     assert!(result["warnings"].to_string().contains("edge is kept"));
-    body["groups"]["a"]["pace"] = json!("all-at-once");
+    body["groups"]["a"]["plan"] = json!("all-at-once");
     let result = apply(&app, "", &body).await.ok(200);
     assert!(result["warnings"].to_string().contains("edge is kept"), "it is the rollback target while the gates watch");
     app.take_step("a", Step::End);

@@ -38,7 +38,7 @@ async fn record_includes_all_hashed_fields() {
         panic!("{items:?}");
     };
     let group = |priority, resource_version: &Value| {
-        json!({"assignment": null, "pace": "slow-start", "plan": null, "priority": priority,
+        json!({"assignment": null, "plan": "slow-start", "priority": priority,
             "resource_version": resource_version, "selector": "env=prod", "addresses": [], "flow": false})
     };
     let expected = json!({

@@ -51,7 +51,7 @@ impl Site {
         for (host, end) in [("a.example", ""), ("a.example", "# second\n"), ("logs.example.net", "")] {
             site.app.upload_version("edge", &(sending_to(host) + end)).await;
         }
-        site.app.set_group("prod", json!({"selector": "env=prod", "pace": "all-at-once"})).await;
+        site.app.set_group("prod", json!({"selector": "env=prod", "plan": "all-at-once"})).await;
         for number in [1, 2] {
             site.app.set_group("prod", version(number)).await;
             site.settle();
@@ -144,7 +144,7 @@ fn declared(text: &str, comment: &str) -> Value {
     json!({
         "configurations": {"edge": {"files": [{"body": text}], "comment": comment}},
         "groups": {"prod": {
-            "selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once", "approval": "always",
+            "selector": "env=prod", "configuration": {"name": "edge"}, "plan": "all-at-once", "approval": "always",
         }},
     })
 }

@@ -265,7 +265,7 @@ async fn an_agent_that_rolled_back_counts_as_failed() {
     let uid = app.add_agent(1, &[]);
     let old = app.upload_version("edge", "a: 1").await;
     let new = app.upload_version("edge", "a: 2").await;
-    let group = json!({"selector": "*", "configuration": {"name": "edge"}, "pace": "all-at-once"});
+    let group = json!({"selector": "*", "configuration": {"name": "edge"}, "plan": "all-at-once"});
     app.write(Method::PUT, "/groups/all").json(&group).send().await.ok(201);
     for (version, status) in [(new, ConfigStatus::Failed), (old, ConfigStatus::Applied)] {
         app.report_config(uid, version["hash"].as_str().unwrap(), status, "");

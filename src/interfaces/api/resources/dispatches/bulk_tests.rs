@@ -80,7 +80,7 @@ async fn only_restarts_of_more_than_ten_agents_have_batches() {
         (restart(all_agents.clone()), true),
         (restart(json!({"selector": "*"})), true),
         (restart(json!({"agents": uids[..10]})), false),
-        (json!({"action": {"restart": {}}, "target": all_agents, "pace": "all-at-once"}), false),
+        (json!({"action": {"restart": {}}, "target": all_agents, "plan": "all-at-once"}), false),
         (json!({"action": {"push_config": {}}, "target": all_agents}), false),
     ] {
         let created = post_dispatch(&app, request_body).await.ok(202);

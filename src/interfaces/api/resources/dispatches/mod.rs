@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use ampora_api_types::dispatches::{
     self as rest, CANCEL_DISPATCH, CREATE_DISPATCH, DEFAULT_EXPIRY_SECONDS, DispatchDryRun, DispatchList,
-    DispatchQuery, LIST_DISPATCHES, NewAction, NewDispatch, NewMessage, NoOptions, RestartPace, SHOW_DISPATCH,
+    DispatchQuery, LIST_DISPATCHES, NewAction, NewDispatch, NewMessage, NoOptions, RestartPlan, SHOW_DISPATCH,
 };
 use ampora_api_types::paging::PageQuery;
 use ampora_changes::scan::STRIDE;
@@ -143,7 +143,7 @@ async fn create(
     if is_dry_run {
         return Ok(Json(recipients.to_dry_run(&index.fleet)).into_response());
     }
-    let is_paced = action == DispatchAction::Restart && form.pace != Some(RestartPace::AllAtOnce);
+    let is_paced = action == DispatchAction::Restart && form.plan != Some(RestartPlan::AllAtOnce);
     let proposal = CreateDispatch {
         action,
         target: target_choice.into_target(&recipients, is_paced),

@@ -43,7 +43,8 @@ pub(super) async fn put(
     let expected_drop = body.expected_drop;
     let parts = body.parts.take().map(DeclaredParts::of).transpose()?;
     let collector = body.collector.take();
-    let mut put = to_edit(body, Arc::clone(&name), expected_resource_version(&api, &write, &name)?)?;
+    let resource_version = expected_resource_version(&api, &write, &name)?;
+    let mut put = to_edit(&api.backend.view().fleet, body, Arc::clone(&name), resource_version)?;
     if let Some(package) = collector {
         if package.is_some() {
             // The package may just have been uploaded through another node.

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use ampora_api_types::groups::{self as rest, GroupVersion, RunningVersion, SlowStartBatch};
+use ampora_api_types::rollout_plans::GroupPlan;
 use ampora_changes::approval::approval_name;
-use ampora_changes::groups::{group_revision, pace_name, switch_name};
+use ampora_changes::groups::{group_revision, preset_name, switch_name};
 use ampora_changes::members::MemberCounts;
 use ampora_changes::parts::parts_body;
 use ampora_changes::sources::ownership;
@@ -45,10 +46,12 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         matched: counts.matched,
         name: group.name.clone(),
         next: group.next().map(revision),
-        pace: pace_name(group.pace),
         approval: approval_name(group.approval),
         parts: parts_body(group),
-        plan: group.plan.as_deref().map(plan_body),
+        plan: match &group.plan {
+            Some(plan) => GroupPlan::Staged(plan_body(plan)),
+            None => GroupPlan::Preset(preset_name(group.plan_preset)),
+        },
         previous: group.previous.as_ref().map(revision),
         priority: group.priority,
         blocked: blocked_revisions.last().map(|blocked| blocked_revision_body(blocked, revision(&blocked.spec))),
@@ -83,9 +86,12 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
 fn redacted_for(mut group: rest::Group, role: Role) -> rest::Group {
     if role == Role::Viewer {
         group.selector = ampora_redact::selector(&group.selector);
-        let stages = group.plan.iter_mut().flat_map(|plan| &mut plan.stages);
+        let stages = match &mut group.plan {
+            GroupPlan::Staged(plan) => plan.stages.as_mut_slice(),
+            GroupPlan::Preset(_) => &mut [],
+        };
         let of_parts = group.parts.iter_mut().filter_map(|part| part.selector.as_mut());
-        for selector in stages.filter_map(|stage| stage.selector.as_mut()).chain(of_parts) {
+        for selector in stages.iter_mut().filter_map(|stage| stage.selector.as_mut()).chain(of_parts) {
             *selector = ampora_redact::selector(&selector.as_str().into()).to_string();
         }
         hide_values(&mut group.variables);

@@ -42,7 +42,7 @@ fn routes() -> Vec<Route> {
             .example(json!({
                 "selector": "env=prod",
                 "priority": 10,
-                "pace": "slow-start",
+                "plan": "slow-start",
             }))
             .returns(200, "The updated group, or a preview with `dry_run`")
             .returns(201, "The new group")

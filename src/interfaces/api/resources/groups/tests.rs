@@ -32,7 +32,7 @@ async fn group_has_all_fields_and_current_counts() {
     app.add_agent(9, &[("env", "dev")]);
     let version = app.upload_version("edge", "a: 1\n").await;
     let hash = version["hash"].as_str().unwrap();
-    let response = put_group(&app, "prod", json!({"selector": "env=prod", "priority": 10, "pace": "all-at-once", "configuration": {"name": "edge", "version": 1}})).await;
+    let response = put_group(&app, "prod", json!({"selector": "env=prod", "priority": 10, "plan": "all-at-once", "configuration": {"name": "edge", "version": 1}})).await;
     assert_eq!(response.ok(201)["affected"], 4);
     app.report_config(agents[0], hash, ConfigStatus::Applied, "");
     app.report_config(agents[1], hash, ConfigStatus::Failed, "bad");
@@ -49,9 +49,8 @@ async fn group_has_all_fields_and_current_counts() {
         "selector": "env=prod",
         "priority": 10,
         "configuration": reference,
-        "pace": "all-at-once",
         "parts": [],
-        "plan": null,
+        "plan": "all-at-once",
         "latest_rollout": rollouts["items"][0]["id"],
         "resource_version": group["resource_version"],
         "settled": reference,
@@ -279,13 +278,19 @@ async fn the_names_of_version_0_4_are_errors() {
             app.write(Method::POST, &format!("{path}?{old}=outage")).send().await.problem(400, "invalid_parameter");
         }
     }
-    let in_group = json!({"selector": "env=prod", "telemetry": "on"});
-    let in_apply = json!({"groups": {"prod": in_group}});
-    for (method, path, body) in [(Method::PUT, "/groups/prod", in_group), (Method::POST, "/apply", in_apply)] {
-        let refused = app.write(method, path).json(&body).send().await;
-        let detail = refused.problem(422, "validation_failed")["detail"].to_string();
-        assert!(detail.contains("unknown field `telemetry`"), "{path}: {detail}");
+    for (old, value) in [("telemetry", "on"), ("pace", "all-at-once")] {
+        let in_group = json!({"selector": "env=prod", old: value});
+        let in_apply = json!({"groups": {"prod": in_group}});
+        for (method, path, body) in [(Method::PUT, "/groups/prod", in_group), (Method::POST, "/apply", in_apply)] {
+            let refused = app.write(method, path).json(&body).send().await;
+            let detail = refused.problem(422, "validation_failed")["detail"].to_string();
+            assert!(detail.contains(&format!("unknown field `{old}`")), "{path}: {detail}");
+        }
     }
+    let restart = json!({"action": {"restart": {}}, "target": {"selector": "*"}, "pace": "all-at-once"});
+    let refused = app.write(Method::POST, "/dispatches").json(&restart).send().await;
+    let detail = refused.problem(422, "validation_failed")["detail"].to_string();
+    assert!(detail.contains("unknown field `pace`"), "{detail}");
     for path in ["/groups/prod/quarantine/lift", "/groups/prod/revert"] {
         assert_eq!(app.write(Method::POST, path).send().await.status, 404, "{path}");
     }

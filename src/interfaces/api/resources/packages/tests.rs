@@ -42,7 +42,7 @@ impl Site {
         };
         let site = Self { agents: (1..).zip(platforms.iter().copied()).map(add).collect(), app };
         site.app.upload_version("edge", FILES).await;
-        site.settle(json!({"selector": "env=prod", "pace": "all-at-once", "configuration": {"name": "edge"}})).await;
+        site.settle(json!({"selector": "env=prod", "plan": "all-at-once", "configuration": {"name": "edge"}})).await;
         site
     }
 

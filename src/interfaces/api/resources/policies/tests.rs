@@ -57,7 +57,7 @@ impl Site {
         }
         let site = Self { app, agents };
         for (name, configuration) in [("prod", "good"), ("legacy", "clear")] {
-            site.app.set_group(name, json!({"selector": format!("env={name}"), "pace": "all-at-once"})).await;
+            site.app.set_group(name, json!({"selector": format!("env={name}"), "plan": "all-at-once"})).await;
             site.settle(name, runs(configuration)).await;
         }
         site
@@ -209,7 +209,7 @@ async fn only_the_revision_just_before_is_exempt() {
 #[tokio::test]
 async fn agents_do_not_move_into_a_group_whose_repair_is_not_complete() {
     let site = Site::guarded().await;
-    site.app.set_group("legacy", json!({"configuration": {"name": "good"}, "pace": "slow-start"})).await;
+    site.app.set_group("legacy", json!({"configuration": {"name": "good"}, "plan": "slow-start"})).await;
     let everyone = json!({"selector": "*", "priority": 9});
     site.denied("PUT /groups/legacy", everyone.clone()).await;
     site.app.open_to_all("legacy", 1);

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use ampora_api_types::rollout_plans::{self as rest_plans, GroupPlan, NewStage, RolloutGates, StageAdvance, Weekday};
+use ampora_api_types::rollout_plans::{self as rest_plans, NewStage, RolloutGates, StageAdvance, Weekday};
 use ampora_api_types::rollouts as rest;
 use ampora_changes::groups::{group_revision, plan_name};
 use ampora_fleet::records::{
@@ -94,7 +94,7 @@ fn with_current_schedule(record: &Rollout, now: Now) -> Cow<'_, Rollout> {
 
 /// Returns the plan that is stored in a group as an operator would write it, without defaults. Its selectors are not
 /// redacted.
-pub(crate) fn plan_body(plan: &StagedPlan) -> GroupPlan {
+pub(crate) fn plan_body(plan: &StagedPlan) -> rest_plans::StagedPlan {
     let stages = plan.stages.iter().map(|stage| NewStage {
         name: stage.name.clone(),
         selector: stage.selector().map(|selector| selector.source.to_string()),
@@ -102,7 +102,7 @@ pub(crate) fn plan_body(plan: &StagedPlan) -> GroupPlan {
         soak_seconds: Some(stage.soak_seconds).filter(|seconds| *seconds > 0),
         advance: stage.is_manual.then_some(StageAdvance::Manual),
     });
-    GroupPlan {
+    rest_plans::StagedPlan {
         stages: stages.collect(),
         gates: (plan.gates != Gates::default()).then(|| gates_body(plan.gates)),
         on_gate: (plan.on_gate != GateAction::default()).then(|| on_gate_body(plan.on_gate)),

@@ -24,11 +24,11 @@ async fn app() -> (TestApp, Vec<Value>) {
     (app, versions)
 }
 
-async fn assign_version(app: &TestApp, version: u32, pace: &str) -> Value {
+async fn assign_version(app: &TestApp, version: u32, plan: &str) -> Value {
     let configuration = json!({"name": "edge", "version": version});
     let put = app.write(Method::PUT, "/groups/prod").json(&json!({
         "selector": "env=prod",
-        "pace": pace,
+        "plan": plan,
         "configuration": configuration,
     }));
     put.send().await.json()

@@ -33,7 +33,7 @@ impl Site {
         let site = Self { agents: (1..=5).map(|number| app.add_agent(number, &[("env", "prod")])).collect(), app };
         site.agents.iter().for_each(|uid| site.report_failover(*uid, failover));
         site.app.upload_version("edge", PIPELINE).await;
-        let group = json!({"selector": "env=prod", "pace": "all-at-once", "configuration": {"name": "edge"}});
+        let group = json!({"selector": "env=prod", "plan": "all-at-once", "configuration": {"name": "edge"}});
         site.app.set_group("prod", group).await;
         site.app.answer_offers(&site.agents, ConfigStatus::Applied, "");
         site.app.take_step("prod", Step::End);
@@ -112,7 +112,7 @@ async fn only_an_administrator_switches_samples_on_and_approval_sees_a_destinati
 async fn a_replay_replaces_the_named_version_although_another_group_has_the_same_files() {
     let Site { app, .. } = Site::new("v0.146.0").await;
     app.upload_version("copy", PIPELINE).await;
-    let group = json!({"selector": "env=test", "pace": "all-at-once", "configuration": {"name": "copy"}});
+    let group = json!({"selector": "env=test", "plan": "all-at-once", "configuration": {"name": "copy"}});
     app.set_group("test", group).await;
     app.upload_version("edge", &PIPELINE.replace("a.example", "b.example")).await;
     let (fleet, no_files) = (app.memory.view().fleet, BTreeMap::new());
@@ -145,7 +145,7 @@ async fn an_agent_that_waits_for_its_upgrade_is_not_restarted_for_a_tap() {
     }
     assert_eq!(site.place_taps().await, [1, 2, 3]);
     let collector = json!({"name": "otelcol", "version": "0.164.0"});
-    site.app.set_group("prod", json!({"pace": "slow-start", "collector": collector})).await;
+    site.app.set_group("prod", json!({"plan": "slow-start", "collector": collector})).await;
     site.app.release(site.agents[0], ReleaseReason::Lost);
     site.app.advance_fleet_time(121_000);
     assert_eq!(site.plan().await, [2, 3]);

@@ -42,7 +42,7 @@ async fn assign(app: &TestApp, name: &str, text: &str, mut group: Value) -> Test
     app.upload_version(name, text).await;
     group["selector"] = group.get("selector").cloned().unwrap_or(json!(format!("env={name}")));
     group["configuration"] = json!({"name": name});
-    group["pace"] = json!("all-at-once");
+    group["plan"] = json!("all-at-once");
     app.write(Method::PUT, &format!("/groups/{name}")).json(&group).send().await
 }
 
@@ -74,7 +74,7 @@ fn effect(answer: &Value) -> Value {
 async fn a_rollout_whose_value_is_lost_holds_agents_and_promises_them_nothing() {
     let (app, agent) = app().await;
     app.upload_version("prod", &format!("{EXPORTER}    timeout: 9s\n")).await;
-    app.set_group("prod", json!({"configuration": {"name": "prod"}, "pace": "slow-start"})).await;
+    app.set_group("prod", json!({"configuration": {"name": "prod"}, "plan": "slow-start"})).await;
     let newcomer = app.add_agent(2, &[("env", "lab")]);
     let config = async || app.get(&format!("/agents/{agent}")).await.ok(200)["config"].clone();
     let is_changed_by_joining = async || {

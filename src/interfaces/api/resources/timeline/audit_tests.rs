@@ -151,4 +151,15 @@ fn a_field_that_was_recorded_under_another_name_is_read_by_its_present_one() {
         subject: AuditSubject { renamed_fields: vec![("old".into(), "flow".into())], ..AuditSubject::default() },
     };
     assert_eq!(super::events::of_record(&record, false).unwrap().title, "Switched the flow of prod");
+
+    // Two fields have become one.
+    let subject = AuditSubject { renamed_fields: vec![("old".into(), "plan".into())], ..AuditSubject::default() };
+    for (before, after) in [
+        (r#"{"old":"slow-start","plan":null}"#, r#"{"old":"all-at-once","plan":null}"#),
+        (r#"{"old":"slow-start","plan":null}"#, r#"{"old":"slow-start","plan":{"stages":"100 %"}}"#),
+    ] {
+        let record =
+            AuditRecord { before: before.into(), after: after.into(), subject: subject.clone(), ..record.clone() };
+        assert_eq!(super::events::of_record(&record, false).unwrap().title, "Changed the rollout plan of prod");
+    }
 }

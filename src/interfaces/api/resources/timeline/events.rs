@@ -135,7 +135,9 @@ fn redacted_state(record: &AuditRecord, json: &str) -> Value {
     let mut state = audit::parse_state(json);
     if let Some(fields) = state.as_object_mut() {
         for (recorded, present) in &record.subject.renamed_fields {
-            if let Some(value) = fields.remove(&**recorded) {
+            if let Some(value) = fields.remove(&**recorded)
+                && fields.get(&**present).is_none_or(Value::is_null)
+            {
                 fields.insert(present.to_string(), value);
             }
         }

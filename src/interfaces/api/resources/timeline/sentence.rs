@@ -7,7 +7,7 @@ use ampora_fleet::records::AuditAction;
 use serde_json::Value;
 
 /// The fields of a group, each with the phrase for a change to it. If several have changed, the first one is reported.
-const GROUP_SETTINGS: [(&str, &str); 10] = [
+const GROUP_SETTINGS: [(&str, &str); 9] = [
     ("selector", "changed who belongs to"),
     ("temporary_parts", "changed the temporary parts of"),
     ("flow", "switched the flow of"),
@@ -16,7 +16,6 @@ const GROUP_SETTINGS: [(&str, &str); 10] = [
     ("silence_seconds", "changed the allowed silence of"),
     ("approval", "changed the approval setting of"),
     ("priority", "changed the priority of"),
-    ("pace", "changed the rollout plan of"),
     ("plan", "changed the rollout plan of"),
 ];
 

@@ -159,7 +159,7 @@ async fn plant(app: &TestApp, name: &'static str, agent: u128) -> Objects {
     }
     let path = format!("/groups/{name}");
     let first = json!({"name": name, "version": 1});
-    put(&path, json!({"selector": "*", "configuration": first, "pace": "all-at-once", "allow_missing": true})).await;
+    put(&path, json!({"selector": "*", "configuration": first, "plan": "all-at-once", "allow_missing": true})).await;
     let group = json!({
         "configuration": {"name": name}, "parts": [{"name": SHARED}], "variables": {"site": name},
         "addresses": [format!("{name}.example")], "allow_missing": true,

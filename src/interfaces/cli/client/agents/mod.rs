@@ -239,7 +239,7 @@ pub(super) async fn run(context: &CommandContext, command: AgentsCommand) -> Res
         AgentsCommand::Logs(args) => logs::run(context, args).await,
         AgentsCommand::Debug(args) => debug::run(context, args).await,
         AgentsCommand::Restart(args) => {
-            send_dispatch::run(context, RequestedAction::Restart { pace: args.pace }, args.dispatch).await
+            send_dispatch::run(context, RequestedAction::Restart { plan: args.plan }, args.dispatch).await
         }
         AgentsCommand::Push(args) => send_dispatch::run(context, RequestedAction::PushConfig, args).await,
         AgentsCommand::Message(args) => {

@@ -11,7 +11,7 @@ use ampora_api_types::agents::{Agent, AgentListQuery, ConfigStatus};
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::configurations::{CREATE_VERSION, UploadQuery};
 use ampora_api_types::flow::Switch;
-use ampora_api_types::groups::{Assignment, PUT_GROUP, Pace, Part, PutGroup, SHOW_GROUP};
+use ampora_api_types::groups::{Assignment, PUT_GROUP, Part, PlanPreset, PutGroup, SHOW_GROUP};
 use ampora_api_types::rollout_plans::{GateAction, NewRollout, NewStage, StageAdvance};
 use ampora_api_types::rollouts::{LIST_ROLLOUTS, RolloutListQuery, RolloutState, START_ROLLOUT};
 use ampora_api_types::samples::{NewSample, TAKE_SAMPLE};
@@ -45,7 +45,7 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
     let total = GROUPS.iter().map(Group::size).sum();
     wait_for_agents(client, total, None, |_| true).await?;
     for group in &GROUPS {
-        assign(client, group, Pace::AllAtOnce, "Manage these collectors with Ampora").await?;
+        assign(client, group, PlanPreset::AllAtOnce, "Manage these collectors with Ampora").await?;
     }
     wait_for_agents(client, total, None, |agent| agent.config.reported_status == ConfigStatus::Applied.into()).await?;
     for group in [&PROD_NODES, &PROD_GATEWAYS] {
@@ -60,7 +60,7 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
     start_rollout(client, &PROD_NODES, stages, GateAction::Rollback, "The on-call team wants finer CPU charts").await?;
 
     edit(client, &PROD_GATEWAYS, "Lower the memory limit", "512", "64").await?;
-    assign(client, &PROD_GATEWAYS, Pace::SlowStart, "Fit the gateways on smaller machines").await?;
+    assign(client, &PROD_GATEWAYS, PlanPreset::SlowStart, "Fit the gateways on smaller machines").await?;
     Ok(agents)
 }
 
@@ -174,13 +174,13 @@ async fn create_version(client: &Client, name: &str, comment: &str, yaml: String
 }
 
 /// Creates or updates a group, and assigns it the newest versions of its configuration and parts.
-async fn assign(client: &Client, group: &Group, pace: Pace, comment: &str) -> Result<(), CliError> {
+async fn assign(client: &Client, group: &Group, plan: PlanPreset, comment: &str) -> Result<(), CliError> {
     let observed = (group.name == PAYMENTS.name).then_some(Switch::On);
     let request = PutGroup {
         selector: Some(format!("env={}, role={}", group.env, group.role)),
         configuration: Some(Some(newest(group))),
         parts: Some(group.parts.iter().map(|&(name, _)| Part { name: name.to_owned(), ..Part::default() }).collect()),
-        pace: Some(pace),
+        plan: Some(Some(plan.into())),
         flow: Some(if group.traffic.is_some() { Switch::On } else { Switch::Off }),
         volume: observed,
         samples: observed,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ampora_api_types::change_requests::Approval;
 use ampora_api_types::flow::Switch;
-use ampora_api_types::groups::{Assignment, Group, Pace, Part, PutGroup, default_silence_seconds};
+use ampora_api_types::groups::{Assignment, Group, Part, PutGroup, default_silence_seconds};
 use ampora_api_types::packages::PackageVersion;
 use ampora_api_types::rollout_plans::GroupPlan;
 use ampora_collector::yaml::{self, SyntaxError};
@@ -39,8 +39,6 @@ pub(super) struct GroupFile {
     parts: Vec<Part>,
     #[serde(skip_serializing_if = "Option::is_none")]
     collector: Option<PackageVersion>,
-    #[serde(default = "slow_start")]
-    pace: Pace,
     #[serde(skip_serializing_if = "Option::is_none")]
     plan: Option<GroupPlan>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -71,10 +69,6 @@ struct AssignedVersion {
     name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<u32>,
-}
-
-fn slow_start() -> Pace {
-    Pace::SlowStart
 }
 
 fn is_off(switch: &Switch) -> bool {
@@ -108,7 +102,8 @@ impl GroupFile {
         }
         let approval = file.approval.filter(|approval| *approval != Approval::None);
         let silence_seconds = file.silence_seconds.filter(|seconds| *seconds != default_silence_seconds());
-        Ok(GroupFile { plan: file.plan.map(without_defaults), approval, silence_seconds, ..file })
+        let plan = Some(without_defaults(file.plan.unwrap_or_default()));
+        Ok(GroupFile { plan, approval, silence_seconds, ..file })
     }
 
     /// Builds the file for a group. `old` is its previous file. A version is *pinned* (written with its number) if
@@ -131,8 +126,7 @@ impl GroupFile {
             }),
             parts: parts.collect(),
             collector: group.collector.clone(),
-            pace: group.pace.clone(),
-            plan: group.plan.clone().map(without_defaults),
+            plan: Some(without_defaults(group.plan.clone())),
             approval: Some(group.approval.clone()).filter(|approval| *approval != Approval::None),
             flow: group.flow,
             volume: group.volume,
@@ -148,11 +142,6 @@ impl GroupFile {
             max_affected: old.and_then(|old| old.max_affected),
             allow_missing: old.and_then(|old| old.allow_missing),
         }
-    }
-
-    /// Returns `true` if the file sets a `pace` that has no effect, because it also has a `plan`.
-    pub(super) fn has_unused_pace(&self) -> bool {
-        self.plan.is_some() && self.pace != slow_start()
     }
 
     /// Returns the versions that the file names by number. It refers to the newest versions of all others.
@@ -172,7 +161,6 @@ impl GroupFile {
                 self.configuration.map(|AssignedVersion { name, version }| Assignment { name, version }),
             ),
             parts: Some(self.parts),
-            pace: Some(self.pace),
             plan: Some(self.plan),
             approval: self.approval,
             flow: Some(self.flow),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ampora_api_types::groups::{Assignment, PutGroup};
 use ampora_api_types::policies::{NewPolicy, Violation};
+use ampora_api_types::rollout_plans::GroupPlan;
 use ampora_collector::parts::{self, MergeError, Part};
 use ampora_collector::variables;
 use ampora_fleet::records::FileRules;
@@ -69,8 +70,7 @@ pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliE
     let evaluator = parse_policies(directory, request.policies, &layout.objects[POLICIES])?;
     let mut judgment = Judgment::default();
     for (name, group) in &request.groups {
-        let plan =
-            group.plan.iter().flatten().map(|_| "staged").chain(group.pace.as_ref().map(|pace| pace.as_str())).next();
+        let plan = group.plan.iter().flatten().map(GroupPlan::name).next();
         let approval = group.approval.as_ref().map_or("none", |approval| approval.as_str());
         let [team, selector, plan] =
             [group.team.as_deref(), group.selector.as_deref(), plan].map(Option::unwrap_or_default);

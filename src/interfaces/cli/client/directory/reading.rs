@@ -48,7 +48,7 @@ impl DirectoryContent {
             .ignored_definitions()
             .into_iter()
             .map(|path| (path.display().to_string(), "apply reads no such file or folder"));
-        let mut unused: Vec<_> = unread.collect();
+        let unused: Vec<_> = unread.collect();
         let mut request = ApplyRequest {
             configurations: read_configurations(&layout)?,
             teams: read_all(&layout.objects[TEAMS], "a team")?,
@@ -60,9 +60,6 @@ impl DirectoryContent {
         };
         for (name, path) in &layout.groups {
             let file = GroupFile::read(path)?;
-            unused.extend(
-                file.has_unused_pace().then(|| (format!("`pace` in {}", path.display()), "the group follows its plan")),
-            );
             request.groups.insert(name.clone(), file.into_request(layout.team_of(path)));
         }
         let mut values =

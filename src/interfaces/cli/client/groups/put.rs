@@ -6,7 +6,7 @@ use ampora_api_types::change_requests::Approval;
 use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{Group, PUT_GROUP, PutGroup, SHOW_GROUP};
 use ampora_api_types::packages::PackageVersion;
-use ampora_api_types::rollout_plans::{GroupPlan, NewRollout};
+use ampora_api_types::rollout_plans::{GroupPlan, NewRollout, StagedPlan};
 use ampora_packaging::PackageId;
 use http::StatusCode;
 
@@ -173,11 +173,11 @@ impl PutArgs {
                 self.variables.unset.push(name.clone());
             }
         }
-        let (pace, plan) = match self.plan.plan()? {
-            Some(Plan::Preset(pace)) => (Some(pace), Some(None)),
-            Some(Plan::Stages(stages)) => (None, Some(Some(GroupPlan { stages, ..GroupPlan::default() }))),
-            Some(Plan::File(path)) => (None, Some(Some(read_yaml(&path, "a plan")?))),
-            None => (None, None),
+        let plan = match self.plan.plan()? {
+            Some(Plan::Preset(preset)) => Some(GroupPlan::Preset(preset)),
+            Some(Plan::Stages(stages)) => Some(GroupPlan::Staged(StagedPlan { stages, ..StagedPlan::default() })),
+            Some(Plan::File(path)) => Some(GroupPlan::Staged(read_yaml(&path, "a plan")?)),
+            None => None,
         };
         let assignment = self.assign.clone().map(|version| Some(version.into()));
         let list = |items: &[Arc<str>]| (!items.is_empty()).then(|| items.to_vec());
@@ -186,9 +186,8 @@ impl PutArgs {
             priority: self.priority,
             configuration: setting("config", assignment, self.unsets(&Unset::Config), None)?,
             collector: self.collector()?,
-            pace,
             approval: self.approval.as_deref().map(Approval::from),
-            plan: setting("plan", plan, self.unsets(&Unset::Plan), None)?,
+            plan: setting("plan", plan.map(Some), self.unsets(&Unset::Plan), None)?,
             flow: self.observed("flow")?,
             volume: self.observed("volume")?,
             samples: self.observed("samples")?,
@@ -258,7 +257,6 @@ pub(super) fn is_unchanged(before: &Group, after: &Group) -> bool {
         && before.configuration == after.configuration
         && before.parts == after.parts
         && before.collector == after.collector
-        && before.pace == after.pace
         && before.plan == after.plan
         && before.approval == after.approval
         && (before.flow, before.volume, before.samples) == (after.flow, after.volume, after.samples)

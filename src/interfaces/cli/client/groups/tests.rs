@@ -2,7 +2,7 @@
 
 use ampora_api_types::changes::{Effect, EndedRollout};
 use ampora_api_types::flow::Switch;
-use ampora_api_types::groups::{Pace, SlowStartBatch};
+use ampora_api_types::groups::{PlanPreset, SlowStartBatch};
 use ampora_api_types::packages::PackageVersion;
 use ampora_api_types::rollouts::RolloutState;
 use ampora_time::WallTime;
@@ -38,7 +38,7 @@ fn body_contains_only_the_given_options() {
     assert_eq!(
         parse(&["--priority", "-3", "--config", "edge@2", "--plan", "all-at-once"]),
         Ok(json!({
-            "priority": -3, "configuration": {"name": "edge", "version": 2}, "pace": "all-at-once", "plan": null,
+            "priority": -3, "configuration": {"name": "edge", "version": 2}, "plan": "all-at-once",
         }))
     );
     assert_eq!(parse(&["--config", "edge"]), Ok(json!({"configuration": {"name": "edge"}})));
@@ -178,8 +178,7 @@ fn group() -> Group {
         matched: 3,
         name: "prod".into(),
         next: None,
-        pace: Pace::AllAtOnce,
-        plan: None,
+        plan: PlanPreset::AllAtOnce.into(),
         previous: None,
         priority: 10,
         blocked: None,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use ampora_api_types::groups::Pace;
+use ampora_api_types::groups::PlanPreset;
 use ampora_api_types::rollout_plans::{NewRollout, NewStage};
 use ampora_api_types::rollouts::{Rollout, RolloutPreview, START_ROLLOUT};
 use serde_json::{Map, Value, json};
@@ -44,7 +44,7 @@ pub(in crate::client) async fn run(
         }
         Some(Plan::File(path)) => call.raw_body("application/json", with_plan(&request, &path)?.into()),
         Some(Plan::Stages(stages)) => call.body(&NewRollout { stages: Some(stages), ..request }),
-        Some(Plan::Preset(Pace::AllAtOnce)) => {
+        Some(Plan::Preset(PlanPreset::AllAtOnce)) => {
             let everywhere = NewStage { percent: Some(100), ..NewStage::default() };
             call.body(&NewRollout { stages: Some(vec![everywhere]), ..request })
         }
@@ -74,7 +74,7 @@ fn started_text(rollout: &Rollout) -> String {
 fn with_plan(request: &NewRollout, path: &Path) -> Result<String, ClientError> {
     let mut plan: Map<String, Value> = read_yaml(path, "a plan")?;
     plan.retain(|_, value| !value.is_null());
-    // Always send `stages`. Without that field the node uses the group's plan or pace, so an empty plan file could
+    // Always send `stages`. Without that field the node uses the group's plan, so an empty plan file could
     // change all agents at once.
     plan.entry("stages").or_insert(json!([]));
     if let Value::Object(fields) = json!(request) {

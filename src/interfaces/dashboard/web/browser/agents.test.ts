@@ -235,7 +235,7 @@ it('a change of many agents needs their number', async () => {
     [2, 'upper'],
   ] as const) {
     await node.call('PUT', '/configurations/many', { files: [{ body: `version: ${version}` }] })
-    const assignment = { pace: 'all-at-once', configuration: { name: 'many', version } }
+    const assignment = { plan: 'all-at-once', configuration: { name: 'many', version } }
     await node.call('PUT', `/groups/${group}`, { selector: 'env=many', priority: version, ...assignment })
     await node.hasAgents(100, `group=${group}, config=current`)
   }

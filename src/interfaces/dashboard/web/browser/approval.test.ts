@@ -26,7 +26,7 @@ beforeAll(async () => {
   for (const host of ['old.example.com', 'logs.example.net', 'third.example.org'])
     await node.call('PUT', '/configurations/edge', { files: [{ body: sendingTo(host) }] })
   const configuration = { name: 'edge', version: 1 }
-  await node.call('PUT', '/groups/prod', { selector: 'env=prod', configuration, pace: 'all-at-once' })
+  await node.call('PUT', '/groups/prod', { selector: 'env=prod', configuration, plan: 'all-at-once' })
   await node.call('PUT', '/groups/lab', { selector: 'env=lab', approval: 'always' })
   await node.hasAgents(2, 'config=current')
   for (const name of ['mara', 'jonas'])

@@ -21,7 +21,7 @@ it('the flow is unknown, then partial, leads from a loss to its log, and gets ol
   await node.simulate('web', 1, '--own-metrics', '--export-seconds=1', '--traffic=50')
   await node.simulate('legacy', 1)
   await node.call('PUT', '/configurations/edge', { files: [{ body: LOSING }] })
-  await node.call('PUT', '/groups/prod', { selector: '*', configuration: { name: 'edge' }, pace: 'all-at-once' })
+  await node.call('PUT', '/groups/prod', { selector: '*', configuration: { name: 'edge' }, plan: 'all-at-once' })
   await node.hasAgents(2, 'config=current')
   const page = await newTab(node)
   await open(page, '/flow')
@@ -54,7 +54,7 @@ it('every view names a filter that the data gate has stopped, until the drop is 
   for (const percent of [100, 10])
     await node.call('PUT', '/configurations/edge', { files: [{ body: sampling(percent) }] })
   const configuration = { name: 'edge', version: 1 }
-  await node.call('PUT', '/groups/prod', { selector: '*', configuration, pace: 'all-at-once', flow: 'on' })
+  await node.call('PUT', '/groups/prod', { selector: '*', configuration, plan: 'all-at-once', flow: 'on' })
   await node.hasAgents(4, 'flow=flowing')
   await node.call('POST', '/rollouts', {
     group: 'prod',

@@ -28,7 +28,7 @@ const save = (name: string, body: string) =>
 async function group(name: string, ...parts: string[]) {
   await node.simulate(name, 2, `--label=team=${name}`)
   const assigned = { configuration: { name: 'edge' }, parts: parts.map((part) => ({ name: part })) }
-  await node.call('PUT', `/groups/${name}`, { selector: `team=${name}`, pace: 'all-at-once', ...assigned })
+  await node.call('PUT', `/groups/${name}`, { selector: `team=${name}`, plan: 'all-at-once', ...assigned })
   await node.hasAgents(2, `group=${name}, config=current`)
   return `/agents/${(await node.get(`/agents?sort=name&filter=group%3D${name}`)).items[0].instance_uid}`
 }

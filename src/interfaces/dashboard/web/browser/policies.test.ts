@@ -27,7 +27,7 @@ beforeAll(async () => {
     await node.call('PUT', '/configurations/edge', { files: [{ name: 'logs.yaml', body: sendingTo(endpoint) }] })
   await node.call('PUT', '/configurations/old', { files: [{ body: sendingTo('http://old.example.com') }] })
   const configuration = { name: 'edge', version: 1 }
-  await node.call('PUT', '/groups/prod', { selector: 'env=prod', configuration, pace: 'all-at-once' })
+  await node.call('PUT', '/groups/prod', { selector: 'env=prod', configuration, plan: 'all-at-once' })
   await node.call('PUT', '/groups/lab', { selector: 'env=lab', configuration: { name: 'old' } })
   await node.hasAgents(2, 'config=current')
 })

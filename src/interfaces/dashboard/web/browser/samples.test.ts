@@ -62,7 +62,7 @@ beforeAll(async () => {
   for (const file of [edge(port), edge(port, 'probabilistic_sampler')])
     await node.call('PUT', '/configurations/edge', { files: [{ body: stringify(file) }] })
   const configuration = { name: 'edge', version: 1 }
-  await node.call('PUT', '/groups/prod', { selector: '*', configuration, pace: 'all-at-once', flow: 'on' })
+  await node.call('PUT', '/groups/prod', { selector: '*', configuration, plan: 'all-at-once', flow: 'on' })
   page = await sharedTab(node)
   page.on('request', (request) => (replays += Number(request.url().endsWith('/replays'))))
 })

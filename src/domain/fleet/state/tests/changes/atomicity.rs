@@ -9,7 +9,7 @@ use crate::state::sizes::encoded_bytes;
 #[test]
 fn a_rejected_edit_undoes_the_edits_before_it() {
     let mut log = Log::settled();
-    log.assign(2, Pace::SlowStart);
+    log.assign(2, PlanPreset::SlowStart);
     let before = log.fleet.clone();
     let applied = log.apply_change(change_of([put(3), create("h", "*", 2), put(9)].map(Edit::PutGroup)));
     assert!(matches!(applied.outcome, Outcome::Rejected(Rejection::UnknownVersion { version: 9, .. })));
@@ -84,7 +84,7 @@ fn many_rollouts(count: u64, groups: u64) -> Log {
     let mut log = Log { is_checked: false, ..Log::settled() };
     let assign = |version| {
         let puts = (0..groups).map(|n| create(&format!("h{n}"), &format!("env={n}"), version));
-        change_of(puts.map(|put| Edit::PutGroup(PutGroup { pace: Some(Pace::AllAtOnce), ..put })))
+        change_of(puts.map(|put| Edit::PutGroup(PutGroup { plan_preset: Some(PlanPreset::AllAtOnce), ..put })))
     };
     log.outcome(assign(1).into()).check().unwrap();
     for n in 10..10 + count {

@@ -39,11 +39,11 @@ fn an_agent_that_fails_returns_at_once_and_counts_once() {
 #[test]
 fn a_rollback_does_not_send_an_agent_to_a_settled_revision_that_failed_on_it() {
     let mut log = Log::settled();
-    log.assign(2, Pace::AllAtOnce);
+    log.assign(2, PlanPreset::AllAtOnce);
     log.fail_offer(1, 2);
     log.follow_offer(1);
     log.step(Step::End);
-    log.assign(3, Pace::AllAtOnce);
+    log.assign(3, PlanPreset::AllAtOnce);
     log.follow_offer(1);
     log.steer(RolloutCommand::RollBack).unwrap();
     assert_eq!(log.desired(), [1, 2, 2, 2]);
@@ -54,7 +54,7 @@ fn a_rollback_does_not_send_an_agent_to_a_settled_revision_that_failed_on_it() {
 #[test]
 fn the_rollback_target_skips_revisions_that_never_settled() {
     let mut log = confirmed();
-    log.assign(3, Pace::SlowStart);
+    log.assign(3, PlanPreset::SlowStart);
     log.step(OPEN);
     log.fail_offer(1, 3);
     assert_eq!(log.desired(), [1, 3, 3, 3]);
@@ -63,9 +63,9 @@ fn the_rollback_target_skips_revisions_that_never_settled() {
 #[test]
 fn a_confirmation_that_is_merged_with_the_next_offer_sets_the_rollback_target() {
     let mut log = Log::settled();
-    log.assign(2, Pace::AllAtOnce);
+    log.assign(2, PlanPreset::AllAtOnce);
     log.record_offer(1, 2);
-    log.assign(3, Pace::AllAtOnce);
+    log.assign(3, PlanPreset::AllAtOnce);
     log.update(1, AgentUpdate { sent_hash: Some(hash(3)), ..status_update(2, ConfigStatus::Applied, "") });
     log.report_status(1, 3, ConfigStatus::Failed);
     assert_eq!(log.desired(), [2, 3, 3, 3]);

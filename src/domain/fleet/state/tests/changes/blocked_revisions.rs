@@ -45,7 +45,7 @@ fn blocked_revisions_are_limited() {
     let mut log = Log { is_checked: false, ..Log::settled() };
     for n in 4..=40 {
         log.add_version("edge", n);
-        log.assign(n.into(), Pace::SlowStart);
+        log.assign(n.into(), PlanPreset::SlowStart);
         log.step(STOP);
         assert_eq!(log.desired(), [1; 4]);
     }

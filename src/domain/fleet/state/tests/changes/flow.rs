@@ -6,7 +6,7 @@ use crate::records::ReleaseReason::{Goodbye, Lost};
 use crate::records::TelemetryOffer;
 
 fn switch_on() -> PutGroup {
-    PutGroup { name: "g".into(), flow: Some(true), pace: Some(Pace::SlowStart), ..PutGroup::default() }
+    PutGroup { name: "g".into(), flow: Some(true), plan_preset: Some(PlanPreset::SlowStart), ..PutGroup::default() }
 }
 
 impl Log {

@@ -6,9 +6,9 @@ use crate::state::tests::labels::set_labels;
 /// Returns a log with the empty group `h`, in which version 3 has settled.
 fn with_second_group() -> Log {
     let mut log = Log::settled();
-    log.put(PutGroup { pace: Some(Pace::AllAtOnce), ..create("h", "team=h", 3) }).unwrap();
+    log.put(PutGroup { plan_preset: Some(PlanPreset::AllAtOnce), ..create("h", "team=h", 3) }).unwrap();
     log.step(Step::End);
-    log.put(PutGroup { pace: Some(Pace::SlowStart), ..create("h", "team=h", 3) }).unwrap();
+    log.put(PutGroup { plan_preset: Some(PlanPreset::SlowStart), ..create("h", "team=h", 3) }).unwrap();
     log
 }
 
@@ -30,7 +30,7 @@ fn a_group_that_admits_only_natives_admits_an_agent_whose_labels_change() {
 #[test]
 fn agents_that_have_the_revision_of_their_new_group_start_no_rollout() {
     let mut log = Log::settled();
-    log.put(PutGroup { pace: Some(Pace::AllAtOnce), ..create("h", "team=h", 1) }).unwrap();
+    log.put(PutGroup { plan_preset: Some(PlanPreset::AllAtOnce), ..create("h", "team=h", 1) }).unwrap();
     log.step(Step::End);
     widen(&mut log, 1).unwrap();
     assert_eq!(log.states(), [RolloutState::Succeeded]);
@@ -53,7 +53,7 @@ fn arrivals_restart_a_rollout_but_end_neither_its_pause_nor_its_slow_start() {
 #[test]
 fn agents_cannot_be_moved_into_a_rollout_of_their_blocked_revision() {
     let mut log = with_second_group();
-    log.assign(2, Pace::SlowStart);
+    log.assign(2, PlanPreset::SlowStart);
     log.step(STOP);
     log.put(create("h", "team=h", 2)).unwrap();
     assert_eq!(widen(&mut log, 2), Err(Rejection::RevisionBlocked("h".into())));

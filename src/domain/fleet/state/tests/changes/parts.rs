@@ -18,7 +18,7 @@ impl Log {
         let rendered = Rendered { parts: vec![part], ..Rendered::with_variables(hash(1), Variables::new(), hash(1)) };
         let assign =
             Assign::Version { configuration: "edge".into(), version: Some(1), rendered: Some(rendered.into()) };
-        self.put(PutGroup { assign, pace: Some(Pace::AllAtOnce), ..put(1) }).unwrap();
+        self.put(PutGroup { assign, plan_preset: Some(PlanPreset::AllAtOnce), ..put(1) }).unwrap();
     }
 
     fn desired_hash(&self, n: u64) -> Option<ConfigHash> {

@@ -5,7 +5,7 @@ use ampora_ids::BodyHash;
 use super::*;
 
 #[test]
-fn a_standing_plan_overrides_the_pace_and_skip_plan_overrides_both() {
+fn a_standing_plan_overrides_the_preset_and_skip_plan_overrides_both() {
     let (standing, requested) = (canary_plan(GateAction::RollBack), canary_plan(GateAction::Pause));
     let cases = [
         (put(2), None, RolloutPlan::Staged(Arc::clone(&standing))),
@@ -68,18 +68,18 @@ fn a_new_plan_for_the_same_revision_inherits_offers_unless_they_were_rolled_back
 fn a_newer_revision_replaces_the_one_being_rolled_out() {
     let mut log = Log::offering();
     log.record_offer(1, 2);
-    log.assign(3, Pace::SlowStart);
+    log.assign(3, PlanPreset::SlowStart);
     assert_eq!(log.desired(), [1; 4]);
     log.report_status(1, 2, ConfigStatus::Failed);
     assert_eq!(log.newest().failures_seen, 0, "failures of the replaced revision do not count");
-    log.assign(1, Pace::SlowStart);
+    log.assign(1, PlanPreset::SlowStart);
     assert_eq!(log.states(), [RolloutState::Cancelled, RolloutState::Replaced]);
-    log.assign(2, Pace::SlowStart);
+    log.assign(2, PlanPreset::SlowStart);
     log.step(OPEN);
-    log.assign(2, Pace::SlowStart);
+    log.assign(2, PlanPreset::SlowStart);
     assert_eq!(log.desired(), [2; 4], "repeating the change has no effect");
-    log.assign(2, Pace::AllAtOnce);
-    assert_eq!(log.group().next(), None, "a new pace applies to the open rollout");
+    log.assign(2, PlanPreset::AllAtOnce);
+    assert_eq!(log.group().next(), None, "a new preset applies to the open rollout");
 }
 
 #[test]
@@ -126,6 +126,6 @@ fn agents_without_a_configuration_get_the_first_revision_immediately() {
     failed.change(roll_back(None)).unwrap();
     assert_eq!(failed.group().assigned, None);
     log.step(Step::Settle);
-    log.assign(2, Pace::SlowStart);
+    log.assign(2, PlanPreset::SlowStart);
     assert_eq!(log.desired(), [1; 4], "only the first revision skips the rollout");
 }

@@ -6,17 +6,17 @@ use crate::state::limits::{ROLLOUT_KEPT_MS, ROLLOUTS_MAX, VERSIONS_KEPT};
 #[test]
 fn each_change_of_the_target_revision_starts_one_rollout() {
     let mut log = Log::settled();
-    log.assign(1, Pace::AllAtOnce);
+    log.assign(1, PlanPreset::AllAtOnce);
     assert_eq!(log.states(), [], "the group already runs this revision");
-    log.assign(2, Pace::SlowStart);
+    log.assign(2, PlanPreset::SlowStart);
     let first = log.newest();
     assert_eq!((first.id, &*first.group, &*first.started_by), (RolloutId(log.index), "g", "somebody"));
     assert_eq!((first.from.map(|from| from.version), first.to.version), (Some(1), 2));
-    log.assign(3, Pace::SlowStart);
+    log.assign(3, PlanPreset::SlowStart);
     assert_eq!(log.states(), [RolloutState::Running, RolloutState::Replaced]);
     log.put(unassign()).unwrap();
     assert_eq!(log.newest().state, RolloutState::Cancelled);
-    log.assign(2, Pace::AllAtOnce);
+    log.assign(2, PlanPreset::AllAtOnce);
     log.change(delete_group("g")).unwrap();
     assert_eq!(log.states(), [RolloutState::Cancelled, RolloutState::Cancelled, RolloutState::Replaced]);
 }
@@ -44,15 +44,15 @@ fn a_rollback_that_strands_agents_has_failed() {
 
 #[test]
 fn a_superseded_rollout_has_succeeded_if_it_settled_and_all_agents_confirmed() {
-    for (pace, confirmed, expected) in [
-        (Pace::AllAtOnce, 4, RolloutState::Succeeded),
-        (Pace::AllAtOnce, 3, RolloutState::Replaced),
-        (Pace::SlowStart, 4, RolloutState::Replaced),
+    for (plan_preset, confirmed, expected) in [
+        (PlanPreset::AllAtOnce, 4, RolloutState::Succeeded),
+        (PlanPreset::AllAtOnce, 3, RolloutState::Replaced),
+        (PlanPreset::SlowStart, 4, RolloutState::Replaced),
     ] {
         let mut log = Log::settled();
-        log.assign(2, pace);
+        log.assign(2, plan_preset);
         log.count(RolloutCounts { agents: 4, confirmed, ..RolloutCounts::default() });
-        log.assign(3, pace);
+        log.assign(3, plan_preset);
         assert_eq!(log.states(), [RolloutState::Running, expected]);
     }
 }
@@ -60,10 +60,10 @@ fn a_superseded_rollout_has_succeeded_if_it_settled_and_all_agents_confirmed() {
 #[test]
 fn old_or_excess_rollouts_are_removed() {
     let mut log = Log { is_checked: false, ..Log::settled() };
-    log.assign(2, Pace::AllAtOnce);
-    log.assign(3, Pace::AllAtOnce);
+    log.assign(2, PlanPreset::AllAtOnce);
+    log.assign(3, PlanPreset::AllAtOnce);
     log.fleet_time += ROLLOUT_KEPT_MS;
-    log.assign(2, Pace::AllAtOnce);
+    log.assign(2, PlanPreset::AllAtOnce);
     assert_eq!(log.states().len(), 2, "the first ended long ago");
     for version in [3, 2].into_iter().cycle().take(ROLLOUTS_MAX) {
         log.outcome(Edit::PutGroup(put(version)).into()).check().unwrap();
@@ -90,8 +90,11 @@ fn a_rollback_target_is_kept_until_its_rollout_ends() {
         let mut log = Log { is_checked: false, ..Log::settled() };
         log.add_version("new", 200);
         let name = if is_renamed { "h" } else { "g" };
-        let new =
-            PutGroup { assign: Assign::version("new", None), pace: Some(Pace::AllAtOnce), ..create(name, "*", 0) };
+        let new = PutGroup {
+            assign: Assign::version("new", None),
+            plan_preset: Some(PlanPreset::AllAtOnce),
+            ..create(name, "*", 0)
+        };
         log.change(change_of([Edit::PutGroup(new), log.arrival(name, "g")])).unwrap();
         if is_renamed {
             log.change(delete_group("g")).unwrap();

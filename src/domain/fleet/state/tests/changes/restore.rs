@@ -26,7 +26,7 @@ fn agents_that_have_moved_on_are_held_until_an_operator_starts_a_rollout() {
     }
     log.add_agent(7, "prod");
     assert_eq!([1, 2, 3, 4, 5, 6, 7].map(|n| log.desired_version(n)), [1, 0, 0, 0, 0, 1, 1]);
-    log.assign(1, Pace::SlowStart);
+    log.assign(1, PlanPreset::SlowStart);
     assert_eq!(log.states(), [], "assigning the same version is no request for a rollout");
     log.put(start(1, Some(canary_plan(GateAction::RollBack)))).unwrap();
     log.step(OPEN);

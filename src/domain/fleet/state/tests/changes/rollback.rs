@@ -5,7 +5,7 @@ use super::*;
 /// Returns a log in which version 1 and then version 2 have settled.
 fn after_two_revisions() -> Log {
     let mut log = Log::settled();
-    log.assign(2, Pace::AllAtOnce);
+    log.assign(2, PlanPreset::AllAtOnce);
     log.step(Step::End);
     log
 }
@@ -32,7 +32,7 @@ fn going_further_back_keeps_the_first_revision_withdrawn() {
         assert_eq!((retried.desired(), retried.group().withdrawn), ([1; 4], None));
         log.change(roll_back(Some(3))).unwrap();
         assert_ne!(log.group().withdrawn, Some(declared));
-        log.assign(2, Pace::SlowStart);
+        log.assign(2, PlanPreset::SlowStart);
         assert_eq!(log.group().withdrawn, None);
     }
 }
@@ -51,13 +51,13 @@ fn a_rollback_does_not_assign_a_deleted_configuration_whose_files_still_exist() 
 #[test]
 fn a_rollback_restores_only_the_revision_that_the_rollout_started_from() {
     let mut log = Log::settled();
-    log.assign(2, Pace::AllAtOnce);
-    log.assign(3, Pace::SlowStart);
-    log.assign(2, Pace::SlowStart);
+    log.assign(2, PlanPreset::AllAtOnce);
+    log.assign(3, PlanPreset::SlowStart);
+    log.assign(2, PlanPreset::SlowStart);
     assert_eq!(log.steer(RolloutCommand::RollBack).unwrap_err(), Rejection::RolloutOver(log.newest().id));
     assert_eq!(log.desired(), [2; 4]);
     log.put(unassign()).unwrap();
-    log.assign(3, Pace::AllAtOnce);
+    log.assign(3, PlanPreset::AllAtOnce);
     log.steer(RolloutCommand::RollBack).unwrap();
     assert_eq!(log.desired(), [0; 4]);
 }

@@ -19,7 +19,7 @@ fn assert_contained(log: &mut Log) {
 #[test]
 fn a_step_is_ignored_if_the_rollout_has_changed_since_it_was_planned() {
     let mut log = Log::settled();
-    log.assign(2, Pace::SlowStart);
+    log.assign(2, PlanPreset::SlowStart);
     let (resource_version, outdated) = (log.group().resource_version, log.plan_step(Step::Settle));
     assert!(log.step(OPEN) && !log.make_move(outdated));
     let [settle, stop] = [Step::Settle, STOP].map(|step| log.plan_step(step));
@@ -33,7 +33,7 @@ fn a_step_is_ignored_if_the_rollout_has_changed_since_it_was_planned() {
 #[test]
 fn batches_cover_their_named_agents_and_never_shrink() {
     let mut log = Log::settled();
-    log.assign(2, Pace::SlowStart);
+    log.assign(2, PlanPreset::SlowStart);
     log.step(open_for(&[3, 1]));
     assert_eq!(log.desired(), [2, 1, 2, 1]);
     log.step(Step::Replace(vec![uid(2), uid(1)]));
@@ -66,8 +66,8 @@ fn only_an_operator_ends_a_manual_stage() {
         assert!(log.step(step));
         assert_contained(&mut log);
     }
-    log.assign(2, Pace::SlowStart);
-    log.assign(2, Pace::AllAtOnce);
+    log.assign(2, PlanPreset::SlowStart);
+    log.assign(2, PlanPreset::AllAtOnce);
     assert_contained(&mut log);
     let end_first_stage = RolloutCommand::Advance { stage: Some(0) };
     log.steer(end_first_stage).unwrap();
@@ -110,7 +110,7 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_revision() {
 fn pausing_all_rollouts_skips_those_that_have_settled() {
     let mut log = Log::offering();
     log.put(create("slow", "env=a", 2)).unwrap();
-    log.put(PutGroup { pace: Some(Pace::AllAtOnce), ..create("fast", "env=b", 2) }).unwrap();
+    log.put(PutGroup { plan_preset: Some(PlanPreset::AllAtOnce), ..create("fast", "env=b", 2) }).unwrap();
     assert_eq!(audit_records(&log.apply_change(Edit::PauseAll)).len(), 2);
     assert_eq!(log.states(), [RolloutState::Running, RolloutState::Paused, RolloutState::Paused]);
     assert_eq!(log.apply_change(Edit::PauseAll).dirty, []);

@@ -14,7 +14,7 @@ fn move_to(n: u64, team: &str) -> Edit {
 }
 
 fn own_group(name: &str, version: u32) -> PutGroup {
-    PutGroup { pace: Some(Pace::AllAtOnce), ..create(name, "*", version) }
+    PutGroup { plan_preset: Some(PlanPreset::AllAtOnce), ..create(name, "*", version) }
 }
 
 fn admin_token(id: &str, team: Option<&str>) -> Proposal {
@@ -176,7 +176,8 @@ fn a_team_cannot_take_the_names_of_an_invited_cluster() {
 fn requests_for_everything_stay_inside_the_team() {
     let mut log = Log::with_teams();
     for team in ["pay", "web"] {
-        log.as_team(team, Edit::PutGroup(PutGroup { pace: Some(Pace::SlowStart), ..own_group(team, 3) })).unwrap();
+        log.as_team(team, Edit::PutGroup(PutGroup { plan_preset: Some(PlanPreset::SlowStart), ..own_group(team, 3) }))
+            .unwrap();
     }
     log.as_team("pay", Edit::PauseAll).unwrap();
     let states = ["pay", "web"].map(|group| log.fleet.open_rollout(group).unwrap().state);
@@ -269,7 +270,8 @@ fn an_agent_has_foreign_files_until_it_runs_a_revision_of_its_new_team() {
 #[test]
 fn a_group_inherits_no_blocked_revision_from_a_group_of_another_team() {
     let mut log = Log::with_teams();
-    log.as_team("web", Edit::PutGroup(PutGroup { pace: Some(Pace::SlowStart), ..own_group("web", 3) })).unwrap();
+    log.as_team("web", Edit::PutGroup(PutGroup { plan_preset: Some(PlanPreset::SlowStart), ..own_group("web", 3) }))
+        .unwrap();
     let open = Step::Open { threshold: u64::MAX, named: Vec::new(), size: 1 };
     assert!(log.step(open) && log.step(Step::Stop { gate: Gate::Failed, agents: 1 }) && log.step(Step::End));
     log.as_team("web", delete_group("web")).unwrap();

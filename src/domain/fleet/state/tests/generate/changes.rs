@@ -78,19 +78,37 @@ fn resource_version() -> impl Strategy<Value = Option<ExpectedResourceVersion>> 
 }
 
 fn put_group() -> impl Strategy<Value = PutGroup> {
-    let pace = option::of(prop::sample::select(vec![Pace::SlowStart, Pace::AllAtOnce]));
+    let plan_preset = option::of(prop::sample::select(vec![PlanPreset::SlowStart, PlanPreset::AllAtOnce]));
     let start = option::weighted(0.2, plan().prop_map(|plan| Start { plan }));
     let members = (option::weighted(0.8, any_selector()), option::of(any::<i32>()));
     let files = (assign(), option::weighted(0.3, vec(temporary_part(), 0..3)));
-    (name(), resource_version(), members, pace, option::weighted(0.2, plan()), option::of(variables()), files, start)
+    (
+        name(),
+        resource_version(),
+        members,
+        plan_preset,
+        option::weighted(0.2, plan()),
+        option::of(variables()),
+        files,
+        start,
+    )
         .prop_map(
-            |(name, resource_version, (selector, priority), pace, plan, variables, (assign, temporary), start)| {
+            |(
+                name,
+                resource_version,
+                (selector, priority),
+                plan_preset,
+                plan,
+                variables,
+                (assign, temporary),
+                start,
+            )| {
                 PutGroup {
                     name,
                     resource_version,
                     selector,
                     priority,
-                    pace,
+                    plan_preset,
                     plan,
                     variables,
                     assign,

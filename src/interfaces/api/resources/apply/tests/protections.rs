@@ -1,7 +1,7 @@
 //! Tests that `apply` moves agents in one step, and undoes no protection.
 
 use ampora_fleet::proposal::{Assign, Change, ChangeRegion, Edit, PutGroup, RegionStep, Start};
-use ampora_fleet::records::{Gate, Grant, Invitation, Role};
+use ampora_fleet::records::{Gate, Grant, Invitation, PlanPreset, Role};
 use ampora_time::DeadlineTime;
 
 use super::*;
@@ -177,16 +177,39 @@ async fn the_rollout_of_another_cluster_ends_only_if_it_is_named() {
 
 #[tokio::test]
 async fn an_omitted_plan_is_removed() {
-    let (app, _, body) = running_app().await;
+    let (app, _, mut body) = running_app().await;
     let mut with_plan = body.clone();
     with_plan["groups"]["prod"]["plan"] = json!({"stages": [{"percent": 50}]});
     let refused = apply(&app, "", &with_plan).await.problem(422, "validation_failed");
     assert_eq!(refused["errors"][0]["pointer"], "/groups/prod/plan/stages");
     with_plan["groups"]["prod"]["plan"] = json!({"stages": [{"percent": 100}]});
-    for (body, detail) in [(&with_plan, "plan added"), (&body, "plan removed")] {
+    let mut with_other_plan = body.clone();
+    with_other_plan["groups"]["prod"]["plan"] = json!({"stages": [{"percent": 50}, {"percent": 100}]});
+    body["groups"]["prod"].as_object_mut().unwrap().remove("plan");
+    for (body, detail) in [
+        (&with_plan, "plan: all-at-once -> staged"),
+        (&with_other_plan, "plan changed"),
+        (&body, "plan: staged -> slow-start"),
+    ] {
         assert_eq!(apply(&app, "", body).await.ok(200)["changes"][0]["details"], json!([detail]));
         assert_eq!(apply(&app, "", body).await.ok(200)["unchanged"], 2);
     }
+}
+
+#[tokio::test]
+async fn a_preset_behind_a_staged_plan_is_no_difference_and_never_returns() {
+    let (app, _, mut body) = running_app().await;
+    let plan = json!({"stages": [{"percent": 100}]});
+    body["groups"]["prod"]["plan"] = plan.clone();
+    apply(&app, "", &body).await.ok(200);
+    // A restored group can have both.
+    let put = PutGroup { name: "prod".into(), plan_preset: Some(PlanPreset::AllAtOnce), ..PutGroup::default() };
+    app.apply(Change::from(Edit::PutGroup(put)).into());
+    let group = app.get("/groups/prod").await.ok(200);
+    assert_eq!(group["plan"], plan);
+    assert_eq!(apply(&app, "", &body).await.ok(200)["unchanged"], 2);
+    assert_eq!(app.set_group("prod", json!({"plan": plan})).await["resource_version"], group["resource_version"]);
+    assert_eq!(app.set_group("prod", json!({"plan": null})).await["plan"], "slow-start");
 }
 
 #[tokio::test]

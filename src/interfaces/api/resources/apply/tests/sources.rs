@@ -133,7 +133,7 @@ async fn a_new_value_waits_for_a_paused_rollout_and_holds_up_nothing_else() {
     let site = owned().await;
     let staged = |value| {
         let mut body = with_key("a", value);
-        body["groups"]["prod"]["pace"] = json!("slow-start");
+        body["groups"]["prod"]["plan"] = json!("slow-start");
         body
     };
     apply(&site.app, "", &staged("first value")).await.ok(200);

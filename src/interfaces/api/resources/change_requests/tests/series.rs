@@ -144,7 +144,7 @@ impl World {
         for (name, selector, priority) in [("canary", "canary=yes, zone=a", 5), ("rest", "*", -1)] {
             let group = json!({"selector": selector, "priority": priority, "configuration": {"name": "evil"}});
             site.app.set_group(name, group).await;
-            site.app.set_group(name, json!({"pace": "all-at-once"})).await;
+            site.app.set_group(name, json!({"plan": "all-at-once"})).await;
         }
         site.app.upload_version("edge", &sending_to("evil.example")).await;
         site.make("PUT /groups/prod", json!({"approval": approval})).await;

@@ -12,7 +12,7 @@ async fn site() -> Site {
         people.iter().for_each(|name| site.add_person(name, name, Role::Operator, Some(team)));
     }
     site.call("admin", &format!("PUT /agents/{}/labels", site.agents[0]), json!({"ampora.team": "pay"})).await.ok(200);
-    site.call("pia", "PUT /groups/pay", json!({"selector": "*", "pace": "all-at-once", "approval": "always"}))
+    site.call("pia", "PUT /groups/pay", json!({"selector": "*", "plan": "all-at-once", "approval": "always"}))
         .await
         .ok(201);
     site

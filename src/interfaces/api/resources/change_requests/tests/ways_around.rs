@@ -83,7 +83,7 @@ async fn the_group_is_neither_deleted_nor_renamed_nor_opened() {
     for approval in BOTH {
         let site = Site::new(approval).await;
         let group =
-            json!({"selector": "env=prod", "configuration": {"name": "edge", "version": 2}, "pace": "all-at-once"});
+            json!({"selector": "env=prod", "configuration": {"name": "edge", "version": 2}, "plan": "all-at-once"});
         let files = json!({"edge": {"files": [{"body": sending_to("logs.example.net")}]}});
         for (line, body) in [
             ("DELETE /groups/prod", Value::Null),
@@ -258,7 +258,7 @@ async fn pausing_and_going_back_one_revision_are_free_but_retrying_is_not() {
     site.request("POST /groups/prod/rollback?to=2", Value::Null).await;
     site.request("POST /groups/prod/retry", Value::Null).await;
 
-    let slowly = json!({"configuration": {"name": "edge", "version": 3}, "pace": "slow-start"});
+    let slowly = json!({"configuration": {"name": "edge", "version": 3}, "plan": "slow-start"});
     for object in ["rollout", "group"] {
         site.approved("PUT /groups/prod", slowly.clone()).await;
         site.app.open_to_all("prod", 2);

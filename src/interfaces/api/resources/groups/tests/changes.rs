@@ -18,10 +18,10 @@ async fn app_with_rollout() -> (TestApp, Vec<InstanceUid>, [String; 2]) {
         let version = app.upload_version("edge", body).await;
         *hash = version["hash"].as_str().unwrap().to_owned();
     }
-    let body = json!({"selector": "env=prod", "pace": "all-at-once", "configuration": {"name": "edge", "version": 1}});
+    let body = json!({"selector": "env=prod", "plan": "all-at-once", "configuration": {"name": "edge", "version": 1}});
     put_group(&app, "prod", body).await.ok(201);
     app.answer_offers(&agents, ConfigStatus::Applied, "");
-    let body = json!({"pace": "slow-start", "configuration": {"name": "edge", "version": 2}});
+    let body = json!({"plan": "slow-start", "configuration": {"name": "edge", "version": 2}});
     put_group(&app, "prod", body).await.ok(200);
     (app, agents, hashes)
 }
@@ -48,18 +48,18 @@ async fn new_group_defaults_to_slow_start() {
     app.upload_version("edge", "a: 1\n").await;
     let body = json!({"selector": "*", "configuration": {"name": "edge"}});
     let group = put_group(&app, "g", body).await.ok(201);
-    assert_eq!(group["pace"], "slow-start");
+    assert_eq!(group["plan"], "slow-start");
     assert_eq!(group["settled"], Value::Null);
     assert_eq!(group["next"]["version"], 1);
     assert_eq!((&group["matched"], &group["affected"]), (&json!(3), &json!(3)));
     let (reason, config) = config_reason(&app, InstanceUid::from_u128(1)).await;
     assert_eq!((reason, &config["desired_hash"]), (json!("waiting"), &Value::Null));
-    put_group(&app, "g", json!({"selector": "*", "pace": "brisk"})).await.problem(422, "validation_failed");
+    put_group(&app, "g", json!({"selector": "*", "plan": "brisk"})).await.problem(422, "validation_failed");
     let updated = put_group(&app, "g", json!({"priority": 1})).await.ok(200);
-    assert_eq!(updated["pace"], "slow-start");
-    let body = json!({"selector": "a=b", "pace": "all-at-once"});
+    assert_eq!(updated["plan"], "slow-start");
+    let body = json!({"selector": "a=b", "plan": "all-at-once"});
     let group = put_group(&app, "h", body).await.ok(201);
-    assert_eq!(group["pace"], "all-at-once");
+    assert_eq!(group["plan"], "all-at-once");
 }
 
 #[tokio::test]
@@ -128,7 +128,7 @@ async fn a_rollback_works_once_and_supports_dry_run() {
 #[tokio::test]
 async fn group_deletion_counts_agents_that_get_another_configuration() {
     let (app, agents, _) = app_with_rollout().await;
-    let body = json!({"selector": "*", "priority": -1, "pace": "all-at-once", "configuration": {"name": "edge", "version": 2}});
+    let body = json!({"selector": "*", "priority": -1, "plan": "all-at-once", "configuration": {"name": "edge", "version": 2}});
     put_group(&app, "rest", body).await.ok(201);
     app.open_to_all("prod", 6);
     app.answer_offers(&agents, ConfigStatus::Applied, "");

@@ -17,7 +17,7 @@ async fn running_group() -> TestApp {
     let app = TestApp::new();
     let uid = app.add_agent(1, &[]);
     app.upload_version("edge", TEMPLATE).await;
-    let body = json!({"selector": "*", "configuration": {"name": "edge"}, "pace": "all-at-once",
+    let body = json!({"selector": "*", "configuration": {"name": "edge"}, "plan": "all-at-once",
         "variables": {"gateway": "old.example.net"}});
     let group = put_group(&app, "prod", body).await.ok(201);
     assert_eq!(group["effect"]["destinations"], json!({"added": ["old.example.net:443"], "removed": []}));

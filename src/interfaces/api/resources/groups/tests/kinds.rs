@@ -23,13 +23,13 @@ async fn mixed_fleet() -> (TestApp, [InstanceUid; 3]) {
     (app, [collector, bridge, sdk])
 }
 
-fn assignment(name: &str, pace: &str) -> Value {
-    json!({"selector": "*", "configuration": {"name": name}, "pace": pace})
+fn assignment(name: &str, plan: &str) -> Value {
+    json!({"selector": "*", "configuration": {"name": name}, "plan": plan})
 }
 
 #[tokio::test]
 async fn members_of_another_kind_get_nothing_and_are_not_counted() {
-    for pace in ["all-at-once", "slow-start"] {
+    for plan in ["all-at-once", "slow-start"] {
         for (name, expected) in [
             ("edge", [true, false, false]),
             ("k8s", [false, true, false]),
@@ -38,16 +38,16 @@ async fn members_of_another_kind_get_nothing_and_are_not_counted() {
         ] {
             let (app, agents) = mixed_fleet().await;
             let able = expected.iter().filter(|is_able| **is_able).count();
-            let preview = app.dry_run_of_group("g", "viewer", &assignment(name, pace)).await.ok(200);
+            let preview = app.dry_run_of_group("g", "viewer", &assignment(name, plan)).await.ok(200);
             assert_eq!(preview["effect"]["changed"], able, "{name}: {preview}");
-            let group = put_group(&app, "g", assignment(name, pace)).await.ok(201);
+            let group = put_group(&app, "g", assignment(name, plan)).await.ok(201);
             assert_eq!((&group["matched"], &group["affected"]), (&json!(3), &json!(able)), "{name}");
             assert!(group["warnings"][0].as_str().unwrap().contains("offered to"), "{group}");
             for (uid, is_able) in agents.into_iter().zip(expected) {
                 let config = &app.get(&format!("/agents/{uid}")).await.ok(200)["config"];
                 let found =
                     (config["reason"] != "wrong_kind", config["desired"].is_object(), config["drifted"] == true);
-                assert_eq!(found, (is_able, is_able, is_able), "{name}, {pace}: {config}");
+                assert_eq!(found, (is_able, is_able, is_able), "{name}, {plan}: {config}");
             }
         }
     }

@@ -43,7 +43,7 @@ async fn app_with_part() -> (TestApp, InstanceUid) {
 /// Creates the group `prod`, whose agent runs [`EDGE`] by [`FileRules::First`].
 async fn app_with_first_rules() -> (TestApp, InstanceUid) {
     let (app, agent) = app_without_group().await;
-    post_apply(&app, &json!({"groups": {"prod": {"selector": "env=prod", "pace": "all-at-once"}}})).await.ok(200);
+    post_apply(&app, &json!({"groups": {"prod": {"selector": "env=prod", "plan": "all-at-once"}}})).await.ok(200);
     assign_by_first_rules(&app, agent, EDGE).await;
     (app, agent)
 }
@@ -53,7 +53,7 @@ async fn app_with_first_rules() -> (TestApp, InstanceUid) {
 async fn assign_by_first_rules(app: &TestApp, agent: InstanceUid, edge: &str) {
     let mut with_model = declared_without_parts(edge);
     with_model["groups"] =
-        json!({"model": {"selector": "env=none", "pace": "all-at-once", "configuration": {"name": "edge"}}});
+        json!({"model": {"selector": "env=none", "plan": "all-at-once", "configuration": {"name": "edge"}}});
     post_apply(app, &with_model).await.ok(200);
     let model = app.memory.view().fleet.group("model").unwrap().assigned.clone().unwrap();
     assert_eq!(app.write(Method::DELETE, "/groups/model").send().await.status, 204);
@@ -74,7 +74,7 @@ fn declared(edge: &str, part: &str) -> Value {
     json!({
         "configurations": {"edge": {"files": [{"body": edge}]}, "extra": {"files": [{"body": part}]}},
         "groups": {"prod": {
-            "selector": "env=prod", "pace": "all-at-once",
+            "selector": "env=prod", "plan": "all-at-once",
             "configuration": {"name": "edge"}, "parts": [{"name": "extra"}],
         }},
     })
@@ -83,7 +83,7 @@ fn declared(edge: &str, part: &str) -> Value {
 fn declared_without_parts(edge: &str) -> Value {
     json!({
         "configurations": {"edge": {"files": [{"body": edge}]}},
-        "groups": {"prod": {"selector": "env=prod", "pace": "all-at-once", "configuration": {"name": "edge"}}},
+        "groups": {"prod": {"selector": "env=prod", "plan": "all-at-once", "configuration": {"name": "edge"}}},
     })
 }
 

@@ -32,7 +32,7 @@ pub(super) async fn app() -> (TestApp, [InstanceUid; 3]) {
     app.upload_version("edge", BASE).await;
     app.upload_version("export", &export("one.example:4317")).await;
     app.upload_version("verbose", VERBOSE).await;
-    let group = json!({"selector": "env=prod", "pace": "all-at-once", "configuration": {"name": "edge"}});
+    let group = json!({"selector": "env=prod", "plan": "all-at-once", "configuration": {"name": "edge"}});
     put_group(&app, "prod", group).await.ok(201);
     app.answer_offers(&agents, ConfigStatus::Applied, "");
     app.plan_rollouts();
@@ -55,7 +55,7 @@ pub(super) async fn desired(app: &TestApp, uid: InstanceUid) -> Value {
 async fn only_the_agents_whose_files_change_are_offered_a_part_or_become_canaries() {
     let (app, [nginx, other, _]) = app().await;
     let before = config(&app, other).await;
-    let change = json!({"pace": "slow-start", "parts": [{"name": "export", "selector": "app=nginx"}]});
+    let change = json!({"plan": "slow-start", "parts": [{"name": "export", "selector": "app=nginx"}]});
     let group = put_group(&app, "prod", change).await.ok(200);
     assert_eq!(group["parts"], json!([{"name": "export", "version": 1, "selector": "app=nginx"}]));
     let effect = &group["effect"];
@@ -177,7 +177,7 @@ async fn an_agent_without_a_label_keeps_what_it_runs_until_it_gets_one() {
 async fn a_label_that_lets_an_open_rollout_reach_an_agent_counts_as_a_change() {
     let (app, [.., unzoned]) = app().await;
     app.upload_version("export", &export("${ampora:label.zone}.example:4317")).await;
-    let group = json!({"parts": [{"name": "export"}], "pace": "slow-start"});
+    let group = json!({"parts": [{"name": "export"}], "plan": "slow-start"});
     app.write(Method::PUT, "/groups/prod").json(&group).send().await.ok(200);
     let labelled = app.write(Method::PUT, &format!("/agents/{unzoned}/labels")).json(&json!({"zone": "a"}));
     assert_eq!(labelled.send().await.ok(200)["effect"]["changed"], 1);
@@ -282,7 +282,7 @@ async fn the_combinations_of_both_revisions_are_listed_with_their_own_variables(
         {"name": "verbose", "selector": "zone=c", "override": true},
         {"name": "verbose", "selector": "app=nginx", "override": true},
     ]);
-    put_group(&app, "prod", json!({"pace": "slow-start", "variables": {"host": "oslo"}, "parts": parts})).await.ok(200);
+    put_group(&app, "prod", json!({"plan": "slow-start", "variables": {"host": "oslo"}, "parts": parts})).await.ok(200);
     for (role, host) in [("operator", "oslo"), ("viewer", "[REDACTED]")] {
         let list = app.request(Method::GET, "/api/v1/groups/prod/combinations").role(role).send().await.ok(200);
         assert_eq!(list["combinations"], json!([[0], [1], [1, 2], [1, 2, 3]]));

@@ -21,7 +21,7 @@ async fn app() -> (TestApp, [InstanceUid; 2]) {
         app.upload_version("edge", text).await;
     }
     let mut body = assignment(1);
-    (body["selector"], body["pace"]) = (json!("env=prod"), json!("all-at-once"));
+    (body["selector"], body["plan"]) = (json!("env=prod"), json!("all-at-once"));
     body["variables"] = json!({"gateway": "old"});
     put_group(&app, "prod", body).await.ok(201);
     app.answer_offers(&agents, ConfigStatus::Applied, "");
@@ -92,14 +92,27 @@ async fn a_standing_plan_must_have_agents_in_its_stages_unless_it_is_skipped() {
 }
 
 #[tokio::test]
+async fn a_plan_replaces_the_whole_previous_one() {
+    let (app, _) = app().await;
+    let staged = json!({"stages": stages("canary=yes")});
+    for plan in [&staged, &json!("all-at-once"), &staged] {
+        assert_eq!(put_group(&app, "prod", json!({"plan": plan})).await.ok(200)["plan"], *plan);
+    }
+    assert_eq!(put_group(&app, "prod", json!({"priority": 1})).await.ok(200)["plan"], staged);
+    assert_eq!(put_group(&app, "prod", json!({"plan": null})).await.ok(200)["plan"], "slow-start");
+    let refused = put_group(&app, "prod", json!({"plan": "staged"})).await.problem(422, "validation_failed");
+    assert_eq!(refused["errors"][0]["pointer"], "/plan");
+}
+
+#[tokio::test]
 async fn agents_that_an_edit_moves_in_are_checked_and_follow_the_plan() {
     let (app, agents) = app().await;
     let components = Some(app.store_json(json!({"exporters": {"components": {"debug": {}}}})));
     app.report(agents[0], AgentUpdate { components, ..AgentUpdate::default() });
     app.upload_version("kafka", "exporters: {kafka: {}}").await;
-    let lab = json!({"selector": "env=lab", "priority": 1, "pace": "all-at-once", "configuration": {"name": "kafka"}});
+    let lab = json!({"selector": "env=lab", "priority": 1, "plan": "all-at-once", "configuration": {"name": "kafka"}});
     put_group(&app, "lab", lab).await.ok(201);
-    let mut body = json!({"selector": "canary=yes", "pace": "slow-start"});
+    let mut body = json!({"selector": "canary=yes", "plan": "slow-start"});
     put_group(&app, "lab", body.clone()).await.problem(409, "components_missing");
     body["allow_missing"] = json!(true);
     let effect = &put_group(&app, "lab", body).await.ok(200)["effect"];

@@ -27,7 +27,7 @@ impl Watched {
 #[tokio::test]
 async fn volume_counts_only_from_the_time_at_which_every_member_does() {
     let mut node = Watched::new().await;
-    node.app.set_group("prod", json!({"volume": "on", "pace": "slow-start"})).await;
+    node.app.set_group("prod", json!({"volume": "on", "plan": "slow-start"})).await;
     let minutes = |node: &Watched| {
         let (fleet, now) = (node.app.memory.view().fleet, node.app.memory.now().wall_time);
         ampora_index::flow::volume::window(&fleet, fleet.group("prod").unwrap(), now).map(|window| window.minutes)
@@ -83,7 +83,7 @@ async fn a_summary_has_the_names_of_its_group_although_another_has_the_same_file
 #[tokio::test]
 async fn rows_of_agents_tell_two_revisions_of_one_version_apart() {
     let node = Watched::new().await;
-    node.app.set_group("prod", json!({"flow": "off", "pace": "slow-start"})).await;
+    node.app.set_group("prod", json!({"flow": "off", "plan": "slow-start"})).await;
     node.app.take_step("prod", Step::Open { threshold: 0, named: vec![node.agents[0]], size: 1 });
     let configs = node.column("/agents?fields=row&limit=2", "config").await;
     assert_eq!(Vec::from_iter(configs.iter().map(|it| it["revision_number"].clone())), [2, 1]);

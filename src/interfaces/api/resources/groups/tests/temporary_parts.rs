@@ -66,7 +66,7 @@ async fn a_removal_does_not_wait_for_an_agent_that_has_not_confirmed_the_part() 
 async fn a_failure_ends_the_part_and_is_not_held_against_the_open_rollout() {
     let ((app, agents), mut planner) = (app().await, OverlayPlanner::default());
     app.upload_version("edge", &format!("{BASE}# new\n")).await;
-    let change = json!({"pace": "slow-start", "configuration": {"name": "edge"}});
+    let change = json!({"plan": "slow-start", "configuration": {"name": "edge"}});
     let rollout = put_group(&app, "prod", change).await.ok(200)["rollout"].clone();
     app.open_to_all("prod", 3);
     app.answer_offers(&agents, ConfigStatus::Applied, "");
@@ -97,7 +97,7 @@ async fn apply_keeps_a_temporary_part_and_an_agent_loses_it_with_its_group() {
     app.answer_offers(&agents[..1], ConfigStatus::Applied, "");
     let apply =
         async |group: &Value| app.write(Method::POST, "/apply").json(&json!({"groups": {"prod": group}})).send().await;
-    let mut group = json!({"selector": "env=prod", "pace": "all-at-once", "configuration": {"name": "edge"}});
+    let mut group = json!({"selector": "env=prod", "plan": "all-at-once", "configuration": {"name": "edge"}});
     assert_eq!(apply(&group).await.ok(200)["changes"], json!([]));
     group["priority"] = json!(1);
     apply(&group).await.ok(200);

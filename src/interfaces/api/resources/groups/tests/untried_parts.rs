@@ -58,9 +58,9 @@ async fn a_stage_that_opened_empty_covers_its_share_of_later_agents() {
 
 #[tokio::test]
 async fn a_rollout_says_that_no_agent_has_tried_its_part() {
-    for pace in ["slow-start", "all-at-once"] {
+    for plan in ["slow-start", "all-at-once"] {
         let (app, _) = app().await;
-        let change = json!({"pace": pace, "parts": [{"name": "export", "selector": "tier=web"}]});
+        let change = json!({"plan": plan, "parts": [{"name": "export", "selector": "tier=web"}]});
         let notes = put_group(&app, "prod", change).await.ok(200)["effect"]["notes"].to_string();
         assert!(notes.contains("no member of prod gets export yet, so the rollout cannot try it"), "{notes}");
         run(&app).await;
@@ -73,7 +73,7 @@ async fn a_rollout_says_that_no_agent_has_tried_its_part() {
 
 #[tokio::test]
 async fn a_rollout_says_that_it_cannot_be_rendered_for_any_member() {
-    for mut change in [json!({"pace": "slow-start"}), json!({"pace": "all-at-once"}), json!({"plan": staged()})] {
+    for mut change in [json!({"plan": "slow-start"}), json!({"plan": "all-at-once"}), json!({"plan": staged()})] {
         let (app, _) = app().await;
         app.upload_version("export", "exporters: {otlp: {endpoint: '${ampora:label.gateway}'}}\n").await;
         change["parts"] = json!([{"name": "export"}]);

@@ -20,7 +20,7 @@ async fn app() -> (TestApp, Value) {
     app.upload_version("edge", TEMPLATE).await;
     let mut body = variables_for("oslo");
     body["selector"] = json!("env=prod");
-    body["pace"] = json!("all-at-once");
+    body["plan"] = json!("all-at-once");
     body["configuration"] = json!({"name": "edge"});
     let group = put_group(&app, "prod", body).await.ok(201);
     (app, group)
@@ -57,7 +57,7 @@ async fn a_failing_value_is_blocked_and_can_be_rolled_back() {
     let agents = [1, 2, 3].map(|n| app.add_agent(n, &[("env", "prod")]));
     app.answer_offers(&agents, ConfigStatus::Applied, "");
     let mut body = variables_for("nowhere");
-    body["pace"] = json!("slow-start");
+    body["plan"] = json!("slow-start");
     let bad = put_group(&app, "prod", body).await.ok(200);
     assert_eq!(bad["settled"], good["settled"]);
     let hash = bad["next"]["hash"].as_str().unwrap();
@@ -66,7 +66,7 @@ async fn a_failing_value_is_blocked_and_can_be_rolled_back() {
     app.plan_rollouts();
     let blocked_group = app.get("/groups/prod").await.ok(200);
     assert_eq!(blocked_group["blocked"]["hash"], hash);
-    let retry = json!({"variables": {"site": "bergen", "word": "hunter22"}, "pace": "all-at-once"});
+    let retry = json!({"variables": {"site": "bergen", "word": "hunter22"}, "plan": "all-at-once"});
     let retry = app.write(Method::PUT, "/groups/prod?dry_run=true").json(&retry).send().await.ok(200);
     assert_eq!(retry["effect"]["starts"][0]["plan"], "slow-start");
     assert!(retry["effect"]["notes"].to_string().contains("so the rollout uses slow start"), "{retry}");

@@ -110,7 +110,7 @@ async fn play(moves: &[Move]) -> Result<(), TestCaseError> {
     site.add_team().await;
     let (app, of_team) = (&site.app, site.app.add_agent(3, &[("env", "pay")]));
     site.call("admin", &format!("PUT /agents/{of_team}/labels"), json!({"ampora.team": "pay"})).await.ok(200);
-    site.call("pay-admin", "PUT /groups/pay", json!({"selector": "*", "pace": "all-at-once"})).await.ok(201);
+    site.call("pay-admin", "PUT /groups/pay", json!({"selector": "*", "plan": "all-at-once"})).await.ok(201);
     for (name, text) in [
         ("by-label", &*sending_to("${ampora:label.url:-https://a.example}")),
         ("define", "exporters: {otlphttp/defined: {endpoint: 'http://defined.example'}}\n"),

@@ -28,9 +28,9 @@ export const dispatchPreviewQuery = (action: DispatchAction, choice: DispatchTar
 
 /** Refused if it would reach more agents than `atMost`, the number that was confirmed. */
 export const dispatch = (action: DispatchAction, choice: DispatchTarget, atMost: number, atOnce: boolean) => {
-  const pace = atOnce ? { pace: 'all-at-once' as const } : {}
+  const plan = atOnce ? { plan: 'all-at-once' as const } : {}
   return unwrapWrite(
-    api.POST('/api/v1/dispatches', { body: { ...bodyOf(action, choice), ...pace, max_affected: atMost } }),
+    api.POST('/api/v1/dispatches', { body: { ...bodyOf(action, choice), ...plan, max_affected: atMost } }),
   ) as Promise<Dispatch>
 }
 

@@ -4,7 +4,7 @@ import { useNavigate, type LinkProps } from '@tanstack/react-router'
 import { useState, type ReactNode } from 'react'
 import { configurationQuery, versionTextQuery } from '~/api/configurations'
 import { groupsQuery, putGroup } from '~/api/groups'
-import type { Effect, Group } from '~/api/types'
+import type { Effect, Group, PlanPreset } from '~/api/types'
 import { looksLikePart, usesOf, withVersion } from '~/domain/parts'
 import { failuresOf } from '~/parts/Failures'
 import dialog from '~/ui/Dialog.module.css'
@@ -34,7 +34,7 @@ function useChoices({ source, group: given }: Props) {
   const groups = useQuery(groupsQuery()).data
   const [chosen, setChosen] = useState(given?.name)
   const [choice, setChoice] = useState({ configuration: given?.configuration?.name ?? '', version: '' })
-  const [pace, setPace] = useState<Group['pace']>()
+  const [preset, setPreset] = useState<PlanPreset>()
   const [addsPart, setAddsPart] = useState<boolean>()
   const [fresh, setFresh] = useState<NewGroup>({ name: source?.name ?? '', selector: '', flow: 'on' })
   const name = source?.name ?? choice.configuration
@@ -68,20 +68,21 @@ function useChoices({ source, group: given }: Props) {
     if (text.isLoading) return 'Reading the version…'
     if (own.length && own.every((use) => use.version === version))
       return `${group.name} already has ${name}@${version}.`
-    const plan = { pace: group.plan ? undefined : pace }
+    // A preset that was chosen for another group must not replace the stages of this one.
+    const plan = typeof group.plan === 'object' ? undefined : preset
     if (isPart)
-      return putGroup(group, { parts: withVersion(group.parts, name, version), ...plan }, group.resource_version)
-    return putGroup(group, { configuration: { name, version }, ...plan })
+      return putGroup(group, { parts: withVersion(group.parts, name, version), plan }, group.resource_version)
+    return putGroup(group, { configuration: { name, version }, plan }, plan && group.resource_version)
   }
   const failures = failuresOf(stored?.failures, version)
-  const setters = { setChosen, setChoice, setPace, setAddsPart }
+  const setters = { setChosen, setChoice, setPreset, setAddsPart }
   const newGroup = chosen === NEW && { value: fresh, isTaken, onChange: setFresh }
   return {
     groups,
     group,
     chosen,
     choice,
-    pace,
+    preset,
     canChoose,
     isPart,
     name,
@@ -133,8 +134,8 @@ export function RollOutDialog(props: Props) {
               onChange={(event) => form.setAddsPart(event.currentTarget.checked)}
             />
           )}
-          {group && !group.plan && !preview?.effect?.starts[0]?.plan_of && (
-            <PlanField value={form.pace ?? group.pace} onChange={form.setPace} />
+          {typeof group?.plan === 'string' && !preview?.effect?.starts[0]?.plan_of && (
+            <PlanField value={form.preset ?? group.plan} onChange={form.setPreset} />
           )}
           {!isPart && !newGroup && (
             <LinkButton mr="auto" to="/rollouts/new" search={search}>

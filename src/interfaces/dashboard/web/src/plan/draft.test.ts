@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import type { GroupPlan } from '~/api/types'
+import type { StagedPlan } from '~/api/types'
 import { draftOf, newStage, parseDraft } from './draft'
 
 const draft = draftOf(null, 'UTC')
@@ -29,7 +29,7 @@ it('reports unreadable fields instead of using defaults', () => {
 })
 
 it('returns a plan unchanged from the form', () => {
-  const plan: GroupPlan = {
+  const plan: StagedPlan = {
     stages: [
       { name: 'canary', selector: 'ring=0', soak_seconds: 5_430, advance: 'manual' },
       { percent: 100, soak_seconds: 0, advance: 'auto' },

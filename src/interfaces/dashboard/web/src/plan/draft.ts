@@ -1,5 +1,5 @@
 /** The form of a plan, and its translation from and into the API. The node validates the plan. */
-import type { GroupPlan } from '~/api/types'
+import type { StagedPlan } from '~/api/types'
 import { capitalize, exactDuration } from '~/domain/format'
 import { DEFAULT_GATES } from '~/domain/rollout'
 
@@ -39,12 +39,12 @@ export interface FieldsProps {
 
 export const newStage = (covers: string, soak = ''): StageDraft => ({ name: '', covers, soak, isManual: false })
 
-const SUGGESTED: GroupPlan = {
+const SUGGESTED: StagedPlan = {
   stages: [{ percent: 10, soak_seconds: 600 }, { percent: 50, soak_seconds: 600 }, { percent: 100 }],
 }
 
 /** Fills the form with a plan, or with a suggestion if there is none. */
-export function draftOf(plan: GroupPlan | null | undefined, timeZone: string): PlanDraft {
+export function draftOf(plan: StagedPlan | null | undefined, timeZone: string): PlanDraft {
   const { stages, gates, on_gate, window } = plan ?? SUGGESTED
   const { require_data = false, ...numbers } = { ...DEFAULT_GATES, ...gates }
   const limits = Object.entries(numbers).map(([key, limit]) => [key, String(limit)])
@@ -99,7 +99,7 @@ export function parseDraft(draft: PlanDraft) {
   const startAt = draft.startAt === null ? undefined : new Date(draft.startAt).toJSON()
   if (startAt === null) errors['/start_at'] = 'Enter a date and a time.'
   const limits = Object.entries(draft.gates).map(([key, text]) => [key, integer(text, `/gates/${key}`)])
-  const plan: GroupPlan = {
+  const plan: StagedPlan = {
     stages,
     gates: { ...Object.fromEntries(limits), require_data: draft.requiresData },
     on_gate: draft.onGate,

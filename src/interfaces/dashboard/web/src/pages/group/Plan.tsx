@@ -1,8 +1,8 @@
 import { useDisclosure } from '@mantine/hooks'
 import { useQuery } from '@tanstack/react-query'
 import { rolloutQuery } from '~/api/rollouts'
-import type { Group, GroupPlan } from '~/api/types'
-import { PRESETS } from '~/domain/group'
+import type { Group, StagedPlan } from '~/api/types'
+import { PRESETS, stagedPlan } from '~/domain/group'
 import { DEFAULT_GATES, stageName, stageRules, windowText } from '~/domain/rollout'
 import { StageSize } from '~/plan/StageSize'
 import { Section } from '~/ui/Section'
@@ -11,7 +11,7 @@ import { EditLink } from './EditLink'
 import { PlanDialog } from './PlanDialog'
 import classes from './GroupPage.module.css'
 
-function rulesText({ gates, on_gate, window }: Omit<GroupPlan, 'stages'>) {
+function rulesText({ gates, on_gate, window }: Omit<StagedPlan, 'stages'>) {
   const { failed_percent, unhealthy_percent, disconnected_percent } = { ...DEFAULT_GATES, ...gates }
   const limits = `${failed_percent} % fail, ${unhealthy_percent} % turn unhealthy, or ${disconnected_percent} % disconnect`
   const hours = window ? ` Its change window is ${windowText(window)}.` : ''
@@ -22,14 +22,15 @@ function rulesText({ gates, on_gate, window }: Omit<GroupPlan, 'stages'>) {
 /** The plan that every change of the group follows. */
 export function Plan({ group }: { group: Group }) {
   const [isEditing, { open, close }] = useDisclosure(false)
-  const { plan, pace, rollout } = group
+  const { plan, rollout } = group
   const stages = useQuery({ ...rolloutQuery(rollout ?? ''), enabled: Boolean(rollout) }).data?.stages ?? []
-  const hasOwnPlan = stages.length > 0 && stages.map(stageRules).join() !== plan?.stages.map(stageRules).join()
+  const staged = stagedPlan(plan)
+  const hasOwnPlan = stages.length > 0 && stages.map(stageRules).join() !== staged?.stages.map(stageRules).join()
   return (
     <Section title="Rollout plan" aside={<EditLink what="rollout plan" onClick={open} />}>
       <div className={classes.plan}>
         <ol className={cards.stages} aria-label="Stages">
-          {plan ? (
+          {typeof plan === 'object' ? (
             plan.stages.map((stage, index) => (
               <li key={index}>
                 <header>
@@ -41,12 +42,12 @@ export function Plan({ group }: { group: Group }) {
             ))
           ) : (
             <li>
-              <h3>{PRESETS[pace]?.label ?? pace}</h3>
-              <p className="quiet">{PRESETS[pace]?.description}</p>
+              <h3>{PRESETS[plan]?.label ?? plan}</h3>
+              <p className="quiet">{PRESETS[plan]?.description}</p>
             </li>
           )}
         </ol>
-        {plan && <p className={classes.remark}>{rulesText(plan)}</p>}
+        {staged && <p className={classes.remark}>{rulesText(staged)}</p>}
         {hasOwnPlan && <p className={classes.remark}>The open rollout follows a plan of its own instead.</p>}
       </div>
       {isEditing && <PlanDialog group={group} onClose={close} />}

@@ -1,9 +1,10 @@
 import { useState } from 'react'
 import { putGroup } from '~/api/groups'
-import type { Group } from '~/api/types'
+import type { Group, PlanPreset } from '~/api/types'
 import { ChangeDialog } from '~/changes/ChangeDialog'
 import { PlanField } from '~/changes/PlanField'
 import { LOCAL_ZONE } from '~/domain/format'
+import { stagedPlan } from '~/domain/group'
 import { draftOf, parseDraft, rejectedFields, type FieldsProps } from '~/plan/draft'
 import { GateFields } from '~/plan/GateFields'
 import form from '~/plan/Plan.module.css'
@@ -19,11 +20,11 @@ const STAGED = {
 /** Edits the plan that every change of a group follows. */
 export function PlanDialog({ group, onClose }: { group: Group; onClose: () => void }) {
   const [resourceVersion] = useState(group.resource_version)
-  const [kind, setKind] = useState<Group['pace'] | 'staged'>(group.plan ? 'staged' : group.pace)
-  const [draft, setDraft] = useState(() => draftOf(group.plan, LOCAL_ZONE))
+  const [kind, setKind] = useState<PlanPreset | 'staged'>(typeof group.plan === 'object' ? 'staged' : group.plan)
+  const [draft, setDraft] = useState(() => draftOf(stagedPlan(group.plan), LOCAL_ZONE))
   const { plan, errors } = parseDraft(draft)
   const change = () => {
-    if (kind !== 'staged') return putGroup(group, { pace: kind, plan: null }, resourceVersion)
+    if (kind !== 'staged') return putGroup(group, { plan: kind }, resourceVersion)
     return Object.keys(errors).length ? 'Correct the marked fields.' : putGroup(group, { plan }, resourceVersion)
   }
   return (

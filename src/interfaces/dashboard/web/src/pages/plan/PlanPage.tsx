@@ -11,6 +11,7 @@ import { EffectView } from '~/changes/EffectView'
 import { ExpectedDropFields } from '~/changes/ExpectedDropFields'
 import { RefusalReason } from '~/changes/Violations'
 import { LOCAL_ZONE } from '~/domain/format'
+import { stagedPlan } from '~/domain/group'
 import { FailureNote } from '~/parts/Failures'
 import { draftOf, parseDraft, rejectedFields, type FieldsProps, type PlanDraft } from '~/plan/draft'
 import { GateFields } from '~/plan/GateFields'
@@ -50,7 +51,7 @@ export function PlanPage() {
   const [drop, setDrop] = useState<ExpectedDrop>()
   const declaration = flow === 'on' ? { value: drop, onChange: setDrop } : undefined
   const [edited, setDraft] = useState<PlanDraft>()
-  const draft = edited ?? draftOf(usual, LOCAL_ZONE)
+  const draft = edited ?? draftOf(stagedPlan(usual), LOCAL_ZONE)
   const [allowsMissingFor, allowMissingFor] = useState<string>()
   const { data: open, isPending } = useQuery(openRolloutQuery(group))
   const { plan, startAt, errors } = parseDraft(draft)
