@@ -107,7 +107,7 @@ pub struct AdvanceQuery {
     /// The zero-based index of the stage to end, or -1 to start a scheduled rollout.
     /// If another stage is current, nothing changes.
     #[param(minimum = -1, maximum = 127)]
-    pub stage: Option<i8>,
+    pub stage_index: Option<i8>,
 }
 
 /// A page of rollouts, the newest first.
@@ -161,8 +161,8 @@ pub struct Rollout {
     pub waits_for_agent: bool,
     /// Planned stages; there are none in `slow-start` and `all-at-once`.
     pub stages: Vec<RolloutStage>,
-    /// The index of the stage that opened last.
-    pub stage: Option<usize>,
+    /// The zero-based index of the stage that opened last.
+    pub stage_index: Option<usize>,
     pub gates: Option<RolloutGates>,
     pub on_gate: Option<GateAction>,
     /// The gate that paused the rollout or rolled it back.

@@ -77,7 +77,7 @@ fn edits() -> Vec<Edit> {
             specs: vec![None, Some(spec(1).id)],
         }),
     ];
-    let steers = [Pause, Resume, RollBack, Advance { stage: Some(-1) }, Cancel]
+    let steers = [Pause, Resume, RollBack, Advance { stage_index: Some(-1) }, Cancel]
         .map(|command| Edit::Steer { rollout: ROLLOUT, command });
     puts().map(Edit::PutGroup).into_iter().chain(others).chain(steers).collect()
 }

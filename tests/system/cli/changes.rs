@@ -83,11 +83,11 @@ fn a_standing_plan_holds_until_an_option_sets_it_aside() {
 fn a_second_advance_does_not_skip_the_next_soak() {
     let (node, _agent) = fleet_on_first_version();
     let id = start_by_standing_plan(&node);
-    node.until_rollout(&id, "the first stage", |rollout| rollout.stage == Some(0));
+    node.until_rollout(&id, "the first stage", |rollout| rollout.stage_index == Some(0));
     let advance = |options: &str| run_line(&node, &format!("rollouts advance {id} {options}"));
     assert_contains(&advance("--stage 2").failed(1), &["has not opened"]);
     advance("--stage 1").ok();
-    node.until_rollout(&id, "the second stage", |rollout| rollout.stage == Some(1));
+    node.until_rollout(&id, "the second stage", |rollout| rollout.stage_index == Some(1));
     assert_contains(&advance("--stage 1").failed(0), &["nothing was changed"]);
     assert_contains(&advance("").failed(1), &["cannot ask for confirmation", "--stage 2 or --yes"]);
     assert_eq!(node.rollout(&id).stages[1].closed_at, None);

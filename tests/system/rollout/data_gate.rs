@@ -174,9 +174,9 @@ fn a_backend_that_is_down_for_all_holds_the_stage_back_and_is_not_blamed_on_the_
     let id = site.roll_out("good: 2\n", None);
     let is_held = |it: &Rollout| it.reason.as_ref().is_some_and(|reason| reason.contains("data may be lost"));
     let rollout = site.work_until(&id, "the stage waits", |it| has_verdict(it, &DataVerdict::Backend) && is_held(it));
-    assert_eq!((rollout.gate, rollout.stage), (None, Some(0)));
+    assert_eq!((rollout.gate, rollout.stage_index), (None, Some(0)));
     site.cut_off = 0;
-    let rollout = site.work_until(&id, "the next stage", |rollout| rollout.stage == Some(1));
+    let rollout = site.work_until(&id, "the next stage", |rollout| rollout.stage_index == Some(1));
     assert_eq!(rollout.gate, None);
 }
 
@@ -212,8 +212,9 @@ fn a_moved_receiver_is_found_after_the_leader_that_owned_the_canaries_was_killed
         agent.connect(cluster[1].opamp_addr);
         agent.hello();
     }
-    let rollout = site.work_until(&id, "a decision", |rollout| rollout.gate.is_some() || rollout.stage != Some(0));
-    assert_eq!((&rollout.gate, rollout.stage), (&Some(Gate::Data), Some(0)), "{rollout:#?}");
+    let rollout =
+        site.work_until(&id, "a decision", |rollout| rollout.gate.is_some() || rollout.stage_index != Some(0));
+    assert_eq!((&rollout.gate, rollout.stage_index), (&Some(Gate::Data), Some(0)), "{rollout:#?}");
 }
 
 /// Returns files whose exporter is `otlp_http`.

@@ -128,7 +128,7 @@ pub(crate) async fn roll_out_by_percent(
     operator.until_first_stage(rollout, |state| state == StageState::Waiting).await;
     tokio::time::sleep(PAUSE).await;
     operator.allow(hash, Allowed::Share { agents: AGENTS, from_us });
-    operator.steer(rollout, RolloutCommand::Advance { stage: Some(0) }).await;
+    operator.steer(rollout, RolloutCommand::Advance { stage_index: Some(0) }).await;
     Ok(hash)
 }
 

@@ -133,7 +133,7 @@ fn a_manual_stage_waits_and_a_repeated_advance_skips_nothing() {
     world.run(300);
     assert_eq!((world.reached(2), world.rollout("prod").stages[0].state), (2, StageState::Waiting));
     for _ in 0..2 {
-        world.steer("prod", RolloutCommand::Advance { stage: Some(0) }).unwrap();
+        world.steer("prod", RolloutCommand::Advance { stage_index: Some(0) }).unwrap();
         world.run(10);
         assert_eq!(world.reached(2), 5);
     }
@@ -174,7 +174,7 @@ fn a_rollout_starts_at_the_time_on_which_the_nodes_agree() {
     without_agreement.is_wall_time_unknown = true;
     without_agreement.run(200);
     assert_eq!(without_agreement.reached(2), 0);
-    advanced.steer("prod", RolloutCommand::Advance { stage: Some(-1) }).unwrap();
+    advanced.steer("prod", RolloutCommand::Advance { stage_index: Some(-1) }).unwrap();
     advanced.run(1);
     assert_eq!(advanced.reached(2), 2);
 }

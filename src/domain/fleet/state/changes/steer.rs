@@ -27,7 +27,7 @@ pub enum RolloutCommand {
     /// Closes the current stage. If no stage has been opened yet, removes the scheduled start time instead.
     Advance {
         /// The index of the stage to close, or -1 if none has been opened. If it is not current, nothing changes.
-        stage: Option<i8>,
+        stage_index: Option<i8>,
     },
     /// Withdraws a rollout that has made no offer.
     Cancel,
@@ -77,7 +77,7 @@ impl Fleet {
                 self.check_not_revoked(&rollout.group, rollout.from.as_ref())?;
                 self.roll_back_for_operator(cx, AuditAction::RolloutRollback, &rollout);
             }
-            (Do::Advance { stage }, _) => self.advance(cx, rollout, stage)?,
+            (Do::Advance { stage_index }, _) => self.advance(cx, rollout, stage_index)?,
             (Do::Cancel, _) if rollout.may_have_offered() => return Err(Rejection::RolloutStarted(id)),
             (Do::Cancel, _) => self.cancel(cx, rollout),
         }

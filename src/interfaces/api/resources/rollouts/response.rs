@@ -64,7 +64,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         pause_cause: record.pause_cause.map(pause_cause_body),
         waits_for_agent: waits_for_agent(record),
         stages: stages::of(record, future_wall_time(phase::soaks_until(record), now)),
-        stage: record.current_stage.try_into().ok(),
+        stage_index: record.current_stage.try_into().ok(),
         gates: plan.map(|plan| gates_body(plan.gates)),
         on_gate: plan.map(|plan| on_gate_body(plan.on_gate)),
         gate: record.gate.map(|gate| gate.as_str().into()),

@@ -63,10 +63,10 @@ pub(super) async fn rollback(
 pub(super) async fn advance(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
-    QueryParams(AdvanceQuery { stage }): QueryParams<AdvanceQuery>,
+    QueryParams(AdvanceQuery { stage_index }): QueryParams<AdvanceQuery>,
     write: WriteRequest,
 ) -> Result<Json<Rollout>, Problem> {
-    steer(&api, &write, &id, RolloutCommand::Advance { stage }).await
+    steer(&api, &write, &id, RolloutCommand::Advance { stage_index }).await
 }
 
 /// `POST /rollouts/{id}/cancel`: withdraws a rollout that has not offered its version to any agent.

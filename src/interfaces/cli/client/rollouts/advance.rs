@@ -46,18 +46,18 @@ pub(super) async fn run(context: &CommandContext, args: AdvanceArgs) -> Result<(
         }
         Some(_) | None => {}
     }
-    let query = AdvanceQuery { stage: stage_index(&seen.body) };
+    let query = AdvanceQuery { stage_index: stage_index(&seen.body) };
     context.show(&context.client.call(ADVANCE_ROLLOUT.at([&id]).query(&query)).await?, DETAILS)
 }
 
 /// Returns the number of the current stage as `rollouts show` prints it, or 0 if no stage has opened.
 fn stage_number(rollout: &Rollout) -> usize {
-    rollout.stage.map_or(0, |index| index + 1)
+    rollout.stage_index.map_or(0, |index| index + 1)
 }
 
 /// Returns the index by which the API names the current stage, or `None` if the rollout numbers no stages.
 pub(super) fn stage_index(rollout: &Rollout) -> Option<i8> {
-    match rollout.stage {
+    match rollout.stage_index {
         Some(index) => i8::try_from(index).ok(),
         None => (rollout.plan == RolloutPlan::Staged).then_some(-1),
     }
@@ -70,7 +70,7 @@ pub(super) fn early_advance_warning(rollout: &Rollout) -> Option<String> {
         return None;
     }
     let title = title(rollout);
-    let Some(stage) = rollout.stage.and_then(|index| rollout.stages.get(index)) else {
+    let Some(stage) = rollout.stage_index.and_then(|index| rollout.stages.get(index)) else {
         let has_batch = rollout.plan == RolloutPlan::SlowStart && rollout.state == RolloutState::Running;
         return has_batch.then(|| format!("the current stage of {title} would end before it has passed"));
     };

@@ -40,7 +40,7 @@ fn rollout() -> Rollout {
         pause_cause: None,
         waits_for_agent: false,
         stages: Vec::new(),
-        stage: None,
+        stage_index: None,
         gates: None,
         on_gate: None,
         gate: None,
@@ -141,7 +141,7 @@ fn staged() -> Rollout {
     Rollout {
         plan: RolloutPlan::Staged,
         stages: vec![running, pending],
-        stage: Some(0),
+        stage_index: Some(0),
         on_gate: Some(GateAction::Pause),
         window: Some(window),
         ..rollout()
@@ -186,7 +186,7 @@ fn advance_asks_only_before_it_cuts_a_watch_short() {
 
 #[test]
 fn advance_names_the_stage_that_it_saw() {
-    let rollouts = [staged(), Rollout { stage: None, ..staged() }, rollout()];
+    let rollouts = [staged(), Rollout { stage_index: None, ..staged() }, rollout()];
     assert_eq!(rollouts.each_ref().map(advance::stage_index), [Some(0), Some(-1), None]);
 }
 

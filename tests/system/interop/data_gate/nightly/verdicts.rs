@@ -92,7 +92,7 @@ impl Trials {
         let offers_to_others = || self.site.supervisors[2..].iter().map(Supervisor::offers).sum::<usize>();
         let offers_before = offers_to_others();
         let mut rollout = self.until_decided(&id, name);
-        assert_eq!((&rollout.gate, rollout.stage), (&Some(Gate::Data), Some(0)), "{name}: {rollout:#?}");
+        assert_eq!((&rollout.gate, rollout.stage_index), (&Some(Gate::Data), Some(0)), "{name}: {rollout:#?}");
         if fault.state == RolloutState::RolledBack {
             rollout = self.until_rolled_back(&id);
         }

@@ -69,7 +69,7 @@ fn only_an_operator_ends_a_manual_stage() {
     log.assign(2, Pace::SlowStart);
     log.assign(2, Pace::AllAtOnce);
     assert_contained(&mut log);
-    let end_first_stage = RolloutCommand::Advance { stage: Some(0) };
+    let end_first_stage = RolloutCommand::Advance { stage_index: Some(0) };
     log.steer(end_first_stage).unwrap();
     assert!(!log.step(Step::Settle) && log.step(OPEN));
     assert_eq!(log.desired(), [2; 4]);
@@ -136,7 +136,7 @@ fn advancing_a_scheduled_rollout_removes_its_start_time() {
     let mut log = Log::settled();
     log.put(start(2, Some(scheduled_plan()))).unwrap();
     assert!(!log.step(OPEN));
-    let start_now = RolloutCommand::Advance { stage: Some(-1) };
+    let start_now = RolloutCommand::Advance { stage_index: Some(-1) };
     log.steer(start_now).unwrap();
     assert!(log.step(OPEN));
     log.steer(start_now).unwrap();

@@ -19,7 +19,7 @@ async fn a_rollout_shows_its_gates_and_says_what_it_waits_for() {
     app.answer_offers(&agents[..1], ConfigStatus::Failed, "no");
     app.plan_rollouts();
     let rollout = app.get(&path).await.ok(200);
-    assert_eq!((&rollout["stage"], &rollout["reason"]), (&json!(0), &Value::Null));
+    assert_eq!((&rollout["stage_index"], &rollout["reason"]), (&json!(0), &Value::Null));
     assert_eq!(rollout["stages"][0]["gates"]["failed"], json!({"count": 1, "limit": 3}));
 
     let app = TestApp::new();

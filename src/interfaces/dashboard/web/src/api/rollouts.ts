@@ -79,6 +79,6 @@ export type RolloutCommand = 'pause' | 'resume' | 'advance' | 'cancel'
 export function steerRollout(seen: Rollout, command: RolloutCommand) {
   const path = { id: seen.id }
   if (command !== 'advance') return unwrapWrite(api.POST(`/api/v1/rollouts/{id}/${command}`, { params: { path } }))
-  const stage = seen.stage ?? (seen.plan === 'staged' ? -1 : undefined)
-  return unwrapWrite(api.POST('/api/v1/rollouts/{id}/advance', { params: { path, query: { stage } } }))
+  const stage_index = seen.stage_index ?? (seen.plan === 'staged' ? -1 : undefined)
+  return unwrapWrite(api.POST('/api/v1/rollouts/{id}/advance', { params: { path, query: { stage_index } } }))
 }

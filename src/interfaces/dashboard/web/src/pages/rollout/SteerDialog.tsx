@@ -19,9 +19,9 @@ interface Texts {
   effect: (rollout: Rollout) => string
 }
 
-function advanceEffect({ stage, stages, window, counts }: Rollout) {
+function advanceEffect({ stage_index, stages, window, counts }: Rollout) {
   if (!stages.length) return `The current stage ends with ${progressText(counts)}, and the next one starts now.`
-  const index = stage === null ? 0 : stage + 1
+  const index = stage_index === null ? 0 : stage_index + 1
   const [current, next] = [stages[index - 1], stages[index]]
   const ends = current
     ? `${stageName(current, index - 1)} ends with ${progressText(current)}.`
@@ -73,7 +73,7 @@ export function SteerDialog({ rollout, command, onClose }: Props) {
       onClose()
     },
   })
-  const isOutdated = command === 'advance' && seen.stage !== rollout.stage
+  const isOutdated = command === 'advance' && seen.stage_index !== rollout.stage_index
   const isUrgent = command === 'pause'
   const objection = (command === 'resume' || command === 'advance') && isHeld(rollout) ? rollout.data : undefined
   useEffect(() => {
