@@ -241,7 +241,7 @@ codes! {
     RolloutOpen = "rollout_open", CONFLICT, false, "the group has an open rollout";
     /// The rollout has ended or is being rolled back.
     RolloutOver = "rollout_over", CONFLICT, false, "the rollout has ended";
-    /// A paused rollout cannot advance.
+    /// A paused rollout cannot be promoted.
     RolloutPaused = "rollout_paused", CONFLICT, false, "the rollout is paused";
     /// All agents in the group may already have the version. The rollout can be rolled back, but
     /// not paused.

@@ -107,12 +107,12 @@ pub struct NewStage {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub soak_seconds: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub advance: Option<StageAdvance>,
+    pub promotion: Option<StagePromotion>,
 }
 
 named_enum! {
     /// Whether a stage ends by itself after its soak time, which is the default, or waits for an operator.
-    StageAdvance {
+    StagePromotion {
         Auto = "auto",
         Manual = "manual",
     }

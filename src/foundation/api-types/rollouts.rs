@@ -11,7 +11,7 @@ use crate::changes::{ChangeQuery, Effect};
 use crate::data_gate::{DataCheck, ExpectedDrop};
 use crate::groups::GroupVersion;
 use crate::regions::MissingRegion;
-use crate::rollout_plans::{ChangeWindow, GateAction, NewRollout, RolloutGates, StageAdvance};
+use crate::rollout_plans::{ChangeWindow, GateAction, NewRollout, RolloutGates, StagePromotion};
 
 endpoints! {
     /// List rollouts, newest first
@@ -28,8 +28,8 @@ endpoints! {
     RESUME_ROLLOUT = POST "/api/v1/rollouts/{id}/resume" -> Rollout;
     /// Roll back to the previous version
     ROLL_BACK_ROLLOUT = POST "/api/v1/rollouts/{id}/rollback" query(RolloutRollbackQuery) -> Rollout;
-    /// Advance to the next stage
-    ADVANCE_ROLLOUT = POST "/api/v1/rollouts/{id}/advance" query(AdvanceQuery) -> Rollout;
+    /// Promote a rollout to its next stage
+    PROMOTE_ROLLOUT = POST "/api/v1/rollouts/{id}/promote" query(PromoteQuery) -> Rollout;
     /// Cancel a rollout that has made no offer
     CANCEL_ROLLOUT = POST "/api/v1/rollouts/{id}/cancel" -> Rollout;
 }
@@ -100,10 +100,10 @@ pub struct RolloutRollbackQuery {
     pub dry_run: Option<bool>,
 }
 
-/// The query of `POST /rollouts/{id}/advance`.
+/// The query of `POST /rollouts/{id}/promote`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub struct AdvanceQuery {
+pub struct PromoteQuery {
     /// The zero-based index of the stage to end, or -1 to start a scheduled rollout.
     /// If another stage is current, nothing changes.
     #[param(minimum = -1, maximum = 127)]
@@ -270,7 +270,7 @@ pub struct RolloutFailure {
 /// adds to the earlier stages.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RolloutStage {
-    pub advance: StageAdvance,
+    pub promotion: StagePromotion,
     pub name: Option<Arc<str>>,
     pub percent: Option<u32>,
     pub selector: Option<Arc<str>>,
@@ -335,7 +335,7 @@ pub struct RolloutPreview {
 /// A stage, and the agents that it adds to the earlier ones.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct StagePreview {
-    pub advance: StageAdvance,
+    pub promotion: StagePromotion,
     pub name: Option<Arc<str>>,
     pub percent: Option<u32>,
     pub selector: Option<Arc<str>>,

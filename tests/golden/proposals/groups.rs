@@ -46,7 +46,7 @@ fn puts() -> [PutGroup; 6] {
 }
 
 fn edits() -> Vec<Edit> {
-    use RolloutCommand::{Advance, Cancel, Pause, Resume, RollBack};
+    use RolloutCommand::{Cancel, Pause, Promote, Resume, RollBack};
     let others = [
         Edit::CreateVersion(CreateVersion {
             configuration: "conf".into(),
@@ -77,7 +77,7 @@ fn edits() -> Vec<Edit> {
             specs: vec![None, Some(spec(1).id)],
         }),
     ];
-    let steers = [Pause, Resume, RollBack, Advance { stage_index: Some(-1) }, Cancel]
+    let steers = [Pause, Resume, RollBack, Promote { stage_index: Some(-1) }, Cancel]
         .map(|command| Edit::Steer { rollout: ROLLOUT, command });
     puts().map(Edit::PutGroup).into_iter().chain(others).chain(steers).collect()
 }

@@ -80,16 +80,16 @@ fn a_standing_plan_holds_until_an_option_sets_it_aside() {
 }
 
 #[test]
-fn a_second_advance_does_not_skip_the_next_soak() {
+fn a_second_promotion_does_not_skip_the_next_soak() {
     let (node, _agent) = fleet_on_first_version();
     let id = start_by_standing_plan(&node);
     node.until_rollout(&id, "the first stage", |rollout| rollout.stage_index == Some(0));
-    let advance = |options: &str| run_line(&node, &format!("rollouts advance {id} {options}"));
-    assert_contains(&advance("--stage 2").failed(1), &["has not opened"]);
-    advance("--stage 1").ok();
+    let promote = |options: &str| run_line(&node, &format!("rollouts promote {id} {options}"));
+    assert_contains(&promote("--stage 2").failed(1), &["has not opened"]);
+    promote("--stage 1").ok();
     node.until_rollout(&id, "the second stage", |rollout| rollout.stage_index == Some(1));
-    assert_contains(&advance("--stage 1").failed(0), &["nothing was changed"]);
-    assert_contains(&advance("").failed(1), &["cannot ask for confirmation", "--stage 2 or --yes"]);
+    assert_contains(&promote("--stage 1").failed(0), &["nothing was changed"]);
+    assert_contains(&promote("").failed(1), &["cannot ask for confirmation", "--stage 2 or --yes"]);
     assert_eq!(node.rollout(&id).stages[1].closed_at, None);
 }
 

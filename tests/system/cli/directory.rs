@@ -146,7 +146,7 @@ fn a_standing_plan_survives_an_export() {
     let node = AMPORA.start(&[]);
     let plan = "\
 plan:
-  stages: [{percent: 10, soak_seconds: 600, advance: manual}, {percent: 100, advance: auto}]
+  stages: [{percent: 10, soak_seconds: 600, promotion: manual}, {percent: 100, promotion: auto}]
   gates: {failed_percent: 1}
   window: {days: [tue, mon], from: '22:00', to: '04:00', time_zone: Europe/Berlin}
 ";

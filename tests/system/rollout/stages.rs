@@ -124,7 +124,7 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     let rings = Rings::new(AMPORA.cluster_of_one(&[]), &[1], 100, Profile::Idle);
     let file = rings.cluster.home_of(1).join("plan.yaml");
     let soon = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(1);
-    let stages = "[{percent: 25, advance: manual}, {percent: 50}, {percent: 100}]";
+    let stages = "[{percent: 25, promotion: manual}, {percent: 50}, {percent: 100}]";
     std::fs::write(&file, format!("start_at: {soon}\nstages: {stages}")).unwrap();
     let (file, first) = (file.to_str().unwrap(), rings.newest_rollout_id());
     let run = |args: &[&str]| rings.cluster[1].run(&[&["rollouts"], args].concat());
@@ -145,7 +145,7 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     assert_eq!(rings.offers().iter().sum::<u64>(), 25);
     let output = run(&["show", &id]);
     assert!(output.contains("waiting  ########## 25 of 25"), "{output}");
-    run(&["advance", &id]);
+    run(&["promote", &id]);
     rings.until_all_run(2);
 
     // A confirmed rollout does not block the next one while it watches for late failures.

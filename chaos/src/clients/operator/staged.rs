@@ -97,7 +97,7 @@ pub(crate) async fn assign_blocked(clients: Clients, rng: Rng) -> anyhow::Result
     Ok(())
 }
 
-/// Schedules a good version for a quarter of the agents, takes those out of the group, and advances it to all once others
+/// Schedules a good version for a quarter of the agents, takes those out of the group, and promotes it to all once others
 /// have replaced them. Signals `ready` once fault injection may begin. Returns the hash of the version.
 pub(crate) async fn roll_out_by_percent(
     clients: Clients,
@@ -128,7 +128,7 @@ pub(crate) async fn roll_out_by_percent(
     operator.until_first_stage(rollout, |state| state == StageState::Waiting).await;
     tokio::time::sleep(PAUSE).await;
     operator.allow(hash, Allowed::Share { agents: AGENTS, from_us });
-    operator.steer(rollout, RolloutCommand::Advance { stage_index: Some(0) }).await;
+    operator.steer(rollout, RolloutCommand::Promote { stage_index: Some(0) }).await;
     Ok(hash)
 }
 

@@ -77,7 +77,7 @@ pub struct Rollout {
     /// The opened stages. The last one is the current stage. Slow start merges its closed batches into the first.
     pub stages: Vec<OpenedStage>,
     /// The index of the current stage, counting merged ones too; -1 before the first. An operator names it in
-    /// `advance`.
+    /// `promote`.
     pub current_stage: i8,
     /// Fleet time at which the revision became the group's settled one. A rollback clears it.
     pub settled_at: Option<FleetTime>,

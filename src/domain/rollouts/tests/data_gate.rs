@@ -64,10 +64,10 @@ fn only_the_first_stage_and_the_watch_wait_for_a_verdict() {
 }
 
 #[test]
-fn advance_skips_the_wait() {
+fn a_promotion_skips_the_wait() {
     let mut world = rolling(None, canaries_first(0));
     world.run(10);
-    world.steer("prod", RolloutCommand::Advance { stage_index: None }).unwrap();
+    world.steer("prod", RolloutCommand::Promote { stage_index: None }).unwrap();
     world.run(2);
     assert_eq!(world.running(2), 4);
 }

@@ -84,8 +84,8 @@ fn a_gate_can_pause_and_counts_from_zero_after_the_resume() {
     world.edit(put("prod").version(2).start(StagedPlan { on_gate: GateAction::Pause, ..canaries_first(10) }));
     world.run(300);
     assert_eq!((world.rollout("prod").state, world.running(2), world.running(1)), (RolloutState::Paused, 5, 8));
-    let advanced = world.steer("prod", RolloutCommand::Advance { stage_index: None });
-    assert!(matches!(advanced, Err(Rejection::GateExceeded(_))));
+    let promoted = world.steer("prod", RolloutCommand::Promote { stage_index: None });
+    assert!(matches!(promoted, Err(Rejection::GateExceeded(_))));
     world.steer("prod", RolloutCommand::Resume).unwrap();
     let resumed = world.rollout("prod");
     assert_eq!((resumed.gate, resumed.counted_since, is_blocked(&world)), (None, world.fleet_time(), false));

@@ -90,7 +90,7 @@ fn operator_action() -> impl Strategy<Value = Action> {
     let declaration = (group(), sample::select(SELECTORS), 0..3, version(), plan()).prop_map(
         |(group, selector, priority, version, plan)| Declaration { group, selector, priority, version, plan },
     );
-    let command = sample::select(&[Pause, Resume, Resume, RollBack, Advance { stage_index: None }, Cancel][..]);
+    let command = sample::select(&[Pause, Resume, Resume, RollBack, Promote { stage_index: None }, Cancel][..]);
     prop_oneof![
         6 => (group(), version()).prop_map(|(group, version)| Action::Assign(group, version)),
         1 => group().prop_map(Action::Unassign),

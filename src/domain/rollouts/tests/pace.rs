@@ -126,14 +126,14 @@ fn a_new_agent_gets_the_settled_release_unless_an_opened_stage_covers_it() {
 }
 
 #[test]
-fn a_manual_stage_waits_and_a_repeated_advance_skips_nothing() {
+fn a_manual_stage_waits_and_a_repeated_promotion_skips_nothing() {
     let mut world = prod(2, 8);
     let stages = plan([Stage { is_manual: true, ..canaries(5) }, percent(50, 3_600), percent(100, 0)]);
     world.edit(put("prod").version(2).start(stages));
     world.run(300);
     assert_eq!((world.reached(2), world.rollout("prod").stages[0].state), (2, StageState::Waiting));
     for _ in 0..2 {
-        world.steer("prod", RolloutCommand::Advance { stage_index: Some(0) }).unwrap();
+        world.steer("prod", RolloutCommand::Promote { stage_index: Some(0) }).unwrap();
         world.run(10);
         assert_eq!(world.reached(2), 5);
     }
@@ -169,14 +169,14 @@ fn a_rollout_starts_at_the_time_on_which_the_nodes_agree() {
     let mut world = prod(2, 3);
     let start_at = Some(world.wall_time_in(100));
     world.edit(put("prod").version(2).start(StagedPlan { start_at, ..canaries_first(5) }));
-    let (mut advanced, mut without_agreement) = (world.clone(), world.clone());
+    let (mut promoted, mut without_agreement) = (world.clone(), world.clone());
     assert_eq!(world.run_until(200, "the rollout starts", |world| world.reached(2) > 0), 100);
     without_agreement.is_wall_time_unknown = true;
     without_agreement.run(200);
     assert_eq!(without_agreement.reached(2), 0);
-    advanced.steer("prod", RolloutCommand::Advance { stage_index: Some(-1) }).unwrap();
-    advanced.run(1);
-    assert_eq!(advanced.reached(2), 2);
+    promoted.steer("prod", RolloutCommand::Promote { stage_index: Some(-1) }).unwrap();
+    promoted.run(1);
+    assert_eq!(promoted.reached(2), 2);
 }
 
 /// Returns a plan whose window is open from minute 5 to minute 10 after the start of the world.

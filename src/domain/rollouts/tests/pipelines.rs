@@ -214,7 +214,7 @@ fn a_stuck_queue_elsewhere_does_not_pause_an_empty_stage() {
 fn a_filter_is_found_in_the_last_stage_after_a_resume() {
     let mut world = editing(Pipeline::Otlp, Edited::DropAll);
     world.edit(put("prod").version(2).start(plan([canaries(0), percent(100, 600)])));
-    for command in [RolloutCommand::Advance { stage_index: None }, RolloutCommand::Pause, RolloutCommand::Resume] {
+    for command in [RolloutCommand::Promote { stage_index: None }, RolloutCommand::Pause, RolloutCommand::Resume] {
         world.run(10);
         world.steer("prod", command).unwrap();
     }

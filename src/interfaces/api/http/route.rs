@@ -59,7 +59,7 @@ pub(crate) enum AcrossRegions {
     Agent,
     /// Reads an object from a single named region.
     Object,
-    /// Advances, cancels, pauses, resumes or rolls back a rollout in a single named region.
+    /// Promotes, cancels, pauses, resumes or rolls back a rollout in a single named region.
     RolloutCommand,
 }
 

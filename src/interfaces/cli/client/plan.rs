@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use ampora_api_types::groups::Pace;
-use ampora_api_types::rollout_plans::{ChangeWindow, GateAction, GroupPlan, NewStage, RolloutGates, StageAdvance};
+use ampora_api_types::rollout_plans::{ChangeWindow, GateAction, GroupPlan, NewStage, RolloutGates, StagePromotion};
 
 use super::cells::{cell, joined};
 use super::error::ClientError;
@@ -73,7 +73,7 @@ pub(super) fn without_defaults(mut plan: GroupPlan) -> GroupPlan {
     for stage in &mut plan.stages {
         stage.name.take_if(|name| name.is_empty());
         stage.soak_seconds.take_if(|seconds| *seconds == 0);
-        stage.advance.take_if(|advance| *advance == StageAdvance::Auto);
+        stage.promotion.take_if(|promotion| *promotion == StagePromotion::Auto);
     }
     plan.gates.take_if(|gates| *gates == RolloutGates::default());
     plan.on_gate.take_if(|action| *action == GateAction::Rollback);
@@ -107,7 +107,7 @@ fn stage_text(position: usize, stage: &NewStage) -> String {
     if let Some(seconds @ 1..) = stage.soak_seconds {
         text.push_str(&format!("; soaks for {}", duration_text(seconds.into())));
     }
-    if stage.advance == Some(StageAdvance::Manual) {
+    if stage.promotion == Some(StagePromotion::Manual) {
         text.push_str("; waits for an operator");
     }
     cell(text)
@@ -139,13 +139,15 @@ mod tests {
 
     #[test]
     fn shortest_form_omits_only_defaults() {
-        let spelled_out = "{stages: [{name: '', percent: 100, soak_seconds: 0, advance: auto}], \
+        let spelled_out = "{stages: [{name: '', percent: 100, soak_seconds: 0, promotion: auto}], \
                            gates: {min_agents: 3}, on_gate: rollback}";
         assert_eq!(shortest(spelled_out), "stages:\n- percent: 100\n");
         let custom = shortest(
-            "{stages: [{percent: 100, soak_seconds: 5, advance: manual}], gates: {min_agents: 4, require_data: true}, on_gate: pause}",
+            "{stages: [{percent: 100, soak_seconds: 5, promotion: manual}], gates: {min_agents: 4, require_data: true}, on_gate: pause}",
         );
-        for setting in ["soak_seconds: 5", "advance: manual", "min_agents: 4", "require_data: true", "on_gate: pause"] {
+        let settings =
+            ["soak_seconds: 5", "promotion: manual", "min_agents: 4", "require_data: true", "on_gate: pause"];
+        for setting in settings {
             assert!(custom.contains(setting), "{custom}");
         }
     }

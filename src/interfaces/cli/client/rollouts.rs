@@ -1,9 +1,9 @@
 //! `ampora rollouts`: shows and controls rollouts, which move a group to another revision.
 
-mod advance;
 mod back;
 mod data;
 mod history;
+mod promote;
 mod stages;
 pub(super) mod start;
 
@@ -50,7 +50,7 @@ Examples:
     /// Resume a paused rollout; its gates count from zero
     Resume(TargetArgs),
     /// End the current stage and open the next one, or start a scheduled rollout now
-    Advance(advance::AdvanceArgs),
+    Promote(promote::PromoteArgs),
     /// Return all agents of a group to the previous revision at once, whatever its plan
     #[command(after_help = "\
 Without an open rollout it asks first, because a gate may just have gone back.
@@ -202,7 +202,7 @@ pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> R
         RolloutsCommand::List(args) => list(context, args).await,
         RolloutsCommand::Show(args) => show(context, &args.rollout.target.latest_id(context).await?, args.watch).await,
         RolloutsCommand::History(args) => history::run(context, args).await,
-        RolloutsCommand::Advance(args) => advance::run(context, args).await,
+        RolloutsCommand::Promote(args) => promote::run(context, args).await,
         RolloutsCommand::Pause(args) => match args.target {
             Some(target) => pause_or_resume(context, target, PAUSE_ROLLOUT).await,
             None => context.show(&context.client.call(PAUSE_ALL_ROLLOUTS.call()).await?, PAUSED),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_api_types::rollout_plans::{
-    self as rest, GroupPlan, NewRollout, NewStage, RolloutGates, StageAdvance, Weekday,
+    self as rest, GroupPlan, NewRollout, NewStage, RolloutGates, StagePromotion, Weekday,
 };
 use ampora_fleet::proposal::{Assign, PutGroup, Start};
 use ampora_fleet::records::{ChangeWindow, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
@@ -77,12 +77,12 @@ fn to_stage(stage: &NewStage, index: usize) -> Result<Stage, ChangeError> {
             ));
         }
     };
-    let is_manual = match &stage.advance {
-        None | Some(StageAdvance::Auto) => false,
-        Some(StageAdvance::Manual) => true,
-        Some(StageAdvance::Other(name)) => {
+    let is_manual = match &stage.promotion {
+        None | Some(StagePromotion::Auto) => false,
+        Some(StagePromotion::Manual) => true,
+        Some(StagePromotion::Other(name)) => {
             let detail = format!("unknown variant `{name}`, expected `auto` or `manual`");
-            return Err(ChangeError::invalid(format!("/stages/{index}/advance"), detail));
+            return Err(ChangeError::invalid(format!("/stages/{index}/promotion"), detail));
         }
     };
     Ok(Stage { name: stage.name.clone(), scope, soak_seconds: stage.soak_seconds.unwrap_or(0), is_manual })
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn unknown_names_are_rejected() {
-        let stage = NewStage { percent: Some(100), advance: Some("later".into()), ..NewStage::default() };
+        let stage = NewStage { percent: Some(100), promotion: Some("later".into()), ..NewStage::default() };
         assert_eq!(
             to_stage(&stage, 0).unwrap_err().to_string(),
             "unknown variant `later`, expected `auto` or `manual`"

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::rollout_plans::StageAdvance;
+use ampora_api_types::rollout_plans::StagePromotion;
 use ampora_api_types::rollouts::{RolloutPreview, StageExample, StagePreview};
 use ampora_fleet::records::{Rollout, Stage};
 use ampora_fleet::state::Fleet;
@@ -66,7 +66,7 @@ fn stage_preview(fleet: &Fleet, stage: &Stage, mut added_agents: Vec<UncoveredAg
     let connected_count = added_agents.partition_point(|agent| agent.is_connected);
     let examples = added_agents.iter().take(EXAMPLES_MAX).filter_map(|agent| fleet.agent(agent.uid));
     StagePreview {
-        advance: stage_advance(stage),
+        promotion: stage_promotion(stage),
         name: stage.name.clone(),
         percent: stage.percent(),
         selector: selector_text(stage),
@@ -80,9 +80,9 @@ fn stage_preview(fleet: &Fleet, stage: &Stage, mut added_agents: Vec<UncoveredAg
     }
 }
 
-/// Returns whether a stage advances automatically or waits for an operator, in the form of the API.
-pub fn stage_advance(stage: &Stage) -> StageAdvance {
-    if stage.is_manual { StageAdvance::Manual } else { StageAdvance::Auto }
+/// Returns whether a stage ends by itself or waits for an operator, in the form of the API.
+pub fn stage_promotion(stage: &Stage) -> StagePromotion {
+    if stage.is_manual { StagePromotion::Manual } else { StagePromotion::Auto }
 }
 
 /// Returns the selector of a stage, with secrets redacted.

@@ -83,6 +83,7 @@ fn renamed_action(old_name: &str) -> Option<AuditAction> {
         "group.lift" => AuditAction::GroupRetry,
         "group.quarantine" => AuditAction::GroupBlock,
         "group.revert" => AuditAction::GroupRollback,
+        "rollout.advance" => AuditAction::RolloutPromote,
         _ => return None,
     })
 }

@@ -130,6 +130,13 @@ fn a_notification_keeps_wanting_a_renamed_kind() {
 }
 
 #[test]
+fn the_subject_of_a_promoted_rollout_has_the_present_name_of_its_action() {
+    let Row::Audit(record) = sample("audit_records.0") else { panic!() };
+    let subject = audit::subject_of(&AuditRecord { action: "rollout.advance".into(), ..Arc::unwrap_or_clone(record) });
+    assert_eq!(subject.renamed_action.as_deref(), Some("rollout.promote"));
+}
+
+#[test]
 fn the_subject_of_a_changed_group_has_the_present_names_of_its_fields() {
     let Row::Audit(record) = sample("audit_records.0") else { panic!() };
     assert!(record.subject.renamed_fields.is_empty());

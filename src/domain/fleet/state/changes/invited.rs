@@ -48,7 +48,7 @@ impl Fleet {
             let state = rollout.stages.last().map(|stage| stage.state);
             let is_in_stage = matches!(state, Some(StageState::Running | StageState::Soaking { .. }));
             self.groups.get(&rollout.group).is_some_and(|group| group.plan.is_some())
-                && (matches!(command, RolloutCommand::Advance { .. }) && is_in_stage
+                && (matches!(command, RolloutCommand::Promote { .. }) && is_in_stage
                     || matches!(command, RolloutCommand::Resume) && rollout.gate.is_some())
         })
     }

@@ -69,7 +69,7 @@ pub enum Edit {
     },
     /// Replaces the labels that operators gave an agent.
     SetLabels(SetLabels),
-    /// Pauses, resumes, advances, rolls back or cancels a rollout.
+    /// Pauses, resumes, promotes, rolls back or cancels a rollout.
     Steer { rollout: RolloutId, command: RolloutCommand },
     /// Pauses every rollout that can be paused, or only those of the proposer's team.
     PauseAll,

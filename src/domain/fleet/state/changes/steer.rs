@@ -1,4 +1,4 @@
-//! Pauses, resumes, advances, rolls back or cancels a rollout at an operator's request.
+//! Pauses, resumes, promotes, rolls back or cancels a rollout at an operator's request.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub enum RolloutCommand {
     /// Returns all agents that were sent the revision to their rollback target.
     RollBack,
     /// Closes the current stage. If no stage has been opened yet, removes the scheduled start time instead.
-    Advance {
+    Promote {
         /// The index of the stage to close, or -1 if none has been opened. If it is not current, nothing changes.
         stage_index: Option<i8>,
     },
@@ -77,7 +77,7 @@ impl Fleet {
                 self.check_not_revoked(&rollout.group, rollout.from.as_ref())?;
                 self.roll_back_for_operator(cx, AuditAction::RolloutRollback, &rollout);
             }
-            (Do::Advance { stage_index }, _) => self.advance(cx, rollout, stage_index)?,
+            (Do::Promote { stage_index }, _) => self.promote(cx, rollout, stage_index)?,
             (Do::Cancel, _) if rollout.may_have_offered() => return Err(Rejection::RolloutStarted(id)),
             (Do::Cancel, _) => self.cancel(cx, rollout),
         }
@@ -142,7 +142,7 @@ impl Fleet {
     }
 
     /// Closes the current stage. The planner opens the next one, because that requires a scan of the group.
-    fn advance(
+    fn promote(
         &mut self,
         cx: &mut Context<'_>,
         mut rollout: Rollout,
@@ -168,7 +168,7 @@ impl Fleet {
             }
             _ => return Ok(()),
         }
-        audit_rollout(self, cx, AuditAction::RolloutAdvance, &rollout);
+        audit_rollout(self, cx, AuditAction::RolloutPromote, &rollout);
         self.put_rollout(cx, rollout);
         Ok(())
     }

@@ -35,7 +35,7 @@ const OPEN: Step = Step::Open { threshold: u64::MAX, named: Vec::new(), size: 4 
 const STOP: Step = Step::Stop { gate: Gate::Failed, agents: 3 };
 
 /// The command that ends the current stage.
-const ADVANCE: RolloutCommand = RolloutCommand::Advance { stage_index: None };
+const PROMOTE: RolloutCommand = RolloutCommand::Promote { stage_index: None };
 
 /// Returns a plan with two stages: a manual one for `env=canary`, then one for all agents.
 pub(super) fn canary_plan(on_gate: GateAction) -> Arc<StagedPlan> {

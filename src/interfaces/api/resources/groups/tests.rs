@@ -265,6 +265,18 @@ async fn addresses_are_hosts_with_or_without_a_port() {
 }
 
 #[tokio::test]
+async fn the_names_that_rollouts_had_in_version_0_4_are_errors() {
+    let app = TestApp::new();
+    put_group(&app, "prod", json!({"selector": "env=prod"})).await.ok(201);
+    let plan = json!({"stages": [{"percent": 100, "advance": "manual"}]});
+    let refused = put_group(&app, "prod", json!({"plan": plan})).await;
+    let detail = refused.problem(422, "validation_failed")["detail"].to_string();
+    assert!(detail.contains("unknown field `advance`"), "{detail}");
+    app.write(Method::POST, "/rollouts/1/promote?stage=0").send().await.problem(400, "invalid_parameter");
+    app.write(Method::POST, "/rollouts/1/advance").send().await.problem(404, "not_found");
+}
+
+#[tokio::test]
 async fn the_names_of_version_0_4_are_errors() {
     let app = TestApp::new();
     put_group(&app, "prod", json!({"selector": "env=prod"})).await.ok(201);

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use ampora_api_types::rollout_plans::{self as rest_plans, GroupPlan, NewStage, RolloutGates, StageAdvance, Weekday};
+use ampora_api_types::rollout_plans::{self as rest_plans, GroupPlan, NewStage, RolloutGates, StagePromotion, Weekday};
 use ampora_api_types::rollouts as rest;
 use ampora_changes::groups::{group_revision, plan_name};
 use ampora_fleet::records::{
@@ -100,7 +100,7 @@ pub(crate) fn plan_body(plan: &StagedPlan) -> GroupPlan {
         selector: stage.selector().map(|selector| selector.source.to_string()),
         percent: stage.percent(),
         soak_seconds: Some(stage.soak_seconds).filter(|seconds| *seconds > 0),
-        advance: stage.is_manual.then_some(StageAdvance::Manual),
+        promotion: stage.is_manual.then_some(StagePromotion::Manual),
     });
     GroupPlan {
         stages: stages.collect(),
@@ -194,7 +194,7 @@ fn explain_state(fleet: &Fleet, record: &Rollout, now: Now) -> (String, Option<W
         return (parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("; "), None);
     }
     let (reason, until) = match (record.stages.last().map(|stage| stage.state), record.held_until) {
-        (Some(StageState::Waiting), _) => ("the stage waits for an operator to advance", None),
+        (Some(StageState::Waiting), _) => ("the stage waits for an operator to promote it", None),
         (Some(_), Some(until)) if record.settled_at.is_none() => ("the change window is closed", Some(until)),
         (None, Some(until)) => ("", Some(until)),
         _ => {
@@ -230,7 +230,7 @@ fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
         Obstacle::GateAtRisk => "a gate reaches its limit unless unhealthy or lost agents recover",
         Obstacle::NoVerdict => "the data gate waits for the own metrics of the agents",
         Obstacle::DataInDoubt => "the data gate has found that data may be lost",
-        Obstacle::NoData => "the data gate has no evidence, so the stage waits for an operator to advance",
+        Obstacle::NoData => "the data gate has no evidence, so the stage waits for an operator to promote it",
         Obstacle::Outage => "agents are unhealthy in a way that may be an outage, which could hide a fault",
         Obstacle::Departures => {
             "agents have left the new revision more often than the old one, so the stage watches longer"

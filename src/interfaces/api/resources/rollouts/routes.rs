@@ -1,12 +1,12 @@
 //! The routes of `/rollouts`.
 
 use ampora_api_types::rollouts::{
-    ADVANCE_ROLLOUT, CANCEL_ROLLOUT, LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT,
+    CANCEL_ROLLOUT, LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, PROMOTE_ROLLOUT, RESUME_ROLLOUT,
     ROLL_BACK_ROLLOUT, RolloutPreview, SHOW_ROLLOUT, START_ROLLOUT,
 };
 use serde_json::json;
 
-use super::steer::{advance, cancel, pause, pause_all, resume, rollback};
+use super::steer::{cancel, pause, pause_all, promote, resume, rollback};
 use super::{list, show, start};
 use crate::http::problem::Code;
 use crate::http::resource::{PathParameter, Resource};
@@ -49,7 +49,7 @@ fn routes() -> Vec<Route> {
                  and others when they connect. A dry run answers with the rollout as it would be.",
             )
             .errors(&[Code::SecretRevoked]),
-        describe_command(Route::write(ADVANCE_ROLLOUT, OPERATOR, advance))
+        describe_command(Route::write(PROMOTE_ROLLOUT, OPERATOR, promote))
             .description(
                 "Ends the current stage, or batch of slow start. The next one opens at once, or when the change \
                  window opens. Before the first stage, removes `start_at`.",

@@ -1,7 +1,7 @@
 //! The API representation of the stages of a rollout.
 
 use ampora_api_types::rollouts::{self as rest, GateValue, RolloutStage, StageGates};
-use ampora_changes::rollouts::preview::{selector_text, stage_advance};
+use ampora_changes::rollouts::preview::{selector_text, stage_promotion};
 use ampora_fleet::records::{Gate, Rollout, StageProgress, StageState};
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
@@ -25,7 +25,7 @@ pub(super) fn of(record: &Rollout, soaks_until: Option<WallTime>) -> Vec<Rollout
         let progress = record.progress.stages.get(index);
         let counts = progress.map(|progress| progress.counts).unwrap_or_default();
         RolloutStage {
-            advance: stage_advance(stage),
+            promotion: stage_promotion(stage),
             name: stage.name.clone(),
             percent: stage.percent(),
             selector: selector_text(stage),

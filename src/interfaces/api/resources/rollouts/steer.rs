@@ -1,6 +1,6 @@
 //! The requests that steer rollouts. Only a rollback has an effect to compute; the others are proposed directly.
 
-use ampora_api_types::rollouts::{AdvanceQuery, Rollout, RolloutList, RolloutRollbackQuery};
+use ampora_api_types::rollouts::{PromoteQuery, Rollout, RolloutList, RolloutRollbackQuery};
 use ampora_changes::RequestedChange;
 use ampora_fleet::proposal::{Change, Edit, RolloutCommand};
 use ampora_ids::RolloutId;
@@ -59,14 +59,14 @@ pub(super) async fn rollback(
     Ok(Json(Rollout { effect: Some(effect), ..body }))
 }
 
-/// `POST /rollouts/{id}/advance`: ends the current stage.
-pub(super) async fn advance(
+/// `POST /rollouts/{id}/promote`: ends the current stage.
+pub(super) async fn promote(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
-    QueryParams(AdvanceQuery { stage_index }): QueryParams<AdvanceQuery>,
+    QueryParams(PromoteQuery { stage_index }): QueryParams<PromoteQuery>,
     write: WriteRequest,
 ) -> Result<Json<Rollout>, Problem> {
-    steer(&api, &write, &id, RolloutCommand::Advance { stage_index }).await
+    steer(&api, &write, &id, RolloutCommand::Promote { stage_index }).await
 }
 
 /// `POST /rollouts/{id}/cancel`: withdraws a rollout that has not offered its version to any agent.

@@ -49,7 +49,7 @@ fn kind_of(action: AuditAction) -> EventKind {
     match action {
         SessionCreate | SessionDelete | SessionLink | SessionRefuse | SampleRead | SampleSave | SampleSaveRaw
         | AgentReadRaw | ConfigurationReadRaw | SnapshotRead => EventKind::Access,
-        RolloutAdvance | RolloutCancel | RolloutPause | RolloutReplace | RolloutResume | RolloutRollback
+        RolloutCancel | RolloutPause | RolloutPromote | RolloutReplace | RolloutResume | RolloutRollback
         | RolloutTakeOver | RolloutFailed | RolloutGatePaused | RolloutRolledBack | RolloutStageOpened
         | RolloutSucceeded | RolloutTeamStopped | GroupBlock | PartExpired | PartFailed => EventKind::Rollout,
         AgentForget | AgentLabel | AgentResetCredential | AgentRevoke | AgentStreamLogs | DispatchCancel
@@ -89,7 +89,7 @@ fn about_revision(action: AuditAction, record: &AuditRecord, reason: Option<&str
         AuditAction::GroupRetry => "Retried",
         AuditAction::RolloutPause => "Paused",
         AuditAction::RolloutResume => "Resumed",
-        AuditAction::RolloutAdvance => "Advanced",
+        AuditAction::RolloutPromote => "Promoted",
         AuditAction::GroupBlock => "A gate has blocked",
         AuditAction::RolloutGatePaused => "A gate has paused",
         AuditAction::RolloutTeamStopped => "A gate has kept a team from",

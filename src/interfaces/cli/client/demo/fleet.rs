@@ -12,7 +12,7 @@ use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::configurations::{CREATE_VERSION, UploadQuery};
 use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{Assignment, PUT_GROUP, Pace, Part, PutGroup, SHOW_GROUP};
-use ampora_api_types::rollout_plans::{GateAction, NewRollout, NewStage, StageAdvance};
+use ampora_api_types::rollout_plans::{GateAction, NewRollout, NewStage, StagePromotion};
 use ampora_api_types::rollouts::{LIST_ROLLOUTS, RolloutListQuery, RolloutState, START_ROLLOUT};
 use ampora_api_types::samples::{NewSample, TAKE_SAMPLE};
 use ampora_simulate::{OwnMetrics, SimulatedFleet, SimulationPlan};
@@ -55,7 +55,12 @@ pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<Simula
     edit(client, &PROD_NODES, "Scrape hosts every 15 s", "30s", "15s").await?;
     let stages = vec![
         NewStage { selector: Some("host.name =~ prod-node-eu-west-*1".to_owned()), ..stage("canary") },
-        NewStage { percent: Some(50), soak_seconds: Some(600), advance: Some(StageAdvance::Manual), ..stage("half") },
+        NewStage {
+            percent: Some(50),
+            soak_seconds: Some(600),
+            promotion: Some(StagePromotion::Manual),
+            ..stage("half")
+        },
     ];
     start_rollout(client, &PROD_NODES, stages, GateAction::Rollback, "The on-call team wants finer CPU charts").await?;
 

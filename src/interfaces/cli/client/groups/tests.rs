@@ -280,7 +280,7 @@ fn dry_run_shows_the_effect() {
 fn details_show_the_standing_plan() {
     let plan = json!({
         "stages": [
-            {"name": "canary", "selector": "ring=0", "soak_seconds": 600, "advance": "manual"},
+            {"name": "canary", "selector": "ring=0", "soak_seconds": 600, "promotion": "manual"},
             {"percent": 100},
         ],
         "on_gate": "pause",

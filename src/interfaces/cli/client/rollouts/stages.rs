@@ -67,7 +67,7 @@ pub(super) fn preview_text(preview: &RolloutPreview, options: &RenderOptions) ->
         .column("AGENTS", |(_, stage)| stage.agents)
         .column("DISCONNECTED", |(_, stage)| stage.disconnected)
         .column("SOAK", |(_, stage)| duration_text(stage.soak_seconds.into()))
-        .column("ADVANCE", |(_, stage)| &stage.advance)
+        .column("PROMOTION", |(_, stage)| &stage.promotion)
         .column("EXAMPLES", |(_, stage)| {
             joined(stage.examples.iter().take(EXAMPLES_MAX).map(|agent| cell(&agent.name)), ", ")
         });

@@ -2,7 +2,7 @@
 
 use ampora_api_types::data_gate::{DataCheck, DataSide, DataVerdict, ExpectedDrop};
 use ampora_api_types::flow::Signal;
-use ampora_api_types::rollout_plans::{ChangeWindow, GateAction, StageAdvance, Weekday};
+use ampora_api_types::rollout_plans::{ChangeWindow, GateAction, StagePromotion, Weekday};
 use ampora_api_types::rollouts::{
     GateValue, RolloutFailure, RolloutPlan, RolloutStage, StageGates, StageState, StoppedTeam,
 };
@@ -104,7 +104,7 @@ fn details_compare_the_data_of_both_versions() {
 /// Returns a rollout whose first stage is running.
 fn staged() -> Rollout {
     let pending = RolloutStage {
-        advance: StageAdvance::Auto,
+        promotion: StagePromotion::Auto,
         name: None,
         percent: Some(100),
         selector: None,
@@ -169,7 +169,7 @@ fn only_a_rollout_that_has_succeeded_is_no_failure() {
 }
 
 #[test]
-fn advance_asks_only_before_it_cuts_a_watch_short() {
+fn promote_asks_only_before_it_cuts_a_watch_short() {
     for (state, stage_state, asks) in [
         (RolloutState::Running, StageState::Running, true),
         (RolloutState::Soaking, StageState::Soaking, true),
@@ -179,15 +179,15 @@ fn advance_asks_only_before_it_cuts_a_watch_short() {
     ] {
         let mut rollout = Rollout { state, ..staged() };
         rollout.stages[0].state = stage_state;
-        assert_eq!(advance::early_advance_warning(&rollout).is_some(), asks, "{rollout:?}");
+        assert_eq!(promote::early_promotion_warning(&rollout).is_some(), asks, "{rollout:?}");
     }
-    assert!(advance::early_advance_warning(&Rollout { state: RolloutState::Running, ..rollout() }).is_some());
+    assert!(promote::early_promotion_warning(&Rollout { state: RolloutState::Running, ..rollout() }).is_some());
 }
 
 #[test]
-fn advance_names_the_stage_that_it_saw() {
+fn promote_names_the_stage_that_it_saw() {
     let rollouts = [staged(), Rollout { stage_index: None, ..staged() }, rollout()];
-    assert_eq!(rollouts.each_ref().map(advance::stage_index), [Some(0), Some(-1), None]);
+    assert_eq!(rollouts.each_ref().map(promote::stage_index), [Some(0), Some(-1), None]);
 }
 
 #[test]

@@ -114,7 +114,7 @@ it('a secret is created, replaced by a rollout and deleted, and its key is expor
   await open(page, `${await group('shop', 'signed')}?tab=configuration`)
   await sees(page, 'It runs revision 1 as assigned')
   // The second stage waits, so the rollout stays open.
-  await node.call('PUT', '/groups/shop', { plan: { stages: [{ percent: 50, advance: 'manual' }, { percent: 100 }] } })
+  await node.call('PUT', '/groups/shop', { plan: { stages: [{ percent: 50, promotion: 'manual' }, { percent: 100 }] } })
   await open(page, '/configurations?tab=secrets')
   expect(await button(page, 'Delete vendor').getAttribute('aria-disabled')).toBe('true')
   await press(page, 'Change vendor')

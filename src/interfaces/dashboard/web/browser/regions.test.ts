@@ -12,7 +12,7 @@ it('shows all clusters, steers a rollout in another one, and names one that is a
   await Promise.all([eu.simulate('paris', 2), us.simulate('austin', 1)])
   await eu.call('PUT', '/groups/prod', { selector: '*' })
   await us.call('PUT', '/configurations/edge', { files: [{ body: 'receivers: {otlp: {}}' }] })
-  const stages = [{ percent: 50, advance: 'manual' }, { percent: 100 }]
+  const stages = [{ percent: 50, promotion: 'manual' }, { percent: 100 }]
   const plan = { region: 'eu-1', group: 'prod', configuration: { name: 'edge' }, stages, max_affected: 2 }
   const { id } = await us.call('POST', '/rollouts', plan)
 

@@ -51,7 +51,7 @@ async function planSchedule(page: Page) {
   await sees(page, 'Revision 2 replaces revision 1 on 7 agents in 3 stages')
 }
 
-it('a rollout is scheduled and cancelled; the next is advanced, stopped by a gate and rolled back', async () => {
+it('a rollout is scheduled and cancelled; the next is promoted, stopped by a gate and rolled back', async () => {
   const page = await newTab(node)
   await open(page, '/rollouts/new?group=prod&configuration=edge')
   await planSchedule(page)
@@ -67,7 +67,7 @@ it('a rollout is scheduled and cancelled; the next is advanced, stopped by a gat
   await press(page, 'Start rollout')
   await sees(page, 'waits for an operator')
   await node.hasAgents(1, 'configuration=edge@2')
-  await press(page, 'Pause', 'Resume…', /^Resume$/, 'Advance…', /^Advance$/)
+  await press(page, 'Pause', 'Resume…', /^Resume$/, 'Promote…', /^Promote$/)
   await sees(page, 'Failed: limit reached')
   await sees(page, '2 agents, 1 message')
   await page.getByRole('dialog').waitFor({ state: 'detached' })

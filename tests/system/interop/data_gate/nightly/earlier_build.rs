@@ -34,7 +34,7 @@ fn check(route: Route, take_over: impl FnOnce(&mut Site)) {
     if node.rollout(&id).state == RolloutState::Paused {
         node.run(&["rollouts", "resume", GROUP]);
     }
-    node.run(&["rollouts", "advance", GROUP, "--yes"]);
+    node.run(&["rollouts", "promote", GROUP, "--yes"]);
     let rollout = trials.until(&id, "the rollout has ended", |rollout| rollout.ended_at.is_some());
     assert_eq!((&rollout.state, &rollout.gate), (&RolloutState::Succeeded, &None), "{rollout:#?}");
     assert_eq!(site.processes()[..2], before.0[..2], "the canaries keep their collectors");

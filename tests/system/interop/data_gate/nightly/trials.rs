@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use ampora_api_types::data_gate::DataVerdict;
-use ampora_api_types::rollout_plans::{NewRollout, NewStage, StageAdvance};
+use ampora_api_types::rollout_plans::{NewRollout, NewStage, StagePromotion};
 use ampora_api_types::rollouts::{ROLL_BACK_ROLLOUT, Rollout, RolloutState, START_ROLLOUT, StageState};
 use ampora_test_kit::requests::{stage, version};
 use ampora_test_kit::{Stopwatch, TIMEOUT, within};
@@ -42,7 +42,7 @@ impl Trials {
         let node = self.site.node();
         node.create_version("edge", yaml);
         let selector = Some("canary=true".to_owned());
-        let canaries = NewStage { selector, advance: Some(StageAdvance::Manual), ..NewStage::default() };
+        let canaries = NewStage { selector, promotion: Some(StagePromotion::Manual), ..NewStage::default() };
         let mut plan = NewRollout {
             replaces: node.group(GROUP).rollout,
             stages: Some(vec![canaries, stage(100)]),

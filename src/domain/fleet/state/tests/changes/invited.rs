@@ -82,9 +82,9 @@ fn an_invited_cluster_cannot_cut_a_stage_of_the_standing_plan_short() {
     log.change(by_us(Edit::PutGroup(start(2, None)))).unwrap();
     assert!(log.step(OPEN));
     let rollout = log.newest().id;
-    let advance = Edit::Steer { rollout, command: RolloutCommand::Advance { stage_index: None } };
-    assert_eq!(log.change(by_us(advance.clone())), Err(RegionRejection::StandingStage(rollout).into()));
-    log.change(advance).unwrap();
+    let promote = Edit::Steer { rollout, command: RolloutCommand::Promote { stage_index: None } };
+    assert_eq!(log.change(by_us(promote.clone())), Err(RegionRejection::StandingStage(rollout).into()));
+    log.change(promote).unwrap();
 }
 
 #[test]

@@ -42,7 +42,7 @@ fn batches_cover_their_named_agents_and_never_shrink() {
         [(open_for(&[3]), [2, 2, 2, 1]), (open_for(&[]), [2, 2, 2, 1]), (OPEN, [2; 4]), (open_for(&[]), [2; 4])]
     {
         assert!(!log.step(step.clone()), "the batch is still open");
-        log.steer(ADVANCE).unwrap();
+        log.steer(PROMOTE).unwrap();
         assert!(!log.step(Step::Replace(Vec::new())) && log.step(step));
         assert_eq!(log.desired(), expected);
     }
@@ -69,13 +69,13 @@ fn only_an_operator_ends_a_manual_stage() {
     log.assign(2, Pace::SlowStart);
     log.assign(2, Pace::AllAtOnce);
     assert_contained(&mut log);
-    let end_first_stage = RolloutCommand::Advance { stage_index: Some(0) };
+    let end_first_stage = RolloutCommand::Promote { stage_index: Some(0) };
     log.steer(end_first_stage).unwrap();
     assert!(!log.step(Step::Settle) && log.step(OPEN));
     assert_eq!(log.desired(), [2; 4]);
     log.steer(end_first_stage).unwrap();
     assert!(!log.newest().is_between_stages(), "repeating the command does not end the next stage");
-    log.steer(ADVANCE).unwrap();
+    log.steer(PROMOTE).unwrap();
     assert!(!log.step(OPEN) && log.step(Step::Settle));
 }
 
@@ -99,7 +99,7 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_revision() {
     log.steer(RolloutCommand::Pause).unwrap();
     assert_eq!(log.desired(), [1, 2, 1, 1]);
     assert!(!log.step(Step::Settle));
-    assert_eq!(log.steer(ADVANCE), Err(Rejection::RolloutPaused(log.newest().id)));
+    assert_eq!(log.steer(PROMOTE), Err(Rejection::RolloutPaused(log.newest().id)));
     log.steer(RolloutCommand::Resume).unwrap();
     assert_eq!(log.desired(), [2; 4]);
     log.step(Step::Settle);
@@ -117,13 +117,13 @@ fn pausing_all_rollouts_skips_those_that_have_settled() {
 }
 
 #[test]
-fn a_closed_window_stops_offers_even_after_resuming_and_advancing() {
+fn a_closed_window_stops_offers_even_after_resuming_and_promoting() {
     let mut log = Log::in_canary_stage(GateAction::RollBack);
     log.follow_offer(1);
     log.steer(RolloutCommand::Pause).unwrap();
     log.step(Step::Hold(Some(WallTime::MAX)));
     log.steer(RolloutCommand::Resume).unwrap();
-    log.steer(ADVANCE).unwrap();
+    log.steer(PROMOTE).unwrap();
     assert_contained(&mut log);
     assert_eq!(log.desired(), [2, 1, 1, 1]);
     log.step(Step::Hold(None));
@@ -132,11 +132,11 @@ fn a_closed_window_stops_offers_even_after_resuming_and_advancing() {
 }
 
 #[test]
-fn advancing_a_scheduled_rollout_removes_its_start_time() {
+fn promoting_a_scheduled_rollout_removes_its_start_time() {
     let mut log = Log::settled();
     log.put(start(2, Some(scheduled_plan()))).unwrap();
     assert!(!log.step(OPEN));
-    let start_now = RolloutCommand::Advance { stage_index: Some(-1) };
+    let start_now = RolloutCommand::Promote { stage_index: Some(-1) };
     log.steer(start_now).unwrap();
     assert!(log.step(OPEN));
     log.steer(start_now).unwrap();

@@ -112,8 +112,8 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
 }
 
 fn edit() -> impl Strategy<Value = Edit> {
-    use RolloutCommand::{Advance, Cancel, Pause, Resume, RollBack};
-    let command = prop::sample::select(vec![Pause, Resume, RollBack, Cancel, Advance { stage_index: None }]);
+    use RolloutCommand::{Cancel, Pause, Promote, Resume, RollBack};
+    let command = prop::sample::select(vec![Pause, Resume, RollBack, Cancel, Promote { stage_index: None }]);
     let arrival = (name(), name(), any::<bool>()).prop_map(|(group, source, is_only)| Arrival {
         group,
         sources: vec![Arc::clone(&source)],

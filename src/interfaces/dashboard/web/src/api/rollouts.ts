@@ -73,12 +73,12 @@ export const rollBack = (id: string): Change => ({
 
 export const pauseAllRollouts = () => unwrapWrite(api.POST('/api/v1/rollouts/pause'))
 
-export type RolloutCommand = 'pause' | 'resume' | 'advance' | 'cancel'
+export type RolloutCommand = 'pause' | 'resume' | 'promote' | 'cancel'
 
-/** Steers a rollout. `advance` ends only the stage that is open in `seen`, or the wait for its start time. */
+/** Steers a rollout. `promote` ends only the stage that is open in `seen`, or the wait for its start time. */
 export function steerRollout(seen: Rollout, command: RolloutCommand) {
   const path = { id: seen.id }
-  if (command !== 'advance') return unwrapWrite(api.POST(`/api/v1/rollouts/{id}/${command}`, { params: { path } }))
+  if (command !== 'promote') return unwrapWrite(api.POST(`/api/v1/rollouts/{id}/${command}`, { params: { path } }))
   const stage_index = seen.stage_index ?? (seen.plan === 'staged' ? -1 : undefined)
-  return unwrapWrite(api.POST('/api/v1/rollouts/{id}/advance', { params: { path, query: { stage_index } } }))
+  return unwrapWrite(api.POST('/api/v1/rollouts/{id}/promote', { params: { path, query: { stage_index } } }))
 }

@@ -15,7 +15,7 @@ interface Props extends FieldsProps {
   sizeOf?: (index: number) => ReactNode
 }
 
-const ADVANCE = [
+const PROMOTION = [
   { value: 'auto', label: 'Continue' },
   { value: 'manual', label: 'Wait for an operator' },
 ]
@@ -82,7 +82,7 @@ function StageRow({ draft: { stages }, errors, preview, sizeOf, onChange, index 
         <NativeSelect
           size="xs"
           aria-label={`After ${title}`}
-          data={ADVANCE}
+          data={PROMOTION}
           value={stage.isManual ? 'manual' : 'auto'}
           onChange={(event) => change({ isManual: event.currentTarget.value === 'manual' })}
         />

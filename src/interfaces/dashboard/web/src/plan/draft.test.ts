@@ -9,9 +9,9 @@ it('reads selectors, percentages and soak times', () => {
   const { plan, errors } = parseDraft({ ...draft, stages })
   expect(errors).toEqual({})
   expect(plan.stages).toEqual([
-    { selector: 'ring=1', soak_seconds: 28_800, advance: 'manual' },
-    { percent: 10, soak_seconds: 5_400, advance: 'auto' },
-    { percent: 100, soak_seconds: 0, advance: 'auto' },
+    { selector: 'ring=1', soak_seconds: 28_800, promotion: 'manual' },
+    { percent: 10, soak_seconds: 5_400, promotion: 'auto' },
+    { percent: 100, soak_seconds: 0, promotion: 'auto' },
   ])
 })
 
@@ -31,8 +31,8 @@ it('reports unreadable fields instead of using defaults', () => {
 it('returns a plan unchanged from the form', () => {
   const plan: GroupPlan = {
     stages: [
-      { name: 'canary', selector: 'ring=0', soak_seconds: 5_430, advance: 'manual' },
-      { percent: 100, soak_seconds: 0, advance: 'auto' },
+      { name: 'canary', selector: 'ring=0', soak_seconds: 5_430, promotion: 'manual' },
+      { percent: 100, soak_seconds: 0, promotion: 'auto' },
     ],
     gates: { failed_percent: 1, unhealthy_percent: 2, disconnected_percent: 3, min_agents: 4, require_data: true },
     on_gate: 'pause',

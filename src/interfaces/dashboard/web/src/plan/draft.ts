@@ -49,11 +49,11 @@ export function draftOf(plan: GroupPlan | null | undefined, timeZone: string): P
   const { require_data = false, ...numbers } = { ...DEFAULT_GATES, ...gates }
   const limits = Object.entries(numbers).map(([key, limit]) => [key, String(limit)])
   return {
-    stages: stages.map(({ name, selector, percent, soak_seconds, advance }) => ({
+    stages: stages.map(({ name, selector, percent, soak_seconds, promotion }) => ({
       name: name ?? '',
       covers: selector ?? `${percent} %`,
       soak: soak_seconds ? exactDuration(soak_seconds) : '',
-      isManual: advance === 'manual',
+      isManual: promotion === 'manual',
     })),
     gates: Object.fromEntries(limits),
     requiresData: require_data,
@@ -92,7 +92,7 @@ export function parseDraft(draft: PlanDraft) {
       name: name.trim() || undefined,
       ...(percent ? { percent: integer(percent, `/stages/${index}/percent`) } : { selector: covers.trim() }),
       soak_seconds: seconds(soak, `/stages/${index}/soak_seconds`),
-      advance: isManual ? ('manual' as const) : ('auto' as const),
+      promotion: isManual ? ('manual' as const) : ('auto' as const),
     }
   })
   // `toJSON` returns null for an invalid date.

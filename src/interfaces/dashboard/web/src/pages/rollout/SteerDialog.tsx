@@ -19,7 +19,7 @@ interface Texts {
   effect: (rollout: Rollout) => string
 }
 
-function advanceEffect({ stage_index, stages, window, counts }: Rollout) {
+function promotionEffect({ stage_index, stages, window, counts }: Rollout) {
   if (!stages.length) return `The current stage ends with ${progressText(counts)}, and the next one starts now.`
   const index = stage_index === null ? 0 : stage_index + 1
   const [current, next] = [stages[index - 1], stages[index]]
@@ -45,7 +45,7 @@ const TEXTS: Record<RolloutCommand, Texts> = {
         ? rollout.reason!
         : 'The plan continues. The gates count from zero, so the failures so far no longer stop it.',
   },
-  advance: { title: 'Advance the rollout', verb: 'Advance', effect: advanceEffect },
+  promote: { title: 'Promote the rollout', verb: 'Promote', effect: promotionEffect },
   cancel: {
     title: 'Cancel the rollout',
     verb: 'Cancel rollout',
@@ -73,9 +73,9 @@ export function SteerDialog({ rollout, command, onClose }: Props) {
       onClose()
     },
   })
-  const isOutdated = command === 'advance' && seen.stage_index !== rollout.stage_index
+  const isOutdated = command === 'promote' && seen.stage_index !== rollout.stage_index
   const isUrgent = command === 'pause'
-  const objection = (command === 'resume' || command === 'advance') && isHeld(rollout) ? rollout.data : undefined
+  const objection = (command === 'resume' || command === 'promote') && isHeld(rollout) ? rollout.data : undefined
   useEffect(() => {
     if (isUrgent) mutate()
   }, [isUrgent, mutate])

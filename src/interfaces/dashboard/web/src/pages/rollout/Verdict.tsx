@@ -22,7 +22,7 @@ function consequenceOf(rollout: Rollout, { verdict, old, may_be_intended }: Data
   if (isPausedByData(rollout)) return 'The rollout stays paused until you resume it.'
   const hasNoEvidence = ['cannot_be_judged', 'too_little_traffic', 'no_telemetry'].includes(verdict)
   return hasNoEvidence && gates?.require_data
-    ? 'The plan requires data, so each stage waits for you to advance it.'
+    ? 'The plan requires data, so each stage waits for you to promote it.'
     : undefined
 }
 

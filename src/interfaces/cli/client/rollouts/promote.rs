@@ -1,10 +1,10 @@
-//! `ampora rollouts advance`: ends the stage that the operator saw, and no other.
+//! `ampora rollouts promote`: ends the stage that the operator saw, and no other.
 //!
-//! If two operators advance a rollout at nearly the same time, the second one finds the next stage open. The command
+//! If two operators promote a rollout at nearly the same time, the second one finds the next stage open. The command
 //! therefore ends a stage that is still being watched only if the operator names it or confirms.
 
 use ampora_api_types::rollouts::{
-    ADVANCE_ROLLOUT, AdvanceQuery, Rollout, RolloutPlan, RolloutState, SHOW_ROLLOUT, StageState,
+    PROMOTE_ROLLOUT, PromoteQuery, Rollout, RolloutPlan, RolloutState, SHOW_ROLLOUT, StageState,
 };
 
 use super::{DETAILS, TargetArgs, title};
@@ -13,9 +13,9 @@ use crate::client::cells::cell;
 use crate::client::output::print_note;
 use crate::client::{CommandContext, bulk};
 
-/// Arguments of `rollouts advance`.
+/// Arguments of `rollouts promote`.
 #[derive(Debug, clap::Args)]
-pub struct AdvanceArgs {
+pub struct PromoteArgs {
     #[command(flatten)]
     rollout: TargetArgs,
     /// End only the stage with this number, without confirmation; 0 starts a scheduled rollout
@@ -26,7 +26,7 @@ pub struct AdvanceArgs {
     yes: bool,
 }
 
-pub(super) async fn run(context: &CommandContext, args: AdvanceArgs) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, args: PromoteArgs) -> Result<(), CliError> {
     let id = args.rollout.target.open_id(context).await?;
     let seen = context.client.call(SHOW_ROLLOUT.at([&id])).await?;
     let current = stage_number(&seen.body);
@@ -40,14 +40,14 @@ pub(super) async fn run(context: &CommandContext, args: AdvanceArgs) -> Result<(
             return context.show(&seen, DETAILS);
         }
         None if !args.yes => {
-            if let Some(what) = early_advance_warning(&seen.body) {
+            if let Some(what) = early_promotion_warning(&seen.body) {
                 bulk::ask(context, what, &format!("--stage {current} or --yes"))?;
             }
         }
         Some(_) | None => {}
     }
-    let query = AdvanceQuery { stage_index: stage_index(&seen.body) };
-    context.show(&context.client.call(ADVANCE_ROLLOUT.at([&id]).query(&query)).await?, DETAILS)
+    let query = PromoteQuery { stage_index: stage_index(&seen.body) };
+    context.show(&context.client.call(PROMOTE_ROLLOUT.at([&id]).query(&query)).await?, DETAILS)
 }
 
 /// Returns the number of the current stage as `rollouts show` prints it, or 0 if no stage has opened.
@@ -63,9 +63,9 @@ pub(super) fn stage_index(rollout: &Rollout) -> Option<i8> {
     }
 }
 
-/// Returns a warning if advancing would end a stage before its agents have answered or its soak time is over. Returns
-/// `None` if the rollout only waits for an operator or for its start, or if the node would refuse to advance it.
-pub(super) fn early_advance_warning(rollout: &Rollout) -> Option<String> {
+/// Returns a warning if a promotion would end a stage before its agents have answered or its soak time is over. Returns
+/// `None` if the rollout only waits for an operator or for its start, or if the node would refuse to promote it.
+pub(super) fn early_promotion_warning(rollout: &Rollout) -> Option<String> {
     if ![RolloutState::Running, RolloutState::Soaking, RolloutState::Waiting].contains(&rollout.state) {
         return None;
     }
