@@ -74,7 +74,7 @@ pub struct GroupRollbackQuery {
     pub max_affected: Option<usize>,
     /// The version to return to instead of the previous one, as `NUMBER` or `NAME@NUMBER`.
     #[param(pattern = "^([a-z0-9][a-z0-9._-]{0,62}@)?[1-9][0-9]{0,8}$", example = "edge@1")]
-    pub to: Option<String>,
+    pub to_version: Option<String>,
     /// The number of the revision to return to instead of the previous one.
     #[param(minimum = 1)]
     pub to_revision: Option<u32>,

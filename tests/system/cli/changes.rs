@@ -56,7 +56,7 @@ fn deleting_a_group_that_manages_agents_needs_confirmation() {
 fn a_rollback_that_leaves_nothing_assigned_needs_confirmation() {
     let (node, _agent) = fleet_on_first_version();
     run_line(&node, "groups put new --selector * --priority 10 --config edge@2 --plan 100 --soak 1h").ok();
-    assert_contains(&run_line(&node, "rollouts rollback new").failed(1), &["--to VERSION", "--yes"]);
+    assert_contains(&run_line(&node, "rollouts rollback new").failed(1), &["--to-version VERSION", "--yes"]);
     assert_contains(&run_line(&node, "rollouts rollback new --yes").ok(), &["nothing is assigned"]);
 }
 

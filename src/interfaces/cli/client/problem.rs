@@ -86,7 +86,7 @@ impl Refusal {
             Some(Code::SecretMissing) => "`ampora secrets put NAME` stores a secret",
             Some(Code::SecretNotFound) => "`ampora secrets list` shows all secrets",
             Some(Code::SecretHost) => "`ampora secrets show NAME` shows the hosts of a secret",
-            Some(Code::SecretRevoked) => "use `ampora rollouts rollback GROUP --to VERSION`",
+            Some(Code::SecretRevoked) => "use `ampora rollouts rollback GROUP --to-version VERSION`",
             Some(Code::SecretsKeyMissing) => "write the key to the node's key file; it reads the file every second",
             Some(Code::ComponentsMissing) => "use --allow-missing to assign it anyway",
             Some(Code::ConfigurationInUse) => "assign something else first: `ampora groups put GROUP --config NAME`",

@@ -58,7 +58,7 @@ Without an open rollout it asks first, because a gate may just have gone back.
 Examples:
   ampora rollouts rollback prod
   ampora rollouts rollback prod --to-revision 5 --comment 'the new filter drops too much'
-  ampora rollouts rollback prod --to edge@3 --dry-run")]
+  ampora rollouts rollback prod --to-version edge@3 --dry-run")]
     Rollback(back::RollbackArgs),
     /// Roll out a blocked revision again
     Retry(RetryArgs),

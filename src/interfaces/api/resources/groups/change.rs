@@ -103,9 +103,9 @@ pub(super) async fn rollback(
     QueryParams(query): QueryParams<GroupRollbackQuery>,
     write: WriteRequest,
 ) -> Result<Response, NotApplied> {
-    let GroupRollbackQuery { dry_run, max_affected, to, to_revision, comment, skip_approval } = query;
-    let to = match (to, to_revision) {
-        (Some(_), Some(_)) => return Err(invalid_parameter("to_revision", "cannot be combined with to").into()),
+    let GroupRollbackQuery { dry_run, max_affected, to_version, to_revision, comment, skip_approval } = query;
+    let to = match (to_version, to_revision) {
+        (Some(_), Some(_)) => return Err(invalid_parameter("to_revision", "cannot be combined with to_version").into()),
         (None, Some(number)) => {
             // The revision may have been made through another node a moment ago.
             api.backend.read_barrier().await?;
@@ -113,7 +113,7 @@ pub(super) async fn rollback(
                 revisions::find(&api.backend.view().fleet, &name, number, "/query/to_revision")?.number,
             ))
         }
-        (to, None) => to.map(|text| parse_target(&api, &name, &text)).transpose()?,
+        (version, None) => version.map(|text| parse_target(&api, &name, &text)).transpose()?,
     };
     let edit = Edit::RollBackGroup {
         name: name.as_str().into(),
@@ -127,15 +127,15 @@ pub(super) async fn rollback(
 
 /// Parses `NAME@NUMBER`, or the `NUMBER` of a version of the group's configuration.
 fn parse_target(api: &Api, name: &str, text: &str) -> Result<Assign, Problem> {
-    let invalid = |detail| Problem::at(Code::InvalidParameter, "/query/to", detail);
+    let invalid = |detail| Problem::at(Code::InvalidParameter, "/query/to_version", detail);
     let Ok(number) = text.parse() else {
         let target = if text.contains('@') { parse_version(text) } else { None };
-        return target.ok_or_else(|| invalid("to must be NUMBER or NAME@NUMBER"));
+        return target.ok_or_else(|| invalid("to_version must be NUMBER or NAME@NUMBER"));
     };
     let view = api.backend.view();
     let group = find_group(&view.fleet, name)?;
     let own = group.assigned.as_ref().or(group.previous.as_ref());
-    let own = own.ok_or_else(|| invalid("the group has no configuration, so to must be NAME@NUMBER"))?;
+    let own = own.ok_or_else(|| invalid("the group has no configuration, so to_version must be NAME@NUMBER"))?;
     Ok(Assign::version(Arc::clone(&own.configuration), Some(number)))
 }
 

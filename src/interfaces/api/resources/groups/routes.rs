@@ -99,7 +99,8 @@ fn rollback_routes() -> Vec<Route> {
         describe_change(Route::change(ROLL_BACK_GROUP, change::rollback))
             .description(
                 "Rolls the open rollout back, or returns all agents to the previous revision at once. Plans and \
-                 windows are ignored. A second call has nothing to return to, unless `to_revision` or `to` names it.",
+                 windows are ignored. A second call has nothing to return to, unless `to_revision` or `to_version` \
+                 names it.",
             )
             .returns(200, "The updated group, or a preview with `dry_run`")
             .optional_response_header("ETag", ETAG_DESCRIPTION)

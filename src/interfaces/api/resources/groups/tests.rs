@@ -272,6 +272,7 @@ async fn the_names_that_rollouts_had_in_version_0_4_are_errors() {
     let refused = put_group(&app, "prod", json!({"plan": plan})).await;
     let detail = refused.problem(422, "validation_failed")["detail"].to_string();
     assert!(detail.contains("unknown field `advance`"), "{detail}");
+    app.write(Method::POST, "/groups/prod/rollback?to=1").send().await.problem(400, "invalid_parameter");
     app.write(Method::POST, "/rollouts/1/promote?stage=0").send().await.problem(400, "invalid_parameter");
     app.write(Method::POST, "/rollouts/1/advance").send().await.problem(404, "not_found");
 }

@@ -26,11 +26,11 @@ pub struct RollbackArgs {
 #[derive(Debug, clap::Args)]
 struct BackArgs {
     /// Revision to return to [default: the previous one]
-    #[arg(long, value_name = "N", conflicts_with = "to", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", conflicts_with = "to_version", value_parser = clap::value_parser!(u32).range(1..))]
     to_revision: Option<u32>,
     /// Version of the configuration to return to, as NAME@V or a number
     #[arg(long, value_name = "VERSION")]
-    to: Option<String>,
+    to_version: Option<String>,
     #[command(flatten)]
     effect: EffectArgs,
     /// Do not ask for confirmation if no rollout is open, or if agents would become unmanaged
@@ -44,7 +44,7 @@ impl BackArgs {
         GroupRollbackQuery {
             dry_run,
             max_affected,
-            to: self.to.clone(),
+            to_version: self.to_version.clone(),
             to_revision: self.to_revision,
             comment,
             skip_approval,
@@ -52,7 +52,7 @@ impl BackArgs {
     }
 
     fn may_ask(&self) -> bool {
-        !self.effect.dry_run && !self.yes && self.to.is_none() && self.to_revision.is_none()
+        !self.effect.dry_run && !self.yes && self.to_version.is_none() && self.to_revision.is_none()
     }
 }
 
@@ -62,8 +62,8 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     let group = match &rollout.target {
         Target::Group(name) => Some(name.clone()),
-        // `--to` and `--to-revision` apply only to groups, so a number must be the name of a group here.
-        Target::Id(name) => (back.to.is_some() || back.to_revision.is_some()).then(|| name.to_string()),
+        // `--to-version` and `--to-revision` apply only to groups, so a number must be the name of a group here.
+        Target::Id(name) => (back.to_version.is_some() || back.to_revision.is_some()).then(|| name.to_string()),
     };
     // In another cluster, only a rollout can be rolled back, not a group.
     if let (Some(name), None) = (&group, &context.client.region) {
@@ -80,7 +80,7 @@ pub(super) async fn run(
     let GroupRollbackQuery {
         dry_run,
         max_affected: None,
-        to: None,
+        to_version: None,
         to_revision: None,
         comment: None,
         skip_approval: None,
@@ -110,7 +110,7 @@ async fn roll_back_group(
         let after = context.client.call(ROLL_BACK_GROUP.at([name]).query(&query)).await?.body;
         if let Some(question) = question(&after, has_no_open_rollout) {
             print_note(effect::optional_text(after.effect.as_ref(), Run::Dry).trim_end());
-            bulk::ask(context, question, "--to-revision N, --to VERSION or --yes")?;
+            bulk::ask(context, question, "--to-revision N, --to-version VERSION or --yes")?;
         }
     }
     let reply = context

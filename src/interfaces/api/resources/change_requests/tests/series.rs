@@ -53,7 +53,7 @@ const CALLS: [(&str, &str); 24] = [
     ("PUT /groups/prod", r#"{"priority": -5}"#),
     ("DELETE /groups/prod", "null"),
     ("POST /groups/prod/rollback", "null"),
-    ("POST /groups/prod/rollback?to=1", "null"),
+    ("POST /groups/prod/rollback?to_version=1", "null"),
     ("POST /groups/prod/retry", "null"),
     ("PUT /groups/canary", r#"{"selector": "rack=7"}"#),
     ("PUT /groups/rest", r#"{"priority": 9}"#),

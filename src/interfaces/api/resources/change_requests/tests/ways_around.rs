@@ -31,7 +31,7 @@ async fn every_request_that_assigns_files_is_held() {
                 json!({"group": "prod", "configuration": {"name": "edge"}, "stages": [{"percent": 100}]}),
             ),
             ("POST /configurations/edge/rollout", json!({})),
-            ("POST /groups/prod/rollback?to=3", Value::Null),
+            ("POST /groups/prod/rollback?to_version=3", Value::Null),
             ("POST /apply", apply),
         ] {
             assert_eq!(site.request(line, body).await["state"], "open");
@@ -252,10 +252,10 @@ async fn further_hosts_of_a_secret_are_held() {
 #[tokio::test]
 async fn pausing_and_going_back_one_revision_are_free_but_retrying_is_not() {
     let site = Site::new("always").await;
-    site.make("POST /groups/prod/rollback?to=1", Value::Null).await;
+    site.make("POST /groups/prod/rollback?to_version=1", Value::Null).await;
     site.settle();
     assert_eq!(site.desired(), "edge@1");
-    site.request("POST /groups/prod/rollback?to=2", Value::Null).await;
+    site.request("POST /groups/prod/rollback?to_version=2", Value::Null).await;
     site.request("POST /groups/prod/retry", Value::Null).await;
 
     let slowly = json!({"configuration": {"name": "edge", "version": 3}, "pace": "slow-start"});

@@ -119,9 +119,9 @@ async fn a_rollback_works_once_and_supports_dry_run() {
     assert_eq!(rolled_back["effect"]["at_once"], 6);
     let roll_back = |query: &str| app.write(Method::POST, &format!("/groups/prod/rollback{query}")).send();
     roll_back("").await.problem(409, "nothing_to_roll_back");
-    roll_back("?to=edge").await.problem(400, "invalid_parameter");
-    assert_eq!(roll_back("?to=2").await.ok(200)["settled"]["version"], 2);
-    roll_back("?to=edge@2").await.problem(409, "nothing_to_roll_back");
+    roll_back("?to_version=edge").await.problem(400, "invalid_parameter");
+    assert_eq!(roll_back("?to_version=2").await.ok(200)["settled"]["version"], 2);
+    roll_back("?to_version=edge@2").await.problem(409, "nothing_to_roll_back");
     app.write(Method::POST, "/groups/none/rollback").send().await.problem(404, "group_not_found");
 }
 

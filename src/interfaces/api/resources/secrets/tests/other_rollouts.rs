@@ -129,7 +129,7 @@ async fn a_value_that_was_rolled_back_is_a_warning_and_no_group_rollback_brings_
     app.upload_version("prod", &format!("# new\n{EXPORTER}")).await;
     let next = app.write(Method::PUT, "/groups/prod?dry_run=true").json(&json!({"configuration": {"name": "prod"}}));
     assert!(next.send().await.ok(200)["effect"]["notes"].to_string().contains("key that was rolled back"));
-    app.write(Method::POST, "/groups/prod/rollback?to=2").send().await.ok(200);
+    app.write(Method::POST, "/groups/prod/rollback?to_version=2").send().await.ok(200);
     assert!(app.memory.view().fleet.open_rollout("prod").unwrap().renewed_secrets().is_empty());
 
     let mended = put(&app, "", json!({"value": "third value"})).await.ok(200);
@@ -143,7 +143,7 @@ async fn a_rollback_keeps_the_value_with_the_narrower_hosts() {
     put(&app, "?skip_plan=routine", json!({"value": "second value", "hosts": ["otlp.example.com"]})).await.ok(200);
     super::roll_back(&app).await;
     app.upload_version("prod", &EXPORTER.replace("otlp.example.com", "other.example.net")).await;
-    app.write(Method::POST, "/groups/prod/rollback?to=2").send().await.ok(200);
+    app.write(Method::POST, "/groups/prod/rollback?to_version=2").send().await.ok(200);
     // A rollback is not refused for its files. The owner of an agent checks them against the hosts of their value.
     let fleet = app.memory.view().fleet;
     let value = fleet.open_rollout("prod").unwrap().to.secret("key").unwrap();

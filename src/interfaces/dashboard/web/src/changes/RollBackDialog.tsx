@@ -40,7 +40,9 @@ export function RollBackDialog({ group, revision, onClose }: Props) {
       title={revision ? `Return ${group.name} to a revision` : `Roll back ${group.name}`}
       verb={(answer) => (answer?.configuration ? `${verb} to ${revisionName(answer.configuration)}` : verb)}
       change={
-        number || to || undoes ? rollBackGroup(group.name, { to, to_revision: number }) : 'Choose where to return to.'
+        number || to || undoes
+          ? rollBackGroup(group.name, { to_version: to, to_revision: number })
+          : 'Choose where to return to.'
       }
       goesBack
       onClose={onClose}
