@@ -146,7 +146,7 @@ impl Assign {
         server.call_untyped(assign.request).await?;
         let answered_after = SystemClock.elapsed(began_us);
         let show = async || server.call_untyped(SHOW_GROUP.at(["all"]).request).await;
-        let check = async || show().await.is_ok_and(|group| group["confirmed"] == self.agents);
+        let check = async || show().await.is_ok_and(|group| group["up_to_date"] == self.agents);
         WAIT.until_async("all agents have applied the configuration", check).await?;
         Ok((answered_after, SystemClock.elapsed(began_us)))
     }

@@ -80,12 +80,12 @@ impl Parts {
         fleet.run(None, &no_progress).await;
         let group = async || server.call(SHOW_GROUP.at(["all"])).await;
         let slow = WAIT.every(Duration::from_secs(2));
-        slow.until_async("all agents are known", async || group().await.is_ok_and(|it| it.matched == self.agents))
+        slow.until_async("all agents are known", async || group().await.is_ok_and(|it| it.agents == self.agents))
             .await?;
         let change = self.upload(&server, has_parts).await?;
         let before = totals(&server).await?;
         server.call(requests::put_group("all", &change)).await?;
-        slow.until_async("all agents confirm", async || group().await.is_ok_and(|it| it.confirmed == self.agents))
+        slow.until_async("all agents confirm", async || group().await.is_ok_and(|it| it.up_to_date == self.agents))
             .await?;
         let after = totals(&server).await?;
         ensure!(fleet.stop().await.offers_applied == u64::try_from(self.agents)?, "an agent had more than one offer");

@@ -99,7 +99,7 @@ impl Policies {
             };
             fleets.push(SimulatedFleet::start(plan).await?);
         }
-        let has_all = async || server.call(SHOW_GROUP.at(["all"])).await.is_ok_and(|it| it.confirmed == COMBINATIONS);
+        let has_all = async || server.call(SHOW_GROUP.at(["all"])).await.is_ok_and(|it| it.up_to_date == COMBINATIONS);
         WAIT.until_async("all agents confirm", has_all).await?;
         install(&server, policies).await?;
         server.wait_until_quiet().await?;

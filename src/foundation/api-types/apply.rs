@@ -115,7 +115,7 @@ pub struct SkippedGroup {
 pub struct PlannedChange {
     pub action: PlannedAction,
     /// For a group, the number of its connected members that get another configuration.
-    pub affected: usize,
+    pub changed: usize,
     /// A human-readable list of the differences.
     pub details: Vec<String>,
     /// For a configuration, the result of its check.

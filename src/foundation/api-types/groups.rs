@@ -232,8 +232,8 @@ pub struct GroupList {
 pub struct Group {
     /// The hosts by which other collectors reach this group.
     pub addresses: Vec<Arc<str>>,
-    /// Connected members that do not run the target version.
-    pub affected: usize,
+    /// The number of members.
+    pub agents: usize,
     /// The last applied log index. Omitted from list items.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -249,8 +249,10 @@ pub struct Group {
     /// The assigned version: `next` if set, otherwise `settled`.
     pub configuration: Option<GroupVersion>,
     /// Connected members that have confirmed the target version.
-    pub confirmed: usize,
-    /// Disconnected members. They count toward `matched` only, and members that have left count nowhere.
+    pub up_to_date: usize,
+    /// Connected members that do not run the target version.
+    pub outdated: usize,
+    /// Disconnected members. They count toward `agents` only, and members that have left count nowhere.
     pub disconnected: usize,
     /// True in the response to a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -265,8 +267,6 @@ pub struct Group {
     pub failed: usize,
     /// The id of the group's latest rollout, whether it is open or not.
     pub latest_rollout: Option<String>,
-    /// The number of members.
-    pub matched: usize,
     pub name: Arc<str>,
     /// The version that is being rolled out.
     pub next: Option<GroupVersion>,

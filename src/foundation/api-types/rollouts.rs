@@ -231,7 +231,7 @@ pub struct RolloutCounts {
     /// and was never sent the version.
     pub agents: u32,
     /// Agents that confirmed the version.
-    pub confirmed: u32,
+    pub up_to_date: u32,
     /// Agents that reported a failure.
     pub failed: u32,
     /// Agents that were sent the version but did not report a result in time.
@@ -281,7 +281,7 @@ pub struct RolloutStage {
     /// The end of the soak time.
     pub until: Option<String>,
     pub agents: u32,
-    pub confirmed: u32,
+    pub up_to_date: u32,
     pub failed: u32,
     pub unhealthy: u32,
     pub silent: u32,

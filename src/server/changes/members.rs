@@ -18,17 +18,17 @@ use crate::scan::AgentScan;
 const TAKEN_BY_MAX: usize = 5;
 
 /// The progress of a group's members toward its target version. Only connected members count as
-/// affected or confirmed.
+/// outdated or up to date.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberCounts {
     /// All members, apart from those that have left.
-    pub matched: usize,
+    pub agents: usize,
     /// Members that are not connected.
     pub disconnected: usize,
     /// Connected members that can be offered the target version but do not run it.
-    pub affected: usize,
+    pub outdated: usize,
     /// Members that have confirmed the target version.
-    pub confirmed: usize,
+    pub up_to_date: usize,
     /// The number of connected members that run each revision, by its hash.
     running_by_hash: BTreeMap<ConfigHash, usize>,
 }
@@ -134,7 +134,7 @@ impl MemberCounts {
         if record.has_left() {
             return;
         }
-        self.matched += 1;
+        self.agents += 1;
         if !fleet.session_valid(record) {
             self.disconnected += 1;
             return;
@@ -148,8 +148,8 @@ impl MemberCounts {
             *self.running_by_hash.entry(spec.map_or(hash, |spec| spec.hash)).or_default() += 1;
         }
         if let Some(target) = fleet.target_spec_for(group, record) {
-            self.affected += usize::from(record.accepts_config() && !record.runs(target));
-            self.confirmed += usize::from(record.runs(target) && !has_failed);
+            self.outdated += usize::from(record.accepts_config() && !record.runs(target));
+            self.up_to_date += usize::from(record.runs(target) && !has_failed);
         }
     }
 }

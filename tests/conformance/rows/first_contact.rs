@@ -81,7 +81,7 @@ fn an_agent_without_a_description_is_not_listed() {
         assert_eq!(agent.offers_seen, 0, "{via:?}: nothing is offered");
         assert!(!server.has_agent(agent.uid), "{via:?}");
         assert_eq!(server.get("/agents")["total"].as_u64(), total, "{via:?}");
-        assert_eq!(server.get("/groups/everyone")["matched"], 0, "{via:?}");
+        assert_eq!(server.get("/groups/everyone")["agents"], 0, "{via:?}");
         assert_eq!(server.dispatch("restart", agent.uid).status, 404, "{via:?}");
         let body = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
         let dispatch = server.post("/dispatches", &body).body;

@@ -17,7 +17,7 @@ pub(super) fn fleet_on_first_version() -> (Node, Agent) {
     run_line(&node, "groups put prod --selector env=prod --config edge@1 --plan all-at-once").ok();
     agent.wait_for_offers(1);
     agent.apply();
-    eventually("the confirmation", || json(&node, "groups show prod")["confirmed"] == 1);
+    eventually("the confirmation", || json(&node, "groups show prod")["up_to_date"] == 1);
     (node, agent)
 }
 

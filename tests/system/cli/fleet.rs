@@ -135,11 +135,11 @@ fn a_configuration_reaches_the_agents_of_a_group() {
     let over_limit = run_line(&node, &format!("{put} --max-affected 0")).failed(1);
     assert_contains(&over_limit, &["code: too_many_affected"]);
     let created = run_line(&node, put).ok();
-    assert_contains(&created, &["1 agent, 0 up to date, 1 to change"]);
+    assert_contains(&created, &["1 agent, 0 up to date, 1 outdated"]);
 
     agent.wait_for_offers(1);
     agent.apply();
-    eventually("a confirmation", || json(&node, "groups show all")["confirmed"] == 1);
+    eventually("a confirmation", || json(&node, "groups show all")["up_to_date"] == 1);
     let list = run_line(&node, "agents list -o wide").ok();
     assert_contains(&list, &["up to date", "revision 1"]);
     eventually("a settled version", || json(&node, "groups show all")["settled"]["version"] == 1);

@@ -65,7 +65,7 @@ fn groups_can_be_created_listed_shown_and_deleted() {
     assert_eq!(run_line(&node, "groups list -o name").ok(), "");
     let created = run_line(&node, put).ok();
     assert_contains(&created, &["prod created: env=prod\nruns    revision 1: ", ", rolling out\n"]);
-    assert_contains(&created, &["0 agents, 0 up to date, 0 to change"]);
+    assert_contains(&created, &["0 agents, 0 up to date, 0 outdated"]);
     let unchanged = run_line(&node, "groups put prod --priority 10").ok();
     assert_contains(&unchanged, &["prod unchanged: env=prod\n"]);
     let changed = run_line(&node, "groups put prod --unset config").ok();

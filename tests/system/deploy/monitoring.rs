@@ -304,7 +304,7 @@ fn trigger_incident_and_package_alerts(prometheus: &Prometheus) {
     open.assign("quiet", "a: 1\n");
     open.run(&["groups", "put", "quiet", "--silence", "5s"]);
     let agents = open.simulate_agents("--count 2 --label conf=quiet --seed 6");
-    open.until("/groups/quiet", "the agents run the revision", |group| group["confirmed"] == 2);
+    open.until("/groups/quiet", "the agents run the revision", |group| group["up_to_date"] == 2);
     Signer::new(&AMPORA).upload_script(&open, "otelcol@1.0.0", &script_of_size(100)).succeeded();
     prometheus.assert_fires_after(&["PackageMissing"], || {
         let files = fs::read_dir(open.data_dir().join("packages")).unwrap();

@@ -126,7 +126,7 @@ fn try_preassigned_config(transport: Transport) -> bool {
     let testbed = Testbed::new(&[]);
     testbed.node.create_version("edge", &pipeline("first"));
     let group = testbed.assign();
-    assert_eq!(group.matched, 0, "{group:#?}");
+    assert_eq!(group.agents, 0, "{group:#?}");
     let dir = testbed.client_dir("agent");
     let supervisor = Supervisor::start(&dir, &testbed.opamp, transport);
     let uid = &testbed.wait_for_uid();
@@ -143,7 +143,7 @@ fn try_preassigned_config(transport: Transport) -> bool {
     assert_components(&testbed, uid);
     assert_eq!(supervisor.offers(), 1);
     let group = testbed.node.group("everyone");
-    assert_eq!((group.matched, group.confirmed, group.failed), (1, 1, 0), "{group:#?}");
+    assert_eq!((group.agents, group.up_to_date, group.failed), (1, 1, 0), "{group:#?}");
     true
 }
 

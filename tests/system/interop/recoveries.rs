@@ -40,7 +40,7 @@ fn a_supervisor_that_rolls_a_version_back_itself_is_not_offered_it_again() {
         testbed.node.within(POLL_TIMEOUT).until_agent(&uid, "the agent has rolled the version back", has_rolled_back);
     assert!(agent.config.error.contains("exited unexpectedly"), "{agent:#?}");
     testbed.wait_effective(&uid, "interop.marker: first");
-    testbed.node.until_group("everyone", "the failure is counted", |group| (group.confirmed, group.failed) == (0, 1));
+    testbed.node.until_group("everyone", "the failure is counted", |group| (group.up_to_date, group.failed) == (0, 1));
     assert_eq!(agent.config.desired.unwrap().version, 1);
     // The server also offers the rollback target, unless the supervisor reports its own return first.
     assert!((1..=2).contains(&(supervisor.offers() - offers)));

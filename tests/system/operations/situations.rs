@@ -124,7 +124,7 @@ mod nightly {
         wait_for(&cluster[1], &LIST_ROLLOUTS.call().query(&open), |open| {
             open.items
                 .first()
-                .is_none_or(|rollout| rollout.counts.confirmed == 30 && rollout.state == RolloutState::Running)
+                .is_none_or(|rollout| rollout.counts.up_to_date == 30 && rollout.state == RolloutState::Running)
         });
         runbook.run(&home, &["edge@1"]);
         fs::write(home.join("corrected.yaml"), file("debug")).unwrap();

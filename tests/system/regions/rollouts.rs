@@ -95,7 +95,7 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
         agent.wait_for_offer_of(&first.to.hash);
         agent.apply();
     }
-    eu[1].until_rollout(&first.id, "both agents confirm", |rollout| rollout.counts.confirmed == 2);
+    eu[1].until_rollout(&first.id, "both agents confirm", |rollout| rollout.counts.up_to_date == 2);
 }
 
 #[test]

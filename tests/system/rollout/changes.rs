@@ -47,7 +47,7 @@ fn an_agent_that_fails_returns_without_waiting_for_a_gate() {
         node.until_agent(failing.uid, "the return", |it| it.config.reported_hash == Some(first.clone())).config;
     assert_eq!((&config.reason, &*config.error), (&ConfigCondition::Failed.into(), "no such exporter"));
     assert_eq!([config.desired, config.withheld].map(|it| it.unwrap().version), [1, 2]);
-    let group = node.until_group("edge", "the counts", |group| (group.confirmed, group.failed) == (2, 1));
+    let group = node.until_group("edge", "the counts", |group| (group.up_to_date, group.failed) == (2, 1));
     assert!(group.blocked.is_none(), "{group:#?}");
 }
 

@@ -90,7 +90,7 @@ impl Site {
         let id = node.call(&put_group("all", &group)).rollout.unwrap();
         let mut site = Self { collectors, node, clock: Stopwatch::now(), cut_off: 0 };
         site.work_until(&id, "all agents deliver", |it| {
-            it.counts.confirmed as usize == agents.len() && has_verdict(it, &DataVerdict::Ok)
+            it.counts.up_to_date as usize == agents.len() && has_verdict(it, &DataVerdict::Ok)
         });
         site
     }
@@ -204,7 +204,7 @@ fn a_moved_receiver_is_found_after_the_leader_that_owned_the_canaries_was_killed
     let moved = "receivers: {otlp: {protocols: {http: {endpoint: 'elsewhere:4318'}}}}\nexporters: {debug: {}}\n\
                  service: {pipelines: {logs: {receivers: [otlp], exporters: [debug]}}}\n";
     let id = site.roll_out(moved, None);
-    site.work_until(&id, "the canaries have confirmed", |rollout| rollout.counts.confirmed == 2);
+    site.work_until(&id, "the canaries have confirmed", |rollout| rollout.counts.up_to_date == 2);
     cluster.kill(1);
     std::thread::sleep(Duration::from_secs(2));
     cluster.start_again(1);
@@ -231,7 +231,7 @@ fn a_change_names_its_costs_and_spares_a_stuck_queue_unless_it_alters_that_expor
     let cluster = AMPORA.cluster_of_three(&["rollout.confirm_timeout_seconds=5"]);
     let leader = cluster[1].leader();
     let mut site = Site::start([&cluster[leader], &cluster[cluster.other_node(leader)]]);
-    let has_all = |it: &Rollout| it.state == RolloutState::Succeeded && it.counts.confirmed == 4;
+    let has_all = |it: &Rollout| it.state == RolloutState::Succeeded && it.counts.up_to_date == 4;
     let id = site.roll_out(&pipeline("old.example.com", ""), None);
     site.work_until(&id, "all agents have the files", has_all);
 

@@ -43,7 +43,7 @@ impl Fleet {
         let fleet = Self::start(count, profile, settings);
         fleet.create_version(GOOD_CONFIG);
         fleet.node.call(&requests::put_group("all", &requests::assigning_at_once("edge", "*")));
-        fleet.until("all agents run the good version", |group| group.confirmed == count);
+        fleet.until("all agents run the good version", |group| group.up_to_date == count);
         fleet
     }
 
@@ -82,7 +82,7 @@ impl Fleet {
         let fleet =
             Self { agents: simulated::Fleet::start(plan(&[&self.node], count, Profile::Idle)), node: self.node };
         fleet.until("only some agents are connected and run the configuration", |group| {
-            group.confirmed == count && group.disconnected == before - count
+            group.up_to_date == count && group.disconnected == before - count
         });
         fleet
     }

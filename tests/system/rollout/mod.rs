@@ -45,8 +45,8 @@ fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_rolled_back()
     fleet.until("all agents run the good version", |group| {
         batch_sizes.extend(batch_size(group));
         let reached = if group.settled.is_some() { AGENTS as u64 } else { batch_sizes.last().copied().unwrap_or(0) };
-        assert!(group.confirmed as u64 <= reached, "{group:?}");
-        group.settled.as_ref() == Some(&good) && group.confirmed == AGENTS
+        assert!(group.up_to_date as u64 <= reached, "{group:?}");
+        group.settled.as_ref() == Some(&good) && group.up_to_date == AGENTS
     });
     batch_sizes.dedup();
     // Polling may miss any of the batches, so only check that the observed sizes belong to this sequence.
@@ -60,12 +60,12 @@ fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_rolled_back()
     fleet.assign(None);
     fleet.until("the version is blocked and all agents run the previous one", |group| {
         assert!(fleet.bad_offers() <= FIRST_BATCH, "{group:?}");
-        blocked_version(group) == Some(2) && group.confirmed == AGENTS
+        blocked_version(group) == Some(2) && group.up_to_date == AGENTS
     });
     std::thread::sleep(OBSERVATION_TIME);
     assert!((3..=FIRST_BATCH).contains(&fleet.bad_offers()));
     let group = fleet.group();
-    assert_eq!((group.settled.as_ref(), group.confirmed), (Some(&good), AGENTS));
+    assert_eq!((group.settled.as_ref(), group.up_to_date), (Some(&good), AGENTS));
     let agent = &fleet.node.agents()[0];
     assert_eq!(agent.config.reason, ConfigCondition::RevisionBlocked.into(), "{agent:?}");
     fleet.until_metric("ampora_config_blocked", 1.0);
@@ -74,7 +74,7 @@ fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_rolled_back()
     fleet.node.call(&RETRY_GROUP.at(["all"]));
     fleet.until("the version failed again", |group| {
         assert!(fleet.bad_offers() <= before + FIRST_BATCH, "{group:?}");
-        blocked_version(group) == Some(2) && group.confirmed == AGENTS
+        blocked_version(group) == Some(2) && group.up_to_date == AGENTS
     });
     assert!(fleet.bad_offers() >= before + 3, "should be offered again");
     let group = fleet.node.call(&ROLL_BACK_GROUP.at(["all"]));
@@ -90,7 +90,7 @@ fn a_version_that_makes_agents_unhealthy_is_rolled_back() {
     fleet.assign(Some(Pace::SlowStart));
     fleet.until("the version is blocked and all agents run the previous one", |group| {
         assert!(fleet.bad_offers() <= FIRST_BATCH, "{group:?}");
-        blocked_version(group) == Some(2) && group.confirmed == AGENTS
+        blocked_version(group) == Some(2) && group.up_to_date == AGENTS
     });
     std::thread::sleep(OBSERVATION_TIME);
     assert!((3..=FIRST_BATCH).contains(&fleet.bad_offers()));
@@ -110,7 +110,7 @@ fn a_rollout_waits_for_silent_agents_and_can_be_rolled_back() {
     let offers = fleet.offers();
     fleet.node.call(&ROLL_BACK_GROUP.at(["all"]));
     fleet.until("the first batch is offered the previous version", |group| {
-        fleet.offers() == offers + FIRST_BATCH && group.confirmed == AGENTS
+        fleet.offers() == offers + FIRST_BATCH && group.up_to_date == AGENTS
     });
 }
 
@@ -124,7 +124,7 @@ fn a_restart_of_the_server_does_not_enlarge_the_batch() {
     std::thread::sleep(OBSERVATION_TIME);
     let group = fleet.group();
     assert_eq!(batch_size(&group), Some(FIRST_BATCH), "{group:?}");
-    assert_eq!(group.confirmed, 0, "{group:?}");
+    assert_eq!(group.up_to_date, 0, "{group:?}");
     assert!(fleet.bad_offers() <= 2 * FIRST_BATCH, "the same ten agents receive it at most twice");
 }
 
@@ -141,6 +141,6 @@ fn a_rollout_does_not_wait_for_disconnected_agents() {
     assert_eq!((effect.changed, effect.offline), (20, 180));
     fleet.node.call(&change);
     fleet.until("all connected agents run the version", |group| {
-        group.settled.as_ref() == Some(&good) && group.confirmed == 20 && group.disconnected == 180
+        group.settled.as_ref() == Some(&good) && group.up_to_date == 20 && group.disconnected == 180
     });
 }

@@ -75,7 +75,7 @@ fn a_version_whose_pods_keep_saying_goodbye_is_stopped() {
         pod
     };
     let mut pods: Vec<_> = (0..20).map(|_| start_pod()).collect();
-    node.until_group("edge", "all pods have confirmed", |group| group.confirmed == 20);
+    node.until_group("edge", "all pods have confirmed", |group| group.up_to_date == 20);
     let (_, hash) = node.create_version("edge", &CONFIG.replace("debug", "nop"));
     let stages = Some(vec![NewStage { soak_seconds: Some(600), ..requests::stage(20) }, requests::stage(100)]);
     let replaces = node.group("edge").rollout;

@@ -51,7 +51,7 @@ impl Rings {
 
     fn until_all_run(&self, version: u32) {
         self.node(1).until_group("edge", "all agents run the settled version", |group| {
-            group.settled.as_ref().is_some_and(|settled| settled.version == version) && group.confirmed == self.size
+            group.settled.as_ref().is_some_and(|settled| settled.version == version) && group.up_to_date == self.size
         });
     }
 
@@ -106,7 +106,7 @@ fn agents_that_vanish_during_the_soak_time_roll_the_version_back() {
     let mut rings = Rings::new(cluster, &[1], 100, Profile::Idle);
     let id = rings.start(3_600);
     rings.node(1).until_rollout(&id, "the canaries soak", |rollout| {
-        rollout.state == RolloutState::Soaking && rollout.stages[0].confirmed == 10
+        rollout.state == RolloutState::Soaking && rollout.stages[0].up_to_date == 10
     });
     rings.size -= rings.agents.remove(1).leave().agents;
     rings.assert_contained(&id, Gate::Disconnected);
@@ -133,7 +133,7 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     let preview = put(&[&start[..], &["--dry-run"]].concat());
     let id = put(&start).trim().to_owned();
     let rollout = rings.node(1).until_rollout(&id, "the first stage waits", |rollout| {
-        rollout.state == RolloutState::Waiting && rollout.stages[0].confirmed == 25
+        rollout.state == RolloutState::Waiting && rollout.stages[0].up_to_date == 25
     });
     let [start, opened] = [&rollout.start_at, &rollout.stages[0].opened_at].map(|time| time.as_ref().unwrap());
     assert!(start <= opened, "{rollout:#?}");
@@ -149,7 +149,7 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     rings.until_all_run(2);
 
     // A confirmed rollout does not block the next one while it watches for late failures.
-    rings.node(1).until_rollout(&id, "all agents are counted", |rollout| rollout.counts.confirmed == 100);
+    rings.node(1).until_rollout(&id, "all agents are counted", |rollout| rollout.counts.up_to_date == 100);
     put(&["--config=edge@1", "--plan=100"]);
     assert_eq!(rings.cluster[1].rollout(&id).state, RolloutState::Succeeded);
 }

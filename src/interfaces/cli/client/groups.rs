@@ -163,8 +163,8 @@ pub(super) fn overview(groups: &[Group], options: &RenderOptions) -> String {
 fn with_progress(table: Table<'_, Group>) -> Table<'_, Group> {
     table
         .column("AGENTS", connected_text)
-        .column("UP TO DATE", |group| group.confirmed)
-        .column("TO CHANGE", |group| group.affected)
+        .column("UP TO DATE", |group| group.up_to_date)
+        .column("OUTDATED", |group| group.outdated)
         .column("FAILED", |group| group.failed)
         .column("RUNS", assigned_text)
 }
@@ -263,7 +263,7 @@ fn is_blocked(group: &Group) -> bool {
 /// Formats the numbers of connected and offline members.
 fn connected_text(group: &Group) -> String {
     let disconnected = group.disconnected;
-    let connected = group.matched.saturating_sub(disconnected);
+    let connected = group.agents.saturating_sub(disconnected);
     match disconnected {
         0 => connected.to_string(),
         _ => format!("{connected} (+{disconnected} offline)"),
@@ -289,10 +289,10 @@ fn recovery_hint(group: &Group) -> Option<String> {
 /// Formats the rollout progress of the members.
 fn progress_text(group: &Group) -> String {
     let mut text = format!(
-        "{}, {} up to date, {} to change",
-        agents_text(group.matched.saturating_sub(group.disconnected)),
-        group.confirmed,
-        group.affected,
+        "{}, {} up to date, {} outdated",
+        agents_text(group.agents.saturating_sub(group.disconnected)),
+        group.up_to_date,
+        group.outdated,
     );
     if let disconnected @ 1.. = group.disconnected {
         text.push_str(&format!("; {disconnected} more offline"));
@@ -328,7 +328,7 @@ fn dry_run_text(group: &Group) -> String {
     format!(
         "{} would have {}\n{}{}{DRY_RUN_NOTICE}",
         cell(&group.name),
-        agents_text(group.matched),
+        agents_text(group.agents),
         effect::optional_text(group.effect.as_ref(), Run::Dry),
         closing_lines(group)
     )
@@ -336,7 +336,7 @@ fn dry_run_text(group: &Group) -> String {
 
 /// Formats the lines that end the report of a change: the reasons why it reaches no agent, and the warnings.
 fn closing_lines(group: &Group) -> String {
-    let hint = group.taken_by.as_ref().map(|taken_by| empty::hint(&group.name, group.matched, taken_by));
+    let hint = group.taken_by.as_ref().map(|taken_by| empty::hint(&group.name, group.agents, taken_by));
     let blocked = if is_blocked(group) { group.next.as_ref().zip(recovery_hint(group)) } else { None };
     let blocked = blocked
         .map(|(next, hint)| format!("warning: {} is blocked and reaches no agent: {hint}\n", cell(next.short_name())));

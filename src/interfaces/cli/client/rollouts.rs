@@ -338,7 +338,7 @@ fn stranded_text(counts: &RolloutCounts) -> Option<String> {
 /// Returns the lines that count the agents. Counts of zero are omitted, except for `up to date`.
 fn count_lines(counts: &RolloutCounts) -> Vec<(&'static str, String)> {
     let agents = |count: u32| agents_text(count as usize);
-    let mut lines = vec![("up to date", format!("{} of {}", counts.confirmed, agents(counts.agents)))];
+    let mut lines = vec![("up to date", format!("{} of {}", counts.up_to_date, agents(counts.agents)))];
     match (failed_count(counts), counts.unhealthy) {
         (0, _) => {}
         (failed, 0) => lines.push(("failed", agents(failed))),
@@ -356,7 +356,7 @@ fn table<'a>(list: &'a RolloutList, options: &RenderOptions) -> Table<'a, Rollou
         .column("GROUP", |rollout| &rollout.group)
         .column("REVISION", |rollout| groups::revision_cell(&rollout.to))
         .column("STATE", |rollout| spaced(&rollout.state))
-        .column("UP TO DATE", |rollout| format!("{} of {}", rollout.counts.confirmed, rollout.counts.agents))
+        .column("UP TO DATE", |rollout| format!("{} of {}", rollout.counts.up_to_date, rollout.counts.agents))
         .column("FAILED", |rollout| failed_count(&rollout.counts))
         .column("STARTED", |rollout| age(&rollout.started_at, options.now))
         .wide("BY", |rollout| &rollout.started_by)

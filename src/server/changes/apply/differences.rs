@@ -15,7 +15,7 @@ use crate::groups::{pace_name, switch_name};
 pub fn planned_put(kind: PlannedKind, name: &Arc<str>, resource_version: u64) -> PlannedChange {
     PlannedChange {
         action: if resource_version == 0 { PlannedAction::Create } else { PlannedAction::Update },
-        affected: 0,
+        changed: 0,
         details: Vec::new(),
         findings: Vec::new(),
         id: format!("{kind}/{name}/{resource_version}"),

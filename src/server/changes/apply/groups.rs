@@ -155,7 +155,7 @@ impl Planner<'_> {
             // If the request does not list the configuration, its newest version can change after a dry run.
             change.id.extend(spec.as_ref().map(|spec| format!("/{}", spec.version)));
             change.details = group_differences(old, group, self.context.hides_secrets);
-            change.affected = planned.impact.changed_by_group.get(&put.name).copied().unwrap_or(0);
+            change.changed = planned.impact.changed_by_group.get(&put.name).copied().unwrap_or(0);
             self.result.changes.push(change);
             let reason = spec.as_ref().and_then(|spec| reason_to_withhold(after, group, spec));
             self.result.skipped.extend(reason.map(|reason| SkippedGroup { group: Arc::clone(&put.name), reason }));

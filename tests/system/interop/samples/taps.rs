@@ -137,7 +137,7 @@ fn assert_invisible(site: &Site) {
         assert!(!printed.contains("/ampora-") && !printed.contains("/v1/taps"), "{printed}");
     }
     assert_eq!(node.get("/incidents")["items"], json!([]));
-    assert_eq!(node.group(GROUP).confirmed, 1);
+    assert_eq!(node.group(GROUP).up_to_date, 1);
 }
 
 fn assert_private(node: &Node, id: &str) {

@@ -261,7 +261,7 @@ async fn an_agent_that_has_left_is_neither_unhealthy_nor_lost_nor_part_of_a_prev
     app.upload_version("edge", "a: 1\n").await;
     let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
     let preview = app.dry_run_of_group("prod", "viewer", &body).await.ok(200);
-    assert_eq!(json!([preview["matched"], preview["disconnected"], preview["effect"]["offline"]]), json!([2, 1, 1]));
+    assert_eq!(json!([preview["agents"], preview["disconnected"], preview["effect"]["offline"]]), json!([2, 1, 1]));
     let group = app.set_group("prod", json!({"selector": "env=prod"})).await;
-    assert_eq!(json!([group["matched"], group["disconnected"]]), json!([2, 1]));
+    assert_eq!(json!([group["agents"], group["disconnected"]]), json!([2, 1]));
 }

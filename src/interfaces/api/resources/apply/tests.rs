@@ -63,7 +63,7 @@ async fn a_refused_request_and_a_dry_run_propose_nothing() {
     body["configurations"]["edge"] = version("a: 2");
     apply(&app, "?max_affected=1", &body).await.problem(409, "too_many_affected");
     let plan = apply(&app, "?dry_run=true&max_affected=2", &body).await.ok(200);
-    assert_eq!(field_of_changes(&plan, "affected"), [0, 1, 1]);
+    assert_eq!(field_of_changes(&plan, "changed"), [0, 1, 1]);
     body["groups"]["b"]["max_affected"] = json!(0);
     apply(&app, "", &body).await.problem(409, "too_many_affected");
     apply(&app, "", &json!({"prune": true})).await.problem(422, "validation_failed");

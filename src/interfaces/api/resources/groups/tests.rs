@@ -33,7 +33,7 @@ async fn group_has_all_fields_and_current_counts() {
     let version = app.upload_version("edge", "a: 1\n").await;
     let hash = version["hash"].as_str().unwrap();
     let response = put_group(&app, "prod", json!({"selector": "env=prod", "priority": 10, "pace": "all-at-once", "configuration": {"name": "edge", "version": 1}})).await;
-    assert_eq!(response.ok(201)["affected"], 4);
+    assert_eq!(response.ok(201)["outdated"], 4);
     app.report_config(agents[0], hash, ConfigStatus::Applied, "");
     app.report_config(agents[1], hash, ConfigStatus::Failed, "bad");
     app.report_config(agents[2], hash, ConfigStatus::Applying, "");
@@ -58,10 +58,10 @@ async fn group_has_all_fields_and_current_counts() {
         "next": null,
         "previous": null,
         "slow_start": null,
-        "matched": 4,
-        "affected": 3,
+        "agents": 4,
+        "outdated": 3,
         "disconnected": 0,
-        "confirmed": 1,
+        "up_to_date": 1,
         "failed": 1,
         "blocked": null,
         "blocked_hashes": [],
@@ -86,7 +86,7 @@ async fn group_has_all_fields_and_current_counts() {
     assert_eq!(group, expected);
     assert_eq!(response.header("etag"), format!("\"{}\"", group["resource_version"]));
     let list = app.get("/groups").await.ok(200);
-    assert_eq!(list["items"][0]["matched"], 4);
+    assert_eq!(list["items"][0]["agents"], 4);
     assert_eq!(list["continue"], Value::Null);
 }
 
@@ -101,7 +101,7 @@ async fn group_lists_higher_priority_groups_that_take_its_agents() {
     let response = put_group(&app, "prod", json!({"selector": "env=prod"})).await;
     let overlap = json!([{"name": "everyone", "agents": 3}]);
     let response = response.ok(201);
-    assert_eq!((&response["matched"], &response["taken_by"]), (&json!(0), &overlap));
+    assert_eq!((&response["agents"], &response["taken_by"]), (&json!(0), &overlap));
     let preview = app.dry_run_of_group("other", "viewer", &json!({"selector": "env=prod"})).await;
     assert_eq!(preview.ok(200)["taken_by"], overlap);
     let preview = app.dry_run_of_group("other", "viewer", &json!({"selector": "env=prod", "priority": 2})).await;
@@ -197,7 +197,7 @@ async fn dry_run_reports_affected_agents_and_changes_nothing() {
     let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
     let dry_run = app.write(Method::PUT, "/groups/g?dry_run=true").json(&body).send().await.ok(200);
     assert_eq!(dry_run["dry_run"], true);
-    assert_eq!(dry_run["matched"], 2);
+    assert_eq!(dry_run["agents"], 2);
     assert_eq!([&dry_run["effect"]["changed"], &dry_run["effect"]["offline"]], [1, 0]);
     app.get("/groups/g").await.problem(404, "group_not_found");
     let mut with_limit = body.clone();

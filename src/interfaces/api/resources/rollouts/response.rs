@@ -47,7 +47,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         expected_drop: expected_drop_body(record.expected_drop),
         counts: rest::RolloutCounts {
             agents: counts.agents,
-            confirmed: counts.confirmed,
+            up_to_date: counts.confirmed,
             failed: counts.failed,
             silent: counts.silent,
             stranded: counts.stranded,

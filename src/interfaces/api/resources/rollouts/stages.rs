@@ -35,7 +35,7 @@ pub(super) fn of(record: &Rollout, soaks_until: Option<WallTime>) -> Vec<Rollout
             closed_at: closed_at.map(rfc3339),
             until: until.map(rfc3339),
             agents: counts.agents,
-            confirmed: counts.confirmed,
+            up_to_date: counts.confirmed,
             failed: counts.failed,
             unhealthy: counts.unhealthy,
             silent: counts.silent,

@@ -295,7 +295,7 @@ fn skipped_line(SkippedGroup { group, reason }: &SkippedGroup) -> String {
 fn change_lines(change: &PlannedChange, layout: &Layout) -> Vec<String> {
     let [action, kind, name] =
         [change.action.as_str(), &change.kind.as_str().replace('_', " "), &change.name].map(cell);
-    let mut lines = vec![match change.affected {
+    let mut lines = vec![match change.changed {
         0 => format!("{action} {kind} {name}"),
         agents => format!("{action} {kind} {name} (another configuration for {})", agents_text(agents)),
     }];

@@ -140,7 +140,7 @@ fn question(after: &Group, has_no_open_rollout: bool) -> Option<String> {
             let to = cell(after.next.as_ref().or(after.settled.as_ref()).unwrap_or(to).short_name());
             Some(format!("{name} has no open rollout, and a gate may just have gone back: {name} would return to {to}"))
         }
-        None if has_no_open_rollout || after.matched > 0 => {
+        None if has_no_open_rollout || after.agents > 0 => {
             Some(format!("{name} has no previous revision, so nothing would be assigned to it"))
         }
         Some(_) | None => None,

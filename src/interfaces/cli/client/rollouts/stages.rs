@@ -52,10 +52,10 @@ pub(super) fn progress_table(rollout: &Rollout, options: &RenderOptions) -> Stri
         .render_as_section()
 }
 
-fn progress_bar(&RolloutStage { confirmed, agents, .. }: &RolloutStage) -> String {
-    let filled_width = u64::from(confirmed) * BAR_WIDTH / u64::from(agents.max(1));
+fn progress_bar(&RolloutStage { up_to_date, agents, .. }: &RolloutStage) -> String {
+    let filled_width = u64::from(up_to_date) * BAR_WIDTH / u64::from(agents.max(1));
     let bar: String = (0..BAR_WIDTH).map(|at| if at < filled_width { '#' } else { '.' }).collect();
-    format!("{bar} {confirmed} of {agents}")
+    format!("{bar} {up_to_date} of {agents}")
 }
 
 /// Formats the response to a dry run.

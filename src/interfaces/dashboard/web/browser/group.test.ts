@@ -40,7 +40,7 @@ it('a plan is saved and then skipped in an emergency, and a new group says whose
   expect(await defects(page)).toEqual([])
   await press(page, /^Roll out$/)
   await page.getByRole('row', { name: /^Revision 1 / }).waitFor()
-  await until('both agents', async () => (await node.get('/groups/prod')).confirmed === 2)
+  await until('both agents', async () => (await node.get('/groups/prod')).up_to_date === 2)
 
   await open(page, '/groups')
   await press(page, 'New group')

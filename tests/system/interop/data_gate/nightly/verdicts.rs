@@ -111,7 +111,7 @@ impl Trials {
     /// Starts a harmless rollout, and waits until its canaries have confirmed.
     fn soak(&self, marker: &str) -> String {
         let id = self.roll_out(["oslo", marker], None);
-        self.until(&id, "the canaries have confirmed", |rollout| rollout.counts.confirmed == 2);
+        self.until(&id, "the canaries have confirmed", |rollout| rollout.counts.up_to_date == 2);
         id
     }
 }

@@ -51,7 +51,7 @@ async fn new_group_defaults_to_slow_start() {
     assert_eq!(group["pace"], "slow-start");
     assert_eq!(group["settled"], Value::Null);
     assert_eq!(group["next"]["version"], 1);
-    assert_eq!((&group["matched"], &group["affected"]), (&json!(3), &json!(3)));
+    assert_eq!((&group["agents"], &group["outdated"]), (&json!(3), &json!(3)));
     let (reason, config) = config_reason(&app, InstanceUid::from_u128(1)).await;
     assert_eq!((reason, &config["desired_hash"]), (json!("waiting"), &Value::Null));
     put_group(&app, "g", json!({"selector": "*", "pace": "brisk"})).await.problem(422, "validation_failed");
@@ -67,7 +67,7 @@ async fn failing_version_is_blocked_and_can_be_retried() {
     let (app, agents, hashes) = app_with_rollout().await;
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!((&group["settled"]["version"], &group["next"]["version"]), (&json!(1), &json!(2)));
-    assert_eq!((&group["affected"], &group["slow_start"]), (&json!(6), &Value::Null));
+    assert_eq!((&group["outdated"], &group["slow_start"]), (&json!(6), &Value::Null));
     let (reason, config) = config_reason(&app, agents[0]).await;
     assert_eq!(reason, "waiting");
     assert_eq!((&config["desired_hash"], &config["drifted"]), (&json!(hashes[0]), &json!(false)));
@@ -86,14 +86,14 @@ async fn failing_version_is_blocked_and_can_be_retried() {
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!(group["blocked"]["hash"], json!(hashes[1]));
     assert_eq!((&group["blocked"]["agents"], &group["failed"]), (&json!(3), &json!(3)));
-    assert_eq!(group["affected"], 3, "the failed agents must roll back");
+    assert_eq!(group["outdated"], 3, "the failed agents must roll back");
     let (reason, config) = config_reason(&app, agents[5]).await;
     assert_eq!(reason, "revision_blocked");
     assert!(config["hint"].as_str().unwrap().contains("ampora rollouts retry prod"));
     app.answer_offers(&agents, ConfigStatus::Applied, "");
     app.take_step("prod", Step::End);
     let group = app.get("/groups/prod").await.ok(200);
-    assert_eq!([&group["rollout"], &group["failed"], &group["confirmed"]], [&Value::Null, &json!(3), &json!(6)]);
+    assert_eq!([&group["rollout"], &group["failed"], &group["up_to_date"]], [&Value::Null, &json!(3), &json!(6)]);
     let drop = json!({"expected_drop": {"logs": 90}});
     let retried = app.write(Method::POST, "/groups/prod/retry").json(&drop).send().await.ok(200);
     assert_eq!(app.get("/rollouts").await.ok(200)["items"][0]["expected_drop"], drop["expected_drop"]);
@@ -147,14 +147,14 @@ async fn dry_run_counts_members_and_affected_agents() {
     let (app, _, _) = app_with_rollout().await;
     app.add_agent(9, &[("env", "dev")]);
     let current = app.get("/groups/prod").await.ok(200);
-    assert_eq!([&current["matched"], &current["affected"]], [6, 6]);
+    assert_eq!([&current["agents"], &current["outdated"]], [6, 6]);
     for (name, body, expected) in [
         ("prod", json!({"configuration": {"name": "edge", "version": 1}}), [6, 0]),
         ("prod", json!({"selector": "*"}), [7, 1]),
         ("new", json!({"selector": "env=dev", "configuration": {"name": "edge"}, "priority": 3}), [1, 1]),
     ] {
         let dry_run = app.dry_run_of_group(name, "viewer", &body).await.ok(200);
-        assert_eq!([&dry_run["matched"], &dry_run["effect"]["changed"]], expected, "{body}");
+        assert_eq!([&dry_run["agents"], &dry_run["effect"]["changed"]], expected, "{body}");
     }
     app.get("/groups/new").await.problem(404, "group_not_found");
     let unknown_version = json!({"configuration": {"name": "edge", "version": 77}});

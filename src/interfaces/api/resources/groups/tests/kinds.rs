@@ -41,7 +41,7 @@ async fn members_of_another_kind_get_nothing_and_are_not_counted() {
             let preview = app.dry_run_of_group("g", "viewer", &assignment(name, pace)).await.ok(200);
             assert_eq!(preview["effect"]["changed"], able, "{name}: {preview}");
             let group = put_group(&app, "g", assignment(name, pace)).await.ok(201);
-            assert_eq!((&group["matched"], &group["affected"]), (&json!(3), &json!(able)), "{name}");
+            assert_eq!((&group["agents"], &group["outdated"]), (&json!(3), &json!(able)), "{name}");
             assert!(group["warnings"][0].as_str().unwrap().contains("offered to"), "{group}");
             for (uid, is_able) in agents.into_iter().zip(expected) {
                 let config = &app.get(&format!("/agents/{uid}")).await.ok(200)["config"];

@@ -72,7 +72,7 @@ async fn only_the_agents_whose_files_change_are_offered_a_part_or_become_canarie
         app.advance_fleet_time(SOAK_MIN_MS);
     }
     let group = app.get("/groups/prod").await.ok(200);
-    assert_eq!((&group["settled"]["parts"], &group["confirmed"]), (&json!(["export@1"]), &json!(3)));
+    assert_eq!((&group["settled"]["parts"], &group["up_to_date"]), (&json!(["export@1"]), &json!(3)));
     assert_eq!(group["running"].as_array().unwrap().len(), 1, "{group}");
     // The new revision gives this agent the files that it has, so the agent runs it without an offer.
     let mut expected = before;

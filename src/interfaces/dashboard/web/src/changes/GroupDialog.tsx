@@ -210,7 +210,7 @@ function ObserveFields({ value, stored, onChange }: ObserveProps) {
 export const Membership = ({ group }: { group: Group }) => (
   <>
     <p>
-      The group will have {agents(group.matched)}. {takenText(group)}
+      The group will have {agents(group.agents)}. {takenText(group)}
     </p>
     {group.warnings?.map((warning) => (
       <Note key={warning} tone="warn" title={capitalize(warning)} />

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { progressText, rolloutName, sharesOf, stageSizes } from './rollout'
 
 it('counts unhealthy agents as failed, in the text and in the bar', () => {
-  const counts = { agents: 24, confirmed: 20, failed: 1, unhealthy: 2, silent: 0 }
+  const counts = { agents: 24, up_to_date: 20, failed: 1, unhealthy: 2, silent: 0 }
   expect(progressText(counts)).toBe('20 of 24 agents up to date, 3 failed (2 unhealthy)')
   expect(sharesOf({ counts, state: 'running' }).map(({ count }) => count)).toEqual([20, 3, 0, 1])
 })
@@ -15,7 +15,7 @@ it('estimates the sizes of stages as far as the matches of their selectors are k
 })
 
 it('takes the agents that lose data out of the confirmed ones', () => {
-  const counts = { agents: 8, confirmed: 3, failed: 0, unhealthy: 0, silent: 0 }
+  const counts = { agents: 8, up_to_date: 3, failed: 0, unhealthy: 0, silent: 0 }
   expect(sharesOf({ counts, state: 'paused' }, 2).map(({ count }) => count)).toEqual([1, 2, 0, 0, 5])
 })
 

@@ -64,7 +64,7 @@ export function GroupsTable({ groups, totals }: Props) {
                 </ClusterLink>
                 {IS_ALL && <span className="quiet"> in {region}</span>}
               </td>
-              <Connected all={group.matched} away={away && Object.hasOwn(away, name) ? away[name] : 0} />
+              <Connected all={group.agents} away={away && Object.hasOwn(away, name) ? away[name] : 0} />
               <td>
                 <Running group={group} />
               </td>
@@ -157,13 +157,13 @@ function Running({ group: { settled, configuration } }: { group: Group }) {
 function Moving({ group, rollout, request }: { group: Group; rollout?: Rollout; request?: string }) {
   if (rollout) {
     const { tone, label } = rolloutView(rollout)
-    const { confirmed, agents } = rollout.counts
+    const { up_to_date, agents } = rollout.counts
     return (
       <ClusterLink region={group.region} className={classes.progress} to="/rollouts/$id" params={{ id: rollout.id }}>
         <RevisionChip number={rollout.to.revision_number} tone={tone} /> <span>{label}</span>
-        <FleetBar whole={agents} shares={[{ label: 'Up to date', tone, count: confirmed }]} />
+        <FleetBar whole={agents} shares={[{ label: 'Up to date', tone, count: up_to_date }]} />
         <span className="quiet">
-          {count(confirmed)} of {count(agents)}
+          {count(up_to_date)} of {count(agents)}
         </span>
       </ClusterLink>
     )

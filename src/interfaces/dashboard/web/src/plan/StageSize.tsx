@@ -21,7 +21,7 @@ export function StageSize({ group, stages, index }: { group: Group; stages: NewS
     })),
   })
   const matches = selectors.map((selector) => answers[distinct.indexOf(selector)]?.data)
-  const size = stageSizes(stages, group.matched, matches)[index]
+  const size = stageSizes(stages, group.agents, matches)[index]
   if (size === undefined) return <span className="quiet">–</span>
   if (size === 0)
     return selectors[index] ? <Toned tone="warn">No agent matches</Toned> : <span className="quiet">none</span>
