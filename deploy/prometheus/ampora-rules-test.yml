@@ -364,7 +364,7 @@ tests:
   - name: AmporaRevisionBlocked
     interval: 1m
     input_series:
-      - {series: 'ampora_config_blocked{job="ampora",instance="a"}', values: '0x60 1x60'}
+      - {series: 'ampora_groups_blocked{job="ampora",instance="a"}', values: '0x60 1x60'}
     alert_rule_test:
       - {eval_time: 1h, alertname: AmporaRevisionBlocked, exp_alerts: []}
       - eval_time: 2h

@@ -1,7 +1,7 @@
 # Recording and alerting rules for Prometheus. Add this file to `rule_files`, and scrape every node as job "ampora".
 #
 # Each node reports the whole fleet in ampora_agents, ampora_agents_config, ampora_agents_unhealthy and
-# ampora_config_blocked: take max() over the nodes of a cluster, never sum(). Sessions and counters belong to one
+# ampora_groups_blocked: take max() over the nodes of a cluster, never sum(). Sessions and counters belong to one
 # node each: take sum(). Every selector names the job, so that a copy of this file can watch another cluster;
 # the Helm chart makes such a copy. docs/guides/monitoring.md has a runbook line for each alert.
 groups:
@@ -71,7 +71,7 @@ groups:
           action: ampora status describes it
 
       - alert: AmporaRevisionBlocked
-        expr: max by (job, namespace) (ampora_config_blocked{job="ampora"}) > 0
+        expr: max by (job, namespace) (ampora_groups_blocked{job="ampora"}) > 0
         labels: {severity: warning}
         annotations:
           summary: A gate has blocked the revision of a group.

@@ -68,7 +68,7 @@ fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_rolled_back()
     assert_eq!((group.settled.as_ref(), group.up_to_date), (Some(&good), AGENTS));
     let agent = &fleet.node.agents()[0];
     assert_eq!(agent.config.reason, ConfigCondition::RevisionBlocked.into(), "{agent:?}");
-    fleet.until_metric("ampora_config_blocked", 1.0);
+    fleet.until_metric("ampora_groups_blocked", 1.0);
 
     let before = fleet.bad_offers();
     fleet.node.call(&RETRY_GROUP.at(["all"]));
@@ -79,7 +79,7 @@ fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_rolled_back()
     assert!(fleet.bad_offers() >= before + 3, "should be offered again");
     let group = fleet.node.call(&ROLL_BACK_GROUP.at(["all"]));
     assert_eq!((group.next, group.settled), (None, Some(good)));
-    fleet.until_metric("ampora_config_blocked", 0.0);
+    fleet.until_metric("ampora_groups_blocked", 0.0);
 }
 
 #[test]

@@ -151,8 +151,8 @@ declare! {
         "Agents by the state of their remote configuration, each counted once";
     AGENTS_UNHEALTHY: Gauge = "ampora_agents_unhealthy",
         "Agents that report themselves as unhealthy";
-    CONFIG_BLOCKED: Gauge = "ampora_config_blocked",
-        "Configuration versions that failed on too many agents of a group and are not offered there";
+    GROUPS_BLOCKED: Gauge = "ampora_groups_blocked",
+        "Groups whose assigned revision a gate has blocked";
     CHANGE_REQUESTS: Gauge = "ampora_change_requests",
         "Stored change requests, by state";
     CHANGE_REQUEST_AGE: Gauge = "ampora_change_request_age_seconds",

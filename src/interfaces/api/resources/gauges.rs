@@ -152,7 +152,7 @@ fn count_fleet(api: &Api) -> GaugeCounts {
     let view = api.backend.view();
     let presenter = AgentPresenter::new(api, &view);
     let fleet = &view.fleet;
-    // Count only groups whose assigned version is blocked. A withdrawn or replaced version needs no attention.
+    // Count only groups whose assigned revision is blocked. A withdrawn or replaced revision needs no attention.
     let blocked_groups = fleet.groups(None).filter(|group| fleet.blocked_assignment(group).is_some());
     let mut counts = GaugeCounts {
         blocked_groups: u32::try_from(blocked_groups.count()).unwrap_or(u32::MAX),
@@ -244,7 +244,7 @@ fn set_agent_gauges(counts: &GaugeCounts) {
     }
     metrics::gauge!(names::CERTIFICATES_EXPIRING).set(f64::from(counts.expiring_certificates));
     metrics::gauge!(names::AGENTS_UNHEALTHY).set(f64::from(counts.unhealthy));
-    metrics::gauge!(names::CONFIG_BLOCKED).set(f64::from(counts.blocked_groups));
+    metrics::gauge!(names::GROUPS_BLOCKED).set(f64::from(counts.blocked_groups));
 }
 
 /// Returns the gauge value for the health of a subsystem.
