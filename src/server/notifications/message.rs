@@ -84,7 +84,10 @@ impl From<&Notice> for Message {
                 },
                 reason: rollout_reason(notice.kind, actor, &ampora_redact::text(reason), *confirmed, *stranded),
                 page: format!("/rollouts/{id}"),
-                data: json!({"rollout": id.to_string(), "configuration": configuration, "version": version}),
+                data: json!({
+                    "rollout": id.to_string(), "revision_number": revision.as_ref().map(|revision| revision.number),
+                    "configuration": configuration, "version": version,
+                }),
             },
             Subject::Node { id, name } => {
                 let is_down = notice.kind == NoticeKind::NodeDown;
@@ -245,7 +248,10 @@ mod tests {
             "text": "prod revision 7: added part logs. The rollout is being rolled back.",
             "reason": "refused: password=[REDACTED]",
             "link": "https://ampora.example/rollouts/52",
-            "data": {"group": "prod", "team": "pay", "rollout": "52", "configuration": "edge", "version": 2},
+            "data": {
+                "group": "prod", "team": "pay", "rollout": "52", "revision_number": 7,
+                "configuration": "edge", "version": 2,
+            },
         });
         assert_eq!(message, expected);
     }
@@ -258,6 +264,7 @@ mod tests {
         }
         let message = body(MessageFormat::Json, NoticeKind::RolloutStarted, subject);
         assert_eq!(message["text"], "The rollout of edge@2 to prod has started.");
+        assert_eq!(message["data"].get("revision_number"), Some(&Value::Null));
     }
 
     #[test]
