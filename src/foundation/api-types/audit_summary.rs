@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use ampora_text::truncate_chars;
 use serde_json::Value;
 
-use crate::groups::GroupVersion;
+use crate::groups::RevisionRef;
 
 /// Length of an abbreviated hash.
 const HASH_CHARS: usize = 12;
@@ -17,20 +17,20 @@ const HASH_CHARS: usize = 12;
 const NUMERIC_GROUP_SETTINGS: [&str; 2] = ["priority", "silence_seconds"];
 
 /// Reads the version that a group has or gets from its state in an audit record.
-pub fn assigned_version(group: &Value) -> Option<GroupVersion> {
+pub fn assigned_version(group: &Value) -> Option<RevisionRef> {
     version_in(&group["assignment"])
 }
 
-fn version_in(assignment: &Value) -> Option<GroupVersion> {
+fn version_in(assignment: &Value) -> Option<RevisionRef> {
     version_of(if assignment["next"].is_null() { &assignment["settled"] } else { &assignment["next"] })
 }
 
-fn version_of(spec: &Value) -> Option<GroupVersion> {
-    Some(GroupVersion {
+fn version_of(spec: &Value) -> Option<RevisionRef> {
+    Some(RevisionRef {
         name: spec["configuration"].as_str()?.into(),
         parts: spec["parts"].as_array().into_iter().flatten().filter_map(text_of).collect(),
         version: spec["version"].as_u64()?.try_into().ok()?,
-        ..GroupVersion::default()
+        ..RevisionRef::default()
     })
 }
 
@@ -101,7 +101,7 @@ fn is_internal(state: &Value, name: &str) -> bool {
 /// Formats the name and value of a field. Returns `None` for an empty field.
 fn format_field(name: &str, value: &Value) -> Option<(String, String)> {
     if name == "assignment" {
-        let GroupVersion { name, version, .. } = version_in(value)?;
+        let RevisionRef { name, version, .. } = version_in(value)?;
         return Some(("configuration".to_owned(), format!("{name}@{version}")));
     }
     let text = version_of(value).map(|version| version.to_string()).or_else(|| text_of(value))?;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::change_requests::ApprovalReason;
-use crate::groups::GroupVersion;
+use crate::groups::RevisionRef;
 use crate::policies::Violation;
 use crate::replays::ChangeReplay;
 use crate::revisions::VersionFailure;
@@ -124,7 +124,7 @@ pub struct MovedAgents {
 pub struct StartedRollout {
     pub group: Arc<str>,
     pub plan: RolloutPlan,
-    pub to: GroupVersion,
+    pub to: RevisionRef,
     /// The secrets that get a new value. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub renewed_secrets: Vec<Arc<str>>,

@@ -1,4 +1,4 @@
-//! The data gate of a rollout, which compares the data of the agents on the new version with that of the others.
+//! The data gate of a rollout, which compares the data of the agents on the new revision with that of the others.
 
 use std::sync::Arc;
 
@@ -24,17 +24,17 @@ pub struct ExpectedDrop {
 }
 
 named_enum! {
-    /// The result of comparing the data of the new version with that of the old one.
+    /// The result of comparing the data of the new revision with that of the old one.
     DataVerdict {
         /// More reports are needed.
         Pending = "pending",
-        /// The new version seems to lose data, and the next report decides.
+        /// The new revision seems to lose data, and the next report decides.
         Suspect = "suspect",
-        /// The new version delivers its data.
+        /// The new revision delivers its data.
         Ok = "ok",
-        /// The new version loses data, and the old one does not.
+        /// The new revision loses data, and the old one does not.
         Losing = "losing",
-        /// Both versions lose data, so neither is blamed.
+        /// Both revisions lose data, so neither is blamed.
         Backend = "backend",
         /// The agents receive too little data for a verdict.
         TooLittleTraffic = "too_little_traffic",
@@ -60,13 +60,13 @@ pub struct DataCheck {
     /// Whether the configuration itself drops the items, so that `expected_drop` could allow for the loss.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_be_intended: bool,
-    /// The agents on the new version.
+    /// The agents on the new revision.
     pub new: DataSide,
-    /// The agents that still run the old version.
+    /// The agents that still run the old revision.
     pub old: DataSide,
 }
 
-/// The agents on one version that the gate has looked at. In a large group, they are a sample.
+/// The agents on one revision that the gate has looked at. In a large group, they are a sample.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct DataSide {
     pub agents: u32,
@@ -78,7 +78,7 @@ pub struct DataSide {
     pub memory_bytes: Option<u64>,
     /// The sums of their current rates.
     pub signals: SignalRates,
-    /// The sums of their rates before they got the new version, if they are known. Null for the old version.
+    /// The sums of their rates before they got the new revision, if they are known. Null for the old revision.
     pub before: Option<SignalRates>,
     /// Up to three of the agents that lose data.
     #[schema(value_type = Vec<String>)]

@@ -9,7 +9,7 @@ use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
 use crate::OrOther;
-use crate::groups::GroupVersion;
+use crate::groups::RevisionRef;
 use crate::regions::MissingRegion;
 
 endpoints! {
@@ -136,8 +136,8 @@ pub struct FlowSeries {
     pub step_seconds: u32,
     /// The points, oldest first. A period without reports has no point, and is a gap rather than a zero.
     pub points: Vec<FlowPoint>,
-    /// The changes of version within the series, oldest first.
-    pub markers: Vec<VersionMarker>,
+    /// The changes of revision within the series, oldest first.
+    pub markers: Vec<RevisionMarker>,
 }
 
 /// The mean rates of one period.
@@ -152,13 +152,13 @@ pub struct FlowPoint {
     pub cpu_cores: Option<f64>,
 }
 
-/// The time at which an agent or a group began to run another version.
+/// The time at which an agent or a group began to run another revision.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct VersionMarker {
+pub struct RevisionMarker {
     pub at: String,
     pub group: Arc<str>,
-    pub from: Option<GroupVersion>,
-    pub to: GroupVersion,
+    pub from: Option<RevisionRef>,
+    pub to: RevisionRef,
     /// The id of the rollout that made the change.
     pub rollout: String,
 }

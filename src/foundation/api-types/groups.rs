@@ -1,4 +1,4 @@
-//! `/groups`: sets of agents, each defined by a selector, and the versions that are assigned to them.
+//! `/groups`: sets of agents, each defined by a selector, and the revisions that are assigned to them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::data_gate::ExpectedDrop;
 use crate::flow::Switch;
 use crate::packages::PackageVersion;
 use crate::regions::MissingRegion;
-pub use crate::revisions::GroupVersion;
+pub use crate::revisions::RevisionRef;
 pub(crate) use crate::revisions::write_version;
 use crate::rollout_plans::GroupPlan;
 use crate::sources::SourceOwnership;
@@ -30,7 +30,7 @@ endpoints! {
     DELETE_GROUP = DELETE "/api/v1/groups/{name}" query(ChangeQuery);
     /// Retry the blocked revisions of a group
     RETRY_GROUP = POST "/api/v1/groups/{name}/retry" query(ChangeQuery) body(RetryGroup) -> Group;
-    /// Roll a group back to its previous version
+    /// Roll a group back to its previous revision
     ROLL_BACK_GROUP = POST "/api/v1/groups/{name}/rollback" query(GroupRollbackQuery) -> Group;
 }
 
@@ -72,7 +72,7 @@ pub struct GroupRollbackQuery {
     pub dry_run: Option<bool>,
     /// Fails the request with 409 `too_many_affected` if more agents would change.
     pub max_affected: Option<usize>,
-    /// The version to return to instead of the previous one, as `NUMBER` or `NAME@NUMBER`.
+    /// The version of the configuration to return to, as `NUMBER` or `NAME@NUMBER`.
     #[param(pattern = "^([a-z0-9][a-z0-9._-]{0,62}@)?[1-9][0-9]{0,8}$", example = "edge@1")]
     pub to_version: Option<String>,
     /// The number of the revision to return to instead of the previous one.
@@ -242,15 +242,15 @@ pub struct Group {
     pub changed_at: String,
     /// The name of the token that made the last change.
     pub changed_by: Arc<str>,
-    /// The collector of the assigned version. Omitted if the hosts run their own.
+    /// The collector of the assigned revision. Omitted if the hosts run their own.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub collector: Option<PackageVersion>,
-    /// The assigned version: `next` if set, otherwise `settled`.
-    pub configuration: Option<GroupVersion>,
-    /// Connected members that have confirmed the target version.
+    /// The assigned revision: `next` if set, otherwise `settled`.
+    pub configuration: Option<RevisionRef>,
+    /// Connected members that have confirmed the target revision.
     pub up_to_date: usize,
-    /// Connected members that do not run the target version.
+    /// Connected members that do not run the target revision.
     pub outdated: usize,
     /// Disconnected members. They count toward `agents` only, and members that have left count nowhere.
     pub disconnected: usize,
@@ -263,24 +263,24 @@ pub struct Group {
     #[schema(nullable = false)]
     pub effect: Option<Effect>,
     /// The agents on which the latest rollout failed or that it made unhealthy. The filter `failed_in=ID`, with the id in
-    /// `latest_rollout`, lists them. The number is 0 once another version is assigned.
+    /// `latest_rollout`, lists them. The number is 0 once another revision is assigned.
     pub failed: usize,
     /// The id of the group's latest rollout, whether it is open or not.
     pub latest_rollout: Option<String>,
     pub name: Arc<str>,
-    /// The version that is being rolled out.
-    pub next: Option<GroupVersion>,
+    /// The revision that is being rolled out.
+    pub next: Option<RevisionRef>,
     pub pace: Pace,
-    /// The parts of the assigned version in the order in which they are merged, followed by the temporary ones.
+    /// The parts of the assigned revision in the order in which they are merged, followed by the temporary ones.
     pub parts: Vec<Part>,
     /// The standing plan, which takes precedence over `pace`.
     pub plan: Option<GroupPlan>,
-    /// The previous fully rolled-out version, which a rollback restores.
-    pub previous: Option<GroupVersion>,
+    /// The previous fully rolled-out revision, which a rollback restores.
+    pub previous: Option<RevisionRef>,
     pub priority: i32,
-    /// The most recently blocked version.
+    /// The most recently blocked revision.
     pub blocked: Option<BlockedRevision>,
-    /// The hashes of all versions blocked in this group.
+    /// The hashes of all revisions blocked in this group.
     pub blocked_hashes: Vec<String>,
     /// The `ETag`, for use in `If-Match`. It changes with every edit of the group.
     pub resource_version: u64,
@@ -294,11 +294,11 @@ pub struct Group {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub rollout_state: Option<crate::rollouts::RolloutState>,
-    /// The five most common versions among connected members.
-    pub running: Vec<RunningVersion>,
+    /// The five most common revisions among connected members.
+    pub running: Vec<RunningRevision>,
     pub selector: Arc<str>,
-    /// The version that members run until a rollout of `next` reaches them.
-    pub settled: Option<GroupVersion>,
+    /// The revision that members run until a rollout of `next` reaches them.
+    pub settled: Option<RevisionRef>,
     /// The time for which a steady signal or receiver may stop before an incident opens; 0 for never.
     pub silence_seconds: u32,
     /// The source that owns the group. Omitted if there is none.
@@ -322,7 +322,7 @@ pub struct Group {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warnings: Option<Vec<String>>,
-    /// The progress of a slow start, which offers a version to growing batches of agents.
+    /// The progress of a slow start, which offers a revision to growing batches of agents.
     pub slow_start: Option<SlowStartBatch>,
     /// Only with the query parameter `region`: the name of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -379,16 +379,16 @@ pub struct GroupAgents {
     pub name: Arc<str>,
 }
 
-/// A version that members run.
+/// A revision that members run.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct RunningVersion {
+pub struct RunningRevision {
     pub agents: usize,
     pub hash: String,
     pub name: Arc<str>,
     /// The parts, each as `NAME@VERSION`. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<String>,
-    /// The group's revision with this version, if it has one.
+    /// The number of the group's revision, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub revision_number: Option<u32>,
@@ -398,16 +398,16 @@ pub struct RunningVersion {
 /// The current batch of a slow start.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct SlowStartBatch {
-    /// The number of agents that may receive the version so far.
+    /// The number of agents that may receive the revision so far.
     pub agents: u32,
     pub failed: usize,
     pub opened_at: String,
 }
 
-/// A version that failed on too many agents.
+/// A revision that failed on too many agents.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct BlockedRevision {
-    /// The number of agents on which the version failed.
+    /// The number of agents on which the revision failed.
     pub agents: u32,
     pub hash: String,
     /// The most frequent error of those agents.
@@ -420,7 +420,7 @@ pub struct BlockedRevision {
     pub reason: String,
     /// Whether `reason` quotes only a part of `message`.
     pub reason_shortened: bool,
-    /// The group's revision with this version, if it has one.
+    /// The number of the group's revision, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub revision_number: Option<u32>,

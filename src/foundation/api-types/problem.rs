@@ -152,7 +152,7 @@ codes! {
     MethodNotAllowed = "method_not_allowed", METHOD_NOT_ALLOWED, false, "the method is not allowed here";
     /// A group, a configuration or a notification has this name, but not the team of the caller or the request.
     NameTaken = "name_taken", CONFLICT, false, "the name is in use outside the team";
-    /// The version has already been rolled out to the group.
+    /// The revision has already been rolled out to the group.
     NoChange = "no_change", CONFLICT, false, "no agent would change";
     /// No node with this id belongs to the cluster.
     NodeNotFound = "node_not_found", NOT_FOUND, false, "no such node";
@@ -166,7 +166,7 @@ codes! {
     NotReported = "not_reported", NOT_FOUND, false, "the agent has not reported this data";
     /// No revision is blocked in the group.
     NothingBlocked = "nothing_blocked", CONFLICT, false, "nothing is blocked";
-    /// The group has no previous version.
+    /// The group has no previous revision.
     NothingToRollBack = "nothing_to_roll_back", CONFLICT, false, "there is no revision to roll back to";
     /// No notification has this name.
     NotificationNotFound = "notification_not_found", NOT_FOUND, false, "no such notification";
@@ -243,10 +243,10 @@ codes! {
     RolloutOver = "rollout_over", CONFLICT, false, "the rollout has ended";
     /// A paused rollout cannot be promoted.
     RolloutPaused = "rollout_paused", CONFLICT, false, "the rollout is paused";
-    /// All agents in the group may already have the version. The rollout can be rolled back, but
+    /// All agents in the group may already have the revision. The rollout can be rolled back, but
     /// not paused.
     RolloutSettled = "rollout_settled", CONFLICT, false, "the rollout has reached every agent";
-    /// The rollout may already have offered the version to agents. It can be rolled back, but not cancelled.
+    /// The rollout may already have offered the revision to agents. It can be rolled back, but not cancelled.
     RolloutStarted = "rollout_started", CONFLICT, false, "the rollout has started";
     /// The node that had the records of the sample has restarted, or does not answer.
     SampleLost = "sample_lost", CONFLICT, false, "the records of the sample are lost";

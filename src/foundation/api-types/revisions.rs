@@ -47,7 +47,7 @@ pub struct Revision {
     /// The reason why the group cannot return to it, such as a deleted version. Null if it can.
     pub unavailable: Option<String>,
     /// The version and its parts.
-    pub configuration: GroupVersion,
+    pub configuration: RevisionRef,
     /// The volume before and after its latest rollout. It needs volume to be on, and comes a minute after the rollout.
     pub volume: Option<RevisionVolume>,
 }
@@ -96,7 +96,7 @@ impl std::fmt::Display for VersionFailure {
     }
 }
 
-impl GroupVersion {
+impl RevisionRef {
     /// Returns `revision 7`, or the version if it has no number.
     pub fn short_name(&self) -> String {
         self.revision_number.map_or_else(|| self.to_string(), |number| format!("revision {number}"))
@@ -108,9 +108,9 @@ impl GroupVersion {
     }
 }
 
-/// A version by name, number and hash, with its parts.
+/// A revision of a group: its hash, its version and parts, and its number if it has one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct GroupVersion {
+pub struct RevisionRef {
     /// The collector, as `NAME@VERSION`. Omitted if the hosts run their own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -131,7 +131,7 @@ pub struct GroupVersion {
     pub version: u32,
 }
 
-impl fmt::Display for GroupVersion {
+impl fmt::Display for RevisionRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write_version(f, &self.name, self.version, &self.parts)
     }

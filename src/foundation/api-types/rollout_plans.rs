@@ -123,7 +123,7 @@ named_enum! {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RolloutGates {
-    /// The limit for agents that disconnect after they receive the version and do not reconnect.
+    /// The limit for agents that disconnect after they receive the revision and do not reconnect.
     #[schema(maximum = 100)]
     pub disconnected_percent: u32,
     /// The limit for agents that report a failure.
@@ -133,7 +133,7 @@ pub struct RolloutGates {
     pub min_agents: u32,
     /// If the data gate has no evidence, the stage waits for an operator instead of passing.
     pub require_data: bool,
-    /// The limit for agents that become unhealthy after they receive the version and do not recover.
+    /// The limit for agents that become unhealthy after they receive the revision and do not recover.
     #[schema(maximum = 100)]
     pub unhealthy_percent: u32,
 }
@@ -145,14 +145,14 @@ impl Default for RolloutGates {
 }
 
 named_enum! {
-    /// The action to take when a gate reaches its limit. `rollback`, the default, also blocks the version.
+    /// The action to take when a gate reaches its limit. `rollback`, the default, also blocks the revision.
     GateAction {
         Rollback = "rollback",
         Pause = "pause",
     }
 }
 
-/// The hours in which a rollout may offer its version to agents.
+/// The hours in which a rollout may offer its revision to agents.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeWindow {

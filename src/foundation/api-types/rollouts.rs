@@ -1,4 +1,4 @@
-//! `/rollouts`: the changes of a group from one version to another.
+//! `/rollouts`: the changes of a group from one revision to another.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::changes::{ChangeQuery, Effect};
 use crate::data_gate::{DataCheck, ExpectedDrop};
-use crate::groups::GroupVersion;
+use crate::groups::RevisionRef;
 use crate::regions::MissingRegion;
 use crate::rollout_plans::{ChangeWindow, GateAction, NewRollout, RolloutGates, StagePromotion};
 
@@ -26,7 +26,7 @@ endpoints! {
     PAUSE_ALL_ROLLOUTS = POST "/api/v1/rollouts/pause" -> RolloutList;
     /// Resume a paused rollout
     RESUME_ROLLOUT = POST "/api/v1/rollouts/{id}/resume" -> Rollout;
-    /// Roll back to the previous version
+    /// Roll back to the previous revision
     ROLL_BACK_ROLLOUT = POST "/api/v1/rollouts/{id}/rollback" query(RolloutRollbackQuery) -> Rollout;
     /// Promote a rollout to its next stage
     PROMOTE_ROLLOUT = POST "/api/v1/rollouts/{id}/promote" query(PromoteQuery) -> Rollout;
@@ -40,7 +40,7 @@ named_enum! {
     RolloutState {
         /// It has not started.
         Scheduled = "scheduled",
-        /// Agents are offered the version.
+        /// Agents are offered the revision.
         Running = "running",
         /// Every agent has answered, and failures still count.
         Soaking = "soaking",
@@ -48,9 +48,9 @@ named_enum! {
         Waiting = "waiting",
         /// An operator or a gate stopped further offers.
         Paused = "paused",
-        /// Agents are returning to the previous version.
+        /// Agents are returning to the previous revision.
         RollingBack = "rolling_back",
-        /// The group runs the version.
+        /// The group runs the revision.
         Succeeded = "succeeded",
         /// Every connected agent runs what it ran before.
         RolledBack = "rolled_back",
@@ -122,7 +122,7 @@ pub struct RolloutList {
     pub incomplete: Option<Vec<MissingRegion>>,
 }
 
-/// The change of a group from one version to another.
+/// The change of a group from one revision to another.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Rollout {
     /// The last applied log index. Omitted from list items.
@@ -145,8 +145,8 @@ pub struct Rollout {
     pub ended_at: Option<String>,
     /// The errors that agents reported, most frequent first.
     pub failures: Vec<RolloutFailure>,
-    /// The group's previous version.
-    pub from: Option<GroupVersion>,
+    /// The group's previous revision.
+    pub from: Option<RevisionRef>,
     /// The name of the group, which may have been deleted since.
     pub group: Arc<str>,
     #[schema(example = "1042")]
@@ -156,7 +156,7 @@ pub struct Rollout {
     pub reason: Option<String>,
     /// The cause of the pause. Null in every other state.
     pub pause_cause: Option<PauseCause>,
-    /// Whether it cannot go on until any agent that can run the version connects. Omitted if false.
+    /// Whether it cannot go on until any agent that can run the revision connects. Omitted if false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub waits_for_agent: bool,
     /// Planned stages; there are none in `slow-start` and `all-at-once`.
@@ -174,11 +174,11 @@ pub struct Rollout {
     /// The name of the token that started the rollout.
     pub started_by: Arc<str>,
     pub state: RolloutState,
-    pub to: GroupVersion,
+    pub to: RevisionRef,
     /// The secrets that get a new value. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub renewed_secrets: Vec<Arc<str>>,
-    /// The teams that do not get the version, while the group's other teams do. Omitted if there are none.
+    /// The teams that do not get the revision, while the group's other teams do. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped_teams: Vec<StoppedTeam>,
     /// The time at which a scheduled rollout starts, the change window opens, or soaking ends.
@@ -224,31 +224,31 @@ named_enum! {
 }
 
 /// Agent counts of a rollout. `agents` is the total. An agent that is in none of the other counts has not yet received
-/// the version, or has not yet responded.
+/// the revision, or has not yet responded.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RolloutCounts {
     /// All targeted agents. A member of the group counts if it accepts remote configuration, unless it is disconnected
-    /// and was never sent the version.
+    /// and was never sent the revision.
     pub agents: u32,
-    /// Agents that confirmed the version.
+    /// Agents that confirmed the revision.
     pub up_to_date: u32,
     /// Agents that reported a failure.
     pub failed: u32,
-    /// Agents that were sent the version but did not report a result in time.
+    /// Agents that were sent the revision but did not report a result in time.
     pub silent: u32,
-    /// Agents that keep the version after a rollback, because they have no rollback target or it did not work.
+    /// Agents that keep the revision after a rollback, because they have no rollback target or it did not work.
     pub stranded: u32,
-    /// Agents that stayed unhealthy after they were sent the version.
+    /// Agents that stayed unhealthy after they were sent the revision.
     pub unhealthy: u32,
 }
 
-/// A team for which a rollout was stopped. A retry of the group offers it the version again.
+/// A team for which a rollout was stopped. A retry of the group offers it the revision again.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct StoppedTeam {
     /// The gate that stopped the team. Null if the team was stopped only because it held up the other teams.
     pub gate: Option<Gate>,
     pub reason: String,
-    /// Whether its agents were rolled back. Otherwise those that have the version keep it.
+    /// Whether its agents were rolled back. Otherwise those that have the revision keep it.
     pub returned: bool,
     /// Null for the agents without a team.
     pub team: Option<Arc<str>>,
@@ -320,12 +320,12 @@ named_enum! {
 pub struct RolloutPreview {
     pub dry_run: bool,
     pub effect: Effect,
-    pub from: Option<GroupVersion>,
+    pub from: Option<RevisionRef>,
     pub group: Arc<str>,
     pub stages: Vec<StagePreview>,
     /// The time at which the first stage would open; null if it would open immediately.
     pub starts_at: Option<String>,
-    pub to: GroupVersion,
+    pub to: RevisionRef,
     /// Only with the query parameter `region`: the name of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

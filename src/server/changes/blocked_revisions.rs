@@ -9,7 +9,7 @@ use ampora_fleet::state::Fleet;
 
 use crate::ChangeError;
 use crate::effect::Comparison;
-use crate::groups::group_version;
+use crate::groups::revision_ref;
 use crate::members::visit_members;
 
 /// The result of comparing, for each member of a group, the files of a new revision with the files of a blocked
@@ -42,7 +42,7 @@ pub(crate) async fn check(comparison: &Comparison<'_>) -> Result<(), ChangeError
             repeated = find_in_temporary_parts(after, group, &added).await;
         }
         if let Some(blocked) = repeated {
-            let version = group_version(&blocked.spec).to_string();
+            let version = revision_ref(&blocked.spec).to_string();
             return Err(
                 ChangeError::RepeatsBlockedRevision { group: group.name.clone(), version }.in_group(&group.name)
             );

@@ -11,7 +11,7 @@ use ampora_rollouts::impact::Impact;
 
 use crate::effect::Comparison;
 use crate::files::run_collector_checks;
-use crate::groups::group_version;
+use crate::groups::revision_ref;
 use crate::render::Renderer;
 use crate::settings::escalate_for_groups_using;
 use crate::{ChangeContext, ChangeError, OnMissing, RequestedChange, components};
@@ -116,7 +116,7 @@ pub(crate) async fn check_files(
             let mut findings = run_collector_checks(renderer.template(to.template).await?).await?.report.findings;
             escalate_for_groups_using(after, &to.configuration, Some(to.version), &mut findings).await;
             if findings.iter().any(|finding| finding.severity == Severity::Error) {
-                notes.push(format!("the check finds errors in {}, so collectors may reject it", group_version(to)));
+                notes.push(format!("the check finds errors in {}, so collectors may reject it", revision_ref(to)));
             }
         }
         let on_missing = request.group_safeguards.get(name).unwrap_or(&request.safeguards).on_missing;

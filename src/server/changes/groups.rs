@@ -6,7 +6,7 @@ use std::num::NonZeroU16;
 use std::sync::Arc;
 
 use ampora_api_types::flow::Switch;
-use ampora_api_types::groups::{self as rest, GroupVersion};
+use ampora_api_types::groups::{self as rest, RevisionRef};
 use ampora_api_types::rollouts;
 use ampora_collector::variables;
 use ampora_fleet::proposal::{Assign, ExpectedResourceVersion, PutGroup};
@@ -144,24 +144,24 @@ pub fn pace_name(pace: Pace) -> rest::Pace {
     }
 }
 
-/// Returns a version as the API names it.
-pub fn group_version(version: &RevisionSpecRef) -> GroupVersion {
-    GroupVersion {
+/// Returns a revision as the API names it.
+pub fn revision_ref(version: &RevisionSpecRef) -> RevisionRef {
+    RevisionRef {
         collector: version.collector().map(|collector| collector.package.to_string()),
         hash: version.hash.to_string(),
         name: Arc::clone(&version.configuration),
         parts: version.parts().iter().map(|part| format!("{}@{}", part.configuration, part.version)).collect(),
         version: version.version,
-        ..GroupVersion::default()
+        ..RevisionRef::default()
     }
 }
 
 /// Returns a revision of a group as the API names it, with its number.
-pub fn group_revision(fleet: &Fleet, group: &str, spec: &RevisionSpecRef) -> GroupVersion {
+pub fn group_revision(fleet: &Fleet, group: &str, spec: &RevisionSpecRef) -> RevisionRef {
     let revision = fleet.revision_of(group, spec.id);
     let (revision_number, revision_summary) =
         revision.map(|revision| (revision.number, Arc::clone(&revision.summary))).unzip();
-    GroupVersion { revision_number, revision_summary, ..group_version(spec) }
+    RevisionRef { revision_number, revision_summary, ..revision_ref(spec) }
 }
 
 /// Returns the name of a revision in a sentence about its group: `revision 7`, or its versions if it has no number.

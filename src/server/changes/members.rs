@@ -1,6 +1,6 @@
 //! Counts the members of groups by scanning one view of the fleet.
 //!
-//! The *target version* of a group is the version that all its members should eventually run.
+//! The *target revision* of a group is the revision that all its members should eventually run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::scan::AgentScan;
 /// Maximum number of groups listed in the `taken_by` field of a response.
 const TAKEN_BY_MAX: usize = 5;
 
-/// The progress of a group's members toward its target version. Only connected members count as
+/// The progress of a group's members toward its target revision. Only connected members count as
 /// outdated or up to date.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberCounts {
@@ -25,9 +25,9 @@ pub struct MemberCounts {
     pub agents: usize,
     /// Members that are not connected.
     pub disconnected: usize,
-    /// Connected members that can be offered the target version but do not run it.
+    /// Connected members that can be offered the target revision but do not run it.
     pub outdated: usize,
-    /// Members that have confirmed the target version.
+    /// Members that have confirmed the target revision.
     pub up_to_date: usize,
     /// The number of connected members that run each revision, by its hash.
     running_by_hash: BTreeMap<ConfigHash, usize>,
@@ -53,12 +53,12 @@ impl OverlapCounts {
     }
 }
 
-/// The numbers of members that cannot run the target version of their group.
+/// The numbers of members that cannot run the target revision of their group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UnableCounts {
     /// Members of another kind than the configuration is for, such as a bridge instead of a collector.
     pub wrong_kind: usize,
-    /// Members for which the target version cannot be rendered.
+    /// Members for which the target revision cannot be rendered.
     pub unrenderable: usize,
 }
 
@@ -92,7 +92,7 @@ pub struct GroupCounts {
     pub members: MemberCounts,
     /// The agents that belong to other groups.
     pub taken_by: OverlapCounts,
-    /// The members that cannot run the target version.
+    /// The members that cannot run the target revision.
     pub unable: UnableCounts,
 }
 
@@ -154,13 +154,13 @@ impl MemberCounts {
     }
 }
 
-/// Maximum number of versions listed in the `running` field of a response.
+/// Maximum number of revisions listed in the `running` field of a response.
 const RUNNING_MAX: usize = 5;
 
 impl MemberCounts {
-    /// Returns the most common versions among connected members, with their counts. Hashes that
+    /// Returns the most common revisions among connected members, with their counts. Hashes that
     /// match no stored version are omitted.
-    pub fn most_common_versions(&self, fleet: &Fleet, group: &Group) -> Vec<(RevisionSpecRef, usize)> {
+    pub fn most_common_revisions(&self, fleet: &Fleet, group: &Group) -> Vec<(RevisionSpecRef, usize)> {
         let mut running: Vec<_> = self.running_by_hash.iter().collect();
         // The sort is stable, so ties stay in hash order.
         running.sort_by_key(|(_, agents)| std::cmp::Reverse(**agents));

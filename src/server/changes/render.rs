@@ -20,7 +20,7 @@ use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
 use ampora_time::WallTime;
 
-use crate::groups::group_version;
+use crate::groups::revision_ref;
 use crate::parts::{DeclaredPart, DeclaredParts};
 use crate::versions::{hash_files, read_files};
 use crate::{ChangeContext, ChangeError, hidden, secrets};
@@ -247,7 +247,7 @@ impl<'a> Renderer<'a> {
         let variables = all.iter().flat_map(|rendered| rendered.variables.clone()).collect();
         let bytes = all.iter().map(|rendered| size(&rendered.files)).sum();
         let changed = all.into_iter().filter(|rendered| rendered.source.hash != rendered.source.template);
-        let changed = changed.map(|rendered| (group_version(&rendered.found).to_string(), rendered.files)).collect();
+        let changed = changed.map(|rendered| (revision_ref(&rendered.found).to_string(), rendered.files)).collect();
         *version = Some(found.version);
         *rendered = Some(Box::new(Rendered { base: source.clone(), parts: parts.clone(), variables }));
         let version =
@@ -412,7 +412,7 @@ async fn check_syntax(version: &str, files: Files) -> Result<(), ChangeError> {
 }
 
 fn variable_error(group: &Arc<str>, version: &RevisionSpecRef, files: &Files, error: ValueError) -> ChangeError {
-    let version = group_version(version).to_string();
+    let version = revision_ref(version).to_string();
     let Problem::MissingVariables(names) = error.problem else {
         return ChangeError::invalid("/variables", format!("in {version}, {error}"));
     };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ampora_api_types::groups::{Group, GroupVersion, Pace};
+use ampora_api_types::groups::{Group, Pace, RevisionRef};
 use ampora_simulate::{Profile, SimulationPlan};
 use ampora_test_kit::{Node, Wait, requests, within};
 
@@ -56,11 +56,11 @@ impl Fleet {
     }
 
     /// Creates the next version of `edge` and returns the reference to it that a group has if it runs each in turn.
-    pub(crate) fn create_version(&self, yaml: &str) -> GroupVersion {
+    pub(crate) fn create_version(&self, yaml: &str) -> RevisionRef {
         let (version, hash) = self.node.create_version("edge", yaml);
         let from = if version == 1 { String::new() } else { format!("edge@{} → ", version - 1) };
         let (revision_number, revision_summary) = (Some(version), Some(format!("{from}edge@{version}").into()));
-        GroupVersion {
+        RevisionRef {
             parts: Vec::new(),
             name: "edge".into(),
             version,

@@ -112,7 +112,7 @@ actions! {
         RolloutReplace = "rollout.replace": "replaced the open rollout of {target}",
         RolloutResume = "rollout.resume": "resumed the rollout of {target}",
         RolloutRollback = "rollout.rollback": "rolled back {target}",
-        RolloutStart = "rollout.start": "started the rollout of a version to {target}",
+        RolloutStart = "rollout.start": "started the rollout of a revision to {target}",
         RolloutTakeOver = "rollout.take_over": "took over rollout {target} from another cluster",
         SampleDelete = "sample.delete": "deleted a sample of {target}",
         SampleRead = "sample.read": "read a sample of {target}",

@@ -113,11 +113,11 @@ pub struct AgentConfig {
     pub revision_number: Option<u32>,
     /// The summary of that revision.
     pub revision_summary: Option<Arc<str>>,
-    /// The `hash` of the version that the agent should run.
+    /// The `hash` of the revision that the agent should run.
     pub desired_hash: Option<String>,
     pub desired: Option<DesiredVersion>,
-    /// The version that is assigned to the agent's group, if the agent is not offered it. `reason` says why. Null if
-    /// the agent keeps that version because it could not roll back.
+    /// The revision that is assigned to the agent's group, if the agent is not offered it. `reason` says why. Null if
+    /// the agent keeps that revision because it could not roll back.
     pub withheld: Option<DesiredVersion>,
     /// The hash in the agent's latest status report.
     pub reported_hash: Option<String>,

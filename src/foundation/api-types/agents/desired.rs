@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 /// The files that an agent is offered, with its parts merged and its values filled in. Secrets are always redacted.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DesiredConfig {
-    /// The reason why the version of the agent's group cannot be rendered for it. The agent then keeps what it runs.
+    /// The reason why the revision of the agent's group cannot be rendered for it. The agent then keeps what it runs.
     pub error: Option<String>,
     /// The files; none if the agent is offered nothing.
     pub files: Vec<DesiredFile>,

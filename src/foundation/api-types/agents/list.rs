@@ -168,8 +168,8 @@ pub struct RowConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub revision_number: Option<u32>,
-    /// The version that is assigned to the agent's group, if the agent is not offered it. `reason` says why. Null if
-    /// the agent keeps that version because it could not roll back.
+    /// The revision that is assigned to the agent's group, if the agent is not offered it. `reason` says why. Null if
+    /// the agent keeps that revision because it could not roll back.
     pub withheld: Option<DesiredVersion>,
     /// The redacted error if `reason` is `failed`, otherwise empty.
     pub error: Arc<str>,

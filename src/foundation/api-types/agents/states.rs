@@ -30,33 +30,33 @@ closed_enum! {
 closed_enum! {
     /// Whether an agent runs the configuration of its group, or why it does not. The worst comes first.
     ConfigCondition {
-        /// The version of the group failed on the agent, which is then offered its rollback target. Or the rollback
+        /// The revision of the group failed on the agent, which is then offered its rollback target. Or the rollback
         /// failed, or the agent has failed to store the collector.
         Failed = "failed",
-        /// The agent is not offered the version of its group, because that failed on too many agents.
+        /// The agent is not offered the revision of its group, because that failed on too many agents.
         RevisionBlocked = "revision_blocked",
         /// The agent keeps what it runs, because it lacks a label or a component that its files need, its parts conflict,
         /// or the collector has no file for its platform.
         CannotRender = "cannot_render",
-        /// The agent has confirmed the desired version, but its effective configuration lacks some of its pipelines.
+        /// The agent has confirmed the desired revision, but its effective configuration lacks some of its pipelines.
         Diverged = "diverged",
-        /// The agent has not confirmed the desired version yet.
+        /// The agent has not confirmed the desired revision yet.
         Applying = "applying",
-        /// The agent gets the desired version once it has stored its collector.
+        /// The agent gets the desired revision once it has stored its collector.
         Downloading = "downloading",
         /// The rollout has not reached the agent yet.
         Waiting = "waiting",
         /// The agent keeps what it runs until an operator starts a rollout, as after a restore.
         Held = "held",
-        /// The agent is not connected. It is offered the desired version when it reconnects.
+        /// The agent is not connected. It is offered the desired revision when it reconnects.
         Offline = "offline",
         /// The agent does not accept remote configuration.
         RemoteConfigUnsupported = "remote_config_unsupported",
         /// The version of the group is made for another kind of agent, and is not offered to this one.
         WrongKind = "wrong_kind",
-        /// The agent was sent the desired version, but cannot report whether it runs it.
+        /// The agent was sent the desired revision, but cannot report whether it runs it.
         Unknown = "unknown",
-        /// The agent runs the version of its group.
+        /// The agent runs the revision of its group.
         Current = "current",
         /// No configuration is assigned to the agent.
         Unmanaged = "unmanaged",
@@ -94,7 +94,7 @@ impl ConfigCondition {
         }
     }
 
-    /// Returns `true` if the agent accepts configuration and has not confirmed the desired version, or has diverged
+    /// Returns `true` if the agent accepts configuration and has not confirmed the desired revision, or has diverged
     /// from it.
     pub fn is_drifted(self) -> bool {
         matches!(self, Self::Failed | Self::Diverged | Self::Applying | Self::Downloading | Self::Offline)

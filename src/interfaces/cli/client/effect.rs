@@ -75,7 +75,7 @@ pub(super) fn diffs_text(effect: &Effect) -> String {
 mod tests {
     use ampora_api_types::change_requests::{ApprovalCause, ApprovalReason};
     use ampora_api_types::changes::{Destinations, EndedRollout, MovedAgents, StartedRollout};
-    use ampora_api_types::groups::GroupVersion;
+    use ampora_api_types::groups::RevisionRef;
     use ampora_api_types::rollouts::{RolloutPlan, RolloutState};
     use insta::assert_snapshot;
 
@@ -86,7 +86,7 @@ mod tests {
     }
 
     fn started(group: &str, plan: RolloutPlan) -> StartedRollout {
-        let to = GroupVersion { name: "edge".into(), version: 4, ..GroupVersion::default() };
+        let to = RevisionRef { name: "edge".into(), version: 4, ..RevisionRef::default() };
         StartedRollout { group: group.into(), plan, to, renewed_secrets: Vec::new(), starts_at: None, plan_of: None }
     }
 

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use ampora_api_types::change_requests::Approval;
 use ampora_api_types::client::Reply;
 use ampora_api_types::flow::Switch;
-use ampora_api_types::groups::{BlockedRevision, Group, GroupList, GroupVersion, LIST_GROUPS, SHOW_GROUP};
+use ampora_api_types::groups::{BlockedRevision, Group, GroupList, LIST_GROUPS, RevisionRef, SHOW_GROUP};
 use ampora_api_types::rollouts::RolloutPlan;
 use clap::Subcommand;
 
@@ -170,7 +170,7 @@ fn with_progress(table: Table<'_, Group>) -> Table<'_, Group> {
 }
 
 /// Formats a revision for the column `REVISION`, such as `7: added part cut`.
-pub(super) fn revision_cell(revision: &GroupVersion) -> String {
+pub(super) fn revision_cell(revision: &RevisionRef) -> String {
     match (revision.revision_number, &revision.revision_summary) {
         (Some(number), Some(summary)) => format!("{number}: {summary}"),
         (Some(number), None) => number.to_string(),
@@ -216,7 +216,7 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     if let Some(blocked) = &group.blocked {
         let BlockedRevision { hash, name, parts, version, revision_number, .. } = blocked.clone();
         let revision =
-            GroupVersion { hash, name, parts, version, revision_number, revision_summary: None, collector: None };
+            RevisionRef { hash, name, parts, version, revision_number, revision_summary: None, collector: None };
         lines.push(("blocked", format!("{}: {}", cell(revision.short_name()), cell(&blocked.reason))));
         let error = blocked.message.trim_end();
         lines.extend(blocked.reason_shortened.then(|| ("error", escape_lines(error))));

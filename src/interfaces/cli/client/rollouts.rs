@@ -10,7 +10,7 @@ pub(super) mod start;
 use ampora_api_types::change_requests::ChangeRequestList;
 use ampora_api_types::client::Reply;
 use ampora_api_types::endpoint::Endpoint;
-use ampora_api_types::groups::{GroupVersion, RETRY_GROUP, RetryGroup, SHOW_GROUP};
+use ampora_api_types::groups::{RETRY_GROUP, RetryGroup, RevisionRef, SHOW_GROUP};
 use ampora_api_types::rollouts::{
     LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutCounts, RolloutList,
     RolloutListQuery, RolloutState, SHOW_ROLLOUT,
@@ -360,7 +360,7 @@ fn table<'a>(list: &'a RolloutList, options: &RenderOptions) -> Table<'a, Rollou
         .column("FAILED", |rollout| failed_count(&rollout.counts))
         .column("STARTED", |rollout| age(&rollout.started_at, options.now))
         .wide("BY", |rollout| &rollout.started_by)
-        .wide("FROM", |rollout| optional(rollout.from.as_ref().map(GroupVersion::short_name)))
+        .wide("FROM", |rollout| optional(rollout.from.as_ref().map(RevisionRef::short_name)))
         .wide("PLAN", |rollout| &rollout.plan)
         .wide("ENDED", |rollout| optional(rollout.ended_at.as_ref().map(|at| age(at, options.now))))
 }
@@ -369,7 +369,7 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     let mut lines = vec![
         ("rollout", cell(format_args!("{} {}", rollout.group, rollout.to.full_name()))),
         ("id", cell(&rollout.id)),
-        ("before", optional(rollout.from.as_ref().map(GroupVersion::full_name))),
+        ("before", optional(rollout.from.as_ref().map(RevisionRef::full_name))),
         ("plan", cell(&rollout.plan)),
         ("state", spaced(&rollout.state)),
     ];

@@ -14,7 +14,7 @@ use ampora_time::timestamp::rfc3339;
 use crate::apply::group_differences;
 use crate::content::scope;
 use crate::effect::Comparison;
-use crate::groups::{group_version, plan_name};
+use crate::groups::{plan_name, revision_ref};
 use crate::rollouts::preview::agents_by_stage;
 
 /// The maximum number of groups whose stages are counted. Each count scans the agents.
@@ -102,7 +102,7 @@ fn group_details(comparison: &Comparison<'_>, old: Option<&Group>, new: &Group) 
     let blocked_revisions = comparison.before.blocked_revisions(&new.name).iter();
     let unblocked =
         blocked_revisions.filter(|blocked| comparison.after.blocked_revision(&new.name, blocked.spec.id).is_none());
-    lines.extend(unblocked.map(|blocked| format!("{} is no longer blocked", group_version(&blocked.spec))));
+    lines.extend(unblocked.map(|blocked| format!("{} is no longer blocked", revision_ref(&blocked.spec))));
     let is_retry = |edit: &Edit| matches!(edit, Edit::RetryGroup { name, .. } if *name == new.name);
     if old.is_some_and(|old| old.withdrawn.is_some()) && comparison.change.edits.iter().any(is_retry) {
         lines.push("withdrawn revision allowed again".to_owned());

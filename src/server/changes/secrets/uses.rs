@@ -14,7 +14,7 @@ use ampora_fleet::state::Fleet;
 use ampora_rollouts::impact::Impact;
 
 use crate::effect::Comparison;
-use crate::groups::group_version;
+use crate::groups::revision_ref;
 use crate::{ChangeContext, ChangeError};
 
 /// The maximum number of warnings about one change.
@@ -48,7 +48,7 @@ pub(crate) fn resolve(
         };
         let Place { line, .. } = reference.place;
         let detail =
-            format!("{} in {} uses the secret {name}, which {problem}", reference.place, group_version(version));
+            format!("{} in {} uses the secret {name}, which {problem}", reference.place, revision_ref(version));
         return Err(ChangeError::SecretMissing { errors: vec![at_line(line, &detail)], detail });
     }
     Ok(used)

@@ -52,8 +52,8 @@ section! {
 section! {
     /// Rollout settings.
     RolloutSection {
-        /// Number of failing agents that blocks a version in a group until an operator retries it. A
-        /// settled version must also fail on 5 % of the connected agents.
+        /// Number of failing agents that blocks a revision in a group until an operator retries it. A
+        /// settled revision must also fail on 5 % of the connected agents.
         block_after_failures: u32 = 3 => integer("number", 1..=1_000);
         /// Time that slow start waits for an agent to confirm. After it, the agent leaves the batch without enlarging
         /// the next one.

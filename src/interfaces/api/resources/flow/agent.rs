@@ -2,7 +2,7 @@
 
 use ampora_api_types::flow::{
     AgentFlow, AgentLogs, AgentLogsQuery, ExporterFlow, FlowSeries, FlowState, LogLine, ProcessorFlow, ReceiverFlow,
-    SilenceCause, VersionMarker,
+    RevisionMarker, SilenceCause,
 };
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Delivery, ExporterRates, ProcessorRates, ReceiverRates, Report};
@@ -51,7 +51,7 @@ pub(super) async fn flow(
     Ok(Json(body(&figures, markers(&fleet, &agent, api.backend.now()))))
 }
 
-fn markers(fleet: &Fleet, agent: &IndexedAgent, now: Now) -> Vec<VersionMarker> {
+fn markers(fleet: &Fleet, agent: &IndexedAgent, now: Now) -> Vec<RevisionMarker> {
     let Some((attempt, rollout)) =
         agent.record.attempt().and_then(|attempt| Some((attempt, fleet.rollout_of(attempt)?)))
     else {
@@ -61,7 +61,7 @@ fn markers(fleet: &Fleet, agent: &IndexedAgent, now: Now) -> Vec<VersionMarker> 
     values::markers(fleet, rollout, offered_at, now.wall_time - HOUR_MS).collect()
 }
 
-fn body(AgentFigures { status, report, losing_since, hour }: &AgentFigures, markers: Vec<VersionMarker>) -> AgentFlow {
+fn body(AgentFigures { status, report, losing_since, hour }: &AgentFigures, markers: Vec<RevisionMarker>) -> AgentFlow {
     let report = report.as_ref();
     let signals = |report: &Report| {
         let rates = values::signal_rates(&report.signals, |signal| {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ampora_api_types::flow::{
     self as rest, DestinationFlow, FleetFlow, FlowAgents, FlowEdge, FlowPoint, FlowSeries, FlowState, FullestQueue,
-    GroupFlow, SilenceCause, SilentAgents, VersionMarker,
+    GroupFlow, RevisionMarker, SilenceCause, SilentAgents,
 };
 use ampora_changes::groups::switch_name;
 use ampora_fleet::records::Role;
@@ -218,7 +218,7 @@ impl Overview {
         rows.collect()
     }
 
-    fn markers(&self, fleet: &Fleet) -> Vec<VersionMarker> {
+    fn markers(&self, fleet: &Fleet) -> Vec<RevisionMarker> {
         let rollouts = fleet.rollouts(None).filter(|rollout| rollout.changed_at >= self.since || rollout.is_open());
         let rollouts = rollouts.filter(|rollout| {
             self.traffic.groups.contains_key(&Some(Arc::clone(&rollout.group))) && rollout.may_have_offered()

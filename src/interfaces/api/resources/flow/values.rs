@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::flow::{FlowPoint, Rates, SignalRates, SilenceCause, VersionMarker};
+use ampora_api_types::flow::{FlowPoint, Rates, RevisionMarker, SignalRates, SilenceCause};
 use ampora_changes::groups::group_revision;
 use ampora_fleet::records::{RevisionSpecRef, Rollout, RolloutState};
 use ampora_fleet::state::Fleet;
@@ -81,8 +81,8 @@ pub(super) fn markers(
     rollout: &Rollout,
     offered_at: WallTime,
     since: WallTime,
-) -> impl Iterator<Item = VersionMarker> {
-    let marker = move |(at, from, to): (WallTime, Option<&RevisionSpecRef>, &RevisionSpecRef)| VersionMarker {
+) -> impl Iterator<Item = RevisionMarker> {
+    let marker = move |(at, from, to): (WallTime, Option<&RevisionSpecRef>, &RevisionSpecRef)| RevisionMarker {
         at: rfc3339(at),
         group: Arc::clone(&rollout.group),
         from: from.map(|from| group_revision(fleet, &rollout.group, from)),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::groups::{self as rest, GroupVersion, RunningVersion, SlowStartBatch};
+use ampora_api_types::groups::{self as rest, RevisionRef, RunningRevision, SlowStartBatch};
 use ampora_changes::approval::approval_name;
 use ampora_changes::groups::{group_revision, pace_name, switch_name};
 use ampora_changes::members::MemberCounts;
@@ -59,9 +59,9 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         rollout: fleet.open_rollout(&group.name).map(|open| open.id.to_string()),
         rollout_state: fleet.open_rollout(&group.name).map(|open| phase::state(open)),
         running: counts
-            .most_common_versions(fleet, group)
+            .most_common_revisions(fleet, group)
             .into_iter()
-            .map(|(version, agents)| running_version(revision(&version), agents))
+            .map(|(spec, agents)| running_revision(revision(&spec), agents))
             .collect(),
         selector: group.selector.source.clone(),
         settled: group.settled.as_ref().map(revision),
@@ -98,9 +98,9 @@ pub(super) fn hide_values(variables: &mut Variables) {
     variables.values_mut().for_each(|value| *value = ampora_redact::REPLACEMENT.into());
 }
 
-fn running_version(version: GroupVersion, agents: usize) -> RunningVersion {
-    let GroupVersion { hash, name, parts, revision_number, version, .. } = version;
-    RunningVersion { agents, hash, name, parts, revision_number, version }
+fn running_revision(revision: RevisionRef, agents: usize) -> RunningRevision {
+    let RevisionRef { hash, name, parts, revision_number, version, .. } = revision;
+    RunningRevision { agents, hash, name, parts, revision_number, version }
 }
 
 /// Returns the current batch, if a slow start is in progress.
@@ -116,7 +116,7 @@ fn current_batch(rollout: &Rollout) -> Option<SlowStartBatch> {
     })
 }
 
-fn blocked_revision_body(blocked: &BlockedRevision, version: GroupVersion) -> rest::BlockedRevision {
+fn blocked_revision_body(blocked: &BlockedRevision, version: RevisionRef) -> rest::BlockedRevision {
     rest::BlockedRevision {
         agents: blocked.failures,
         hash: version.hash,

@@ -14,7 +14,7 @@ const ETAG_DESCRIPTION: &str = "The resource version, for use in `If-Match`.";
 
 pub(in crate::resources) const RESOURCE: Resource = Resource {
     tag: "groups",
-    text: "Sets of agents and their assigned versions.",
+    text: "Sets of agents and their assigned revisions.",
     team_routes: &[routes],
     cluster_routes: &[],
     parameters: &[PathParameter::NAME],

@@ -1,7 +1,7 @@
 //! Warnings about a group's selector, assignment, variables and flow.
 
 use ampora_base::tasks::heavy;
-use ampora_changes::groups::group_version;
+use ampora_changes::groups::revision_ref;
 use ampora_changes::members::UnableCounts;
 use ampora_changes::versions::read_files;
 use ampora_collector::check::SourceFile;
@@ -49,7 +49,7 @@ async fn flow_warning(api: &Api, group: &Group) -> Option<String> {
         let sources: Vec<_> = files.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
         own_metrics::conflict(&sources)
     });
-    Some(format!("in service::telemetry::metrics of {}, {}", group_version(spec), conflict.await.ok()??))
+    Some(format!("in service::telemetry::metrics of {}, {}", revision_ref(spec), conflict.await.ok()??))
 }
 
 /// Returns a warning if agents run with older values of variables than those that are stored in the group.

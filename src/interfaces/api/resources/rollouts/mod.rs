@@ -1,4 +1,4 @@
-//! `/rollouts`: starts, lists and controls rollouts, which move a group of agents to another configuration version.
+//! `/rollouts`: starts, lists and controls rollouts, which move a group of agents to another revision.
 
 mod data_gate;
 mod import;

@@ -14,7 +14,7 @@ use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
 
 pub(in crate::resources) const RESOURCE: Resource = Resource {
     tag: "rollouts",
-    text: "Changes of a group from one version to another.",
+    text: "Changes of a group from one revision to another.",
     team_routes: &[routes],
     cluster_routes: &[],
     parameters: &[PathParameter::number("{id}", "The number of a rollout.", "1042")],
@@ -25,7 +25,7 @@ fn routes() -> Vec<Route> {
         Route::new(LIST_ROLLOUTS, VIEWER, list)
             .across_regions(AcrossRegions::List)
             .description(
-                "Every change of a group's version is a rollout. A group has at most one open \
+                "Every change of a group's revision is a rollout. A group has at most one open \
              rollout. Up to 10000 finished rollouts are retained for 90 days.",
             )
             .returns(200, "A page of results"),
@@ -35,7 +35,7 @@ fn routes() -> Vec<Route> {
             .errors(&[Code::InvalidParameter, Code::RolloutNotFound]),
         describe_command(Route::write(PAUSE_ROLLOUT, OPERATOR, pause))
             .description(
-                "Agents that received the version keep it. No other agent receives it, even if it \
+                "Agents that received the revision keep it. No other agent receives it, even if it \
              connects later. Returns 409 `rollout_settled` if every agent may already have it.",
             )
             .errors(&[Code::RolloutSettled]),
@@ -45,7 +45,7 @@ fn routes() -> Vec<Route> {
         describe_command(Route::write(RESUME_ROLLOUT, OPERATOR, resume)).description("The gates count from zero."),
         describe_command(Route::change(ROLL_BACK_ROLLOUT, rollback))
             .description(
-                "Every agent that was sent the version returns to what it ran before: connected agents immediately, \
+                "Every agent that was sent the revision returns to what it ran before: connected agents immediately, \
                  and others when they connect. A dry run answers with the rollout as it would be.",
             )
             .errors(&[Code::SecretRevoked]),

@@ -13,7 +13,7 @@ use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::Problem;
 use crate::http::run_change::{ChangeOutcome, NotApplied, run_change};
 
-/// `POST /rollouts/{id}/pause`: stops offering the version to more agents.
+/// `POST /rollouts/{id}/pause`: stops offering the revision to more agents.
 pub(super) async fn pause(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
@@ -69,7 +69,7 @@ pub(super) async fn promote(
     steer(&api, &write, &id, RolloutCommand::Promote { stage_index }).await
 }
 
-/// `POST /rollouts/{id}/cancel`: withdraws a rollout that has not offered its version to any agent.
+/// `POST /rollouts/{id}/cancel`: withdraws a rollout that has not offered its revision to any agent.
 pub(super) async fn cancel(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,

@@ -70,7 +70,7 @@ fn unset_removes_several_settings() {
 
 #[test]
 fn a_revision_without_a_number_is_named_by_its_version() {
-    let plain = |it: GroupVersion| GroupVersion { revision_number: None, revision_summary: None, ..it };
+    let plain = |it: RevisionRef| RevisionRef { revision_number: None, revision_summary: None, ..it };
     let group = rolling_out();
     let group = Group { settled: group.settled.map(plain), next: group.next.map(plain), ..group };
     assert_eq!(assigned_text(&group), "edge@2 (edge@3, rolling out)");
@@ -143,8 +143,8 @@ fn invalid_options_are_rejected() {
     }
 }
 
-pub(in crate::client) fn version(name: &str, version: u32) -> GroupVersion {
-    GroupVersion {
+pub(in crate::client) fn version(name: &str, version: u32) -> RevisionRef {
+    RevisionRef {
         parts: Vec::new(),
         collector: None,
         hash: format!("hash{version}"),

@@ -2,7 +2,7 @@
 
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::endpoint::Precondition;
-use ampora_api_types::groups::{Group, GroupRollbackQuery, GroupVersion, ROLL_BACK_GROUP, SHOW_GROUP};
+use ampora_api_types::groups::{Group, GroupRollbackQuery, ROLL_BACK_GROUP, RevisionRef, SHOW_GROUP};
 use ampora_api_types::rollouts::{ROLL_BACK_ROLLOUT, RolloutRollbackQuery, RolloutState, SHOW_ROLLOUT};
 
 use super::{DETAILS, DRY_RUN, Target, TargetArgs};
@@ -126,7 +126,7 @@ async fn roll_back_group(
 
 const WOULD_RETURN: Renderers<Group> = Renderers {
     text: |group, options| {
-        let to = group.configuration.as_ref().map_or("no revision".to_owned(), GroupVersion::full_name);
+        let to = group.configuration.as_ref().map_or("no revision".to_owned(), RevisionRef::full_name);
         cell(format_args!("{} would return to {to}", group.name)) + "\n" + &(groups::DRY_RUN.text)(group, options)
     },
     names: groups::DRY_RUN.names,

@@ -1,9 +1,9 @@
 /** The changes of revision that a chart marks. */
-import type { FlowSeries, VersionMarker } from '~/api/types'
+import type { FlowSeries, RevisionMarker } from '~/api/types'
 import type { Marker } from '~/charts/markers'
 import { revisionName } from '~/domain/format'
 
-const changeOf = ({ group, from, to }: VersionMarker) =>
+const changeOf = ({ group, from, to }: RevisionMarker) =>
   `${group} ${(from?.revision_number ?? 0) > (to.revision_number ?? Infinity) ? 'back to ' : ''}${revisionName(to)}`
 
 /**
@@ -12,7 +12,7 @@ const changeOf = ({ group, from, to }: VersionMarker) =>
  */
 export function markersOf({ markers }: FlowSeries, isShort = false): Marker[] {
   const changes = markers.filter(({ from, to }) => from && from.hash !== to.hash)
-  const isRepeated = ({ group, to }: VersionMarker, index: number) =>
+  const isRepeated = ({ group, to }: RevisionMarker, index: number) =>
     changes.slice(0, index).findLast((earlier) => earlier.group === group)?.to.hash === to.hash
   return changes
     .filter((marker, index) => !isRepeated(marker, index))

@@ -1,5 +1,5 @@
 /** The changes of one agent's version. */
-import type { HistoryItem, Rollout, VersionMarker } from '~/api/types'
+import type { HistoryItem, RevisionMarker, Rollout } from '~/api/types'
 
 /** A history event about the agent's configuration. */
 export type StatusEvent = Pick<HistoryItem, 'at' | 'kind' | 'body'>
@@ -8,7 +8,7 @@ export type StatusEvent = Pick<HistoryItem, 'at' | 'kind' | 'body'>
 const CAUSE_MS = 180_000
 
 /** Returns the change that was made shortly before a loss began. */
-export const changeBefore = (markers: VersionMarker[], losingSince: string | null) =>
+export const changeBefore = (markers: RevisionMarker[], losingSince: string | null) =>
   markers.findLast(({ at }) => {
     const delay = Date.parse(losingSince ?? '') - Date.parse(at)
     return delay >= 0 && delay < CAUSE_MS
@@ -18,7 +18,7 @@ export const changeBefore = (markers: VersionMarker[], losingSince: string | nul
  * Adds the versions that an agent has applied to the markers of its flow, which cover only its latest rollout. Events
  * contain hashes, and the rollouts of the agent's group name them. The result may name a change twice.
  */
-export function withApplied(markers: VersionMarker[], events: StatusEvent[], rollouts: Rollout[]): VersionMarker[] {
+export function withApplied(markers: RevisionMarker[], events: StatusEvent[], rollouts: Rollout[]): RevisionMarker[] {
   const known = rollouts.flatMap(({ id, group, from, to }) =>
     (from ? [to, from] : [to]).map((version) => ({ rollout: id, group, to: version })),
   )

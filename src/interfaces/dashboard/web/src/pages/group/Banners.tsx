@@ -9,7 +9,7 @@ import { BlockedNote } from '~/changes/BlockedNote'
 import { ChangeDialog } from '~/changes/ChangeDialog'
 import { Violations } from '~/changes/Violations'
 import { capitalize, leading, plural, revisionName, sentence } from '~/domain/format'
-import { blockOf, runningVersion } from '~/domain/group'
+import { blockOf, runningRevision } from '~/domain/group'
 import { concernsGroup, severityTone } from '~/domain/incidents'
 import { isOpen, losingOf, progressText, rolloutView, sharesOf, stagePosition, strandedText } from '~/domain/rollout'
 import type { Tone } from '~/domain/tones'
@@ -127,7 +127,7 @@ function RolloutNote({ rollout, hasArrived }: { rollout: Rollout; hasArrived: bo
 function HeldNote({ group }: { group: Group }) {
   const held = useMemberCounts(group.name).data?.by.config?.held
   const [isOpened, { open, close }] = useDisclosure(false)
-  const running = runningVersion(group)
+  const running = runningRevision(group)
   if (!held || !running) return null
   const { name, version } = running
   const verb = `Roll out ${name}@${version}`

@@ -5,7 +5,7 @@ import { useState } from 'react'
 import { putGroup } from '~/api/groups'
 import { packagesQuery } from '~/api/packages'
 import { SCOPE } from '~/api/scope'
-import type { Group, GroupVersion } from '~/api/types'
+import type { Group, RevisionRef } from '~/api/types'
 import { ChangeDialog } from '~/changes/ChangeDialog'
 import { VersionFields } from '~/changes/VersionFields'
 import { packageName } from '~/domain/collector'
@@ -33,7 +33,7 @@ export function Collector({ group }: { group: Group }) {
 
 interface DialogProps {
   group: Group
-  files: GroupVersion
+  files: RevisionRef
   names: string[]
   onClose: () => void
 }
