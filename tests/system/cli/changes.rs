@@ -17,7 +17,7 @@ pub(super) fn fleet_on_first_version() -> (Node, Agent) {
     run_line(&node, "groups put prod --selector env=prod --config edge@1 --plan all-at-once").ok();
     agent.wait_for_offers(1);
     agent.apply();
-    eventually("the confirmation", || json(&node, "groups show prod")["confirmed"] == 1);
+    eventually("the confirmation", || json(&node, "groups show prod")["up_to_date"] == 1);
     (node, agent)
 }
 
@@ -56,7 +56,7 @@ fn deleting_a_group_that_manages_agents_needs_confirmation() {
 fn a_rollback_that_leaves_nothing_assigned_needs_confirmation() {
     let (node, _agent) = fleet_on_first_version();
     run_line(&node, "groups put new --selector * --priority 10 --config edge@2 --plan 100 --soak 1h").ok();
-    assert_contains(&run_line(&node, "rollouts rollback new").failed(1), &["--to VERSION", "--yes"]);
+    assert_contains(&run_line(&node, "rollouts rollback new").failed(1), &["--to-version VERSION", "--yes"]);
     assert_contains(&run_line(&node, "rollouts rollback new --yes").ok(), &["nothing is assigned"]);
 }
 
@@ -80,16 +80,16 @@ fn a_standing_plan_holds_until_an_option_sets_it_aside() {
 }
 
 #[test]
-fn a_second_advance_does_not_skip_the_next_soak() {
+fn a_second_promotion_does_not_skip_the_next_soak() {
     let (node, _agent) = fleet_on_first_version();
     let id = start_by_standing_plan(&node);
-    node.until_rollout(&id, "the first stage", |rollout| rollout.stage == Some(0));
-    let advance = |options: &str| run_line(&node, &format!("rollouts advance {id} {options}"));
-    assert_contains(&advance("--stage 2").failed(1), &["has not opened"]);
-    advance("--stage 1").ok();
-    node.until_rollout(&id, "the second stage", |rollout| rollout.stage == Some(1));
-    assert_contains(&advance("--stage 1").failed(0), &["nothing was changed"]);
-    assert_contains(&advance("").failed(1), &["cannot ask for confirmation", "--stage 2 or --yes"]);
+    node.until_rollout(&id, "the first stage", |rollout| rollout.stage_index == Some(0));
+    let promote = |options: &str| run_line(&node, &format!("rollouts promote {id} {options}"));
+    assert_contains(&promote("--stage 2").failed(1), &["has not opened"]);
+    promote("--stage 1").ok();
+    node.until_rollout(&id, "the second stage", |rollout| rollout.stage_index == Some(1));
+    assert_contains(&promote("--stage 1").failed(0), &["nothing was changed"]);
+    assert_contains(&promote("").failed(1), &["cannot ask for confirmation", "--stage 2 or --yes"]);
     assert_eq!(node.rollout(&id).stages[1].closed_at, None);
 }
 

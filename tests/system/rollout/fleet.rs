@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ampora_api_types::groups::{Group, GroupVersion, PlanPreset};
+use ampora_api_types::groups::{Group, PlanPreset, RevisionRef};
 use ampora_simulate::{Profile, SimulationPlan};
 use ampora_test_kit::{Node, Wait, requests, within};
 
@@ -43,7 +43,7 @@ impl Fleet {
         let fleet = Self::start(count, profile, settings);
         fleet.create_version(GOOD_CONFIG);
         fleet.node.call(&requests::put_group("all", &requests::assigning_at_once("edge", "*")));
-        fleet.until("all agents run the good version", |group| group.confirmed == count);
+        fleet.until("all agents run the good version", |group| group.up_to_date == count);
         fleet
     }
 
@@ -56,11 +56,11 @@ impl Fleet {
     }
 
     /// Creates the next version of `edge` and returns the reference to it that a group has if it runs each in turn.
-    pub(crate) fn create_version(&self, yaml: &str) -> GroupVersion {
+    pub(crate) fn create_version(&self, yaml: &str) -> RevisionRef {
         let (version, hash) = self.node.create_version("edge", yaml);
         let from = if version == 1 { String::new() } else { format!("edge@{} → ", version - 1) };
         let (revision_number, revision_summary) = (Some(version), Some(format!("{from}edge@{version}").into()));
-        GroupVersion {
+        RevisionRef {
             parts: Vec::new(),
             name: "edge".into(),
             version,
@@ -82,7 +82,7 @@ impl Fleet {
         let fleet =
             Self { agents: simulated::Fleet::start(plan(&[&self.node], count, Profile::Idle)), node: self.node };
         fleet.until("only some agents are connected and run the configuration", |group| {
-            group.confirmed == count && group.disconnected == before - count
+            group.up_to_date == count && group.disconnected == before - count
         });
         fleet
     }

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use ampora_api_types::change_requests::Approval;
 use ampora_api_types::client::Reply;
 use ampora_api_types::flow::Switch;
-use ampora_api_types::groups::{BlockedRevision, Group, GroupList, GroupVersion, LIST_GROUPS, SHOW_GROUP};
+use ampora_api_types::groups::{BlockedRevision, Group, GroupList, LIST_GROUPS, RevisionRef, SHOW_GROUP};
 use clap::Subcommand;
 
 use self::delete::DeleteArgs;
@@ -162,14 +162,14 @@ pub(super) fn overview(groups: &[Group], options: &RenderOptions) -> String {
 fn with_progress(table: Table<'_, Group>) -> Table<'_, Group> {
     table
         .column("AGENTS", connected_text)
-        .column("UP TO DATE", |group| group.confirmed)
-        .column("TO CHANGE", |group| group.affected)
+        .column("UP TO DATE", |group| group.up_to_date)
+        .column("OUTDATED", |group| group.outdated)
         .column("FAILED", |group| group.failed)
         .column("RUNS", assigned_text)
 }
 
 /// Formats a revision for the column `REVISION`, such as `7: added part cut`.
-pub(super) fn revision_cell(revision: &GroupVersion) -> String {
+pub(super) fn revision_cell(revision: &RevisionRef) -> String {
     match (revision.revision_number, &revision.revision_summary) {
         (Some(number), Some(summary)) => format!("{number}: {summary}"),
         (Some(number), None) => number.to_string(),
@@ -215,7 +215,7 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     if let Some(blocked) = &group.blocked {
         let BlockedRevision { hash, name, parts, version, revision_number, .. } = blocked.clone();
         let revision =
-            GroupVersion { hash, name, parts, version, revision_number, revision_summary: None, collector: None };
+            RevisionRef { hash, name, parts, version, revision_number, revision_summary: None, collector: None };
         lines.push(("blocked", format!("{}: {}", cell(revision.short_name()), cell(&blocked.reason))));
         let error = blocked.message.trim_end();
         lines.extend(blocked.reason_shortened.then(|| ("error", escape_lines(error))));
@@ -262,7 +262,7 @@ fn is_blocked(group: &Group) -> bool {
 /// Formats the numbers of connected and offline members.
 fn connected_text(group: &Group) -> String {
     let disconnected = group.disconnected;
-    let connected = group.matched.saturating_sub(disconnected);
+    let connected = group.agents.saturating_sub(disconnected);
     match disconnected {
         0 => connected.to_string(),
         _ => format!("{connected} (+{disconnected} offline)"),
@@ -288,10 +288,10 @@ fn recovery_hint(group: &Group) -> Option<String> {
 /// Formats the rollout progress of the members.
 fn progress_text(group: &Group) -> String {
     let mut text = format!(
-        "{}, {} up to date, {} to change",
-        agents_text(group.matched.saturating_sub(group.disconnected)),
-        group.confirmed,
-        group.affected,
+        "{}, {} up to date, {} outdated",
+        agents_text(group.agents.saturating_sub(group.disconnected)),
+        group.up_to_date,
+        group.outdated,
     );
     if let disconnected @ 1.. = group.disconnected {
         text.push_str(&format!("; {disconnected} more offline"));
@@ -327,7 +327,7 @@ fn dry_run_text(group: &Group) -> String {
     format!(
         "{} would have {}\n{}{}{DRY_RUN_NOTICE}",
         cell(&group.name),
-        agents_text(group.matched),
+        agents_text(group.agents),
         effect::optional_text(group.effect.as_ref(), Run::Dry),
         closing_lines(group)
     )
@@ -335,7 +335,7 @@ fn dry_run_text(group: &Group) -> String {
 
 /// Formats the lines that end the report of a change: the reasons why it reaches no agent, and the warnings.
 fn closing_lines(group: &Group) -> String {
-    let hint = group.taken_by.as_ref().map(|taken_by| empty::hint(&group.name, group.matched, taken_by));
+    let hint = group.taken_by.as_ref().map(|taken_by| empty::hint(&group.name, group.agents, taken_by));
     let blocked = if is_blocked(group) { group.next.as_ref().zip(recovery_hint(group)) } else { None };
     let blocked = blocked
         .map(|(next, hint)| format!("warning: {} is blocked and reaches no agent: {hint}\n", cell(next.short_name())));

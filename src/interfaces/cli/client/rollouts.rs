@@ -1,16 +1,16 @@
 //! `ampora rollouts`: shows and controls rollouts, which move a group to another revision.
 
-mod advance;
 mod back;
 mod data;
 mod history;
+mod promote;
 mod stages;
 pub(super) mod start;
 
 use ampora_api_types::change_requests::ChangeRequestList;
 use ampora_api_types::client::Reply;
 use ampora_api_types::endpoint::Endpoint;
-use ampora_api_types::groups::{GroupVersion, RETRY_GROUP, RetryGroup, SHOW_GROUP};
+use ampora_api_types::groups::{RETRY_GROUP, RetryGroup, RevisionRef, SHOW_GROUP};
 use ampora_api_types::rollouts::{
     LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutCounts, RolloutList,
     RolloutListQuery, RolloutState, SHOW_ROLLOUT,
@@ -50,7 +50,7 @@ Examples:
     /// Resume a paused rollout; its gates count from zero
     Resume(TargetArgs),
     /// End the current stage and open the next one, or start a scheduled rollout now
-    Advance(advance::AdvanceArgs),
+    Promote(promote::PromoteArgs),
     /// Return all agents of a group to the previous revision at once, whatever its plan
     #[command(after_help = "\
 Without an open rollout it asks first, because a gate may just have gone back.
@@ -58,7 +58,7 @@ Without an open rollout it asks first, because a gate may just have gone back.
 Examples:
   ampora rollouts rollback prod
   ampora rollouts rollback prod --to-revision 5 --comment 'the new filter drops too much'
-  ampora rollouts rollback prod --to edge@3 --dry-run")]
+  ampora rollouts rollback prod --to-version edge@3 --dry-run")]
     Rollback(back::RollbackArgs),
     /// Roll out a blocked revision again
     Retry(RetryArgs),
@@ -202,7 +202,7 @@ pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> R
         RolloutsCommand::List(args) => list(context, args).await,
         RolloutsCommand::Show(args) => show(context, &args.rollout.target.latest_id(context).await?, args.watch).await,
         RolloutsCommand::History(args) => history::run(context, args).await,
-        RolloutsCommand::Advance(args) => advance::run(context, args).await,
+        RolloutsCommand::Promote(args) => promote::run(context, args).await,
         RolloutsCommand::Pause(args) => match args.target {
             Some(target) => pause_or_resume(context, target, PAUSE_ROLLOUT).await,
             None => context.show(&context.client.call(PAUSE_ALL_ROLLOUTS.call()).await?, PAUSED),
@@ -338,7 +338,7 @@ fn stranded_text(counts: &RolloutCounts) -> Option<String> {
 /// Returns the lines that count the agents. Counts of zero are omitted, except for `up to date`.
 fn count_lines(counts: &RolloutCounts) -> Vec<(&'static str, String)> {
     let agents = |count: u32| agents_text(count as usize);
-    let mut lines = vec![("up to date", format!("{} of {}", counts.confirmed, agents(counts.agents)))];
+    let mut lines = vec![("up to date", format!("{} of {}", counts.up_to_date, agents(counts.agents)))];
     match (failed_count(counts), counts.unhealthy) {
         (0, _) => {}
         (failed, 0) => lines.push(("failed", agents(failed))),
@@ -356,11 +356,11 @@ fn table<'a>(list: &'a RolloutList, options: &RenderOptions) -> Table<'a, Rollou
         .column("GROUP", |rollout| &rollout.group)
         .column("REVISION", |rollout| groups::revision_cell(&rollout.to))
         .column("STATE", |rollout| spaced(&rollout.state))
-        .column("UP TO DATE", |rollout| format!("{} of {}", rollout.counts.confirmed, rollout.counts.agents))
+        .column("UP TO DATE", |rollout| format!("{} of {}", rollout.counts.up_to_date, rollout.counts.agents))
         .column("FAILED", |rollout| failed_count(&rollout.counts))
         .column("STARTED", |rollout| age(&rollout.started_at, options.now))
         .wide("BY", |rollout| &rollout.started_by)
-        .wide("FROM", |rollout| optional(rollout.from.as_ref().map(GroupVersion::short_name)))
+        .wide("FROM", |rollout| optional(rollout.from.as_ref().map(RevisionRef::short_name)))
         .wide("PLAN", |rollout| &rollout.plan)
         .wide("ENDED", |rollout| optional(rollout.ended_at.as_ref().map(|at| age(at, options.now))))
 }
@@ -369,7 +369,7 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     let mut lines = vec![
         ("rollout", cell(format_args!("{} {}", rollout.group, rollout.to.full_name()))),
         ("id", cell(&rollout.id)),
-        ("before", optional(rollout.from.as_ref().map(GroupVersion::full_name))),
+        ("before", optional(rollout.from.as_ref().map(RevisionRef::full_name))),
         ("plan", cell(&rollout.plan)),
         ("state", spaced(&rollout.state)),
     ];

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::groups::{self as rest, GroupVersion, RunningVersion, SlowStartBatch};
+use ampora_api_types::groups::{self as rest, RevisionRef, RunningRevision, SlowStartBatch};
 use ampora_api_types::rollout_plans::GroupPlan;
 use ampora_changes::approval::approval_name;
 use ampora_changes::groups::{group_revision, preset_name, switch_name};
@@ -31,19 +31,19 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         flow: switch_name(group.flow),
         volume: switch_name(group.volume),
         samples: switch_name(group.samples),
-        affected: counts.affected,
+        outdated: counts.outdated,
         applied_index: None,
         changed_at: rfc3339(group.changed_at),
         changed_by: group.changed_by.clone(),
         collector: group.collector().map(|collector| (&collector.package).into()),
         configuration: group.assigned.as_ref().map(revision),
-        confirmed: counts.confirmed,
+        up_to_date: counts.up_to_date,
         disconnected: counts.disconnected,
         dry_run: None,
         effect: None,
         failed: of_assigned.map_or(0, |latest| latest.progress.counts.failed_or_unhealthy() as usize),
         latest_rollout: latest.map(|latest| latest.id.to_string()),
-        matched: counts.matched,
+        agents: counts.agents,
         name: group.name.clone(),
         next: group.next().map(revision),
         approval: approval_name(group.approval),
@@ -62,9 +62,9 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         rollout: fleet.open_rollout(&group.name).map(|open| open.id.to_string()),
         rollout_state: fleet.open_rollout(&group.name).map(|open| phase::state(open)),
         running: counts
-            .most_common_versions(fleet, group)
+            .most_common_revisions(fleet, group)
             .into_iter()
-            .map(|(version, agents)| running_version(revision(&version), agents))
+            .map(|(spec, agents)| running_revision(revision(&spec), agents))
             .collect(),
         selector: group.selector.source.clone(),
         settled: group.settled.as_ref().map(revision),
@@ -104,9 +104,9 @@ pub(super) fn hide_values(variables: &mut Variables) {
     variables.values_mut().for_each(|value| *value = ampora_redact::REPLACEMENT.into());
 }
 
-fn running_version(version: GroupVersion, agents: usize) -> RunningVersion {
-    let GroupVersion { hash, name, parts, revision_number, version, .. } = version;
-    RunningVersion { agents, hash, name, parts, revision_number, version }
+fn running_revision(revision: RevisionRef, agents: usize) -> RunningRevision {
+    let RevisionRef { hash, name, parts, revision_number, version, .. } = revision;
+    RunningRevision { agents, hash, name, parts, revision_number, version }
 }
 
 /// Returns the current batch, if a slow start is in progress.
@@ -122,7 +122,7 @@ fn current_batch(rollout: &Rollout) -> Option<SlowStartBatch> {
     })
 }
 
-fn blocked_revision_body(blocked: &BlockedRevision, version: GroupVersion) -> rest::BlockedRevision {
+fn blocked_revision_body(blocked: &BlockedRevision, version: RevisionRef) -> rest::BlockedRevision {
     rest::BlockedRevision {
         agents: blocked.failures,
         hash: version.hash,

@@ -1,12 +1,12 @@
 //! The routes of `/rollouts`.
 
 use ampora_api_types::rollouts::{
-    ADVANCE_ROLLOUT, CANCEL_ROLLOUT, LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT,
+    CANCEL_ROLLOUT, LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, PROMOTE_ROLLOUT, RESUME_ROLLOUT,
     ROLL_BACK_ROLLOUT, RolloutPreview, SHOW_ROLLOUT, START_ROLLOUT,
 };
 use serde_json::json;
 
-use super::steer::{advance, cancel, pause, pause_all, resume, rollback};
+use super::steer::{cancel, pause, pause_all, promote, resume, rollback};
 use super::{list, show, start};
 use crate::http::problem::Code;
 use crate::http::resource::{PathParameter, Resource};
@@ -14,7 +14,7 @@ use crate::http::route::{AcrossRegions, OPERATOR, Route, VIEWER};
 
 pub(in crate::resources) const RESOURCE: Resource = Resource {
     tag: "rollouts",
-    text: "Changes of a group from one version to another.",
+    text: "Changes of a group from one revision to another.",
     routes_open_to_teams: &[routes],
     routes_denied_to_teams: &[],
     parameters: &[PathParameter::number("{id}", "The number of a rollout.", "1042")],
@@ -25,7 +25,7 @@ fn routes() -> Vec<Route> {
         Route::new(LIST_ROLLOUTS, VIEWER, list)
             .across_regions(AcrossRegions::List)
             .description(
-                "Every change of a group's version is a rollout. A group has at most one open \
+                "Every change of a group's revision is a rollout. A group has at most one open \
              rollout. Up to 10000 finished rollouts are retained for 90 days.",
             )
             .returns(200, "A page of results"),
@@ -35,7 +35,7 @@ fn routes() -> Vec<Route> {
             .errors(&[Code::InvalidParameter, Code::RolloutNotFound]),
         describe_command(Route::write(PAUSE_ROLLOUT, OPERATOR, pause))
             .description(
-                "Agents that received the version keep it. No other agent receives it, even if it \
+                "Agents that received the revision keep it. No other agent receives it, even if it \
              connects later. Returns 409 `rollout_settled` if every agent may already have it.",
             )
             .errors(&[Code::RolloutSettled]),
@@ -45,11 +45,11 @@ fn routes() -> Vec<Route> {
         describe_command(Route::write(RESUME_ROLLOUT, OPERATOR, resume)).description("The gates count from zero."),
         describe_command(Route::change(ROLL_BACK_ROLLOUT, rollback))
             .description(
-                "Every agent that was sent the version returns to what it ran before: connected agents immediately, \
+                "Every agent that was sent the revision returns to what it ran before: connected agents immediately, \
                  and others when they connect. A dry run answers with the rollout as it would be.",
             )
             .errors(&[Code::SecretRevoked]),
-        describe_command(Route::write(ADVANCE_ROLLOUT, OPERATOR, advance))
+        describe_command(Route::write(PROMOTE_ROLLOUT, OPERATOR, promote))
             .description(
                 "Ends the current stage, or batch of slow start. The next one opens at once, or when the change \
                  window opens. Before the first stage, removes `start_at`.",

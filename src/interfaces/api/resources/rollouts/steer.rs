@@ -1,6 +1,6 @@
 //! The requests that steer rollouts. Only a rollback has an effect to compute; the others are proposed directly.
 
-use ampora_api_types::rollouts::{AdvanceQuery, Rollout, RolloutList, RolloutRollbackQuery};
+use ampora_api_types::rollouts::{PromoteQuery, Rollout, RolloutList, RolloutRollbackQuery};
 use ampora_changes::RequestedChange;
 use ampora_fleet::proposal::{Change, Edit, RolloutCommand};
 use ampora_ids::RolloutId;
@@ -13,7 +13,7 @@ use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::Problem;
 use crate::http::run_change::{ChangeOutcome, NotApplied, run_change};
 
-/// `POST /rollouts/{id}/pause`: stops offering the version to more agents.
+/// `POST /rollouts/{id}/pause`: stops offering the revision to more agents.
 pub(super) async fn pause(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
@@ -59,17 +59,17 @@ pub(super) async fn rollback(
     Ok(Json(Rollout { effect: Some(effect), ..body }))
 }
 
-/// `POST /rollouts/{id}/advance`: ends the current stage.
-pub(super) async fn advance(
+/// `POST /rollouts/{id}/promote`: ends the current stage.
+pub(super) async fn promote(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
-    QueryParams(AdvanceQuery { stage }): QueryParams<AdvanceQuery>,
+    QueryParams(PromoteQuery { stage_index }): QueryParams<PromoteQuery>,
     write: WriteRequest,
 ) -> Result<Json<Rollout>, Problem> {
-    steer(&api, &write, &id, RolloutCommand::Advance { stage }).await
+    steer(&api, &write, &id, RolloutCommand::Promote { stage_index }).await
 }
 
-/// `POST /rollouts/{id}/cancel`: withdraws a rollout that has not offered its version to any agent.
+/// `POST /rollouts/{id}/cancel`: withdraws a rollout that has not offered its revision to any agent.
 pub(super) async fn cancel(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,

@@ -70,7 +70,7 @@ fn unset_removes_several_settings() {
 
 #[test]
 fn a_revision_without_a_number_is_named_by_its_version() {
-    let plain = |it: GroupVersion| GroupVersion { revision_number: None, revision_summary: None, ..it };
+    let plain = |it: RevisionRef| RevisionRef { revision_number: None, revision_summary: None, ..it };
     let group = rolling_out();
     let group = Group { settled: group.settled.map(plain), next: group.next.map(plain), ..group };
     assert_eq!(assigned_text(&group), "edge@2 (edge@3, rolling out)");
@@ -143,8 +143,8 @@ fn invalid_options_are_rejected() {
     }
 }
 
-pub(in crate::client) fn version(name: &str, version: u32) -> GroupVersion {
-    GroupVersion {
+pub(in crate::client) fn version(name: &str, version: u32) -> RevisionRef {
+    RevisionRef {
         parts: Vec::new(),
         collector: None,
         hash: format!("hash{version}"),
@@ -164,18 +164,18 @@ fn group() -> Group {
         flow: Switch::Off,
         volume: Switch::Off,
         samples: Switch::Off,
-        affected: 2,
+        outdated: 2,
         applied_index: None,
         changed_at: A_MINUTE_AGO.to_owned(),
         changed_by: "admin".into(),
         configuration: Some(version("edge", 2)),
-        confirmed: 1,
+        up_to_date: 1,
         disconnected: 0,
         dry_run: None,
         effect: None,
         failed: 1,
         latest_rollout: Some("42".to_owned()),
-        matched: 3,
+        agents: 3,
         name: "prod".into(),
         next: None,
         plan: PlanPreset::AllAtOnce.into(),
@@ -279,7 +279,7 @@ fn dry_run_shows_the_effect() {
 fn details_show_the_standing_plan() {
     let plan = json!({
         "stages": [
-            {"name": "canary", "selector": "ring=0", "soak_seconds": 600, "advance": "manual"},
+            {"name": "canary", "selector": "ring=0", "soak_seconds": 600, "promotion": "manual"},
             {"percent": 100},
         ],
         "on_gate": "pause",

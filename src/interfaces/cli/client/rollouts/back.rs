@@ -2,7 +2,7 @@
 
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::endpoint::Precondition;
-use ampora_api_types::groups::{Group, GroupRollbackQuery, GroupVersion, ROLL_BACK_GROUP, SHOW_GROUP};
+use ampora_api_types::groups::{Group, GroupRollbackQuery, ROLL_BACK_GROUP, RevisionRef, SHOW_GROUP};
 use ampora_api_types::rollouts::{ROLL_BACK_ROLLOUT, RolloutRollbackQuery, RolloutState, SHOW_ROLLOUT};
 
 use super::{DETAILS, DRY_RUN, Target, TargetArgs};
@@ -26,11 +26,11 @@ pub struct RollbackArgs {
 #[derive(Debug, clap::Args)]
 struct BackArgs {
     /// Revision to return to [default: the previous one]
-    #[arg(long, value_name = "N", conflicts_with = "to", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", conflicts_with = "to_version", value_parser = clap::value_parser!(u32).range(1..))]
     to_revision: Option<u32>,
     /// Version of the configuration to return to, as NAME@V or a number
     #[arg(long, value_name = "VERSION")]
-    to: Option<String>,
+    to_version: Option<String>,
     #[command(flatten)]
     effect: EffectArgs,
     /// Do not ask for confirmation if no rollout is open, or if agents would become unmanaged
@@ -44,7 +44,7 @@ impl BackArgs {
         GroupRollbackQuery {
             dry_run,
             max_affected,
-            to: self.to.clone(),
+            to_version: self.to_version.clone(),
             to_revision: self.to_revision,
             comment,
             skip_approval,
@@ -52,7 +52,7 @@ impl BackArgs {
     }
 
     fn may_ask(&self) -> bool {
-        !self.effect.dry_run && !self.yes && self.to.is_none() && self.to_revision.is_none()
+        !self.effect.dry_run && !self.yes && self.to_version.is_none() && self.to_revision.is_none()
     }
 }
 
@@ -62,8 +62,8 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     let group = match &rollout.target {
         Target::Group(name) => Some(name.clone()),
-        // `--to` and `--to-revision` apply only to groups, so a number must be the name of a group here.
-        Target::Id(name) => (back.to.is_some() || back.to_revision.is_some()).then(|| name.to_string()),
+        // `--to-version` and `--to-revision` apply only to groups, so a number must be the name of a group here.
+        Target::Id(name) => (back.to_version.is_some() || back.to_revision.is_some()).then(|| name.to_string()),
     };
     // In another cluster, only a rollout can be rolled back, not a group.
     if let (Some(name), None) = (&group, &context.client.region) {
@@ -80,7 +80,7 @@ pub(super) async fn run(
     let GroupRollbackQuery {
         dry_run,
         max_affected: None,
-        to: None,
+        to_version: None,
         to_revision: None,
         comment: None,
         skip_approval: None,
@@ -110,7 +110,7 @@ async fn roll_back_group(
         let after = context.client.call(ROLL_BACK_GROUP.at([name]).query(&query)).await?.body;
         if let Some(question) = question(&after, has_no_open_rollout) {
             print_note(effect::optional_text(after.effect.as_ref(), Run::Dry).trim_end());
-            bulk::ask(context, question, "--to-revision N, --to VERSION or --yes")?;
+            bulk::ask(context, question, "--to-revision N, --to-version VERSION or --yes")?;
         }
     }
     let reply = context
@@ -126,7 +126,7 @@ async fn roll_back_group(
 
 const WOULD_RETURN: Renderers<Group> = Renderers {
     text: |group, options| {
-        let to = group.configuration.as_ref().map_or("no revision".to_owned(), GroupVersion::full_name);
+        let to = group.configuration.as_ref().map_or("no revision".to_owned(), RevisionRef::full_name);
         cell(format_args!("{} would return to {to}", group.name)) + "\n" + &(groups::DRY_RUN.text)(group, options)
     },
     names: groups::DRY_RUN.names,
@@ -140,7 +140,7 @@ fn question(after: &Group, has_no_open_rollout: bool) -> Option<String> {
             let to = cell(after.next.as_ref().or(after.settled.as_ref()).unwrap_or(to).short_name());
             Some(format!("{name} has no open rollout, and a gate may just have gone back: {name} would return to {to}"))
         }
-        None if has_no_open_rollout || after.matched > 0 => {
+        None if has_no_open_rollout || after.agents > 0 => {
             Some(format!("{name} has no previous revision, so nothing would be assigned to it"))
         }
         Some(_) | None => None,

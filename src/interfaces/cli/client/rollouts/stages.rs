@@ -52,10 +52,10 @@ pub(super) fn progress_table(rollout: &Rollout, options: &RenderOptions) -> Stri
         .render_as_section()
 }
 
-fn progress_bar(&RolloutStage { confirmed, agents, .. }: &RolloutStage) -> String {
-    let filled_width = u64::from(confirmed) * BAR_WIDTH / u64::from(agents.max(1));
+fn progress_bar(&RolloutStage { up_to_date, agents, .. }: &RolloutStage) -> String {
+    let filled_width = u64::from(up_to_date) * BAR_WIDTH / u64::from(agents.max(1));
     let bar: String = (0..BAR_WIDTH).map(|at| if at < filled_width { '#' } else { '.' }).collect();
-    format!("{bar} {confirmed} of {agents}")
+    format!("{bar} {up_to_date} of {agents}")
 }
 
 /// Formats the response to a dry run.
@@ -67,7 +67,7 @@ pub(super) fn preview_text(preview: &RolloutPreview, options: &RenderOptions) ->
         .column("AGENTS", |(_, stage)| stage.agents)
         .column("DISCONNECTED", |(_, stage)| stage.disconnected)
         .column("SOAK", |(_, stage)| duration_text(stage.soak_seconds.into()))
-        .column("ADVANCE", |(_, stage)| &stage.advance)
+        .column("PROMOTION", |(_, stage)| &stage.promotion)
         .column("EXAMPLES", |(_, stage)| {
             joined(stage.examples.iter().take(EXAMPLES_MAX).map(|agent| cell(&agent.name)), ", ")
         });

@@ -2,7 +2,7 @@
 
 use ampora_api_types::data_gate::{DataCheck, DataSide, DataVerdict, ExpectedDrop};
 use ampora_api_types::flow::Signal;
-use ampora_api_types::rollout_plans::{ChangeWindow, GateAction, StageAdvance, Weekday};
+use ampora_api_types::rollout_plans::{ChangeWindow, GateAction, StagePromotion, Weekday};
 use ampora_api_types::rollouts::{
     GateValue, RolloutFailure, RolloutPlan, RolloutStage, StageGates, StageState, StoppedTeam,
 };
@@ -23,7 +23,7 @@ fn rollout() -> Rollout {
         expected_drop: None,
         renewed_secrets: Vec::new(),
         stopped_teams: Vec::new(),
-        counts: RolloutCounts { agents: 10, confirmed: 6, failed: 2, silent: 0, stranded: 0, unhealthy: 1 },
+        counts: RolloutCounts { agents: 10, up_to_date: 6, failed: 2, silent: 0, stranded: 0, unhealthy: 1 },
         effect: None,
         ended_at: None,
         failures: vec![RolloutFailure {
@@ -40,7 +40,7 @@ fn rollout() -> Rollout {
         pause_cause: None,
         waits_for_agent: false,
         stages: Vec::new(),
-        stage: None,
+        stage_index: None,
         gates: None,
         on_gate: None,
         gate: None,
@@ -104,7 +104,7 @@ fn details_compare_the_data_of_both_versions() {
 /// Returns a rollout whose first stage is running.
 fn staged() -> Rollout {
     let pending = RolloutStage {
-        advance: StageAdvance::Auto,
+        promotion: StagePromotion::Auto,
         name: None,
         percent: Some(100),
         selector: None,
@@ -114,7 +114,7 @@ fn staged() -> Rollout {
         closed_at: None,
         until: None,
         agents: 0,
-        confirmed: 0,
+        up_to_date: 0,
         failed: 0,
         unhealthy: 0,
         silent: 0,
@@ -126,7 +126,7 @@ fn staged() -> Rollout {
         selector: Some("ring=0".into()),
         state: StageState::Running,
         agents: 10,
-        confirmed: 6,
+        up_to_date: 6,
         failed: 2,
         unhealthy: 1,
         gates: Some(StageGates { disconnected: gate(0), failed: gate(2), unhealthy: gate(1) }),
@@ -141,7 +141,7 @@ fn staged() -> Rollout {
     Rollout {
         plan: RolloutPlan::Staged,
         stages: vec![running, pending],
-        stage: Some(0),
+        stage_index: Some(0),
         on_gate: Some(GateAction::Pause),
         window: Some(window),
         ..rollout()
@@ -169,7 +169,7 @@ fn only_a_rollout_that_has_succeeded_is_no_failure() {
 }
 
 #[test]
-fn advance_asks_only_before_it_cuts_a_watch_short() {
+fn promote_asks_only_before_it_cuts_a_watch_short() {
     for (state, stage_state, asks) in [
         (RolloutState::Running, StageState::Running, true),
         (RolloutState::Soaking, StageState::Soaking, true),
@@ -179,15 +179,15 @@ fn advance_asks_only_before_it_cuts_a_watch_short() {
     ] {
         let mut rollout = Rollout { state, ..staged() };
         rollout.stages[0].state = stage_state;
-        assert_eq!(advance::early_advance_warning(&rollout).is_some(), asks, "{rollout:?}");
+        assert_eq!(promote::early_promotion_warning(&rollout).is_some(), asks, "{rollout:?}");
     }
-    assert!(advance::early_advance_warning(&Rollout { state: RolloutState::Running, ..rollout() }).is_some());
+    assert!(promote::early_promotion_warning(&Rollout { state: RolloutState::Running, ..rollout() }).is_some());
 }
 
 #[test]
-fn advance_names_the_stage_that_it_saw() {
-    let rollouts = [staged(), Rollout { stage: None, ..staged() }, rollout()];
-    assert_eq!(rollouts.each_ref().map(advance::stage_index), [Some(0), Some(-1), None]);
+fn promote_names_the_stage_that_it_saw() {
+    let rollouts = [staged(), Rollout { stage_index: None, ..staged() }, rollout()];
+    assert_eq!(rollouts.each_ref().map(promote::stage_index), [Some(0), Some(-1), None]);
 }
 
 #[test]
