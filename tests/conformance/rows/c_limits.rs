@@ -144,5 +144,5 @@ fn c_035_discarded_offer_is_recorded() {
         server.log().lines().any(|line| line.contains("exceeds the message size limit") && line.contains(&uid))
     });
     let view = server.wait_for_agent("the agent", agent.uid, |_| true);
-    assert_eq!(view["config"]["drifted"], true, "{view}");
+    assert_eq!(view["config"]["outdated"], true, "{view}");
 }

@@ -165,7 +165,7 @@ fn c_122_equal_hash_is_not_offered_again() {
         assert_eq!(agent.offer().config_hash, hash, "{via:?}: once healthy");
         agent.report(&hash, Applied);
         server.wait_for_agent("the applied status", agent.uid, |agent| {
-            agent["config"]["reported_status"] == "applied" && agent["config"]["drifted"] == false
+            agent["config"]["reported_status"] == "applied" && agent["config"]["outdated"] == false
         });
         assert_nothing_offered(&mut agent, 3);
     }
@@ -198,7 +198,7 @@ fn c_124_agent_that_never_reports() {
         let full = agent.full();
         agent.request(&full);
         agent.send_heartbeats(3);
-        server.wait_for_agent("the offer counts as applied", agent.uid, |agent| agent["config"]["drifted"] == false);
+        server.wait_for_agent("the offer counts as applied", agent.uid, |agent| agent["config"]["outdated"] == false);
         agent.reconnect();
         agent.send_heartbeats(3);
         assert_eq!(agent.offers_seen, 1, "{via:?}");
@@ -266,7 +266,7 @@ fn c_128_quick_changes() {
         agent.report(&last, Applying);
         agent.report(&last, Applied);
         server.wait_for_agent("the last version", agent.uid, |agent| {
-            agent["config"]["reported_hash"] == hex::encode(&last) && agent["config"]["drifted"] == false
+            agent["config"]["reported_hash"] == hex::encode(&last) && agent["config"]["outdated"] == false
         });
         assert_nothing_offered(&mut agent, 3);
     }
@@ -282,11 +282,11 @@ fn c_129_status_for_an_older_hash() {
         let view =
             server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["reported_status"] == "applying");
         assert_eq!(view["config"]["reported_hash"], hex::encode(&first));
-        assert_eq!(view["config"]["drifted"], true, "{via:?}");
+        assert_eq!(view["config"]["outdated"], true, "{via:?}");
         agent.report(&first, Applied);
         let view =
             server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["reported_status"] == "applied");
-        assert_eq!(view["config"]["drifted"], true, "{via:?}: not the desired version");
+        assert_eq!(view["config"]["outdated"], true, "{via:?}: not the desired version");
     }
 }
 
@@ -304,7 +304,7 @@ fn c_130_status_by_hash() {
         agent.report(&second, Applied);
         let view = server.wait_for_agent("success", agent.uid, |agent| agent["config"]["reported_status"] == "applied");
         assert_eq!(view["config"]["error"], "", "{via:?}: the error belongs to the first hash");
-        assert_eq!(view["config"]["drifted"], false);
+        assert_eq!(view["config"]["outdated"], false);
     }
 }
 

@@ -33,7 +33,7 @@ fn wait_for_config(cluster: &Cluster, slot: u64, agent: &mut Agent, owner: u64, 
         view.owner_node == Some(owner)
             && view.state == AgentState::Connected.into()
             && runs(view, hash)
-            && !view.config.drifted
+            && !view.config.outdated
     });
 }
 

@@ -43,7 +43,7 @@ fn wait_for_config(cluster: &Cluster, agent: &mut Agent, hash: &str) {
     for slot in [1, 2, 3] {
         cluster[slot].until_agent(agent.uid, "the agent runs the desired configuration", |view| {
             agent.send_heartbeat();
-            runs(view, hash) && !view.config.drifted
+            runs(view, hash) && !view.config.outdated
         });
     }
 }
@@ -119,7 +119,7 @@ fn check_owner_failover(cluster: &mut Cluster, agents: [Agent; 2], proxy_address
         agent.apply();
         cluster[other].until_agent(agent.uid, "the agent runs the desired configuration at another node", |view| {
             let has_moved = view.state == AgentState::Connected.into() && view.owner_node != Some(killed);
-            has_moved && runs(view, &hash) && !view.config.drifted
+            has_moved && runs(view, &hash) && !view.config.outdated
         });
         agent.send_heartbeat();
         assert_eq!((agent.offers.len(), agent.renamed), (before + 1, 0));

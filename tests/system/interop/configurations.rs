@@ -59,7 +59,7 @@ pub(crate) fn wait_failed(testbed: &Testbed, uid: &str, error_text: &str) {
             && agent.config.reported_hash == agent.config.desired_hash
     });
     let config = &agent.config;
-    assert!(config.error.contains(error_text) && config.drifted && !config.hint.is_empty(), "{agent:#?}");
+    assert!(config.error.contains(error_text) && config.outdated && !config.hint.is_empty(), "{agent:#?}");
     assert_eq!(config.reason, ConfigCondition::Failed.into(), "{agent:#?}");
 }
 
@@ -125,7 +125,7 @@ fn check_rolled_back(content_type: &str, text: &str, transport: Transport) {
                 && runs_desired(agent)
                 && is_healthy(agent) == Some(true)
         });
-    assert_eq!((desired_version(&agent), agent.config.drifted), (Some(1), false), "{agent:#?}");
+    assert_eq!((desired_version(&agent), agent.config.outdated), (Some(1), false), "{agent:#?}");
     testbed.wait_effective(&uid, "interop.marker: first");
     let blocked = testbed.node.group("everyone").blocked.unwrap();
     assert_eq!((blocked.version, blocked.agents), (2, 1), "{blocked:#?}");

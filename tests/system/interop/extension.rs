@@ -32,7 +32,7 @@ fn check_read_only_agent(transport: Transport) {
     let agent = testbed.agent(&uid);
     assert_eq!(agent["group"], "everyone", "{agent:#}");
     assert_eq!(agent["config"]["reason"], "remote_config_unsupported", "{agent:#}");
-    assert_eq!(agent["config"]["drifted"], false, "{agent:#}");
+    assert_eq!(agent["config"]["outdated"], false, "{agent:#}");
     for action in ["restart", "push_config"] {
         let body = json!({"action": {action: {}}, "target": {"agent": uid}});
         testbed.node.post("/dispatches", &body).expect_problem(409, "lacks_capability");

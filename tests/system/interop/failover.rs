@@ -31,7 +31,7 @@ fn wait_until_managed(cluster: &Cluster, slot: u64, uid: &str, excluded: u64, ha
                 view.state == AgentState::Connected.into() && view.owner_node.is_some_and(|node| node != excluded);
             runs(view, hash) && is_served && is_healthy(view) == Some(true)
         });
-    assert!(!found.config.drifted, "{found:#?}");
+    assert!(!found.config.outdated, "{found:#?}");
     found.owner_node.unwrap()
 }
 

@@ -211,7 +211,7 @@ impl Agent {
     /// `marker`.
     pub(crate) fn wait_applied(&self, testbed: &Testbed, uid: &str, marker: &str) -> agents::Agent {
         testbed.node.within(POLL_TIMEOUT).until_agent(uid, "the configuration is applied", |agent| {
-            self.applied_config().contains(marker) && runs_desired(agent) && !agent.config.drifted
+            self.applied_config().contains(marker) && runs_desired(agent) && !agent.config.outdated
         })
     }
 

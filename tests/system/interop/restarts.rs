@@ -73,7 +73,7 @@ fn a_supervisor_disconnects_and_reconnects() {
     testbed.deploy(&pipeline("second"));
     let offline = testbed.node.agent(&uid);
     assert_eq!(offline.config.reason, ConfigCondition::Offline.into(), "{offline:#?}");
-    assert!(offline.config.drifted, "{offline:#?}");
+    assert!(offline.config.outdated, "{offline:#?}");
 
     let supervisor = Supervisor::restart(&dir);
     let after = testbed.wait_for_only_agent(TIMEOUT);

@@ -144,7 +144,7 @@ impl Testbed {
         });
         let config = &agent.config;
         assert_eq!(
-            (config.drifted, &config.reason, &*config.error),
+            (config.outdated, &config.reason, &*config.error),
             (false, &ConfigCondition::Current.into(), ""),
             "{agent:#?}"
         );

@@ -97,20 +97,20 @@ fn a_version_whose_pods_keep_saying_goodbye_is_stopped() {
 }
 
 #[test]
-fn an_agent_that_loses_the_pipelines_of_its_version_has_drifted() {
+fn an_agent_that_loses_the_pipelines_of_its_version_is_outdated() {
     let node = AMPORA.start(&[]);
     node.assign("edge", CONFIG);
     let mut agent = Agent::connected("edge", node.opamp_addr);
     agent.wait_for_offers(1);
-    for (effective, reason, drifted) in [
+    for (effective, reason, outdated) in [
         (CONFIG.replace("${env:PORT}", "4318"), ConfigCondition::Current, 0),
         (CONFIG.replace("debug", "nop"), ConfigCondition::Diverged, 1),
     ] {
         agent.effective = Some(effective);
         agent.apply();
         wait_for(&node, &agent, reason);
-        let query = AgentListQuery { filter: Some("config=drifted".to_owned()), ..AgentListQuery::default() };
-        node.call_until(&requests::list_agents().query(&query), "the filter", |list| list.items.len() == drifted);
+        let query = AgentListQuery { filter: Some("config=outdated".to_owned()), ..AgentListQuery::default() };
+        node.call_until(&requests::list_agents().query(&query), "the filter", |list| list.items.len() == outdated);
     }
     let summary = node.call_until(&SHOW_SUMMARY.call(), "the count and the incident", |summary| {
         summary.config.get("diverged") == Some(&1) && !summary.incidents.is_empty()

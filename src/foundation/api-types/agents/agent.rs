@@ -104,7 +104,7 @@ pub struct AgentHealth {
 }
 
 /// The desired and reported configuration of an agent. Ampora compares the two to find `reason`, from which `state` and
-/// `drifted` follow.
+/// `outdated` follow.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct AgentConfig {
     /// The summary of `reason`. It is `failed` for any reason if the agent keeps files that were withdrawn.
@@ -135,7 +135,7 @@ pub struct AgentConfig {
     pub effective_hash: Option<String>,
     /// Whether the agent should run the desired hash but does not: `reason` is `failed`, `diverged`, `applying`,
     /// `downloading` or `offline`.
-    pub drifted: bool,
+    pub outdated: bool,
     /// Why the agent is in its `state`.
     #[schema(value_type = ConfigCondition)]
     pub reason: OrOther<ConfigCondition>,

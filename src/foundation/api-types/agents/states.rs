@@ -96,7 +96,7 @@ impl ConfigCondition {
 
     /// Returns `true` if the agent accepts configuration and has not confirmed the desired version, or has diverged
     /// from it.
-    pub fn is_drifted(self) -> bool {
+    pub fn is_outdated(self) -> bool {
         matches!(self, Self::Failed | Self::Diverged | Self::Applying | Self::Downloading | Self::Offline)
     }
 }

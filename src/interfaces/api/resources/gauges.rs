@@ -205,7 +205,7 @@ fn count_agent(
     }
     let desired = fleet.desired(record);
     let config = config_condition(record, &desired, state);
-    count_config(counts, record, config.is_drifted());
+    count_config(counts, record, config.is_outdated());
 }
 
 /// Counts an agent under one configuration status; `drifted` takes precedence.

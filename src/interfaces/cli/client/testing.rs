@@ -64,7 +64,7 @@ pub(super) fn agent(uid: u128, name: &str) -> Agent {
             error: "".into(),
             error_code: None,
             effective_hash: None,
-            drifted: false,
+            outdated: false,
             reason: ConfigCondition::Unmanaged.into(),
             hint: "".into(),
         },

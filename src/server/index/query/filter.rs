@@ -17,8 +17,8 @@ use crate::index::{AgentIndex, IndexedAgent, Trigrams};
 /// The maximum number of values for `text` in one filter. Each is searched for in every agent.
 const TEXTS_MAX: usize = 8;
 
-/// The value of `config` that matches every agent whose field `config.drifted` is set.
-const DRIFTED: &str = "drifted";
+/// The value of `config` that matches every agent whose field `config.outdated` is set.
+const OUTDATED: &str = "outdated";
 
 /// The value of `config` that matches every agent that keeps a withdrawn revision for lack of a rollback target.
 const STRANDED: &str = "stranded";
@@ -169,8 +169,8 @@ fn broader_value<'a>(column: &Column, agent: &'a IndexedAgent) -> Option<&'a str
         return Some(agent.state.as_str());
     }
     if *column == Column::Reserved(ReservedKey::Config) {
-        // A stranded agent has no desired version, and so has not drifted.
-        return agent.config.is_drifted().then_some(DRIFTED).or(agent.assignment.is_stranded.then_some(STRANDED));
+        // A stranded agent has no desired version, and so is not outdated.
+        return agent.config.is_outdated().then_some(OUTDATED).or(agent.assignment.is_stranded.then_some(STRANDED));
     }
     if *column == Column::Reserved(ReservedKey::Configuration) {
         return agent.assignment.desired.as_ref().map(|version| &*version.configuration);
@@ -201,7 +201,7 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
         Some(ReservedKey::Config) => ConfigCondition::ALL
             .iter()
             .map(|config| config.as_str())
-            .chain([DRIFTED, STRANDED, EXPIRED_PART_RUNNING])
+            .chain([OUTDATED, STRANDED, EXPIRED_PART_RUNNING])
             .collect(),
         Some(ReservedKey::ConfigState) => ConfigState::ALL.iter().map(|state| state.as_str()).collect(),
         Some(ReservedKey::CollectorState) => CollectorState::ALL.iter().map(|state| state.as_str()).collect(),

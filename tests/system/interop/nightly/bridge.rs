@@ -104,7 +104,7 @@ fn the_bridge_deletes_only_collectors_that_a_version_for_bridges_leaves_out() {
     collector.wait_for_offers(1);
     collector.wait_for_offer_of(&node.assign_to("linux", "os.family=linux", &pipeline("second")));
     let config = wait_for(ConfigCondition::WrongKind).config;
-    assert_eq!((config.reported_status, config.drifted), (ConfigStatus::Unset.into(), false));
+    assert_eq!((config.reported_status, config.outdated), (ConfigStatus::Unset.into(), false));
 
     let assign = || {
         let group = PutGroup { priority: Some(1), ..requests::assigning_at_once("k8s", BRIDGES) };

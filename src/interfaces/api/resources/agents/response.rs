@@ -207,7 +207,7 @@ impl<'a> AgentPresenter<'a> {
             effective_hash: record
                 .effective
                 .map(|hash| self.view.fleet.meta().hash_key.effective_hash(hash).to_string()),
-            drifted: reason.is_drifted(),
+            outdated: reason.is_outdated(),
             reason: reason.into(),
             hint: if reason == ConfigCondition::Applying && version.is_some_and(lacks_key) {
                 failure::KEY_MISSING.into()

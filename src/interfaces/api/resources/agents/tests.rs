@@ -53,7 +53,7 @@ fn released_agent_is_stale_only_after_a_drain() {
 }
 
 #[tokio::test]
-async fn drift_follows_the_latest_status_report() {
+async fn outdated_follows_the_latest_status_report() {
     use Condition::{Applying, Current, Failed, Offline, RemoteConfigUnsupported, Unknown};
 
     let app = TestApp::new();
@@ -72,12 +72,12 @@ async fn drift_follows_the_latest_status_report() {
     // Without the capability `ReportsRemoteConfig`.
     let no_status = CAPABILITIES & !0x1000;
     let connected = AgentState::Connected;
-    let assert_condition = |capabilities, config, state, drifted, reason| {
+    let assert_condition = |capabilities, config, state, outdated, reason| {
         let mut record = record();
         record.capabilities = capabilities;
         record.config = Arc::new(config);
         let found = config_condition(&record, &desired, state);
-        assert_eq!((found.is_drifted(), found), (drifted, reason), "{record:?}");
+        assert_eq!((found.is_outdated(), found), (outdated, reason), "{record:?}");
         let unassigned_condition = config_condition(&record, &Desired::default(), state);
         assert_eq!(unassigned_condition, Condition::Unmanaged);
         assert_eq!(found == Condition::Current, hint(found, &record, &desired, "", None).is_empty());
@@ -87,7 +87,7 @@ async fn drift_follows_the_latest_status_report() {
     let (all, gone) = (CAPABILITIES, AgentState::Disconnected);
     // Without the capability `AcceptsRemoteConfig`.
     let incapable = CAPABILITIES & !0x2;
-    for (capabilities, config, state, is_drifted, expected) in [
+    for (capabilities, config, state, is_outdated, expected) in [
         (all, applied(&desired_bytes), connected, false, Current),
         (all, applying, connected, true, Applying),
         (all, applied(&other), connected, true, Applying),
@@ -101,7 +101,7 @@ async fn drift_follows_the_latest_status_report() {
         (no_status, unreported(), connected, true, Applying),
         (all, sent, connected, true, Applying),
     ] {
-        assert_condition(capabilities, config, state, is_drifted, expected);
+        assert_condition(capabilities, config, state, is_outdated, expected);
     }
 }
 
@@ -168,7 +168,7 @@ async fn agent_response_has_every_documented_field() {
             "reported_status": "failed",
             "error": "no such receiver",
             "effective_hash": agent["config"]["effective_hash"],
-            "drifted": true,
+            "outdated": true,
             "reason": "failed",
             "state": "failed",
             "revision_number": 1,

@@ -88,8 +88,7 @@ fn config_lines(config: &AgentConfig, options: &RenderOptions) -> CardLines {
         None => "none yet: the agent keeps what it runs".to_owned(),
         Some(version) => format!("{version}, hash {desired_hash}"),
     };
-    let drift_suffix = if config.drifted { ", drifted" } else { "" };
-    let mut lines = vec![("config", format!("{}{drift_suffix}", list::config_state_text(config)))];
+    let mut lines = vec![("config", list::config_state_text(config))];
     let revision = config.revision_number.zip(config.revision_summary.as_ref());
     lines.extend(revision.map(|(number, summary)| ("revision", format!("{number}: {}", cell(summary)))));
     lines.push(("desired config", desired));
@@ -137,7 +136,7 @@ mod tests {
             effective_hash: None,
             reported_status: ConfigStatus::Failed.into(),
             error: "no such receiver".into(),
-            drifted: true,
+            outdated: true,
             revision_number: Some(7),
             revision_summary: Some("added part cut".into()),
             state: ConfigState::Failed,

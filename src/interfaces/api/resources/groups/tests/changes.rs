@@ -70,7 +70,7 @@ async fn failing_version_is_blocked_and_can_be_retried() {
     assert_eq!((&group["affected"], &group["slow_start"]), (&json!(6), &Value::Null));
     let (reason, config) = config_reason(&app, agents[0]).await;
     assert_eq!(reason, "waiting");
-    assert_eq!((&config["desired_hash"], &config["drifted"]), (&json!(hashes[0]), &json!(false)));
+    assert_eq!((&config["desired_hash"], &config["outdated"]), (&json!(hashes[0]), &json!(false)));
     app.open_to_all("prod", 6);
     assert_eq!(config_reason(&app, agents[0]).await.0, "applying");
     app.answer_offers(&agents[..1], ConfigStatus::Failed, "password=hunter2 refused");

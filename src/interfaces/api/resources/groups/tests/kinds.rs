@@ -46,7 +46,7 @@ async fn members_of_another_kind_get_nothing_and_are_not_counted() {
             for (uid, is_able) in agents.into_iter().zip(expected) {
                 let config = &app.get(&format!("/agents/{uid}")).await.ok(200)["config"];
                 let found =
-                    (config["reason"] != "wrong_kind", config["desired"].is_object(), config["drifted"] == true);
+                    (config["reason"] != "wrong_kind", config["desired"].is_object(), config["outdated"] == true);
                 assert_eq!(found, (is_able, is_able, is_able), "{name}, {pace}: {config}");
             }
         }
