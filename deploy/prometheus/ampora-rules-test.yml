@@ -49,8 +49,8 @@ tests:
       - {series: 'ampora_opamp_connections{job="ampora",instance="b"}', values: '2x40'}
       - {series: 'ampora_opamp_max_sessions{job="ampora",instance="b"}', values: '100x40'}
       - {series: 'ampora_opamp_max_sessions{job="ampora",instance="a"}', values: '100x40'}
-      - {series: 'ampora_agents_config{status="drifted",job="ampora",instance="a"}', values: '2x40'}
-      - {series: 'ampora_agents_config{status="drifted",job="ampora",instance="b"}', values: '2x40'}
+      - {series: 'ampora_agents_config_not_applied{job="ampora",instance="a"}', values: '2x40'}
+      - {series: 'ampora_agents_config_not_applied{job="ampora",instance="b"}', values: '2x40'}
     alert_rule_test:
       - eval_time: 10m
         alertname: AmporaNoLeader

@@ -1,6 +1,6 @@
 # Recording and alerting rules for Prometheus. Add this file to `rule_files`, and scrape every node as job "ampora".
 #
-# Each node reports the whole fleet in ampora_agents, ampora_agents_config, ampora_agents_unhealthy and
+# Each node reports the whole fleet in ampora_agents, ampora_agents_config, ampora_agents_config_not_applied, ampora_agents_unhealthy and
 # ampora_config_blocked: take max() over the nodes of a cluster, never sum(). Sessions and counters belong to one
 # node each: take sum(). Every selector names the job, so that a copy of this file can watch another cluster;
 # the Helm chart makes such a copy. docs/guides/monitoring.md has a runbook line for each alert.
@@ -10,7 +10,7 @@ groups:
       - record: ampora:agents:max
         expr: max by (job, namespace, state) (ampora_agents{job="ampora"})
       - record: ampora:agents_config:max
-        expr: max by (job, namespace, status) (ampora_agents_config{job="ampora"})
+        expr: max by (job, namespace, state) (ampora_agents_config{job="ampora"})
       - record: ampora:sessions:sum
         expr: sum by (job, namespace) (ampora_opamp_active_sessions{job="ampora"})
 
@@ -36,9 +36,9 @@ groups:
           summary: "{{ $value }} agents report that they are unhealthy."
           action: ampora agents list -o wide; ampora agents show AGENT shows the reason
 
-      # A failed agent also counts as drifted while it has a desired configuration.
+      # An agent that waits for its stage is `updating` in ampora_agents_config, but does not count here.
       - alert: AmporaConfigNotApplied
-        expr: sum by (job, namespace) (ampora:agents_config:max{job="ampora", status=~"drifted|failed"}) > 0
+        expr: max by (job, namespace) (ampora_agents_config_not_applied{job="ampora"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:

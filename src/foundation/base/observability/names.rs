@@ -146,9 +146,11 @@ declare! {
         "Agents known to the fleet, by state";
     AGENTS_UNDESCRIBED: Gauge = "ampora_agents_undescribed",
         "Agents connected to this node that have sent no description for 10 s and are not listed";
-    /// Label: `status`.
+    /// Label: `state`, with the values of an agent's `config.state`.
     AGENTS_CONFIG: Gauge = "ampora_agents_config",
-        "Agents by the state of their remote configuration, each counted once";
+        "Agents that are not disconnected, by the state of their configuration";
+    AGENTS_CONFIG_NOT_APPLIED: Gauge = "ampora_agents_config_not_applied",
+        "Agents that are not disconnected, and are outdated or have last reported a failed configuration";
     AGENTS_UNHEALTHY: Gauge = "ampora_agents_unhealthy",
         "Agents that report themselves as unhealthy";
     CONFIG_BLOCKED: Gauge = "ampora_config_blocked",

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_api_types::agents::AgentState;
+use ampora_api_types::agents::{AgentState, ConfigState};
 use ampora_api_types::change_requests::ChangeRequestState;
 use ampora_api_types::rollouts::RolloutState;
 use ampora_base::observability::names;
@@ -15,7 +15,7 @@ use ampora_fleet::records::{AgentRecord, ConfigStatus, Transport};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::REQUEST_OPEN_MS;
 use ampora_ids::NodeId;
-use ampora_index::state::config_condition;
+use ampora_index::state::{config_condition, is_stranded, runs_expired_part};
 use ampora_rollouts::phase;
 use ampora_time::{BootTime, DeadlineTime};
 
@@ -53,13 +53,9 @@ struct GaugeCounts {
     expiring_certificates: u32,
     websocket_sessions: u32,
     http_sessions: u32,
-    // The remaining fields count the agents by configuration status. Disconnected agents count as `offline`.
-    drifted: u32,
-    applied: u32,
-    applying: u32,
-    failed: u32,
-    unset: u32,
-    offline: u32,
+    /// Indexed by [`ConfigState`]. Like `unhealthy` and `config_not_applied`, it omits disconnected agents.
+    by_config_state: [u32; ConfigState::ALL.len()],
+    config_not_applied: u32,
 }
 
 /// Updates all sampled gauges.
@@ -197,27 +193,17 @@ fn count_agent(
         AgentState::Disconnected => counts.disconnected += 1,
     }
     if state == AgentState::Disconnected {
-        counts.offline += 1;
         return;
     }
     if record.health.as_ref().is_some_and(|health| !health.healthy) {
         counts.unhealthy += 1;
     }
     let desired = fleet.desired(record);
-    let config = config_condition(record, &desired, state);
-    count_config(counts, record, config.is_outdated());
-}
-
-/// Counts an agent under one configuration status; `drifted` takes precedence.
-fn count_config(counts: &mut GaugeCounts, record: &AgentRecord, drifted: bool) {
-    let count = match (drifted, record.config.status) {
-        (true, _) => &mut counts.drifted,
-        (false, ConfigStatus::Applied) => &mut counts.applied,
-        (false, ConfigStatus::Applying) => &mut counts.applying,
-        (false, ConfigStatus::Failed) => &mut counts.failed,
-        (false, ConfigStatus::Unset) => &mut counts.unset,
-    };
-    *count += 1;
+    let reason = config_condition(record, &desired, state);
+    let keeps_withdrawn = is_stranded(record, &desired, fleet) || runs_expired_part(record, &desired);
+    counts.by_config_state[reason.state(keeps_withdrawn) as usize] += 1;
+    // An agent with nothing to roll back to is not outdated, but its last report is a failure.
+    counts.config_not_applied += u32::from(reason.is_outdated() || record.config.status == ConfigStatus::Failed);
 }
 
 fn set_agent_gauges(counts: &GaugeCounts) {
@@ -232,16 +218,10 @@ fn set_agent_gauges(counts: &GaugeCounts) {
     for (transport, count) in [("websocket", counts.websocket_sessions), ("http", counts.http_sessions)] {
         metrics::gauge!(names::ACTIVE_SESSIONS, "transport" => transport).set(f64::from(count));
     }
-    for (status, count) in [
-        ("drifted", counts.drifted),
-        ("applied", counts.applied),
-        ("applying", counts.applying),
-        ("failed", counts.failed),
-        ("unset", counts.unset),
-        ("offline", counts.offline),
-    ] {
-        metrics::gauge!(names::AGENTS_CONFIG, "status" => status).set(f64::from(count));
+    for (state, count) in ConfigState::ALL.iter().zip(counts.by_config_state) {
+        metrics::gauge!(names::AGENTS_CONFIG, "state" => state.as_str()).set(f64::from(count));
     }
+    metrics::gauge!(names::AGENTS_CONFIG_NOT_APPLIED).set(f64::from(counts.config_not_applied));
     metrics::gauge!(names::CERTIFICATES_EXPIRING).set(f64::from(counts.expiring_certificates));
     metrics::gauge!(names::AGENTS_UNHEALTHY).set(f64::from(counts.unhealthy));
     metrics::gauge!(names::CONFIG_BLOCKED).set(f64::from(counts.blocked_groups));
@@ -264,8 +244,34 @@ fn to_gauge(number: u64) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use ampora_fleet::records::ReleaseReason;
+    use metrics_exporter_prometheus::PrometheusBuilder;
+    use serde_json::json;
+
     use super::*;
     use crate::testing::TestApp;
+
+    #[tokio::test]
+    async fn agents_are_counted_by_the_state_of_their_configuration() {
+        let app = TestApp::new();
+        let [applied, failed, _applying, lost] = [1, 2, 3, 4].map(|number| app.add_agent(number, &[("env", "prod")]));
+        app.add_agent(5, &[]);
+        let version = app.upload_version("edge", "a: 1\n").await;
+        let group = json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
+        app.set_group("prod", group).await;
+        let hash = version["hash"].as_str().unwrap();
+        app.report_config(applied, hash, ConfigStatus::Applied, "");
+        app.report_config(failed, hash, ConfigStatus::Failed, "unknown exporter");
+        app.release(lost, ReleaseReason::Lost);
+
+        let recorder = PrometheusBuilder::new().build_recorder();
+        metrics::with_local_recorder(&recorder, || set_agent_gauges(&count_fleet(&app.api)));
+        let text = recorder.handle().render();
+        for (state, count) in [("failed", 1), ("blocked", 0), ("updating", 1), ("up_to_date", 1), ("unmanaged", 1)] {
+            assert!(text.contains(&format!("ampora_agents_config{{state=\"{state}\"}} {count}\n")), "{state}: {text}");
+        }
+        assert!(text.contains("ampora_agents_config_not_applied 2\n"), "{text}");
+    }
 
     #[tokio::test]
     async fn a_scrape_does_not_wait_for_a_long_scan() {
