@@ -54,7 +54,7 @@ impl Operator {
         loop {
             self.write(members.get()).await?;
             let agents = self.call(members.get(), SHOW_SUMMARY.call(), None).await?.agents;
-            ensure!(agents.disconnected == 0, "agents are shown as disconnected: {agents:?}");
+            ensure!(agents.disconnected + agents.left == 0, "agents are shown as disconnected: {agents:?}");
             self.observations.stale_agents_max = self.observations.stale_agents_max.max(agents.stale);
             tokio::time::sleep(PAUSE).await;
         }

@@ -58,7 +58,7 @@ pub struct Cluster {
     pub term: u64,
 }
 
-/// Agent counts by state. Apart from `left` and `config_failed`, each agent is counted exactly once.
+/// Agent counts by state. Apart from `config_failed`, each agent is counted exactly once.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct AgentCounts {
     /// Connected agents that report being healthy.
@@ -69,7 +69,7 @@ pub struct AgentCounts {
     pub unknown: usize,
     pub stale: usize,
     pub disconnected: usize,
-    /// Those of `disconnected` that have announced their shutdown with `AgentDisconnect`.
+    /// Agents that have announced their shutdown with `AgentDisconnect`. They are not in `disconnected`.
     pub left: usize,
     /// Agents that match the filter `config=failed`.
     pub config_failed: usize,

@@ -75,7 +75,7 @@ pub struct AgentTotals {
     /// Agents that have stopped sending messages or have lost their node, but do not count as disconnected yet.
     pub stale: usize,
     pub disconnected: usize,
-    /// Those of `disconnected` that have announced their shutdown with `AgentDisconnect`.
+    /// Agents that have announced their shutdown with `AgentDisconnect`. They are not in `disconnected`.
     pub left: usize,
 }
 

@@ -153,7 +153,7 @@ fn agents_text(cluster: &Cluster) -> String {
         (unhealthy, "unhealthy"),
         (unknown, "without health"),
         (stale, "stale"),
-        (disconnected.saturating_sub(left), "disconnected"),
+        (disconnected, "disconnected"),
         (left, "left"),
     ];
     let states = states.iter().filter(|(count, _)| *count > 0).map(|(count, label)| format!("{count} {label}"));

@@ -285,7 +285,7 @@ async fn summary_groups_similar_errors_with_a_filter_for_their_agents() {
     app.record_incidents();
     let summary = app.get("/summary").await.ok(200);
     let agents =
-        json!({"total": 9, "healthy": 1, "unhealthy": 4, "unknown": 2, "stale": 1, "disconnected": 1, "left": 1});
+        json!({"total": 9, "healthy": 1, "unhealthy": 4, "unknown": 2, "stale": 1, "disconnected": 0, "left": 1});
     assert_eq!(summary["agents"], agents);
     assert_eq!(summary["config"]["unmanaged"], 5);
     let mut found = Vec::new();

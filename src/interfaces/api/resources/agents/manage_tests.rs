@@ -257,7 +257,7 @@ async fn an_agent_that_has_left_is_neither_unhealthy_nor_lost_nor_part_of_a_prev
         assert_eq!(app.filter_agents(filter).await, expected, "{filter}");
     }
     let totals = &app.get("/summary").await.ok(200)["agents"];
-    assert_eq!(json!([totals["total"], totals["disconnected"], totals["left"]]), json!([3, 2, 1]));
+    assert_eq!(json!([totals["total"], totals["disconnected"], totals["left"]]), json!([3, 1, 1]));
     app.upload_version("edge", "a: 1\n").await;
     let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
     let preview = app.dry_run_of_group("prod", "viewer", &body).await.ok(200);

@@ -157,7 +157,7 @@ fn count_agents(index: &AgentIndex) -> AgentCounts {
         unhealthy: index.count(Condition::Unhealthy),
         unknown: index.count(Condition::Unknown),
         stale: index.count(Condition::Stale),
-        disconnected: index.count(Condition::Disconnected) + index.count(Condition::Left),
+        disconnected: index.count(Condition::Disconnected),
         left: index.count(Condition::Left),
         config_failed: index.count_config(ConfigCondition::Failed),
     }

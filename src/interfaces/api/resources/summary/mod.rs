@@ -54,7 +54,7 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
             unhealthy: index.count(Condition::Unhealthy),
             unknown: index.count(Condition::Unknown),
             stale: index.count(Condition::Stale),
-            disconnected: index.count(Condition::Disconnected) + index.count(Condition::Left),
+            disconnected: index.count(Condition::Disconnected),
             left: index.count(Condition::Left),
         },
         config: ConfigCondition::ALL

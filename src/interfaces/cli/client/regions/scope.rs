@@ -16,7 +16,7 @@ use crate::client::text::card;
 pub(in crate::client) const SUMMARY: Renderers<FleetSummary> = Renderers {
     text: |summary, _| {
         let AgentTotals { total, healthy, unhealthy, stale, disconnected, left, .. } = summary.agents;
-        let [total, disconnected] = [total, disconnected].map(|count| count.saturating_sub(left));
+        let total = total.saturating_sub(left);
         let agents = format!(
             "{total} total, {healthy} healthy, {unhealthy} unhealthy, {stale} stale, {disconnected} disconnected"
         );

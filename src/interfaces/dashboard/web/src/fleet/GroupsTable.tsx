@@ -121,7 +121,7 @@ const Sum = ({ totals, flow, incidents, isOld }: Figures<FleetFlow> & { totals: 
   <tfoot>
     <tr>
       <td>All</td>
-      <Connected all={present(totals)} away={totals.disconnected - totals.left} />
+      <Connected all={present(totals)} away={totals.disconnected} />
       <td colSpan={2} className={classes.remark}>
         {flow?.edges.some(({ to_group }) => to_group) && 'Data that passes through several groups counts once.'}
       </td>
