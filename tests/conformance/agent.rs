@@ -106,7 +106,7 @@ impl<'a> Agent<'a> {
     /// Waits until the server has a record of the agent and owns its session.
     pub(crate) fn wait_for_session(&self) {
         self.server.wait_for_agent("the session", self.uid, |agent| {
-            agent["state"] == "connected" && agent["labels"]["conf"] == self.label.as_str()
+            agent["state"] == "connected" && agent["reported_labels"]["conf"] == self.label.as_str()
         });
     }
 

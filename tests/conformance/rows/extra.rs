@@ -154,7 +154,7 @@ fn random_input_does_not_crash_the_server() {
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let state_of = |server: &Server, agent: &Agent<'_>| {
         let agent = server.wait_for_agent("the agent", agent.uid, |_| true);
-        (agent["labels"].clone(), agent["health"].clone(), agent["config"].clone())
+        (agent["reported_labels"].clone(), agent["health"].clone(), agent["config"].clone())
     };
     let before = state_of(&server, &bystander);
     let initial_peak = server.peak_memory();

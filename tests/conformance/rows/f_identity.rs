@@ -238,7 +238,7 @@ fn c_072_service_instance_id_is_not_the_uid() {
     }
     for (index, agent) in agents.iter().enumerate() {
         server.wait_for_agent("its own health", agent.uid, |view| {
-            view["labels"]["service.instance.id"] == id.as_str() && view["health"]["healthy"] == (index == 0)
+            view["reported_labels"]["service.instance.id"] == id.as_str() && view["health"]["healthy"] == (index == 0)
         });
     }
 }

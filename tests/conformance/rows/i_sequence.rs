@@ -204,8 +204,9 @@ fn c_101_agents_that_move_to_another_node() {
         let moving_agents = BOTH.map(|via| {
             let mut agent = Agent::introduced(&leaving_node, via);
             agent.send_heartbeats(3);
-            let before = remaining_node
-                .wait_for_agent("its record", agent.uid, |view| view["labels"]["conf"] == agent.label.as_str());
+            let before = remaining_node.wait_for_agent("its record", agent.uid, |view| {
+                view["reported_labels"]["conf"] == agent.label.as_str()
+            });
             (via, agent.uid, agent.sequence, agent.label.clone(), before)
         });
         end_node(leaving_node);
@@ -220,7 +221,7 @@ fn c_101_agents_that_move_to_another_node() {
             let after = remaining_node.wait_for_agent("its new owner", uid, |view| {
                 view["owner_node"].is_u64() && view["owner_node"] != before["owner_node"]
             });
-            for part in ["labels", "health", "first_seen", "config"] {
+            for part in ["reported_labels", "health", "first_seen", "config"] {
                 assert_eq!(before[part], after[part], "{via:?}: {part}");
             }
         }
@@ -243,7 +244,7 @@ fn c_102_reconnect_without_report() {
         let reply = agent.send_heartbeat();
         assert_eq!((reply.error_response, reply.flags), (None, 0), "{via:?}");
         let after = server.wait_for_agent("the agent", agent.uid, |agent| agent["state"] == "connected");
-        for part in ["labels", "health", "first_seen", "config"] {
+        for part in ["reported_labels", "health", "first_seen", "config"] {
             assert_eq!(before[part], after[part], "{via:?}: {part}");
         }
     }
@@ -282,7 +283,7 @@ fn c_104_all_or_nothing() {
         });
         let after =
             server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["reported_status"] == "applied");
-        assert_eq!(before["labels"], after["labels"], "{via:?}");
+        assert_eq!(before["reported_labels"], after["reported_labels"], "{via:?}");
         assert_eq!(before["health"], after["health"], "{via:?}");
     }
 }

@@ -48,7 +48,7 @@ fn reported_state(server: &Server, agent: &Agent<'_>) -> Vec<(&'static str, Valu
     let record = server.wait_for_agent("the agent", agent.uid, |_| true);
     let resource = |path| server.wait_for_resource("a body", agent.uid, path, |_| true);
     vec![
-        ("labels", record["labels"].clone()),
+        ("labels", record["reported_labels"].clone()),
         ("health", resource("/health")),
         ("packages", record["packages"].clone()),
         ("status", record["config"]["reported_status"].clone()),
@@ -118,7 +118,7 @@ fn c_092_present_replaces() {
         }
         full.effective_config = Some(messages::effective(&[("a", b"a: 1\n"), ("b", b"b: 1\n")]));
         agent.request(&full);
-        server.wait_for_agent("the first report", agent.uid, |agent| agent["labels"]["c"] == "3");
+        server.wait_for_agent("the first report", agent.uid, |agent| agent["reported_labels"]["c"] == "3");
         agent.send_part(|message| {
             message.agent_description = Some(messages::description(&[("a", "1")]));
             let mut tree = messages::health(true, "StatusOK");
@@ -127,7 +127,7 @@ fn c_092_present_replaces() {
             message.effective_config = Some(messages::effective(&[("b", b"b: 2\n")]));
         });
         let labels = json!({"a": "1", "service.name": "conformance"});
-        server.wait_for_agent("labels", agent.uid, |agent| agent["labels"] == labels);
+        server.wait_for_agent("labels", agent.uid, |agent| agent["reported_labels"] == labels);
         server.wait_for_resource("the tree", agent.uid, "/health", |tree| {
             tree["components"].as_object().is_some_and(|map| map.len() == 1)
         });
@@ -150,7 +150,7 @@ fn c_093_empty_replaces() {
             config["files"].as_array().is_some_and(Vec::is_empty)
         });
         server.wait_for_agent("no labels", agent.uid, |agent| {
-            agent["labels"] == json!({}) && agent["packages"]["installed"] == 0
+            agent["reported_labels"] == json!({}) && agent["packages"]["installed"] == 0
         });
     }
 }

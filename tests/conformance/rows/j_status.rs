@@ -100,8 +100,8 @@ fn c_106_attribute_kinds() {
             "bytes": "\"AP8=\"",
             "null": "null",
         });
-        let agent = server.wait_for_agent("labels", agent.uid, |agent| agent["labels"]["int"].is_string());
-        assert_eq!(agent["labels"], expected, "{via:?}");
+        let agent = server.wait_for_agent("labels", agent.uid, |agent| agent["reported_labels"]["int"].is_string());
+        assert_eq!(agent["reported_labels"], expected, "{via:?}");
         assert_eq!(agent["agent_type"], "kinds");
     }
 }
@@ -120,7 +120,7 @@ fn c_107_duplicate_keys() {
         });
     });
     let expected = json!({"env": "last", "host.name": "b"});
-    server.wait_for_agent("labels", agent.uid, |agent| agent["labels"] == expected);
+    server.wait_for_agent("labels", agent.uid, |agent| agent["reported_labels"] == expected);
 }
 
 fn c_108_health_tree() {
@@ -255,7 +255,7 @@ fn c_114_disconnected_keeps_status() {
         agent.send_part(messages::goodbye);
         let view = server.wait_for_agent("goodbye", agent.uid, |agent| agent["state"] == "disconnected");
         assert_eq!(view["health"]["healthy"], true, "{via:?}: its last report");
-        assert_eq!(view["labels"]["conf"], agent.label.as_str());
+        assert_eq!(view["reported_labels"]["conf"], agent.label.as_str());
         server.wait_for_resource("the tree", agent.uid, "/health", |tree| tree["status"] == "StatusOK");
     }
 }

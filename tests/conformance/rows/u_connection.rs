@@ -86,7 +86,7 @@ fn c_263_disconnect_message() {
         // the connection is still open, so only the disconnect message can end the session
         wait_for_state(&server, agent.uid, "disconnected");
         let view = server.wait_for_agent("no node owns the session", agent.uid, |agent| agent["owner_node"].is_null());
-        assert_eq!(view["labels"]["conf"], agent.label.as_str());
+        assert_eq!(view["reported_labels"]["conf"], agent.label.as_str());
     }
 }
 

@@ -177,7 +177,7 @@ fn c_287_bound_to_the_agent() {
         assert_eq!(agent.offer().config_hash, hash);
         let view = server.get(&format!("/agents/{}", agent.uid));
         assert_eq!(view["state"], "connected");
-        assert_eq!(view["labels"]["conf"], agent.label.as_str());
+        assert_eq!(view["reported_labels"]["conf"], agent.label.as_str());
     }
 }
 

@@ -78,7 +78,7 @@ pub(crate) fn token_labels_override_reported_labels() {
         agent.label = "claimed".to_owned();
         assert!(is_served(&agent.hello()));
         let view = server.wait_for_agent("the labels", agent.uid, |agent| {
-            agent["labels"]["conf"] == "claimed" && agent["server_labels"] == labels
+            agent["reported_labels"]["conf"] == "claimed" && agent["server_labels"] == labels
         });
         assert_eq!(view["group"], site.as_str());
         assert_eq!(agent.offer().config_hash, hash);
@@ -151,7 +151,7 @@ pub(crate) fn an_assigned_uid_is_bound_to_its_token() {
         uid_request.flags = 0x1;
         assert!(messages::is_bad_request(&thief.request(&uid_request)));
         let view = server.get(&format!("/agents/{}", agent.uid));
-        assert_eq!(view["labels"]["conf"], agent.label.as_str());
+        assert_eq!(view["reported_labels"]["conf"], agent.label.as_str());
         assert!(is_served(&agent.send_heartbeat()));
         agent.wait_for_session();
         let after = server.get(&format!("/agents/{}", agent.uid));

@@ -148,8 +148,8 @@ fn c_316_order_and_repetition() {
         let reply = agent.request_bytes(&body);
         assert_eq!((reply.error_response, reply.instance_uid), (None, agent.uid.as_bytes().to_vec().into()));
         server.wait_for_agent("both halves", agent.uid, |view| {
-            view["labels"]["conf"] == agent.label.as_str()
-                && view["labels"]["second"] == "half"
+            view["reported_labels"]["conf"] == agent.label.as_str()
+                && view["reported_labels"]["second"] == "half"
                 && view["health"]["status"] == "first of all"
         });
     }

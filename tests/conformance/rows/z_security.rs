@@ -74,7 +74,7 @@ fn c_324_inbound_data_is_escaped_and_capped() {
         assert_eq!(messages::error(&reply), None);
         // the value is data in a JSON document, and browsers do not interpret it as HTML
         server.wait_for_agent("the label", agent.uid, |agent| {
-            agent["labels"]["conf"] == script && agent["labels"]["long"].is_null()
+            agent["reported_labels"]["conf"] == script && agent["reported_labels"]["long"].is_null()
         });
         let bearer = format!("Bearer {}", server.token.as_str());
         let headers = [("Authorization", bearer.as_str()), ("Connection", "close")];

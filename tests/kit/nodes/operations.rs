@@ -36,7 +36,7 @@ pub fn is_healthy(agent: &Agent) -> Option<bool> {
 
 /// Returns the value of a label that an agent has reported.
 pub fn label<'a>(agent: &'a Agent, key: &str) -> Option<&'a str> {
-    agent.labels.get(key).map(|value| &**value)
+    agent.reported_labels.get(key).map(|value| &**value)
 }
 
 impl Api {

@@ -64,7 +64,7 @@ fn fence(node: &Node, agent: &Agent) -> u64 {
 fn stable_agent_fields(node: &Node) -> Vec<Value> {
     let list = json(node, "agents list");
     let items = list["items"].as_array().expect("a list").iter();
-    let fields = ["instance_uid", "name", "labels", "server_labels", "capabilities", "group", "first_seen"];
+    let fields = ["instance_uid", "name", "reported_labels", "server_labels", "capabilities", "group", "first_seen"];
     items.map(|item| fields.map(|field| item[field].clone()).into_iter().collect()).collect()
 }
 

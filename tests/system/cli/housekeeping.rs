@@ -28,7 +28,7 @@ fn labels_can_be_added_previewed_and_removed() {
     assert_contains(&printed, &["env=edge, team=core, group edge"]);
     let agent = json(&node, &format!("agents show {uid}"));
     assert_eq!(agent["server_labels"], json!({"env": "edge", "team": "core"}));
-    assert_eq!(agent["labels"]["env"], "prod");
+    assert_eq!(agent["reported_labels"]["env"], "prod");
     let output = run_line(&node, &format!("agents show {uid}")).ok();
     assert_contains(&output, &["server labels"]);
     let bad = run(&node, &["agents", "label", &uid, "a b=c"]).failed(1);

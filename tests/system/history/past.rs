@@ -25,7 +25,7 @@ fn fleet_at(cluster: &Cluster, time: &str) -> BTreeMap<String, PastAgent> {
 fn assert_connected(agent: &PastAgent, is_healthy: bool, conf: &str) {
     assert_eq!(agent.state, AgentState::Connected.into(), "{agent:?}");
     assert_eq!(agent.health.as_ref().unwrap()["healthy"], is_healthy, "{agent:?}");
-    assert_eq!(agent.labels["conf"], conf, "{agent:?}");
+    assert_eq!(agent.reported_labels["conf"], conf, "{agent:?}");
 }
 
 #[test]

@@ -18,7 +18,7 @@ pub(crate) fn assert_described(agent: &Value, transport: Transport, collector_ve
     assert_eq!(agent["transport"], transport.name(), "{agent:#}");
     assert_eq!(agent["agent_type"], "otelcol", "{agent:#}");
     assert_eq!(agent["agent_version"], collector_version.version(), "{agent:#}");
-    let labels = &agent["labels"];
+    let labels = &agent["reported_labels"];
     assert_eq!(labels["service.name"], "otelcol", "{agent:#}");
     assert_eq!(labels["os.type"], "linux", "{agent:#}");
     assert_eq!(labels["host.name"], agent["name"], "{agent:#}");
@@ -55,7 +55,7 @@ fn check_first_connection(transport: Transport) {
     let uid = &testbed.wait_for_uid();
     let agent = testbed.agent(uid);
     assert_described(&agent, transport, CollectorVersion::Newest);
-    let labels = &agent["labels"];
+    let labels = &agent["reported_labels"];
     assert_eq!(labels["service.instance.id"], agent["instance_uid"]);
     assert_eq!((labels["env"].as_str(), labels["team"].as_str()), (Some("interop"), Some("core")));
     let capabilities = agent["capabilities"].as_array().unwrap();

@@ -52,7 +52,7 @@ fn a_supervisor_starts_with_the_documented_file() {
     );
     let _supervisor = Supervisor::run(&dir, CollectorVersion::Newest, &settings);
     let agent = testbed.wait_connected(TIMEOUT);
-    assert_eq!(agent["labels"]["env"], "prod", "{agent:#}");
+    assert_eq!(agent["reported_labels"]["env"], "prod", "{agent:#}");
     let capabilities = agent["capabilities"].as_array().unwrap();
     for name in ["AcceptsRemoteConfig", "ReportsRemoteConfig", "AcceptsRestartCommand", "ReportsAvailableComponents"] {
         assert!(capabilities.iter().any(|capability| capability == name), "no {name}: {agent:#}");
@@ -69,7 +69,7 @@ fn check_collector_connects(extension: &str, transport: Transport) {
     write("pipelines.yaml", PIPELINES);
     let _collector = Collector::run(&dir, &["--config", "extension.yaml", "--config", "pipelines.yaml"]);
     let agent = testbed.wait_connected(TIMEOUT);
-    assert_eq!(agent["labels"]["env"], "prod", "{agent:#}");
+    assert_eq!(agent["reported_labels"]["env"], "prod", "{agent:#}");
     assert_eq!(agent["transport"], transport.name(), "{agent:#}");
 }
 

@@ -21,7 +21,7 @@ fn check_read_only_agent(transport: Transport) {
     let (_collector, uid) = start(&testbed, transport);
     let agent = testbed.agent(&uid);
     assert_described(&agent, transport, CollectorVersion::Newest);
-    assert_eq!(agent["labels"]["env"], "alone", "{agent:#}");
+    assert_eq!(agent["reported_labels"]["env"], "alone", "{agent:#}");
     assert_components(&testbed, &uid);
     assert_health_tree(&testbed, &uid);
     let effective = testbed.wait_effective(&uid, "receivers");
@@ -58,7 +58,7 @@ fn check_server_restart(transport: Transport, stop_server: fn(&Node)) {
     stop_server(&testbed.node);
     testbed.node.start_again();
     let after = testbed.wait_connected(TIMEOUT);
-    for field in ["instance_uid", "labels", "capabilities", "first_seen"] {
+    for field in ["instance_uid", "reported_labels", "capabilities", "first_seen"] {
         assert_eq!(after[field], before[field], "{field}");
     }
     assert_health_tree(&testbed, &uid);

@@ -35,7 +35,7 @@ fn check_server_restart(transport: Transport, stop_server: fn(&Node)) {
 
     stop_server(&testbed.node);
     testbed.node.start_again();
-    let stored = |agent: &Agent| json!([agent.labels, agent.config, agent.group, agent.first_seen]);
+    let stored = |agent: &Agent| json!([agent.reported_labels, agent.config, agent.group, agent.first_seen]);
     assert_eq!(stored(&testbed.node.agent(&uid)), stored(&before));
 
     let after = testbed.wait_for_only_agent(POLL_TIMEOUT);

@@ -36,8 +36,10 @@ pub struct Agent {
     pub owner_node: Option<u64>,
     /// The fencing number of the session, which increases with each new owner.
     pub fence: Option<u64>,
-    /// The labels that the agent reports. Identifying attributes override non-identifying ones with the same key.
+    /// The labels that selectors see: `server_labels`, and for other keys `reported_labels` without arrays and maps.
     pub labels: BTreeMap<Arc<str>, Arc<str>>,
+    /// The labels that the agent reports. Identifying attributes override non-identifying ones with the same key.
+    pub reported_labels: BTreeMap<Arc<str>, Arc<str>>,
     /// Whether the reported labels exceeded the size limit. If so, the selector operators `!=`,
     /// `notin` and `!` do not match a missing label, because it may have been dropped.
     pub labels_truncated: bool,

@@ -85,7 +85,7 @@ pub struct PastAgent {
     pub transport: Option<String>,
     pub owner_node: Option<u64>,
     #[schema(value_type = std::collections::BTreeMap<String, Value>)]
-    pub labels: Value,
+    pub reported_labels: Value,
     /// The last reported health, in the format of history events.
     #[schema(value_type = Option<std::collections::BTreeMap<String, Value>>)]
     pub health: Option<Value>,

@@ -43,6 +43,7 @@ pub(super) fn agent(uid: u128, name: &str) -> Agent {
         owner_node: None,
         fence: None,
         labels: BTreeMap::new(),
+        reported_labels: BTreeMap::new(),
         labels_truncated: false,
         labels_cut: Vec::new(),
         server_labels: BTreeMap::new(),

@@ -35,7 +35,8 @@ async fn server_labels_are_replaced_and_override_reported_labels() {
     let labels = json!({"env": "prod", "team": "core"});
     let agent = put_labels(&app, uid, "", &labels).await.ok(200);
     assert_eq!(agent["server_labels"], labels);
-    assert_eq!(agent["labels"]["env"], "dev", "reported labels are unchanged");
+    assert_eq!(agent["reported_labels"]["env"], "dev", "reported labels are unchanged");
+    assert_eq!(agent["labels"], json!({"env": "prod", "team": "core", "zone": "a"}));
     assert_eq!((&agent["group"], &agent["config"]["desired"]["name"]), (&json!("prod"), &json!("edge")));
     let count_matching = |selector: &'static str| {
         let app = &app;

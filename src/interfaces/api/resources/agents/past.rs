@@ -43,7 +43,7 @@ fn past_agent(snapshot: AgentSnapshot) -> PastAgent {
             .map(parse_body)
             .and_then(|connect_event| Some(connect_event["transport"].as_str()?.to_owned())),
         owner_node,
-        labels: match description.get_mut("labels").map(Value::take) {
+        reported_labels: match description.get_mut("labels").map(Value::take) {
             Some(labels @ Value::Object(_)) => labels,
             Some(_) | None => Value::Object(serde_json::Map::new()),
         },

@@ -116,7 +116,8 @@ impl<'a> AgentPresenter<'a> {
             transport: transport.map(|transport| transport_name(transport).into()),
             owner_node: valid_session.map(|session| session.node.0),
             fence: valid_session.map(|session| session.fence.0),
-            labels: description.intact_labels().map(|label| (label.key.into(), label.value.into())).collect(),
+            labels: merged_labels(&shown),
+            reported_labels: description.intact_labels().map(|label| (label.key.into(), label.value.into())).collect(),
             labels_truncated: description.is_truncated(),
             labels_cut: description.cut_keys().map(Arc::from).collect(),
             server_labels: shown.profile.server_labels.iter().cloned().collect(),
@@ -217,6 +218,13 @@ impl<'a> AgentPresenter<'a> {
             error_code: if is_error_current { error_code } else { None },
         }
     }
+}
+
+/// Returns the labels as selectors see them.
+fn merged_labels(record: &AgentRecord) -> BTreeMap<Arc<str>, Arc<str>> {
+    let reported_keys = record.description.intact_labels().map(|label| label.key);
+    let keys = reported_keys.chain(record.profile.server_labels.iter().map(|(key, _)| &**key));
+    keys.filter_map(|key| Some((Arc::from(key), Arc::from(record.label(key)??)))).collect()
 }
 
 fn packages(record: &AgentRecord) -> Option<AgentPackages> {

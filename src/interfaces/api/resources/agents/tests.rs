@@ -142,6 +142,7 @@ async fn agent_response_has_every_documented_field() {
         "owner_node": 1,
         "fence": 1,
         "labels": {"env": "prod", "service.name": "otelcol"},
+        "reported_labels": {"env": "prod", "service.name": "otelcol"},
         "labels_truncated": false,
         "labels_cut": [],
         "server_labels": {},

@@ -50,9 +50,13 @@ fn text(Details { agent, flow_text }: &Details, options: &RenderOptions) -> Stri
     lines.extend(packages.map(|AgentPackages { installed, pending, failed, .. }| {
         ("packages", format!("{installed} installed, {pending} pending, {failed} failed"))
     }));
-    let labels = agent.labels.iter().map(|(key, value)| format!("{}={}", escape(key), escape(value))).collect();
-    let label_lists =
-        [("labels", labels), ("labels cut", omitted_labels(agent)), ("server labels", manage::server_labels(agent))];
+    let reported =
+        agent.reported_labels.iter().map(|(key, value)| format!("{}={}", escape(key), escape(value))).collect();
+    let label_lists = [
+        ("reported labels", reported),
+        ("labels cut", omitted_labels(agent)),
+        ("server labels", manage::server_labels(agent)),
+    ];
     lines.extend(
         label_lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(title, list)| (title, list.join("\n"))),
     );
@@ -145,7 +149,7 @@ mod tests {
             ..agent.config
         };
         agent.packages = Some(AgentPackages { offered_hash: String::new(), installed: 1, pending: 0, failed: 2 });
-        agent.labels = [("env".into(), "prod".into()), ("host.name".into(), "web-1".into())].into();
+        agent.reported_labels = [("env".into(), "prod".into()), ("host.name".into(), "web-1".into())].into();
         agent.server_labels = [("env".into(), "prod".into()), ("team".into(), "core".into())].into();
         agent.token_labels = [("env".into(), "prod".into())].into();
         agent.capabilities = vec!["AcceptsRemoteConfig".to_owned(), "bit16".to_owned()];

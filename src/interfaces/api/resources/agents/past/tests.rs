@@ -52,7 +52,7 @@ async fn agent_state_is_reconstructed_from_history() {
     let agent = app.agents_at(3, "&limit=1").await["items"][0].take();
     let expected = json!({
         "instance_uid": UID, "name": "a", "agent_type": "t", "agent_version": "1", "state": "connected",
-        "transport": "websocket", "owner_node": 1, "labels": {"env": "prod"}, "health": {"healthy": true},
+        "transport": "websocket", "owner_node": 1, "reported_labels": {"env": "prod"}, "health": {"healthy": true},
         "config_status": null, "effective_config": null, "packages": null,
         "last_change": rfc3339(WALL_TIME + 3),
     });
