@@ -80,10 +80,10 @@ pub struct AgentCounts {
 pub struct ClusterNode {
     /// Empty until the node has registered.
     pub admin_address: Arc<str>,
+    /// Whether an operator made the node a learner, which prevents automatic promotion.
+    pub demoted: bool,
     /// The highest feature level that the node supports; null unless it is registered as a peer.
     pub feature_level: Option<u16>,
-    /// Whether an operator made the node a learner, which prevents automatic promotion.
-    pub held: bool,
     pub id: u64,
     /// The number of committed entries that the node lacks, according to the leader. If the leader
     /// is unavailable, this is null for every node except the responding one.

@@ -28,7 +28,7 @@ named_enum! {
         /// Agents have vanished without announcing their shutdown, and none have taken their place.
         AgentsLost = "agents_lost",
         /// Agents do not get their revision until someone acts.
-        AgentsBlocked = "agents_blocked",
+        AgentsStuck = "agents_stuck",
         /// Hosts or pods keep being refused, such as clones.
         AgentsRefused = "agents_refused",
         /// Groups or configurations that a source owns were changed by hand.

@@ -51,12 +51,12 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
     cluster[leader].until_member(4, "the new node is a voter", |node| node.role == MemberRole::Voter);
     assert!(cluster[leader].cluster().nodes.iter().any(|node| node.id == demoted && node.role == MemberRole::Learner));
     let nodes = cluster[demoted].cluster().nodes;
-    assert!(nodes.iter().filter(|node| node.held).map(|node| node.id).eq([demoted]), "{nodes:?}");
+    assert!(nodes.iter().filter(|node| node.demoted).map(|node| node.id).eq([demoted]), "{nodes:?}");
 
     let records = cluster[leader].audit_of("node.demote");
     assert_eq!(records.len(), 1, "{records:?}");
     assert_eq!(*records[0].target, demoted.to_string());
-    assert_eq!(records[0].before, json!({"held": false, "role": "voter"}));
+    assert_eq!(records[0].before, json!({"demoted": false, "role": "voter"}));
     assert!(records[0].from.starts_with("127.0.0.") && !records[0].request_id.is_empty(), "{records:?}");
     refusal(cluster[demoted].attempt(&set_role(leader, MemberRole::Learner), Some("once")), Code::IdempotencyKeyReused);
     // the cluster already has three voters, so the promotion is deferred until one of them is removed

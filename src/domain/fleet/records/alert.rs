@@ -156,7 +156,7 @@ impl AlertCode {
             Self::Stranded | Self::ExpiredPartRunning | Self::ConfigFailed | Self::Unhealthy | Self::Diverged => {
                 AlertKind::AgentsFailing
             }
-            Self::RemoteConfigUnsupported | Self::Held | Self::CannotRender => AlertKind::AgentsBlocked,
+            Self::RemoteConfigUnsupported | Self::Held | Self::CannotRender => AlertKind::AgentsStuck,
         }
     }
 }
@@ -177,7 +177,7 @@ pub enum AlertKind {
     /// Agents are unhealthy, have failed to apply their configuration, or run something other than they should.
     AgentsFailing,
     /// Agents cannot be given their configuration.
-    AgentsBlocked,
+    AgentsStuck,
 }
 
 impl AlertKind {
@@ -194,7 +194,7 @@ impl AlertKind {
             Self::Silence => "silence",
             Self::AgentsLost => "agents_lost",
             Self::AgentsFailing => "agents_failing",
-            Self::AgentsBlocked => "agents_blocked",
+            Self::AgentsStuck => "agents_stuck",
         }
     }
 }

@@ -224,7 +224,7 @@ pub(super) mod tests {
         let nodes = (1..).zip(live).map(|(id, live)| ClusterNode {
             admin_address: format!("n{id}:4321").into(),
             feature_level: Some(1),
-            held: false,
+            demoted: false,
             id,
             lag: live.then_some(0),
             live: *live,

@@ -35,7 +35,7 @@ impl Command for SetMemberRole {
         let was_demoted = fleet.is_demoted(node);
         let is_demoted = role == MemberRole::Learner;
         let to_json = |is_demoted: bool, role: MemberRole| {
-            Json::object([("held", Json::from(is_demoted)), ("role", Json::from(role.as_str()))])
+            Json::object([("demoted", Json::from(is_demoted)), ("role", Json::from(role.as_str()))])
         };
         if before != role || was_demoted != is_demoted {
             let action = match role {

@@ -51,8 +51,8 @@ async fn replayed_role_change_is_audited_once() {
     let records = app.audit_records("node.demote").await;
     assert_eq!(records.len(), 1);
     assert_eq!((&records[0]["actor"], &records[0]["target"]), (&json!("admin"), &json!("3")));
-    assert_eq!(records[0]["before"], json!({"held": false, "role": "voter"}));
-    assert_eq!(records[0]["after"], json!({"held": true, "role": "learner"}));
+    assert_eq!(records[0]["before"], json!({"demoted": false, "role": "voter"}));
+    assert_eq!(records[0]["after"], json!({"demoted": true, "role": "learner"}));
     assert!(app.is_demoted(3));
     let reused = app.set_member_role(2, "learner", "k1").await;
     reused.problem(409, "idempotency_key_reused");
@@ -123,9 +123,9 @@ async fn promotion_of_a_demoted_learner_is_deferred_until_it_can_vote() {
         assert!(app.is_demoted(node));
     }
     let body = app.get("/cluster").await.ok(200);
-    // A demoted node is *held*: it is excluded from automatic promotion.
-    let held = |node: usize| body["nodes"][node]["held"].clone();
-    assert_eq!([held(0), held(1), held(2)], [json!(false), json!(true), json!(true)]);
+    // A demoted node is excluded from automatic promotion.
+    let demoted = |node: usize| body["nodes"][node]["demoted"].clone();
+    assert_eq!([demoted(0), demoted(1), demoted(2)], [json!(false), json!(true), json!(true)]);
     let pending = app.set_member_role(2, "voter", "p2").await.ok(202);
     assert_eq!((&pending["voters"], app.is_demoted(2)), (&json!([1]), false));
     let even_voter_count = app.set_member_role(2, "voter", "again").await;

@@ -119,8 +119,8 @@ pub(crate) fn describe_node(
         |field: fn(&records::Node) -> &Arc<str>| record.map_or_else(|| Arc::from(""), |node| field(node).clone());
     ClusterNode {
         admin_address: node_text(|node| &node.admin_address),
+        demoted: view.fleet.is_demoted(id),
         feature_level: peer.map(|peer| peer.level),
-        held: view.fleet.is_demoted(id),
         id: id.0,
         lag: lag(view, status, progress, id),
         live: record.is_some_and(|node| node.live),

@@ -50,8 +50,8 @@ fn a_demoted_node_stays_demoted_until_an_operator_promotes_it() {
     let record = audit_record(&applied).unwrap();
     assert_eq!((&*record.action, &*record.target), ("node.demote", "2"));
     assert_eq!((&*record.actor, &*record.from), ("somebody", "192.0.2.7"));
-    assert_eq!(&*record.before, "{\"held\":false,\"role\":\"voter\"}");
-    assert_eq!(&*record.after, "{\"held\":true,\"role\":\"learner\"}");
+    assert_eq!(&*record.before, "{\"demoted\":false,\"role\":\"voter\"}");
+    assert_eq!(&*record.after, "{\"demoted\":true,\"role\":\"learner\"}");
     assert!(log.fleet.is_demoted(SECOND) && log.fleet.demoted_nodes().eq([SECOND]));
     assert_eq!(log.reloaded(), log.fleet);
     log.outcome(Proposal::LeaderStart(LeaderStart { grace_ms: 1 }));

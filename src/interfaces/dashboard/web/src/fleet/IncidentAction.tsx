@@ -19,7 +19,7 @@ function targetOf({ kind, group, groups, rollout, filter, signals }: Incident, i
     return { label: 'Show cluster', to: '/admin/$subject', params: { subject: 'cluster' } }
   if (kind === 'monitoring_gap' || signals.length || kind === 'data_loss')
     return { label: 'Show flow', to: '/flow', search: { focus: group ?? undefined, signal: signals[0] } }
-  if (group && (!filter || kind === 'rollout_stopped' || kind === 'agents_blocked'))
+  if (group && (!filter || kind === 'rollout_stopped' || kind === 'agents_stuck'))
     return { label: 'Review', to: '/groups/$name', params: { name: group } }
   if (kind === 'drift')
     return groups.length

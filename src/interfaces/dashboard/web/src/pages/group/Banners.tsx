@@ -57,7 +57,7 @@ const IncidentNote = ({ incident }: { incident: Incident }) => (
   <Note
     tone={severityTone(incident)}
     title={<Coded text={incident.title} />}
-    actions={!['agents_blocked', 'drift'].includes(incident.kind) && <IncidentAction incident={incident} />}
+    actions={!['agents_stuck', 'drift'].includes(incident.kind) && <IncidentAction incident={incident} />}
   >
     <Coded text={incident.detail} />
   </Note>

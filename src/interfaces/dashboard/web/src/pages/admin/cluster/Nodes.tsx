@@ -37,7 +37,7 @@ export function Nodes({ cluster }: { cluster: Cluster }) {
                   ? 'Leader'
                   : node.role === 'voter'
                     ? 'Voter'
-                    : node.held
+                    : node.demoted
                       ? 'Learner (demoted)'
                       : 'Learner'}
               </td>
