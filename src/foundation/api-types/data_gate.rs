@@ -39,7 +39,7 @@ named_enum! {
         /// The agents receive too little data for a verdict.
         TooLittleTraffic = "too_little_traffic",
         /// The agents do not report their metrics.
-        NoTelemetry = "no_telemetry",
+        NotReporting = "not_reporting",
         /// No loss is known, but the counters of a component would not show one.
         CannotBeJudged = "cannot_be_judged",
     }

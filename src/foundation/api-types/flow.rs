@@ -59,19 +59,19 @@ closed_enum! {
         /// No loss is known, but an exporter counts items as sent without confirming their delivery.
         CannotBeJudged = "cannot_be_judged",
         /// The agent's metrics should arrive, but do not.
-        NoTelemetry = "no_telemetry",
+        NotReporting = "not_reporting",
         /// The agent is not asked for its metrics.
         Off = "off",
     }
 }
 
 closed_enum! {
-    /// The likely cause of the state `no_telemetry`.
+    /// The likely cause of the state `not_reporting`.
     SilenceCause {
         /// The agent is not connected.
         Offline = "offline",
         /// The agent does not have the capability `ReportsOwnMetrics`.
-        NoCapability = "no_capability",
+        OwnMetricsUnsupported = "own_metrics_unsupported",
         /// The first rates take up to two minutes after a collector starts or joins a node.
         Starting = "starting",
         /// The configuration has its own `readers`, which replace the one that Ampora offers.
@@ -170,7 +170,7 @@ pub struct AgentFlow {
     pub state: OrOther<FlowState>,
     /// One sentence that explains the state. Null if the state is `flowing`.
     pub reason: Option<String>,
-    /// The likely cause of the state `no_telemetry`.
+    /// The likely cause of the state `not_reporting`.
     #[schema(value_type = Option<SilenceCause>)]
     pub cause: Option<OrOther<SilenceCause>>,
     /// The time since which the agent has been losing data.
@@ -288,7 +288,7 @@ pub struct FlowAgents {
     pub off: usize,
 }
 
-/// Agents in the state `no_telemetry` that have the same likely cause.
+/// Agents in the state `not_reporting` that have the same likely cause.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SilentAgents {
     #[schema(value_type = SilenceCause)]

@@ -155,7 +155,7 @@ pub(crate) fn progress(obstacle: Option<Obstacle>) -> Progress {
 /// Returns a check with the cause that has this index, if there is one. Together they have every verdict.
 fn data_check(n: usize) -> Option<Arc<DataCheck>> {
     use {Cause::*, Verdict::*};
-    let verdict = [Pending, Suspect, Ok, Losing, Backend, TooLittleTraffic, NoTelemetry, CannotBeJudged][n % 8];
+    let verdict = [Pending, Suspect, Ok, Losing, Backend, TooLittleTraffic, NotReporting, CannotBeJudged][n % 8];
     let cause = *[Failing, Stuck, Refusing, Backlog, Filtered, Missing, Silent, Fallen, Unmade].get(n)?;
     let loss =
         Loss { signal: Signal::ALL[n % 3], cause, component: Some("otlp".into()), destination: Some("a:1".into()) };

@@ -29,7 +29,7 @@ pub enum Verdict {
     /// The agents on the new release have too little traffic for a verdict.
     TooLittleTraffic,
     /// The agents on the new release do not report their metrics, and are not expected to.
-    NoTelemetry,
+    NotReporting,
     /// No loss is known, but the counters of a component would not show one.
     CannotBeJudged,
 }

@@ -91,7 +91,7 @@ pub fn verdict(new: &[Canary], old: &[Evidence], change: &Change) -> Judgment {
         new.iter().map(|canary| Vote::of(canary, change, control, &usual_shares, usual_past.as_ref())).collect();
     let gate = Gate { new, votes: &votes, control, change };
     let ruling = if change.flow_off {
-        Ruling::plain(Verdict::NoTelemetry, "The change switches flow off, so its data cannot be judged.".into())
+        Ruling::plain(Verdict::NotReporting, "The change switches flow off, so its data cannot be judged.".into())
     } else {
         let objections = Signal::ALL.into_iter().filter_map(|signal| gate.on_loss(signal)).chain(gate.on_reporting());
         objections.min_by_key(Ruling::rank).unwrap_or_else(|| gate.without_objection())
@@ -378,7 +378,7 @@ impl Gate<'_> {
             )
         } else {
             Ruling::plain(
-                Verdict::NoTelemetry,
+                Verdict::NotReporting,
                 "The data cannot be judged: no agent on the new revision has reported its own metrics yet.".into(),
             )
         }

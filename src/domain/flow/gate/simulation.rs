@@ -131,7 +131,7 @@ impl Rollout {
             Verdict::Ok
             | Verdict::Losing
             | Verdict::TooLittleTraffic
-            | Verdict::NoTelemetry
+            | Verdict::NotReporting
             | Verdict::CannotBeJudged => true,
         };
         self.judgments(seed).find(decides).unwrap_or_else(|| panic!("seed {seed} stays pending: {self:?}"))

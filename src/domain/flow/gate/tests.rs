@@ -147,7 +147,7 @@ fn agents_that_were_idle_or_mute_are_not_waited_for() {
         |rollout: Rollout| Some(rollout.decision(0)).filter(|(at, _)| *at == OFFER).map(|(_, found)| found.verdict);
     assert_eq!(at_once(Rollout { traffic: Traffic::Until(0), ..Rollout::default() }), Some(Verdict::TooLittleTraffic));
     let mute = Release { reports: false, ..Release::default() };
-    assert_eq!(at_once(Rollout { old: mute, ..Rollout::default() }), Some(Verdict::NoTelemetry));
+    assert_eq!(at_once(Rollout { old: mute, ..Rollout::default() }), Some(Verdict::NotReporting));
     assert_eq!(verdict(&[], &[], &Change::default()).verdict, Verdict::Pending);
 }
 
@@ -156,7 +156,7 @@ fn agents_that_stop_reporting_pause_unless_flow_is_switched_off() {
     let mut rollout = Rollout { new: Release { reports: false, ..Release::default() }, ..Rollout::default() };
     assert_eq!(outcome(&rollout), (Verdict::Losing, false));
     rollout.change.flow_off = true;
-    assert_eq!(outcome(&rollout), (Verdict::NoTelemetry, false));
+    assert_eq!(outcome(&rollout), (Verdict::NotReporting, false));
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn a_killed_node_does_not_hide_that_the_new_version_never_exports() {
             let (_, judgment) = rollout.decision(seed);
             assert!(judgment.text.starts_with("Own metrics have stopped"), "at {killed}: {judgment:?}");
         }
-        assert_eq!(outcome(&Rollout { old: mute.clone(), ..rollout }), (Verdict::NoTelemetry, false));
+        assert_eq!(outcome(&Rollout { old: mute.clone(), ..rollout }), (Verdict::NotReporting, false));
     }
 }
 

@@ -164,7 +164,7 @@ impl<'a> DataGate<'a> {
             Verdict::Ok => None,
             Verdict::Pending => awaits_verdict.then_some(Obstacle::NoVerdict),
             Verdict::Suspect | Verdict::Backend | Verdict::Losing => Some(Obstacle::DataInDoubt),
-            Verdict::TooLittleTraffic | Verdict::NoTelemetry | Verdict::CannotBeJudged => {
+            Verdict::TooLittleTraffic | Verdict::NotReporting | Verdict::CannotBeJudged => {
                 requires_data.then_some(Obstacle::NoData)
             }
         }

@@ -178,7 +178,7 @@ impl DataSample {
         if new.is_empty() && !flow_off {
             let text = "The data cannot be judged: no agent on the new revision is asked for its own metrics, or only \
                         guests are.";
-            judgment = Judgment { verdict: Verdict::NoTelemetry, text: text.to_owned(), ..judgment };
+            judgment = Judgment { verdict: Verdict::NotReporting, text: text.to_owned(), ..judgment };
         } else if judgment.verdict == Verdict::Pending
             && self.has_turnover
             && now >= rollout.offering_since + PATIENCE_MS
@@ -237,7 +237,7 @@ impl DataSample {
         if is_blamed && !from.flow && judgment.old.reporting == 0 {
             let text = "The change only switches flow on. The agents seem to lose data, but they reported nothing \
                         before, so the change is not blamed.";
-            let (verdict, text) = (Verdict::NoTelemetry, text.to_owned());
+            let (verdict, text) = (Verdict::NotReporting, text.to_owned());
             return Judgment { verdict, text, may_roll_back: false, loss: None, ..judgment };
         }
         // Agents that arrive from another group cannot block the release on which the members depend.

@@ -204,7 +204,7 @@ fn a_group_without_flow_has_no_verdict_unless_its_plan_requires_data() {
     let gates = Gates { requires_data: true, ..Gates::default() };
     world.edit(put("prod").version(2).start(StagedPlan { gates, ..canaries_first(0) }));
     world.run(60);
-    assert_eq!((world.running(2), status(&world).2), (2, Some(Verdict::NoTelemetry)));
+    assert_eq!((world.running(2), status(&world).2), (2, Some(Verdict::NotReporting)));
 }
 
 #[test]
@@ -280,7 +280,7 @@ fn switching_flow_on_is_not_blamed_for_the_loss_that_it_reveals() {
     world.traffic.outage = Some(Outage::Rejecting);
     world.edit(put("prod").flow().start(plan([percent(50, 400), percent(100, 0)])));
     world.finish();
-    assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::NoTelemetry)));
+    assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::NotReporting)));
 }
 
 #[test]
@@ -325,7 +325,7 @@ fn guests_cannot_stop_a_rollout_with_their_metrics() {
     let mut world = with_a_past(world);
     world.traffic.edits.insert(2, Leak::Rejected);
     world.settle(put("prod").version(2).start(plan([percent(50, 300), percent(100, 0)])));
-    assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::NoTelemetry)));
+    assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::NotReporting)));
 }
 
 #[test]

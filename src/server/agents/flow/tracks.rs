@@ -464,7 +464,7 @@ mod tests {
                 };
                 verdict(&[canary], &[], &Change::default()).verdict
             };
-            assert_eq!([arrived, first_asked].map(verdict_of), [Verdict::Pending, Verdict::NoTelemetry]);
+            assert_eq!([arrived, first_asked].map(verdict_of), [Verdict::Pending, Verdict::NotReporting]);
         });
     }
 }

@@ -19,7 +19,7 @@ pub enum FlowStatus {
     Flowing,
     /// See [`FlowState::Idle`].
     Idle,
-    /// See [`FlowState::NoTelemetry`].
+    /// See [`FlowState::NotReporting`].
     Silent(SilenceCause),
     /// See [`FlowState::Off`].
     Off,
@@ -39,7 +39,7 @@ impl FlowStatus {
             Self::CannotBeJudged => FlowState::CannotBeJudged,
             Self::Flowing => FlowState::Flowing,
             Self::Idle => FlowState::Idle,
-            Self::Silent(_) => FlowState::NoTelemetry,
+            Self::Silent(_) => FlowState::NotReporting,
             Self::Off => FlowState::Off,
         }
     }
@@ -122,7 +122,7 @@ impl FlowStatuses {
         } else if !record.sent_telemetry() && !desired.is_some_and(|spec| spec.flow) {
             FlowStatus::Off
         } else if !record.reports_own_metrics() {
-            FlowStatus::Silent(SilenceCause::NoCapability)
+            FlowStatus::Silent(SilenceCause::OwnMetricsUnsupported)
         } else if state == AgentState::Disconnected {
             FlowStatus::Silent(SilenceCause::Offline)
         } else {

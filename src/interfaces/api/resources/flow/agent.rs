@@ -34,8 +34,10 @@ pub(super) async fn flow(
     PathParams(uid): PathParams<String>,
 ) -> Result<Json<AgentFlow>, Problem> {
     let (fleet, agent) = find(&api, &uid).await?;
-    let may_have_figures =
-        !matches!(agent.flow, FlowStatus::Off | FlowStatus::Silent(SilenceCause::Offline | SilenceCause::NoCapability));
+    let may_have_figures = !matches!(
+        agent.flow,
+        FlowStatus::Off | FlowStatus::Silent(SilenceCause::Offline | SilenceCause::OwnMetricsUnsupported)
+    );
     let figures = match agent.owner() {
         Some(owner) if may_have_figures => {
             let Answer::Agent(figures) = ask(&api, owner, Question::Agent(agent.uid())).await? else {

@@ -100,7 +100,7 @@ pub(super) fn markers(
 pub(super) fn silence_text(cause: SilenceCause) -> &'static str {
     match cause {
         SilenceCause::Offline => "The agent is not connected.",
-        SilenceCause::NoCapability => {
+        SilenceCause::OwnMetricsUnsupported => {
             "Ampora cannot ask the agent for its metrics. Add the lines that `ampora agents onboard --kind extension` prints."
         }
         SilenceCause::Starting => "The first rates take up to two minutes after a collector starts or joins a node.",

@@ -26,7 +26,7 @@ pub(super) fn data_body(fleet: &Fleet, check: &DataCheck) -> rest::DataCheck {
             Verdict::Losing => DataVerdict::Losing,
             Verdict::Backend => DataVerdict::Backend,
             Verdict::TooLittleTraffic => DataVerdict::TooLittleTraffic,
-            Verdict::NoTelemetry => DataVerdict::NoTelemetry,
+            Verdict::NotReporting => DataVerdict::NotReporting,
             Verdict::CannotBeJudged => DataVerdict::CannotBeJudged,
         },
         text: ampora_redact::text(&judgment.text).into_owned(),

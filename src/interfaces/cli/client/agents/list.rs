@@ -153,7 +153,7 @@ pub(super) mod tests {
     }
 
     fn listing(items: Vec<Agent>) -> Listing {
-        let flow = [(Uuid::from_u128(1), FlowState::NoTelemetry)].into();
+        let flow = [(Uuid::from_u128(1), FlowState::NotReporting)].into();
         Listing { agents: FullAgentList { items, incomplete: None }, flow, hint: None, omits_left: false }
     }
 

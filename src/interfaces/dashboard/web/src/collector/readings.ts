@@ -42,7 +42,7 @@ export function readingOf(
     kind === wanted ? all.find((one) => one.id === id && one.signal === signalOf(pipeline)) : undefined
   const [receiver, processor] = [find('receiver', flow.receivers), find('processor', flow.processors)]
   const found = find('exporter', flow.exporters)
-  const exporter = found && exporterReading(found, flow.state === 'no_telemetry')
+  const exporter = found && exporterReading(found, flow.state === 'not_reporting')
   const passed = receiver ? rate(receiver.accepted) : processor?.filtered ? rate(processor.outgoing) : undefined
   const notes: Reading['notes'] = []
   if (receiver?.refused) notes.push({ tone: 'warn', text: `${rate(receiver.refused)} refused` })

@@ -18,7 +18,7 @@ const VERDICTS: Record<DataCheck['verdict'], Judgement> = {
   backend: { label: 'Both revisions lose data', tone: 'warn' },
   cannot_be_judged: { label: 'Data cannot be judged', tone: 'off' },
   too_little_traffic: { label: 'Too little data to judge', tone: 'off' },
-  no_telemetry: { label: 'Data is not reported', tone: 'off' },
+  not_reporting: { label: 'Data is not reported', tone: 'off' },
 }
 
 /** A newer node may report an unknown verdict. */

@@ -49,8 +49,8 @@ export const FLOW_STATES = {
     about: 'An exporter counts items as sent without knowing whether they arrive.',
   },
   idle: { label: 'Idle', tone: 'off', icon: IconZzz, about: 'Reports its metrics, but receives no data.' },
-  no_telemetry: {
-    label: 'No report',
+  not_reporting: {
+    label: 'Not reporting',
     tone: 'warn',
     icon: IconHelpCircle,
     about: 'Its metrics should arrive, but do not.',

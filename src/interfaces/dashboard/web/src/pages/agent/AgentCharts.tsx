@@ -31,7 +31,7 @@ export function AgentCharts({ agent, flow, held }: { agent: Agent; flow: AgentFl
   const own = held.filter((rollout) => hasReached(rollout, agent))
   const toneOf = (signal: Signal) => {
     const isLosing = exporters.some((exporter) => exporter.signal === signal && exporter.losing)
-    return gatedTone(signals ? ratesTone(signals[signal], isLosing, state === 'no_telemetry') : 'off', own, signal)
+    return gatedTone(signals ? ratesTone(signals[signal], isLosing, state === 'not_reporting') : 'off', own, signal)
   }
   const [signal, setSignal] = useState(worstSignal(toneOf))
   const times = timesOf(series)

@@ -25,7 +25,7 @@ export function FlowNote({ agent }: { agent: Agent }) {
       </Note>
     )
   }
-  if (flow?.state !== 'no_telemetry' || (flow.cause === 'offline' && !flow.at)) return null
+  if (flow?.state !== 'not_reporting' || (flow.cause === 'offline' && !flow.at)) return null
   const title = flow.at ? (
     <>
       Its metrics are <Time at={flow.at} suffix=" old" />

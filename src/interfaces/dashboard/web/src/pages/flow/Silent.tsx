@@ -14,7 +14,7 @@ const GROUPS_MAX = 10
 export function Silent({ flow }: { flow: FleetFlow }) {
   const causes = flow.silent.map(({ text, agents, groups }) => {
     const within = groups.length > 0 && groups.length < GROUPS_MAX ? [is('group', ...groups)] : []
-    return { text, agents, groups, terms: [is('flow', 'no_telemetry'), ...within] }
+    return { text, agents, groups, terms: [is('flow', 'not_reporting'), ...within] }
   })
   const off = {
     text: 'They are in no group with flow, or its rollout has not reached them.',

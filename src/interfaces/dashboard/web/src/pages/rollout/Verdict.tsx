@@ -20,7 +20,7 @@ function consequenceOf(rollout: Rollout, { verdict, old, may_be_intended }: Data
     return 'A rollback would restart the collectors and drop the data that they have queued.'
   if (verdict === 'losing') return `The agents on ${revisionName(to)} keep it until you roll back.`
   if (isPausedByData(rollout)) return 'The rollout stays paused until you resume it.'
-  const hasNoEvidence = ['cannot_be_judged', 'too_little_traffic', 'no_telemetry'].includes(verdict)
+  const hasNoEvidence = ['cannot_be_judged', 'too_little_traffic', 'not_reporting'].includes(verdict)
   return hasNoEvidence && gates?.require_data
     ? 'The plan requires data, so each stage waits for you to advance it.'
     : undefined
