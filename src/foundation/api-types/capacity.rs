@@ -46,7 +46,7 @@ pub struct CapacityItem {
     /// The node that reported the highest share.
     pub node_id: Option<u64>,
     /// The configuration key or other setting that affects this resource.
-    pub knob: String,
+    pub setting: String,
     /// The recommended action if `share` is high.
     pub advice: String,
 }

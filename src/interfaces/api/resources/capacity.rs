@@ -17,7 +17,7 @@ use crate::resources::backup_age::BackupAge;
 struct Resource {
     name: &'static str,
     unit: CapacityUnit,
-    knob: &'static str,
+    setting: &'static str,
     advice: &'static str,
 }
 
@@ -25,67 +25,67 @@ const RESOURCES: &[Resource] = &[
     Resource {
         name: "sessions",
         unit: CapacityUnit::Sessions,
-        knob: "opamp.max_connections",
+        setting: "opamp.max_connections",
         advice: "Raise it together with the open-file limit, or add nodes.",
     },
     Resource {
         name: "agents",
         unit: CapacityUnit::Agents,
-        knob: "agents.max",
+        setting: "agents.max",
         advice: "Raise it and agents.max_per_token, at 2 kB of memory per agent, or lower agents.forget_after_seconds.",
     },
     Resource {
         name: "memory",
         unit: CapacityUnit::Bytes,
-        knob: "node.memory_limit_bytes",
+        setting: "node.memory_limit_bytes",
         advice: "Give the node more memory. More nodes spread sessions, but not records.",
     },
     Resource {
         name: "files",
         unit: CapacityUnit::Files,
-        knob: "LimitNOFILE",
+        setting: "LimitNOFILE",
         advice: "Raise the open-file limit of the process, or add nodes.",
     },
     Resource {
         name: "log",
         unit: CapacityUnit::Entries,
-        knob: "cluster.log_max_entries",
+        setting: "cluster.log_max_entries",
         advice: "Repair or remove the member that lags. Above the limit, it needs a snapshot.",
     },
     Resource {
         name: "disk",
         unit: CapacityUnit::Bytes,
-        knob: "node.data_dir",
+        setting: "node.data_dir",
         advice: "Enlarge the disk, or lower history.spool_max_bytes.",
     },
     Resource {
         name: "report_lag",
         unit: CapacityUnit::Seconds,
-        knob: "nodes",
+        setting: "nodes",
         advice: "Look for agents in a crash loop and for a slow disk. Otherwise, add nodes.",
     },
     Resource {
         name: "postgres_lag",
         unit: CapacityUnit::Seconds,
-        knob: "history.spool_max_bytes",
+        setting: "history.spool_max_bytes",
         advice: "Repair or enlarge Postgres. A larger spool bridges a longer outage.",
     },
     Resource {
         name: "postgres_connections",
         unit: CapacityUnit::Connections,
-        knob: "postgres.max_pool_size",
+        setting: "postgres.max_pool_size",
         advice: "Lower it, or raise max_connections in Postgres.",
     },
     Resource {
         name: "clock_skew",
         unit: CapacityUnit::Seconds,
-        knob: "NTP",
+        setting: "NTP",
         advice: "Synchronize the clocks of this node and of the one that answered.",
     },
     Resource {
         name: "backup_age",
         unit: CapacityUnit::Seconds,
-        knob: "backup.interval_seconds",
+        setting: "backup.interval_seconds",
         advice: "Set backup.directory or backup.s3. The holder of the backup lease logs failures.",
     },
 ];
@@ -133,7 +133,7 @@ fn highest_usage(resource: &Resource, readings: &[(Option<u64>, Reading)]) -> Ca
         unit: resource.unit.clone(),
         share: highest.map(share_of),
         node_id: node_id.flatten(),
-        knob: resource.knob.to_owned(),
+        setting: resource.setting.to_owned(),
         advice: resource.advice.to_owned(),
     }
 }

@@ -59,11 +59,11 @@ fn capacity_text(capacity: &Capacity, options: &RenderOptions) -> String {
         .column("LIMIT", |item| format_amount(item.limit, &item.unit))
         .column("SHARE", |item| optional(item.share.map(format_percent)))
         .column("NODE", |item| optional(item.node_id))
-        .column("KNOB", |item| &item.knob)
+        .column("SETTING", |item| &item.setting)
         .render("nothing was measured");
     for item in resources_near_limit(capacity) {
-        let [name, knob, advice] = [&item.name, &item.knob, &item.advice].map(cell);
-        text.push_str(&format!("\n{name} ({knob}): {advice}\n"));
+        let [name, setting, advice] = [&item.name, &item.setting, &item.advice].map(cell);
+        text.push_str(&format!("\n{name} ({setting}): {advice}\n"));
     }
     for node in &capacity.incomplete {
         text.push_str(&format!("\nnode {} is not included: {}\n", node.node_id, cell(&node.reason)));
@@ -87,7 +87,7 @@ mod tests {
             unit,
             share: used.map(|used| f64::from(used) / 2048.0),
             node_id: used.and(Some(1)),
-            knob: format!("{name}.max"),
+            setting: format!("{name}.max"),
             advice: "Raise it.".to_owned(),
         };
         let items = vec![
