@@ -47,8 +47,8 @@ tests:
       # The agents of this node are behind two gateways.
       - {series: 'ampora_opamp_active_sessions{job="ampora",instance="b",transport="websocket"}', values: '500x40'}
       - {series: 'ampora_opamp_connections{job="ampora",instance="b"}', values: '2x40'}
-      - {series: 'ampora_opamp_max_sessions{job="ampora",instance="b"}', values: '100x40'}
-      - {series: 'ampora_opamp_max_sessions{job="ampora",instance="a"}', values: '100x40'}
+      - {series: 'ampora_opamp_max_connections{job="ampora",instance="b"}', values: '100x40'}
+      - {series: 'ampora_opamp_max_connections{job="ampora",instance="a"}', values: '100x40'}
       - {series: 'ampora_agents_config_not_applied{job="ampora",instance="a"}', values: '2x40'}
       - {series: 'ampora_agents_config_not_applied{job="ampora",instance="b"}', values: '2x40'}
     alert_rule_test:
@@ -77,7 +77,7 @@ tests:
   - name: a certificate is reported 14 days before its end, which is a Unix time
     interval: 5m
     input_series:
-      - {series: 'ampora_tls_certificate_expiry_seconds{job="ampora",instance="a"}', values: '1213200x30'} # 14 days and an hour
+      - {series: 'ampora_tls_certificate_expiration_timestamp_seconds{job="ampora",instance="a"}', values: '1213200x30'} # 14 days and an hour
     alert_rule_test:
       - eval_time: 30m
         alertname: AmporaCertificateExpires
@@ -193,13 +193,13 @@ tests:
   - name: AmporaHealthFlapping
     interval: 1m
     input_series:
-      - {series: 'ampora_health_state{job="ampora",instance="a",part="raft"}', values: '0x40 1 0x60 1 0 1 0 1 0x20'}
+      - {series: 'ampora_health_state{job="ampora",instance="a",subsystem="raft"}', values: '0x40 1 0x60 1 0 1 0 1 0x20'}
     alert_rule_test:
       - {eval_time: 1h, alertname: AmporaHealthFlapping, exp_alerts: []}
       - eval_time: 2h
         alertname: AmporaHealthFlapping
         exp_alerts:
-          - exp_labels: {job: ampora, severity: warning, instance: a, part: raft}
+          - exp_labels: {job: ampora, severity: warning, instance: a, subsystem: raft}
             exp_annotations:
               summary: "raft of a keeps changing its state."
               action: ampora status --watch shows the reason
@@ -207,13 +207,13 @@ tests:
   - name: AmporaLeaseFlapping
     interval: 1m
     input_series:
-      - {series: 'ampora_leader_lease_acquisitions_total{job="ampora",instance="a",leader="rollout"}', values: '1x40 4x19 5+1x60'}
+      - {series: 'ampora_leader_lease_acquisitions_total{job="ampora",instance="a",lease="rollout"}', values: '1x40 4x19 5+1x60'}
     alert_rule_test:
       - {eval_time: 1h, alertname: AmporaLeaseFlapping, exp_alerts: []}
       - eval_time: 2h
         alertname: AmporaLeaseFlapping
         exp_alerts:
-          - exp_labels: {job: ampora, severity: warning, leader: rollout}
+          - exp_labels: {job: ampora, severity: warning, lease: rollout}
             exp_annotations:
               summary: "The lease rollout keeps changing its holder."
               action: ampora cluster leases; look for restarts, slow disks and packet loss
@@ -407,13 +407,13 @@ tests:
   - name: AmporaNodeDegraded
     interval: 1m
     input_series:
-      - {series: 'ampora_health_state{job="ampora",instance="a",part="raft"}', values: '0x57 1x63'}
+      - {series: 'ampora_health_state{job="ampora",instance="a",subsystem="raft"}', values: '0x57 1x63'}
     alert_rule_test:
       - {eval_time: 1h, alertname: AmporaNodeDegraded, exp_alerts: []}
       - eval_time: 2h
         alertname: AmporaNodeDegraded
         exp_alerts:
-          - exp_labels: {job: ampora, severity: warning, instance: a, part: raft}
+          - exp_labels: {job: ampora, severity: warning, instance: a, subsystem: raft}
             exp_annotations:
               summary: "raft of a is degraded or failed."
               action: ampora status shows the reason
@@ -483,9 +483,9 @@ tests:
     interval: 1m
     input_series:
       - {series: 'ampora_raft_leader{job="ampora",instance="a"}', values: '1x120'}
-      - {series: 'ampora_health_state{job="ampora",instance="a",part="raft"}', values: '0x60 1x60'}
-      - {series: 'ampora_health_state{job="ampora",instance="b",part="raft"}', values: '1x120'}
-      - {series: 'ampora_health_state{job="other",instance="c",part="raft"}', values: '0x120'}
+      - {series: 'ampora_health_state{job="ampora",instance="a",subsystem="raft"}', values: '0x60 1x60'}
+      - {series: 'ampora_health_state{job="ampora",instance="b",subsystem="raft"}', values: '1x120'}
+      - {series: 'ampora_health_state{job="other",instance="c",subsystem="raft"}', values: '0x120'}
     alert_rule_test:
       - {eval_time: 1h, alertname: AmporaNoLeader, exp_alerts: []}
       - eval_time: 2h

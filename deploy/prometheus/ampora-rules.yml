@@ -99,7 +99,7 @@ groups:
       - alert: AmporaNoLeader
         expr: |
           sum by (job, namespace) (ampora_raft_leader{job="ampora"}) == 0
-            or min by (job, namespace) (ampora_health_state{job="ampora", part="raft"}) > 0
+            or min by (job, namespace) (ampora_health_state{job="ampora", subsystem="raft"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -111,11 +111,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.part }} of {{ $labels.instance }} is degraded or failed."
+          summary: "{{ $labels.subsystem }} of {{ $labels.instance }} is degraded or failed."
           action: ampora status shows the reason
 
       - alert: AmporaNodeFull
-        expr: ampora_opamp_connections{job="ampora"} > 0.9 * ampora_opamp_max_sessions{job="ampora"}
+        expr: ampora_opamp_connections{job="ampora"} > 0.9 * ampora_opamp_max_connections{job="ampora"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -131,7 +131,7 @@ groups:
           action: docs/guides/monitoring.md explains each reason
 
       - alert: AmporaCertificateExpires
-        expr: ampora_tls_certificate_expiry_seconds{job="ampora"} - time() < 14 * 86400
+        expr: ampora_tls_certificate_expiration_timestamp_seconds{job="ampora"} - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires within 14 days."
@@ -197,7 +197,7 @@ groups:
         expr: changes(ampora_health_state{job="ampora"}[30m]) > 5
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.part }} of {{ $labels.instance }} keeps changing its state."
+          summary: "{{ $labels.subsystem }} of {{ $labels.instance }} keeps changing its state."
           action: ampora status --watch shows the reason
 
       - alert: AmporaTaskPanicked
@@ -208,10 +208,10 @@ groups:
           action: search the log of that node for "panicked", and report the bug
 
       - alert: AmporaLeaseFlapping
-        expr: sum by (job, namespace, leader) (increase(ampora_leader_lease_acquisitions_total{job="ampora"}[30m])) > 6
+        expr: sum by (job, namespace, lease) (increase(ampora_leader_lease_acquisitions_total{job="ampora"}[30m])) > 6
         labels: {severity: warning}
         annotations:
-          summary: "The lease {{ $labels.leader }} keeps changing its holder."
+          summary: "The lease {{ $labels.lease }} keeps changing its holder."
           action: ampora cluster leases; look for restarts, slow disks and packet loss
 
       - alert: AmporaReplicationLagging

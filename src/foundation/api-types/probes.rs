@@ -34,9 +34,9 @@ pub struct Liveness {
 /// The health of a node.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct HealthReport {
-    pub parts: Subsystems,
     /// `starting`, or the worst status of any subsystem.
     pub status: HealthStatus,
+    pub subsystems: Subsystems,
 }
 
 /// The health of each subsystem.

@@ -166,10 +166,10 @@ pub async fn hold<F>(
 ) where
     F: Future<Output = ()>,
 {
-    let held_gauge = metrics::gauge!(names::LEADER_LEASE_HELD, "leader" => name);
+    let held_gauge = metrics::gauge!(names::LEADER_LEASE_HELD, "lease" => name);
     held_gauge.set(0.0);
     // Create the series at 0, because Prometheus detects no increase in a series that starts at 1.
-    metrics::counter!(names::LEADER_LEASE_ACQUISITIONS, "leader" => name).increment(0);
+    metrics::counter!(names::LEADER_LEASE_ACQUISITIONS, "lease" => name).increment(0);
     loop {
         let lease = tokio::select! {
             lease = acquire(&node, name, lock_delay) => lease,
@@ -243,7 +243,7 @@ fn is_available(node: &LocalNode, name: &str, epoch: Epoch) -> bool {
 }
 
 fn count_acquisition(name: &'static str) {
-    metrics::counter!(names::LEADER_LEASE_ACQUISITIONS, "leader" => name).increment(1);
+    metrics::counter!(names::LEADER_LEASE_ACQUISITIONS, "lease" => name).increment(1);
     metrics::counter!(names::LEADER_LEASE_ACQUISITIONS_OLD, "leader" => name).increment(1);
 }
 

@@ -191,7 +191,7 @@ fn c_173_a_token_is_exchanged() {
         assert!(messages::is_bad_request(&agent.send_heartbeat()), "a secret opens no other uid");
     }
     assert!(messages::is_bad_request(&Agent::with_token(&server, Via::Http, uids[0], &other).hello()));
-    assert!(server.metric(r#"ampora_agent_credential_requests_total{kind="secret",result="refused"}"#) >= 2.0);
+    assert!(server.metric(r#"ampora_agent_credential_requests_total{kind="secret",outcome="refused"}"#) >= 2.0);
 }
 
 fn c_174_a_revoked_agent_is_refused() {

@@ -182,7 +182,9 @@ fn c_188_refused_with_bad_request() {
     assert!(messages::is_bad_request(&agent.request(&csr(&key(), "a"))), "the agent could not take the offer");
     assert!(agent.is_served());
     assert_eq!(agent.credential()["kind"], "token");
-    assert!(tls.server.metric(r#"ampora_agent_credential_requests_total{kind="certificate",result="refused"}"#) >= 4.0);
+    assert!(
+        tls.server.metric(r#"ampora_agent_credential_requests_total{kind="certificate",outcome="refused"}"#) >= 4.0
+    );
     tls.server.wait_for_log("the certificate request is not PKCS #10");
 }
 

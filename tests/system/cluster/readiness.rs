@@ -27,10 +27,13 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
     let ready_url = format!("http://{admin}/health/ready");
     let starting = cluster.spawn(2);
     let report = eventually("the reason why the node is not ready", || {
-        Some(fetch(&ready_url)).filter(|report| report["parts"]["opamp"]["reason"].is_string())
+        Some(fetch(&ready_url)).filter(|report| report["subsystems"]["opamp"]["reason"].is_string())
     });
-    let part = &report.expect_status(503)["parts"]["opamp"];
-    assert_eq!([&part["status"], &part["reason"]], ["failed", "the node is joining a cluster and catching up"]);
+    let subsystem = &report.expect_status(503)["subsystems"]["opamp"];
+    assert_eq!(
+        [&subsystem["status"], &subsystem["reason"]],
+        ["failed", "the node is joining a cluster and catching up"]
+    );
     eventually("a log message about what the node waits for", || {
         starting.process.log().contains("this node has not heard from a leader yet")
     });

@@ -75,7 +75,7 @@ fn a_node_with_another_key_file_is_not_ready_until_it_is_mended() {
     let join = cluster[1].join_setting(1);
     cluster.start(2, &[&join, &format!("secrets.key_file={}", file.display())]);
     let (status, report) = cluster[2].readiness();
-    assert!(status == 503 && report.parts.opamp.reason.contains("lacks the secrets key"), "{report:?}");
+    assert!(status == 503 && report.subsystems.opamp.reason.contains("lacks the secrets key"), "{report:?}");
     refusal(cluster[1].try_call(&ROTATE_SECRETS_KEY.call().body(&RotateKey::default())), Code::SecretsKeyMissing);
 
     let mut agent = Agent::connected("edge", cluster[2].opamp_addr);
@@ -123,7 +123,7 @@ fn a_restore_needs_the_key_or_new_values() {
     });
     wait_for_warning(&with_key, Some(WarningCode::SecretsKeyMissing));
     let (status, report) = with_key.readiness();
-    assert!(status == 200 && report.parts.opamp.reason.contains("lacks the secrets key"), "{report:?}");
+    assert!(status == 200 && report.subsystems.opamp.reason.contains("lacks the secrets key"), "{report:?}");
     fs::write(with_key.data_dir().join("secrets.key"), node.run(&["secrets", "key", "export"])).unwrap();
     with_key.call_until(&SHOW_SECRETS_KEY.call(), "the node reads the key", |key| !key.missing);
     apply(&mut Agent::connected("edge", with_key.opamp_addr), "first value");

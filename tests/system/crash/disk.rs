@@ -111,7 +111,7 @@ fn has_config(node: &Node, n: usize, bytes: usize) -> bool {
 }
 
 fn storage(node: &Node) -> SubsystemReport {
-    node.readiness().1.parts.storage
+    node.readiness().1.subsystems.storage
 }
 
 #[test]

@@ -224,7 +224,9 @@ fn trigger_postgres_alerts(prometheus: &Prometheus, cluster: &Cluster, postgres:
     );
     prometheus.wait_for_alerts(&["PostgresSlow"]);
     postgres.kill();
-    wait_for("history is degraded", || prometheus.has_result("ALERTS{alertname='AmporaNodeDegraded', part='history'}"));
+    wait_for("history is degraded", || {
+        prometheus.has_result("ALERTS{alertname='AmporaNodeDegraded', subsystem='history'}")
+    });
     prometheus.wait_for_alerts(&["HistoryDelayed"]);
     postgres.start_again();
     // Simulate a restore of an older database, which lacks events that the node has already deleted from its spool.

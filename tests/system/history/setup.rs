@@ -38,7 +38,7 @@ fn history_status(node: &Node) -> SubsystemReport {
         Some(node.readiness()).filter(|(_, report)| report.status != HealthStatus::Starting)
     });
     assert_eq!(status, 200, "{report:?}");
-    report.parts.history
+    report.subsystems.history
 }
 
 /// Waits until history is degraded for a reason that contains one of these texts.

@@ -18,7 +18,7 @@ pub(super) fn testbed_with(files: &Home, settings: &[&str]) -> Testbed {
 
 /// Issues a new certificate and waits until the node uses it.
 fn renew(files: &Home, testbed: &Testbed) {
-    let reloads = || testbed.node.metric("ampora_tls_reloads_total{listener=\"opamp\",result=\"reloaded\"}");
+    let reloads = || testbed.node.metric("ampora_tls_reloads_total{listener=\"opamp\",outcome=\"reloaded\"}");
     let before = reloads();
     files.put(&files.authority.sign(2040));
     testbed.node.process.signal(Signal::HUP);

@@ -35,8 +35,8 @@ async fn a_changed_certificate_is_loaded_without_closing_connections() {
     wait_for_certificate(&home, &node, &third).await;
 
     socket.request(1).await;
-    let expiry = "ampora_tls_certificate_expiry_seconds{listener=\"opamp\"}";
-    let reloaded = "ampora_tls_reloads_total{listener=\"opamp\",result=\"reloaded\"}";
+    let expiry = "ampora_tls_certificate_expiration_timestamp_seconds{listener=\"opamp\"}";
+    let reloaded = "ampora_tls_reloads_total{listener=\"opamp\",outcome=\"reloaded\"}";
     // the metrics change as soon as the certificate is in use; it expires on the first day of 2042
     for (sample, value) in [(expiry, 2_272_147_200.0), (reloaded, 2.0)] {
         eventually(sample, || node.metric(sample) == value);
@@ -49,7 +49,7 @@ async fn an_invalid_certificate_is_rejected_and_the_old_one_stays_in_use() {
     let old = home.authority.sign(2040);
     home.put(&old);
     let node = home.start(&["opamp"], &[]);
-    let refused = "ampora_tls_reloads_total{listener=\"opamp\",result=\"refused\"}";
+    let refused = "ampora_tls_reloads_total{listener=\"opamp\",outcome=\"refused\"}";
     let other = home.authority.sign(2041);
     let mut count = 0.0;
     for (name, content, expected_text) in [

@@ -65,7 +65,7 @@ mod nightly {
         let directory = format!("backup.directory={}", shared.path().display());
         let mut cluster = AMPORA.cluster_of_three(&[&directory, "backup.interval_seconds=15"]);
         within(2 * TIMEOUT).until("the first backup", || cluster[2].audit_of("backup.save").pop());
-        assert!(cluster[1].metric(r#"ampora_leader_lease_held{leader="backup"}"#) > 0.0);
+        assert!(cluster[1].metric(r#"ampora_leader_lease_held{lease="backup"}"#) > 0.0);
         cluster.stop(1);
         let before = backups(shared.path());
         let next =

@@ -219,7 +219,7 @@ async fn responses_of_other_servers_are_rejected() {
 
 #[tokio::test]
 async fn probe_returns_a_failing_report_or_none_if_not_found() {
-    let report = json!({"parts": {}});
+    let report = json!({"subsystems": {}});
     let call = || untyped(Method::GET, "/health/ready").returning::<BTreeMap<String, BTreeMap<String, String>>>();
     let content_type = "content-type: application/json\r\n";
     let responses = vec![response(503, content_type, &report.to_string()), problem(404, "not_found", false, "no")];

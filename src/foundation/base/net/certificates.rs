@@ -117,8 +117,8 @@ impl Certificates {
     pub fn watch(self: &Arc<Self>, tasks: &Tasks) {
         let validity = self.validity_state.lock().validity;
         self.record_expiry(validity);
-        for result in ["reloaded", "refused"] {
-            metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "result" => result).absolute(0);
+        for outcome in ["reloaded", "refused"] {
+            metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "outcome" => outcome).absolute(0);
         }
         let this = self.clone();
         let spawner = tasks.clone();
@@ -211,14 +211,14 @@ impl Certificates {
         ReloadResult::Refused
     }
 
-    fn count_reload(&self, result: &'static str) {
-        metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "result" => result).increment(1);
+    fn count_reload(&self, outcome: &'static str) {
+        metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "outcome" => outcome).increment(1);
     }
 
     fn record_expiry(&self, validity: Validity) {
         #[expect(clippy::cast_precision_loss, reason = "a gauge holds seconds since 1970 exactly")]
         let until_s = validity.until_s as f64;
-        metrics::gauge!(names::TLS_EXPIRY, "listener" => self.listener).set(until_s);
+        metrics::gauge!(names::TLS_EXPIRATION, "listener" => self.listener).set(until_s);
     }
 
     /// Returns the certificates' validity problem at `wall_time`, if any, with a description.

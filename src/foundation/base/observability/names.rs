@@ -74,7 +74,7 @@ declare! {
         "Sessions that this node owns, by transport";
     CONNECTIONS: Gauge = "ampora_opamp_connections",
         "Open agent connections on this node; a gateway has one for all its agents", zero();
-    MAX_SESSIONS: Gauge = "ampora_opamp_max_sessions",
+    MAX_CONNECTIONS: Gauge = "ampora_opamp_max_connections",
         "Maximum number of agent connections on this node";
     ACCEPT_ERRORS: Counter = "ampora_opamp_accept_errors_total",
         "Failures to accept an agent connection", zero();
@@ -129,13 +129,12 @@ declare! {
     /// Label: `outcome` (`answered`, `claimed`, `refused`).
     POLLS_FORWARDED: Counter = "ampora_opamp_polls_forwarded_total",
         "Polls of agents whose session another node owns, by outcome";
-    /// Label: `leader`, the name of the lease.
     LEADER_LEASE_ACQUISITIONS: Counter = "ampora_leader_lease_acquisitions_total",
         "Named leases that this node acquired, by lease";
-    /// The legacy name of the counter above.
+    /// The legacy name of the counter above. Its label for the lease is `leader`.
     LEADER_LEASE_ACQUISITIONS_OLD: Counter = "leader_lease_acquisitions_total",
         "Named leases that this node acquired, by lease";
-    /// Label: `leader`.
+    /// Label: `lease`.
     LEADER_LEASE_HELD: Gauge = "ampora_leader_lease_held",
         "Whether this node holds the named lease";
     TASK_PANICS: Counter = "ampora_task_panics_total",
@@ -188,9 +187,9 @@ declare! {
         "Messages that the existing notifications have given up";
 
     // The node and its cluster
-    /// Label: `part`.
+    /// Label: `subsystem`.
     HEALTH_STATE: Gauge = "ampora_health_state",
-        "State of a part of this node: 0 ok, 1 degraded, 2 failed";
+        "State of a subsystem of this node: 0 ok, 1 degraded, 2 failed";
     /// Label: `version`.
     BUILD_INFO: Gauge = "ampora_build_info",
         "Always 1; its labels name the build";
@@ -227,16 +226,16 @@ declare! {
     /// Labels: `listener` (`opamp`, `admin`, `metrics`, `peer`), `reason` (`silent`, `overloaded`, `unread`).
     CONNECTIONS_CUT: Counter = "ampora_connections_cut_total",
         "Connections that the server closed to protect its resources, by listener and reason";
-    TLS_EXPIRY: Gauge = "ampora_tls_certificate_expiry_seconds",
+    TLS_EXPIRATION: Gauge = "ampora_tls_certificate_expiration_timestamp_seconds",
         "Unix time at which the certificate in use expires, by listener";
-    /// Labels: `listener`, `result` (`reloaded`, `refused`).
+    /// Labels: `listener`, `outcome` (`reloaded`, `refused`).
     TLS_RELOADS: Counter = "ampora_tls_reloads_total",
-        "Certificate reloads, by listener and result";
+        "Certificate reloads, by listener and outcome";
     TLS_HANDSHAKE_FAILURES: Counter = "ampora_tls_handshake_failures_total",
         "Failed TLS handshakes, by listener";
     CREDENTIAL_REQUESTS: Counter = "ampora_agent_credential_requests_total",
-        "Requests for the credential of an agent, by kind and result",
-        zero(kind: &["secret", "certificate"], result: &["issued", "refused", "deferred"]);
+        "Requests for the credential of an agent, by kind and outcome",
+        zero(kind: &["secret", "certificate"], outcome: &["issued", "refused", "deferred"]);
     CERTIFICATES_EXPIRING: Gauge = "ampora_agent_certificates_expiring",
         "Connected agents whose certificate is overdue for renewal";
     /// Label: `reason` (`token`, `role`, `host`, `attempts`, `overload`).

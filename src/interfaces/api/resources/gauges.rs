@@ -96,16 +96,16 @@ fn update_gauges(api: &Api) {
         metrics::gauge!(names::RAFT_REPLICATION_LAG, "peer" => peer.0.to_string()).set(0.0);
     }
     metrics::gauge!(names::BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
-    metrics::gauge!(names::MAX_SESSIONS).set(f64::from(api.settings.max_connections));
+    metrics::gauge!(names::MAX_CONNECTIONS).set(f64::from(api.settings.max_connections));
     if let Some(backup) = BackupAge::of(api) {
         metrics::gauge!(names::BACKUP_AGE).set(backup.age);
         metrics::gauge!(names::BACKUP_AGE_MAX).set(backup.max);
     }
     let health = api.backend.health();
-    for (part, state) in
+    for (subsystem, state) in
         [("raft", &health.raft), ("storage", &health.storage), ("history", &health.history), ("opamp", &health.opamp)]
     {
-        metrics::gauge!(names::HEALTH_STATE, "part" => part).set(severity(state));
+        metrics::gauge!(names::HEALTH_STATE, "subsystem" => subsystem).set(severity(state));
     }
     incidents::set_gauges(api);
     set_rollout_gauges(&api.backend.view().fleet);
@@ -228,8 +228,8 @@ fn set_agent_gauges(counts: &GaugeCounts) {
 }
 
 /// Returns the gauge value for the health of a subsystem.
-fn severity(part: &SubsystemHealth) -> f64 {
-    match part.state {
+fn severity(subsystem: &SubsystemHealth) -> f64 {
+    match subsystem.state {
         SubsystemState::Ok => 0.0,
         SubsystemState::Degraded => 1.0,
         SubsystemState::Failed => 2.0,

@@ -107,7 +107,7 @@ fn probe_response(health: &NodeHealth, is_passing: bool) -> Response {
         (true, state) => state_name(state),
     };
     let body = HealthReport {
-        parts: Subsystems {
+        subsystems: Subsystems {
             history: subsystem_report(&health.history),
             opamp: subsystem_report(&health.opamp),
             raft: subsystem_report(&health.raft),

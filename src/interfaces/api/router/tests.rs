@@ -290,23 +290,23 @@ async fn readiness_lists_subsystems_and_tolerates_degraded_ones() {
     app.set_health(health.clone());
     let ready = get("/health/ready").await.ok(200);
     assert_eq!(ready["status"], "degraded");
-    assert_eq!(ready["parts"]["history"]["reason"], "postgres is down");
-    for part in ["raft", "storage", "opamp"] {
-        assert_eq!(ready["parts"][part]["status"], "ok");
+    assert_eq!(ready["subsystems"]["history"]["reason"], "postgres is down");
+    for subsystem in ["raft", "storage", "opamp"] {
+        assert_eq!(ready["subsystems"][subsystem]["status"], "ok");
     }
     let full_reason = "Postgres at db.internal:5432/ampora rejected the login: no user \"ann\"";
     health.history.reason = full_reason.to_owned();
     app.set_health(health.clone());
     let ready = get("/health/ready").await.ok(200);
     let anonymized = "Postgres at … rejected the login: no user \"…\"";
-    assert_eq!(ready["parts"]["history"]["reason"], anonymized);
+    assert_eq!(ready["subsystems"]["history"]["reason"], anonymized);
     let detailed = app.request(Method::GET, "/health/ready").role("viewer").send();
     let detailed = detailed.await.ok(200);
-    assert_eq!(detailed["parts"]["history"]["reason"], full_reason);
+    assert_eq!(detailed["subsystems"]["history"]["reason"], full_reason);
     health.raft = SubsystemHealth { state: SubsystemState::Failed, reason: "the log is broken".to_owned() };
     app.set_health(health.clone());
     let response = get("/health/ready").await;
-    assert_eq!(response.ok(503)["parts"]["raft"]["status"], "failed");
+    assert_eq!(response.ok(503)["subsystems"]["raft"]["status"], "failed");
     assert_eq!(response.header("content-type"), "application/json");
     get("/health/startup").await.ok(200);
     health.started = false;

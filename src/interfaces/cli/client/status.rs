@@ -161,15 +161,15 @@ fn agents_text(cluster: &Cluster) -> String {
     if states.is_empty() { total } else { format!("{total}: {}", states.join(", ")) }
 }
 
-/// Formats the overall status, followed by each part of the node that is not `ok` or reports a reason.
+/// Formats the overall status, followed by each subsystem of the node that is not `ok` or reports a reason.
 fn health_text(report: &HealthReport) -> String {
     let mut text = cell(&report.status);
-    let Subsystems { history, opamp, raft, storage } = &report.parts;
-    for (name, part) in [("history", history), ("opamp", opamp), ("raft", raft), ("storage", storage)] {
-        if !part.reason.is_empty() {
-            text.push_str(&format!("\n{name} {}: {}", cell(&part.status), cell(&part.reason)));
-        } else if part.status != HealthStatus::Ok {
-            text.push_str(&format!("\n{name} {}", cell(&part.status)));
+    let Subsystems { history, opamp, raft, storage } = &report.subsystems;
+    for (name, subsystem) in [("history", history), ("opamp", opamp), ("raft", raft), ("storage", storage)] {
+        if !subsystem.reason.is_empty() {
+            text.push_str(&format!("\n{name} {}: {}", cell(&subsystem.status), cell(&subsystem.reason)));
+        } else if subsystem.status != HealthStatus::Ok {
+            text.push_str(&format!("\n{name} {}", cell(&subsystem.status)));
         }
     }
     text
@@ -187,7 +187,7 @@ mod tests {
     fn report(status: HealthStatus, reason: &str) -> HealthReport {
         let ok = || SubsystemReport { reason: String::new(), status: HealthStatus::Ok };
         let storage = SubsystemReport { reason: reason.to_owned(), status: status.clone() };
-        HealthReport { parts: Subsystems { history: ok(), opamp: ok(), raft: ok(), storage }, status }
+        HealthReport { subsystems: Subsystems { history: ok(), opamp: ok(), raft: ok(), storage }, status }
     }
 
     fn text(ready: Option<HealthReport>, cluster: Result<Cluster, &str>) -> String {

@@ -191,10 +191,10 @@ async fn sign(
 /// Counts the result of a request.
 fn count<T>(is_certificate: bool, result: &Result<T, Failure>) {
     let kind = if is_certificate { "certificate" } else { "secret" };
-    let result = match result {
+    let outcome = match result {
         Ok(_) => "issued",
         Err(Failure::Malformed(_) | Failure::Refused(..)) => "refused",
         Err(Failure::Unavailable(_)) => "deferred",
     };
-    metrics::counter!(names::CREDENTIAL_REQUESTS, "kind" => kind, "result" => result).increment(1);
+    metrics::counter!(names::CREDENTIAL_REQUESTS, "kind" => kind, "outcome" => outcome).increment(1);
 }

@@ -12,7 +12,7 @@ import { AddNodeDialog } from './AddNodeDialog'
 import { Leases } from './Leases'
 import { Load } from './Load'
 import { Nodes } from './Nodes'
-import { Parts } from './Parts'
+import { Subsystems } from './Subsystems'
 import classes from './ClusterTab.module.css'
 
 /** The responding node. */
@@ -37,7 +37,7 @@ export function ClusterTab() {
             <p className={classes.tolerance}>{tolerance(found)}</p>
             <div className={classes.columns}>
               <Load node={nameOf(found)} />
-              <Parts node={nameOf(found)} />
+              <Subsystems node={nameOf(found)} />
               <Leases nodes={found.nodes} />
               <Regions />
             </div>
