@@ -64,7 +64,7 @@ phase first supervisors first 5 1
 phase start supervisors measured "$AGENTS" 2
 expect state=healthy
 phase change assign measured
-expect config=current
+expect config_reason=current
 phase idle true
 
 for name in start change; do echo "$name $((($(total "$name") - $(total idle)) / AGENTS))"; done

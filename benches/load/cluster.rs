@@ -158,6 +158,6 @@ impl Cluster {
     /// Waits until this many agents run the configuration of their group.
     pub(crate) async fn wait_until_current(&self, agents: usize) -> anyhow::Result<()> {
         let current = ConfigCondition::Current.as_str();
-        self.wait_for(SHOW_SUMMARY.call(), |summary| summary.config.get(current) == Some(&agents)).await
+        self.wait_for(SHOW_SUMMARY.call(), |summary| summary.config_reasons.get(current) == Some(&agents)).await
     }
 }

@@ -126,13 +126,13 @@ impl Run<'_> {
         self.end_phase("cold_start").await?;
 
         assign_to_all(self.cluster.first()?).await?;
-        wait_for_count(self.cluster.first()?, "/config/current", self.agents / 2).await?;
+        wait_for_count(self.cluster.first()?, "/config_reasons/current", self.agents / 2).await?;
         self.end_phase("rollout_until_kill").await?;
         let lost = self.fleet.summary().connections_lost;
         self.faults.extend((lost > 0).then(|| format!("{lost} connections were lost before the kill")));
 
         self.kill_leader().await?;
-        for pointer in ["/config/current", "/agents/healthy"] {
+        for pointer in ["/config_reasons/current", "/agents/healthy"] {
             wait_for_count(self.cluster.first()?, pointer, self.agents).await?;
         }
         let has_ended = async || {

@@ -79,7 +79,7 @@ impl Scale {
         let all_known = phase(&server, wait_for_count(&server, "/agents/total", agents)).await?;
         let rollout = phase(&server, async {
             assign_to_all(&server).await?;
-            wait_for_count(&server, "/config/current", agents).await
+            wait_for_count(&server, "/config_reasons/current", agents).await
         });
         let mut rollout_reads_ms = Vec::new();
         let all_confirmed = tokio::select! {

@@ -42,7 +42,7 @@ has_logged() { logs "$1" | grep -F -- "$2"; }
 is_ready() { [ "$(pod "$1" '.status.containerStatuses[0].ready')" = true ]; }
 replace() { collectors delete pods --selector "app=ampora-collector-$1" >/dev/null; }
 # agents ROLE: the uids of the connected agents that run what they should
-agents() { ampora agents list --filter "k8s.role=$1,state=connected,config=current" --output json | jq -r '.items[].instance_uid'; }
+agents() { ampora agents list --filter "k8s.role=$1,state=connected,config_reason=current" --output json | jq -r '.items[].instance_uid'; }
 has_joined() { [ "$(agents "$1" | wc -l)" = "$(pod "$1" | wc -w)" ] && [ -n "$(pod "$1")" ]; }
 all_have_joined() { eventually has_joined node && eventually has_joined gateway; }
 stop_ampora() { kubectl scale statefulset/ampora --replicas 0 && kubectl wait --for delete pod/ampora-0 --timeout 2m; }

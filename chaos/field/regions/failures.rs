@@ -94,7 +94,7 @@ pub(crate) async fn independence(home: &Path, report: &mut Report) -> anyhow::Re
 
 /// Returns the number of agents that run their desired configuration.
 fn current(summary: &FleetSummary) -> usize {
-    summary.config.get(ConfigCondition::Current.as_str()).copied().unwrap_or_default()
+    summary.config_reasons.get(ConfigCondition::Current.as_str()).copied().unwrap_or_default()
 }
 
 /// Connects agents and gives them a configuration.

@@ -71,7 +71,7 @@ pub struct AgentCounts {
     pub disconnected: usize,
     /// Agents that have announced their shutdown with `AgentDisconnect`. They are not in `disconnected`.
     pub left: usize,
-    /// Agents that match the filter `config=failed`.
+    /// Agents that match the filter `config_reason=failed`.
     pub config_failed: usize,
 }
 

@@ -44,8 +44,8 @@ named_enum! {
 pub struct FleetSummary {
     pub agents: AgentTotals,
     /// Numbers of agents by the detailed state of their configuration, such as `held`. These are the values of the
-    /// filter key `config`.
-    pub config: BTreeMap<String, usize>,
+    /// filter key `config_reason`.
+    pub config_reasons: BTreeMap<String, usize>,
     /// Numbers of agents by the values of the filter key `config_state`.
     pub config_states: BTreeMap<String, usize>,
     pub rollouts: RolloutTotals,

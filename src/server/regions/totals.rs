@@ -58,7 +58,7 @@ impl CountTotals {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct SummaryTotals {
     agents: Counts,
-    config: Counts,
+    config_reasons: Counts,
     #[serde(default)]
     config_states: Counts,
     rollouts: Counts,
@@ -79,7 +79,7 @@ impl SummaryTotals {
         let mut sum = Self::default();
         for (index, (region, part)) in parts.enumerate() {
             add_counts(&mut sum.agents, part.agents);
-            add_counts(&mut sum.config, part.config);
+            add_counts(&mut sum.config_reasons, part.config_reasons);
             add_counts(&mut sum.config_states, part.config_states);
             add_counts(&mut sum.rollouts, part.rollouts);
             sum.change_requests = sum.change_requests.saturating_add(part.change_requests);
@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn the_incidents_and_warnings_of_all_regions_are_listed_by_urgency() {
         let part = |severity: &str, agents: u64| {
-            let summary = json!({"agents": {}, "config": {}, "rollouts": {}, "cluster": {}, "trend": [],
+            let summary = json!({"agents": {}, "config_reasons": {}, "rollouts": {}, "cluster": {}, "trend": [],
                 "incidents": [{"severity": severity, "agents": agents}], "warnings": [{"severity": severity}]});
             serde_json::from_value::<SummaryTotals>(summary).unwrap()
         };

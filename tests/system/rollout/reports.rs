@@ -109,11 +109,11 @@ fn an_agent_that_loses_the_pipelines_of_its_version_is_outdated() {
         agent.effective = Some(effective);
         agent.apply();
         wait_for(&node, &agent, reason);
-        let query = AgentListQuery { filter: Some("config=outdated".to_owned()), ..AgentListQuery::default() };
+        let query = AgentListQuery { filter: Some("config_reason=outdated".to_owned()), ..AgentListQuery::default() };
         node.call_until(&requests::list_agents().query(&query), "the filter", |list| list.items.len() == outdated);
     }
     let summary = node.call_until(&SHOW_SUMMARY.call(), "the count and the incident", |summary| {
-        summary.config.get("diverged") == Some(&1) && !summary.incidents.is_empty()
+        summary.config_reasons.get("diverged") == Some(&1) && !summary.incidents.is_empty()
     });
     assert_eq!(summary.incidents[0].code, IncidentCode::Diverged);
 }

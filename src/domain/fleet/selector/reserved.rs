@@ -8,9 +8,12 @@ use super::{Expr, Key, Selector, Term};
 pub enum ReservedKey {
     /// The combined state and health.
     State,
-    /// Whether the agent runs its desired version, or why it does not.
+    /// Always refused, because it could mean `ConfigReason`, `ConfigState` or `Configuration`. As a label, it would
+    /// silently match nothing.
     Config,
-    /// The coarse state of the agent's configuration. `Config` gives the reason for it.
+    /// Whether the agent runs its desired version, or why it does not.
+    ConfigReason,
+    /// The coarse state of the agent's configuration. `ConfigReason` gives the reason for it.
     ConfigState,
     /// The agent's progress in getting the collector that its group assigns.
     CollectorState,

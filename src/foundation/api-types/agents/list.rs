@@ -15,12 +15,12 @@ use crate::regions::MissingRegion;
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub struct AgentListQuery {
-    /// A selector that can also use the keys `state`, `config`, `flow`, `group`, `configuration`, `rollout`,
+    /// A selector that can also use the keys `state`, `config_reason`, `flow`, `group`, `configuration`, `rollout`,
     /// `offered_in`, `failed_in`, `error` and `text`.
     #[param(format = "ampora-selector", max_length = 4096, example = "state=unhealthy, env=prod")]
     pub filter: Option<String>,
-    /// `uid` (the default), `name`, `state` or `config` (worst first), `group`, `agent_version`, `last_change` or a
-    /// label.
+    /// `uid` (the default), `name`, `state` or `config_reason` (worst first), `group`, `agent_version`, `last_change`
+    /// or a label.
     ///
     /// A leading `-` sorts in descending order. An agent whose value changes between two pages may be listed twice or
     /// skipped.

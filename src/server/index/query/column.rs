@@ -26,11 +26,24 @@ impl Column {
         key.reserved().map_or_else(|| Self::Attribute(key.clone()), Self::Reserved)
     }
 
+    /// Checks that a query may use this key.
+    ///
+    /// # Errors
+    /// Returns the end of a sentence for the user, whose subject is the parameter with the key.
+    pub fn check(&self) -> Result<(), &'static str> {
+        if *self == Self::Reserved(ReservedKey::Config) {
+            return Err(
+                "cannot use `config`: write `config_reason`, or `reported.config` or `server.config` for a label",
+            );
+        }
+        Ok(())
+    }
+
     /// Returns the agent's value in this column, as `role` may see it.
     pub(super) fn value<'a>(&self, agent: &'a IndexedAgent, role: Role) -> Option<Cow<'a, str>> {
         Some(match self {
             Self::Reserved(ReservedKey::State) => agent.condition.as_str().into(),
-            Self::Reserved(ReservedKey::Config) => agent.config.as_str().into(),
+            Self::Reserved(ReservedKey::ConfigReason) => agent.config.as_str().into(),
             Self::Reserved(ReservedKey::ConfigState) => agent.config_state().as_str().into(),
             Self::Reserved(ReservedKey::CollectorState) => agent.collector_state().as_str().into(),
             Self::Reserved(ReservedKey::Flow) => agent.flow.state().as_str().into(),
@@ -45,7 +58,7 @@ impl Column {
                 agent.record.attempt().filter(|attempt| attempt.failure.is_some())?.rollout?.to_string().into()
             }
             Self::Reserved(ReservedKey::Error) => Cow::Borrowed(agent.error()?),
-            Self::Reserved(ReservedKey::Text) => return None,
+            Self::Reserved(ReservedKey::Config | ReservedKey::Text) => return None,
             Self::Attribute(Key::Field(Field::Name)) => agent.name(role).into(),
             Self::Attribute(key) => key.value(agent.visible_to(role))??.into(),
         })

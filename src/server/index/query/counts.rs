@@ -62,7 +62,7 @@ pub fn count(
 fn precomputed_counts(index: &AgentIndex, column: &Column) -> Option<BTreeMap<String, usize>> {
     let mut counts: BTreeMap<_, _> = if *column == Column::Reserved(ReservedKey::State) {
         Condition::ALL.iter().map(|condition| (condition.as_str().to_owned(), index.count(*condition))).collect()
-    } else if *column == Column::Reserved(ReservedKey::Config) {
+    } else if *column == Column::Reserved(ReservedKey::ConfigReason) {
         ConfigCondition::ALL
             .iter()
             .map(|condition| (condition.as_str().to_owned(), index.count_config(*condition)))

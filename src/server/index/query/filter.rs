@@ -8,7 +8,7 @@ use ampora_api_types::agents::{AgentState, Condition, ConfigCondition, ConfigSta
 use ampora_api_types::flow::FlowState;
 use ampora_api_types::packages::CollectorState;
 use ampora_fleet::records::Role;
-use ampora_fleet::selector::{Expr, Key, ReservedKey, Selector, Term, Test};
+use ampora_fleet::selector::{Expr, ReservedKey, Selector, Term, Test};
 use ampora_ids::InstanceUid;
 
 use super::{Column, contains_ignoring_case};
@@ -17,13 +17,13 @@ use crate::index::{AgentIndex, IndexedAgent, Trigrams};
 /// The maximum number of values for `text` in one filter. Each is searched for in every agent.
 const TEXTS_MAX: usize = 8;
 
-/// The value of `config` that matches every agent whose field `config.outdated` is set.
+/// The value of `config_reason` that matches every agent whose field `config.outdated` is set.
 const OUTDATED: &str = "outdated";
 
-/// The value of `config` that matches every agent that keeps a withdrawn revision for lack of a rollback target.
+/// The value of `config_reason` that matches every agent that keeps a withdrawn revision for lack of a rollback target.
 const STRANDED: &str = "stranded";
 
-/// The value of `config` that matches every agent that keeps a temporary part after its end.
+/// The value of `config_reason` that matches every agent that keeps a temporary part after its end.
 const EXPIRED_PART_RUNNING: &str = "expired_part_running";
 
 /// A filter that is evaluated only on the data that one role is allowed to read.
@@ -45,11 +45,12 @@ impl AgentFilter {
     /// Adds the conditions of an expression.
     ///
     /// # Errors
-    /// Returns a message for the user if a reserved key is compared with an impossible value, or `text` has too many
-    /// values.
+    /// Returns a message for the user if a reserved key is refused or compared with an impossible value, or `text` has
+    /// too many values.
     pub fn and(mut self, expr: &Expr) -> Result<Self, String> {
         let mut text_count = 0;
         for term in expr.terms() {
+            Column::of(&term.key).check().map_err(|rule| format!("a filter {rule}"))?;
             check_values(term)?;
             if term.key.reserved() == Some(ReservedKey::Text) {
                 text_count += values(&term.test).len().max(1);
@@ -153,7 +154,7 @@ impl AgentFilter {
                 .any(|text| is_hit(Some(text)) || values(test).iter().any(|part| contains_ignoring_case(text, part)))
         } else {
             let runs_expired_part =
-                column == Column::Reserved(ReservedKey::Config) && agent.assignment.runs_expired_part;
+                column == Column::Reserved(ReservedKey::ConfigReason) && agent.assignment.runs_expired_part;
             runs_expired_part && is_hit(Some(EXPIRED_PART_RUNNING))
                 || is_hit(broader_value(&column, agent))
                 || is_hit(column.value(agent, self.role).as_deref())
@@ -168,7 +169,7 @@ fn broader_value<'a>(column: &Column, agent: &'a IndexedAgent) -> Option<&'a str
     if *column == Column::Reserved(ReservedKey::State) {
         return Some(agent.state.as_str());
     }
-    if *column == Column::Reserved(ReservedKey::Config) {
+    if *column == Column::Reserved(ReservedKey::ConfigReason) {
         // A stranded agent has no desired version, and so is not outdated.
         return agent.config.is_outdated().then_some(OUTDATED).or(agent.assignment.is_stranded.then_some(STRANDED));
     }
@@ -187,8 +188,8 @@ fn values(test: &Test) -> &[Arc<str>] {
     }
 }
 
-/// Rejects unknown values for `state`, `config` and `flow`: `state!=helthy` would otherwise select the whole fleet
-/// for a restart.
+/// Rejects unknown values for `state`, `config_reason` and `flow`: `state!=helthy` would otherwise select the whole
+/// fleet for a restart.
 fn check_values(Term { key, test }: &Term) -> Result<(), String> {
     let allowed: Vec<&str> = match key.reserved() {
         Some(_) if matches!(test, Test::Version(..)) => {
@@ -198,7 +199,7 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
             let conditions = Condition::ALL.iter().map(|condition| condition.as_str());
             conditions.chain([AgentState::Connected.as_str()]).collect()
         }
-        Some(ReservedKey::Config) => ConfigCondition::ALL
+        Some(ReservedKey::ConfigReason) => ConfigCondition::ALL
             .iter()
             .map(|config| config.as_str())
             .chain([OUTDATED, STRANDED, EXPIRED_PART_RUNNING])
@@ -215,11 +216,8 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
     Err(format!("`{key}` is one of {allowed}; for a label of this name write `reported.{key}` or `server.{key}`"))
 }
 
-/// Puts the values of `text` into lower case, and reads `collector=failed` as `collector_state=failed`. The key `collector`
-/// itself is not reserved, because fleets have labels of that name.
+/// Puts the values of `text` into lower case.
 fn normalize(expr: &mut Expr) {
-    let are_states =
-        |values: &[Arc<str>]| !values.is_empty() && values.iter().all(|name| CollectorState::named(name).is_some());
     let lower = |value: &mut Arc<str>| *value = value.to_lowercase().into();
     match expr {
         Expr::Term(term) if term.key.reserved() == Some(ReservedKey::Text) => match &mut term.test {
@@ -227,9 +225,6 @@ fn normalize(expr: &mut Expr) {
             Test::Is(value) | Test::IsNot(value) => lower(value),
             Test::In(values) | Test::NotIn(values) => values.iter_mut().for_each(lower),
         },
-        Expr::Term(term) if term.key == Key::named("collector") && are_states(values(&term.test)) => {
-            term.key = Key::named("collector_state")
-        }
         Expr::Everyone | Expr::Term(_) => {}
         Expr::Not(child) => normalize(child),
         Expr::And(children) | Expr::Or(children) => children.iter_mut().for_each(normalize),

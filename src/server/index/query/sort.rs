@@ -146,7 +146,7 @@ impl Order {
         };
         match column {
             Column::Reserved(ReservedKey::State) => Some(value_then_name(agent.condition as u8)),
-            Column::Reserved(ReservedKey::Config) => Some(value_then_name(agent.config as u8)),
+            Column::Reserved(ReservedKey::ConfigReason) => Some(value_then_name(agent.config as u8)),
             Column::Attribute(Key::Field(Field::Name)) if self.is_descending => {
                 // The name and its terminator are inverted, but the padding is not.
                 let padding_bits = 8 * 14_usize.saturating_sub(agent.name(self.role).len());
@@ -168,7 +168,7 @@ impl Order {
             SortBy::LastChange => bytes.extend(agent.record.last_change.as_ms().to_be_bytes()),
             SortBy::Column(Column::Reserved(ReservedKey::State)) => bytes.push(agent.condition as u8),
             // `Config` is the status of the agent's configuration, such as `failed`.
-            SortBy::Column(Column::Reserved(ReservedKey::Config)) => bytes.push(agent.config as u8),
+            SortBy::Column(Column::Reserved(ReservedKey::ConfigReason)) => bytes.push(agent.config as u8),
             SortBy::Column(column) => match column.value(agent, self.role) {
                 None => bytes[0] = 1,
                 Some(value) if sorts_numerically(column) => write_numeric_order(&value, bytes),

@@ -23,7 +23,7 @@ const IDENTIFYING_VALUES_MIN: usize = 5;
 
 /// The suggested keys that are not labels.
 const BUILT_IN_KEYS: [&str; 8] =
-    ["state", "config_state", "config", "group", "configuration", "agent_version", "agent_type", "name"];
+    ["state", "config_state", "config_reason", "group", "configuration", "agent_version", "agent_type", "name"];
 /// Keys that always count as identifying, even with fewer than [`IDENTIFYING_VALUES_MIN`] values.
 const IDENTIFYING_KEYS: [&str; 3] = ["name", "host.name", "service.instance.id"];
 

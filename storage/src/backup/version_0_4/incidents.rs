@@ -8,6 +8,7 @@ use ampora_flow::Signal;
 use ampora_ids::{NodeId, RevisionSpecId};
 use ampora_time::WallTime;
 
+use super::filters::present_filter;
 use super::layouts::Input;
 use crate::codec::CodecError;
 
@@ -62,20 +63,6 @@ fn alert(input: &mut Input<'_>) -> Result<Alert, CodecError> {
         destination: input.read()?,
         since: input.read()?,
     })
-}
-
-/// The values of the filter key `config` that have a new name.
-const RENAMED_CONFIG_VALUES: [(&str, &str); 2] =
-    [("ended_part", "expired_part_running"), ("no_capability", "remote_config_unsupported")];
-
-/// Updates the filter of an incident. Only its first condition can have a renamed value.
-pub(super) fn present_filter(filter: &str) -> Arc<str> {
-    for (old, new) in RENAMED_CONFIG_VALUES {
-        if let Some(rest) = filter.strip_prefix(&format!("config={old},")) {
-            return format!("config={new},{rest}").into();
-        }
-    }
-    filter.into()
 }
 
 fn alert_code(name: &str) -> Option<AlertCode> {

@@ -2,11 +2,13 @@
 //!
 //! - `layouts` reads the old encoding of records.
 //! - `audit` and `incidents` recover the facts that version 0.4.0 kept inside texts.
+//! - `filters` renames keys and values in stored filters.
 //!
 //! Three kinds of rows are left out, because they matter for a day at most: idempotency keys, undelivered notices, and
 //! the staged edits of changes that were never applied. Delete this module when support for these backups ends.
 
 mod audit;
+mod filters;
 mod incidents;
 mod layouts;
 #[cfg(test)]
@@ -94,6 +96,9 @@ impl Converter {
         self.finish_entry(converted);
         if let Row::Meta(meta) = &mut row {
             Arc::make_mut(meta).feature_level = Feature::Base.level();
+        }
+        if let Row::Dispatch(dispatch) = &mut row {
+            filters::update_dispatch(Arc::make_mut(dispatch));
         }
         if let Row::Notification(notification) = &mut row {
             rename_notice_kinds(Arc::make_mut(notification));

@@ -3,7 +3,8 @@
 //! The sample of an incident had a made-up code, which was replaced by `data_loss`.
 
 use ampora_fleet::records::{
-    AgentPackages, Enrollment, ErrorClass, PackageState, RevisionSpecRef, RolloutFailure, RolloutState,
+    AgentPackages, Bulk, BulkProgress, Dispatch, Enrollment, ErrorClass, PackageState, RevisionSpecRef, RolloutFailure,
+    RolloutState, Selection, Target,
 };
 
 use super::*;
@@ -40,14 +41,36 @@ fn an_empty_token_id_becomes_no_token() {
 }
 
 #[test]
-fn the_filter_of_an_incident_gets_the_present_names() {
+fn a_filter_gets_the_present_names() {
     for (old, present) in [
-        ("config=ended_part, state!=disconnected", "config=expired_part_running, state!=disconnected"),
-        ("config=no_capability, state in (healthy)", "config=remote_config_unsupported, state in (healthy)"),
-        ("config=failed, error~\"config=ended_part, a\"", "config=failed, error~\"config=ended_part, a\""),
+        ("config=ended_part, state!=disconnected", r#"config_reason="expired_part_running" && state!="disconnected""#),
+        ("config in (no_capability, drifted)", r#"config_reason in ("remote_config_unsupported","outdated")"#),
+        ("config=failed, error='config=ended_part, a'", r#"config_reason="failed" && error="config=ended_part, a""#),
+        ("state=unhealthy, config!=failed", r#"state="unhealthy" && config_reason!="failed""#),
+        ("collector=failed || !(flow=no_telemetry)", r#"collector_state="failed" || !(flow="not_reporting")"#),
+        ("collector=edge, reported.config=drifted", "collector=edge, reported.config=drifted"),
     ] {
-        assert_eq!(&*incidents::present_filter(old), present);
+        assert_eq!(&*filters::present_filter(old), present);
     }
+}
+
+#[test]
+fn the_filter_of_a_dispatch_gets_the_present_names() {
+    let with_filter = |text: &str| {
+        let Row::Dispatch(dispatch) = sample("dispatches.0") else { panic!() };
+        let bulk = Bulk {
+            selection: Selection::Filter { text: text.into(), excepted: 0 },
+            eligible: 1,
+            offline: 0,
+            incapable: 0,
+            in_batches: false,
+            progress: BulkProgress::default(),
+        };
+        Dispatch { target: Target::Bulk(Box::new(bulk)), ..Arc::unwrap_or_clone(dispatch) }
+    };
+    let mut dispatch = with_filter("config=failed");
+    filters::update_dispatch(&mut dispatch);
+    assert_eq!(dispatch, with_filter(r#"config_reason="failed""#));
 }
 
 #[test]

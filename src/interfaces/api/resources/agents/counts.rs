@@ -8,7 +8,7 @@ use axum::extract::State;
 
 use super::filter::{query_filter, split_list};
 use crate::Api;
-use crate::http::extract::{QueryParams, ReadRequest};
+use crate::http::extract::{QueryParams, ReadRequest, invalid_parameter};
 use crate::http::problem::Problem;
 
 /// The maximum number of keys in `by`.
@@ -23,6 +23,7 @@ pub(super) async fn counts(
     let filter = query_filter(query.filter.as_deref(), reader.caller.role)?;
     let keys = split_list(query.by.as_deref(), "by", KEYS_MAX)?.into_iter();
     let (keys, columns): (Vec<_>, Vec<_>) = keys.map(|key| (key.to_owned(), Column::named(key))).unzip();
+    columns.iter().try_for_each(Column::check).map_err(|rule| invalid_parameter("by", rule))?;
     let api = api.for_counts();
     let scan = api.scan(move |index| {
         let (total, counts) = count(&index, filter, &columns, query.facets == Some(true));

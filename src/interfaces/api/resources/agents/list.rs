@@ -9,7 +9,7 @@ use ampora_fleet::records::Role;
 use ampora_fleet::selector::{Key, Selector};
 use ampora_ids::InstanceUid;
 use ampora_index::index::{AgentIndex, IndexedAgent, Trigrams};
-use ampora_index::query::{AgentFilter, Order, SortKey, contains_ignoring_case};
+use ampora_index::query::{AgentFilter, Column, Order, SortKey, contains_ignoring_case};
 use ampora_index::row::{agent_row, revision_number};
 use axum::extract::State;
 use axum::{Extension, Json};
@@ -142,7 +142,9 @@ pub(super) async fn list(
 
 async fn list_current(api: &Api, query: &AgentListQuery, role: Role) -> Result<(PageKeys, AgentList), Problem> {
     let criteria = Criteria::parse(query, role)?;
-    let order = Order::parse(query.sort.as_deref().unwrap_or("uid"), role);
+    let sort = query.sort.as_deref().unwrap_or("uid");
+    Column::named(sort.trim_start_matches('-')).check().map_err(|rule| invalid_parameter("sort", rule))?;
+    let order = Order::parse(sort, role);
     let order = order.ok_or_else(|| invalid_parameter("sort", "is a key such as name, state or -last_change"))?;
     if query.fields.as_deref().is_some_and(|fields| fields != "row") {
         return Err(invalid_parameter("fields", "can only be `row`"));

@@ -51,8 +51,8 @@ async fn filters_select_by_reserved_keys_and_labels() {
         ("state!=connected", &[4, 5]),
         ("state in (healthy, stale)", &[1, 5]),
         ("state=unknown, env=prod", &[2]),
-        ("reported.state=texas || config=offline", &[4, 6]),
-        ("config notin (unmanaged, current)", &[2, 3, 4]),
+        ("reported.state=texas || config_reason=offline", &[4, 6]),
+        ("config_reason notin (unmanaged, current)", &[2, 3, 4]),
         ("!group", &[5, 6]),
         ("group=prod, configuration=edge, configuration=edge@1", &[1, 2, 3, 4]),
         ("configuration=edge@2", &[]),
@@ -96,8 +96,11 @@ async fn a_search_finds_rare_agents_in_the_order_of_their_uids() {
 #[tokio::test]
 async fn invalid_queries_and_reserved_keys_in_groups_are_refused() {
     let app = app_with_agents().await;
-    let renamed = ["config=no_capability", "config=ended_part"];
-    for filter in ["state!=helthy", "config=none", "a=", "text in (a,b,c,d,e,f,g,h,i)"].into_iter().chain(renamed) {
+    let renamed =
+        ["config_reason=no_capability", "config_reason=ended_part", "config_reason=drifted", "flow=no_telemetry"];
+    for filter in
+        ["state!=helthy", "config_reason=none", "a=", "text in (a,b,c,d,e,f,g,h,i)"].into_iter().chain(renamed)
+    {
         app.get(&format!("/agents?filter={}", encoded(filter))).await.problem(422, "invalid_selector");
     }
     for query in ["?sort=-", "?fields=all", "?uids=1", "/counts?by=a,b,c,d,e,f,g,h,i"] {
@@ -107,6 +110,21 @@ async fn invalid_queries_and_reserved_keys_in_groups_are_refused() {
     put.send().await.problem(422, "reserved_key");
     app.set_group("south", json!({"selector": "reported.state=texas"})).await;
     assert_eq!(app.filter_agents("group=south").await, [6]);
+}
+
+#[tokio::test]
+async fn the_key_config_is_refused_with_the_name_of_the_right_key() {
+    let app = app_with_agents().await;
+    for (query, status, code) in [
+        ("?filter=config%3Dfailed", 422, "invalid_selector"),
+        ("?sort=-config", 400, "invalid_parameter"),
+        ("/counts?by=state,config", 400, "invalid_parameter"),
+    ] {
+        let problem = app.get(&format!("/agents{query}")).await.problem(status, code);
+        assert!(problem.to_string().contains("`config_reason`"), "{problem}");
+    }
+    app.add_agent(7, &[("config", "failed")]);
+    assert_eq!(app.filter_agents("reported.config=failed").await, [7]);
 }
 
 #[tokio::test]
@@ -143,7 +161,7 @@ async fn small_pages_have_the_order_of_one_large_page_even_if_names_begin_alike(
         app.report(app.add_agent(number, &[]), AgentUpdate { description, ..AgentUpdate::default() });
         app.report_health(uid(number), if rng.random() { "" } else { "disk full" });
     }
-    for sort in ["name", "-name", "state", "-state", "config", "-config"] {
+    for sort in ["name", "-name", "state", "-state", "config_reason", "-config_reason"] {
         let whole = app.get(&format!("/agents?fields=row&limit=200&sort={sort}")).await.ok(200);
         let expected: Vec<_> = whole["items"].as_array().unwrap().iter().map(number_of).collect();
         assert_eq!((expected.len(), app.list_agents(&format!("sort={sort}")).await), (149, expected), "{sort}");
@@ -165,7 +183,7 @@ async fn sorted_pages_list_each_agent_once() {
         ("-uid", [6, 5, 4, 3, 2, 1]),
         ("-name", [6, 5, 4, 3, 2, 1]),
         ("state", [3, 5, 4, 2, 6, 1]),
-        ("config", [2, 3, 4, 1, 5, 6]),
+        ("config_reason", [2, 3, 4, 1, 5, 6]),
         ("env", [5, 1, 2, 3, 4, 6]),
         ("-env", [1, 2, 3, 4, 5, 6]),
         ("agent_version", [6, 1, 2, 3, 4, 5]),
@@ -287,7 +305,7 @@ async fn summary_groups_similar_errors_with_a_filter_for_their_agents() {
     let agents =
         json!({"total": 9, "healthy": 1, "unhealthy": 4, "unknown": 2, "stale": 1, "disconnected": 0, "left": 1});
     assert_eq!(summary["agents"], agents);
-    assert_eq!(summary["config"]["unmanaged"], 5);
+    assert_eq!(summary["config_reasons"]["unmanaged"], 5);
     let mut found = Vec::new();
     for incident in summary["incidents"].as_array().unwrap() {
         let agents = app.filter_agents(incident["filter"].as_str().unwrap()).await;
@@ -401,8 +419,8 @@ async fn an_updated_index_equals_a_rebuilt_one() {
         );
         assert_eq!(ampora_index::events::AgentChange::between(&updated, &moved).len(), 0, "step {step}");
     }
-    let precomputed = app.get("/agents/counts?by=state,config").await.ok(200);
-    assert_eq!(precomputed, app.get("/agents/counts?by=state,config&filter=name").await.ok(200));
+    let precomputed = app.get("/agents/counts?by=state,config_reason").await.ok(200);
+    assert_eq!(precomputed, app.get("/agents/counts?by=state,config_reason&filter=name").await.ok(200));
 }
 
 /// Two fleets that differ only in their secrets give a viewer the same responses, including continuation tokens.

@@ -33,7 +33,7 @@ async fn only_connected_and_capable_agents_get_a_delivery() {
     let skipped = json!([{"reason": "offline", "count": 1}, {"reason": "lacks_capability", "count": 1}]);
     for target in [
         json!({"agents": [uids[0], uids[1], uids[2], uids[0]]}),
-        json!({"filter": "env=prod, config=unmanaged", "except": [uids[3]]}),
+        json!({"filter": "env=prod, config_reason=unmanaged", "except": [uids[3]]}),
     ] {
         let mut request_body = restart(target);
         request_body["max_affected"] = json!(0);

@@ -17,7 +17,7 @@ pub(super) fn warnings(fleet: &Fleet, group: &Group, unable: UnableCounts) -> [O
 
 fn cannot_render_warning(name: &str, unable: usize) -> Option<String> {
     let members = pluralize(unable, "member", "members");
-    (unable > 0).then(|| format!("{name} cannot be rendered for {unable} {members} (config=cannot_render)"))
+    (unable > 0).then(|| format!("{name} cannot be rendered for {unable} {members} (config_reason=cannot_render)"))
 }
 
 fn wrong_kind_warning(
@@ -38,7 +38,7 @@ fn wrong_kind_warning(
     let members = pluralize(unable, "member", "members");
     (unable > 0).then(|| {
         format!(
-            "{configuration}@{version} is {made_for}, so it is not offered to {unable} {members} (config=wrong_kind)"
+            "{configuration}@{version} is {made_for}, so it is not offered to {unable} {members} (config_reason=wrong_kind)"
         )
     })
 }

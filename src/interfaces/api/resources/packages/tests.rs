@@ -107,7 +107,8 @@ async fn the_effect_names_the_members_that_cannot_be_upgraded() {
     let (without_file, stock) = (without_file.await, stock.await);
     assert_eq!((&without_file["state"], &without_file["error"]), (&json!("failed"), &json!("no_file")));
     assert!(stock["state"] == "unmanaged" && stock["remedy"].as_str().unwrap().contains("enroll"), "{stock}");
-    assert_eq!(site.app.filter_agents("collector=failed").await, [3]);
+    assert_eq!(site.app.filter_agents("collector_state=failed").await, [3]);
+    assert!(site.app.filter_agents("collector=failed").await.is_empty(), "`collector` is a label");
 }
 
 #[tokio::test]

@@ -221,7 +221,9 @@ fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
     match obstacle {
         Obstacle::NoAgent if is_in_stage => "no agent of the stage is connected",
         Obstacle::NoAgent => "no agent that can run the version is connected",
-        Obstacle::CannotRender => "the version cannot be rendered for the agents that are next (config=cannot_render)",
+        Obstacle::CannotRender => {
+            "the version cannot be rendered for the agents that are next (config_reason=cannot_render)"
+        }
         Obstacle::NoWorkingAgent if is_in_stage => "no agent of the stage runs the version in good health",
         Obstacle::NoWorkingAgent => "no agent runs the version in good health",
         Obstacle::Outnumbered => {
@@ -238,7 +240,7 @@ fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
         Obstacle::Updating => "the stage waits until all pods of the bridges' collectors are ready",
         Obstacle::Downloading => "agents are downloading the collector",
         Obstacle::DownloadFailed => {
-            "agents cannot store the collector, and keep trying: `ampora agents list --filter collector=failed -o wide` says why"
+            "agents cannot store the collector, and keep trying: `ampora agents list --filter collector_state=failed -o wide` says why"
         }
         Obstacle::CollectorUntried => {
             "no agent runs the new collector yet, because those that the rollout has reached keep their own or are away"

@@ -57,7 +57,7 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
             disconnected: index.count(Condition::Disconnected),
             left: index.count(Condition::Left),
         },
-        config: ConfigCondition::ALL
+        config_reasons: ConfigCondition::ALL
             .iter()
             .map(|condition| (condition.to_string(), index.count_config(*condition)))
             .collect(),
@@ -93,7 +93,7 @@ fn open_incidents(api: &Api, fleet: &Fleet, status: &RaftStatus) -> Vec<Incident
 /// Returns `true` if the summaries differ in anything other than timestamps, the trend and the log index.
 pub(crate) fn differ(one: &FleetSummary, other: &FleetSummary) -> bool {
     let [own_totals, other_totals] = [one, other].map(|summary| {
-        (&summary.agents, &summary.config, &summary.rollouts, summary.change_requests, &summary.cluster)
+        (&summary.agents, &summary.config_reasons, &summary.rollouts, summary.change_requests, &summary.cluster)
     });
     let [own_incidents, other_incidents] =
         [one, other].map(|summary| summary.incidents.iter().map(compared_fields_of_incident));

@@ -237,7 +237,7 @@ it('a change of many agents needs their number', async () => {
     await node.call('PUT', '/configurations/many', { files: [{ body: `version: ${version}` }] })
     const assignment = { pace: 'all-at-once', configuration: { name: 'many', version } }
     await node.call('PUT', `/groups/${group}`, { selector: 'env=many', priority: version, ...assignment })
-    await node.hasAgents(100, `group=${group}, config=current`)
+    await node.hasAgents(100, `group=${group}, config_reason=current`)
   }
   const page = await newTab(node)
   await open(page, '/groups/upper')
@@ -251,7 +251,7 @@ it('a change of many agents needs their number', async () => {
   expect(await button(page, 'Delete group').isDisabled()).toBe(true)
   await page.getByLabel('Type 100 to confirm').fill('100')
   await press(page, 'Delete group')
-  await node.hasAgents(100, 'group=lower, config=current')
+  await node.hasAgents(100, 'group=lower, config_reason=current')
   await many.stop()
   await node.call('DELETE', '/groups/lower')
 })

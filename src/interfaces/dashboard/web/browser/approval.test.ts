@@ -28,7 +28,7 @@ beforeAll(async () => {
   const configuration = { name: 'edge', version: 1 }
   await node.call('PUT', '/groups/prod', { selector: 'env=prod', configuration, pace: 'all-at-once' })
   await node.call('PUT', '/groups/lab', { selector: 'env=lab', approval: 'always' })
-  await node.hasAgents(2, 'config=current')
+  await node.hasAgents(2, 'config_reason=current')
   for (const name of ['mara', 'jonas'])
     tokens[name] = (await node.call('POST', '/tokens', { name, owner: name, role: 'operator' })).token
 })
@@ -80,7 +80,7 @@ it('a change waits until a second person approves it', async () => {
   await press(jonas, 'Approve…', /^Approve$/)
   await sees(mara, 'jonas approved this change')
   await mara.getByRole('link', { name: 'Show rollout' }).click()
-  await node.hasAgents(3, 'configuration=edge@2, config=current')
+  await node.hasAgents(3, 'configuration=edge@2, config_reason=current')
   expect(errors.flat()).toEqual([])
 })
 

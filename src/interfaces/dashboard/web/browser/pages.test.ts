@@ -149,7 +149,7 @@ it('a rollout is paused, resumed and rolled back, and so is a blocked revision, 
   await page.getByRole('link', { name: 'Revision 2 Blocked' }).click()
   expect(await page.getByRole('navigation', { name: 'Pages' }).count()).toBe(0)
   await press(page, 'Roll back…', /^Roll back to revision 1$/)
-  await node.hasAgents(24, 'role=gateway, config=current')
+  await node.hasAgents(24, 'role=gateway, config_reason=current')
 })
 
 it('labels, groups, configurations and tokens are changed and deleted', async () => {

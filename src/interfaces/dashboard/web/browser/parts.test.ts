@@ -29,7 +29,7 @@ async function group(name: string, ...parts: string[]) {
   await node.simulate(name, 2, `--label=team=${name}`)
   const assigned = { configuration: { name: 'edge' }, parts: parts.map((part) => ({ name: part })) }
   await node.call('PUT', `/groups/${name}`, { selector: `team=${name}`, pace: 'all-at-once', ...assigned })
-  await node.hasAgents(2, `group=${name}, config=current`)
+  await node.hasAgents(2, `group=${name}, config_reason=current`)
   return `/agents/${(await node.get(`/agents?sort=name&filter=group%3D${name}`)).items[0].instance_uid}`
 }
 
@@ -51,7 +51,7 @@ it('a part conflicts until it overrides, and the merged file names it as the ori
   expect(await defects(page)).toEqual([])
   await press(page, 'Save parts')
   await page.getByRole('row', { name: 'patient@1 Overriding part host.name=web-02 1' }).waitFor()
-  await node.hasAgents(2, 'group=web, config=current')
+  await node.hasAgents(2, 'group=web, config_reason=current')
 
   await press(page, 'Show the merged file')
   await page.getByRole('row', { name: 'timeout: 5s' }).waitFor()

@@ -29,7 +29,7 @@ beforeAll(async () => {
   const configuration = { name: 'edge', version: 1 }
   await node.call('PUT', '/groups/prod', { selector: 'env=prod', configuration, pace: 'all-at-once' })
   await node.call('PUT', '/groups/lab', { selector: 'env=lab', configuration: { name: 'old' } })
-  await node.hasAgents(2, 'config=current')
+  await node.hasAgents(2, 'config_reason=current')
 })
 
 it('policies are installed, tried, saved, changed and deleted', async () => {

@@ -17,7 +17,7 @@ beforeAll(async () => {
   for (const body of ['receivers: {otlp: {}}', 'receivers: {otlp: {}} # simulate-bad'])
     await node.call('PUT', '/configurations/edge', { files: [{ name: '', content_type: 'text/yaml', body }] })
   await node.call('PUT', '/groups/prod', { selector: '*', configuration: { name: 'edge', version: 1 } })
-  await node.hasAgents(7, 'config=current')
+  await node.hasAgents(7, 'config_reason=current')
   await until('a version to return to', async () => (await node.get('/groups/prod')).settled)
   // The test replaces this rollout.
   await node.call('POST', '/rollouts', {

@@ -15,7 +15,7 @@ beforeAll(async () => {
     await node.call('PUT', '/configurations/edge', { files: [{ body: `processors: {batch: {timeout: ${version}s}}` }] })
     const group = { selector: '*', pace: 'all-at-once', silence_seconds: 10, configuration: { name: 'edge', version } }
     await node.call('PUT', `/groups/prod?comment=Attempt+${version}`, group)
-    await node.hasAgents(3, `configuration=edge@${version}, config=current`)
+    await node.hasAgents(3, `configuration=edge@${version}, config_reason=current`)
   }
 })
 

@@ -40,7 +40,7 @@ it('shows the download of a collector, and an error with its remedy', async () =
   await node.run('admin', 'packages', 'put', file, '--key', key, '--as', 'otelcol@0.164.0', '--platform', platform)
   await node.call('POST', '/configurations/edge/versions', { files: [{ body: stringify(FILES) }] })
   await node.call('PUT', '/groups/prod', { selector: '*', pace: 'all-at-once', configuration: { name: 'edge' } })
-  await node.hasAgents(2, 'config=current')
+  await node.hasAgents(2, 'config_reason=current')
 
   const page = await newTab(node)
   await open(page, '/groups/prod')

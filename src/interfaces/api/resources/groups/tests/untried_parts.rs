@@ -79,6 +79,6 @@ async fn a_rollout_says_that_it_cannot_be_rendered_for_any_member() {
         change["parts"] = json!([{"name": "export"}]);
         put_group(&app, "prod", change).await.ok(200);
         let rollout = run(&app).await;
-        assert!(rollout["reason"].to_string().contains("config=cannot_render"), "{rollout}");
+        assert!(rollout["reason"].to_string().contains("config_reason=cannot_render"), "{rollout}");
     }
 }

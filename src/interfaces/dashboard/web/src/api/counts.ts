@@ -26,7 +26,7 @@ export const memberCountsQuery = (filter: string) =>
   queryOptions({
     queryKey: ['agents', 'counts', { members: filter }],
     queryFn: ({ signal }) => {
-      const query = { filter, by: 'state,config,config_state,agent_version' }
+      const query = { filter, by: 'state,config_reason,config_state,agent_version' }
       return unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))
     },
     ...BY_EVENTS,

@@ -125,7 +125,7 @@ function RolloutNote({ rollout, hasArrived }: { rollout: Rollout; hasArrived: bo
 
 /** Offers the rollout that frees the agents that wait for one. */
 function HeldNote({ group }: { group: Group }) {
-  const held = useMemberCounts(group.name).data?.by.config?.held
+  const held = useMemberCounts(group.name).data?.by.config_reason?.held
   const [isOpened, { open, close }] = useDisclosure(false)
   const running = runningVersion(group)
   if (!held || !running) return null

@@ -30,7 +30,7 @@ function consequenceOf(rollout: Rollout, { verdict, old, may_be_intended }: Data
 const reachedBy = ({ group, to }: Rollout): Term[] => [
   is('group', group),
   is('configuration', versionName(to)!),
-  { key: 'config', operator: '!=', values: ['waiting'] },
+  { key: 'config_reason', operator: '!=', values: ['waiting'] },
 ]
 
 /** The verdict of the data gate. A pass is one line. */
