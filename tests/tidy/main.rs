@@ -6,6 +6,7 @@
 
 mod alerts;
 mod code;
+mod dashboard;
 mod documents;
 mod files;
 mod generated;
@@ -45,6 +46,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("the index lists every decision", documents::unlisted_decisions),
     ("the changelog has the required format", documents::malformed_changelog),
     ("links between documents work", documents::dead_links),
+    ("links to the dashboard work", dashboard::dead_links),
     ("the index lists every page", pages::unlisted),
     ("the pages for users have the users' words", pages::with_words_of_the_code),
     ("alerts use existing metrics", alerts::on_unknown_metrics),

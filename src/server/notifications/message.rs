@@ -35,7 +35,7 @@ impl Message {
             at,
             text: format!("This is a test of the notification {notification}."),
             reason: format!("sent by {actor}"),
-            page: "/settings".to_owned(),
+            page: "/admin/notifications".to_owned(),
             data: json!({"notification": notification}),
         }
     }
@@ -92,7 +92,7 @@ impl From<&Notice> for Message {
                 Wording {
                     subject: format!("Node {name}"),
                     reason: reason.to_owned(),
-                    page: "/cluster".to_owned(),
+                    page: "/admin/cluster".to_owned(),
                     data: json!({"node": id.0, "name": name}),
                 }
             }
