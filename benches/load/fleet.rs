@@ -151,7 +151,7 @@ const DASHBOARD_REQUESTS: &[TimedRequest] = &[
     ("filter_and_sort_by_label", |_| rows(Some("state!=healthy,env!=e1"), "-team").request),
     ("filter_by_text", |turn| rows(Some(&format!("text=host-{turn}1")), "name").request),
     ("counts_with_facets", |_| {
-        let (filter, by) = (Some("env=e1,config_reason=offline".to_owned()), Some("state,config".to_owned()));
+        let (filter, by) = (Some("env=e1,config_reason=offline".to_owned()), Some("state,config_reason".to_owned()));
         COUNT_AGENTS.call().query(&CountsQuery { filter, by, facets: Some(true) }).request
     }),
     ("suggested_keys", |_| suggestions("e")),

@@ -1,6 +1,6 @@
 # Recording and alerting rules for Prometheus. Add this file to `rule_files`, and scrape every node as job "ampora".
 #
-# Each node reports the whole fleet in ampora_agents, ampora_agents_config, ampora_agents_config_not_applied, ampora_agents_unhealthy and
+# Each node reports the whole fleet in ampora_agents, ampora_agents_config*, ampora_agents_unhealthy and
 # ampora_config_blocked: take max() over the nodes of a cluster, never sum(). Sessions and counters belong to one
 # node each: take sum(). Every selector names the job, so that a copy of this file can watch another cluster;
 # the Helm chart makes such a copy. docs/guides/monitoring.md has a runbook line for each alert.

@@ -183,7 +183,7 @@ pub struct CountsQuery {
     #[param(format = "ampora-selector", max_length = 4096, example = "env=prod")]
     pub filter: Option<String>,
     /// At most 8 keys of the filter language, separated by commas.
-    #[param(example = "state,config")]
+    #[param(example = "state,config_reason")]
     pub by: Option<String>,
     /// If true, the node ignores the filter's conditions on `state` when it counts by `state`. The same holds for every
     /// key.

@@ -167,7 +167,6 @@ impl Order {
             SortBy::Uid => bytes.extend(agent.uid().as_bytes()),
             SortBy::LastChange => bytes.extend(agent.record.last_change.as_ms().to_be_bytes()),
             SortBy::Column(Column::Reserved(ReservedKey::State)) => bytes.push(agent.condition as u8),
-            // `Config` is the status of the agent's configuration, such as `failed`.
             SortBy::Column(Column::Reserved(ReservedKey::ConfigReason)) => bytes.push(agent.config as u8),
             SortBy::Column(column) => match column.value(agent, self.role) {
                 None => bytes[0] = 1,

@@ -38,7 +38,8 @@ fn wrong_kind_warning(
     let members = pluralize(unable, "member", "members");
     (unable > 0).then(|| {
         format!(
-            "{configuration}@{version} is {made_for}, so it is not offered to {unable} {members} (config_reason=wrong_kind)"
+            "{configuration}@{version} is {made_for}, so it is not offered to {unable} {members} \
+             (config_reason=wrong_kind)"
         )
     })
 }

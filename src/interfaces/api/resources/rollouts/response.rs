@@ -240,7 +240,8 @@ fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
         Obstacle::Updating => "the stage waits until all pods of the bridges' collectors are ready",
         Obstacle::Downloading => "agents are downloading the collector",
         Obstacle::DownloadFailed => {
-            "agents cannot store the collector, and keep trying: `ampora agents list --filter collector_state=failed -o wide` says why"
+            "agents cannot store the collector, and keep trying: \
+             `ampora agents list --filter collector_state=failed -o wide` says why"
         }
         Obstacle::CollectorUntried => {
             "no agent runs the new collector yet, because those that the rollout has reached keep their own or are away"
