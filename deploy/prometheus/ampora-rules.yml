@@ -1,6 +1,6 @@
 # Recording and alerting rules for Prometheus. Add this file to `rule_files`, and scrape every node as job "ampora".
 #
-# Each node reports the whole fleet in ampora_agents, ampora_agents_config, ampora_agents_unhealthy and
+# Each node reports the whole fleet in ampora_agents, ampora_agents_config*, ampora_agents_unhealthy and
 # ampora_groups_blocked: take max() over the nodes of a cluster, never sum(). Sessions and counters belong to one
 # node each: take sum(). Every selector names the job, so that a copy of this file can watch another cluster;
 # the Helm chart makes such a copy. docs/guides/monitoring.md has a runbook line for each alert.
@@ -10,7 +10,7 @@ groups:
       - record: ampora:agents:max
         expr: max by (job, namespace, state) (ampora_agents{job="ampora"})
       - record: ampora:agents_config:max
-        expr: max by (job, namespace, status) (ampora_agents_config{job="ampora"})
+        expr: max by (job, namespace, state) (ampora_agents_config{job="ampora"})
       - record: ampora:sessions:sum
         expr: sum by (job, namespace) (ampora_opamp_active_sessions{job="ampora"})
 
@@ -36,9 +36,9 @@ groups:
           summary: "{{ $value }} agents report that they are unhealthy."
           action: ampora agents list -o wide; ampora agents show AGENT shows the reason
 
-      # A failed agent also counts as drifted while it has a desired configuration.
+      # An agent that waits for its stage is `updating` in ampora_agents_config, but does not count here.
       - alert: AmporaConfigNotApplied
-        expr: sum by (job, namespace) (ampora:agents_config:max{job="ampora", status=~"drifted|failed"}) > 0
+        expr: max by (job, namespace) (ampora_agents_config_not_applied{job="ampora"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -99,7 +99,7 @@ groups:
       - alert: AmporaNoLeader
         expr: |
           sum by (job, namespace) (ampora_raft_leader{job="ampora"}) == 0
-            or min by (job, namespace) (ampora_health_state{job="ampora", part="raft"}) > 0
+            or min by (job, namespace) (ampora_health_state{job="ampora", subsystem="raft"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -111,11 +111,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.part }} of {{ $labels.instance }} is degraded or failed."
+          summary: "{{ $labels.subsystem }} of {{ $labels.instance }} is degraded or failed."
           action: ampora status shows the reason
 
       - alert: AmporaNodeFull
-        expr: ampora_opamp_connections{job="ampora"} > 0.9 * ampora_opamp_max_sessions{job="ampora"}
+        expr: ampora_opamp_connections{job="ampora"} > 0.9 * ampora_opamp_max_connections{job="ampora"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -131,7 +131,7 @@ groups:
           action: docs/guides/monitoring.md explains each reason
 
       - alert: AmporaCertificateExpires
-        expr: ampora_tls_certificate_expiry_seconds{job="ampora"} - time() < 14 * 86400
+        expr: ampora_tls_certificate_expiration_timestamp_seconds{job="ampora"} - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires within 14 days."
@@ -197,7 +197,7 @@ groups:
         expr: changes(ampora_health_state{job="ampora"}[30m]) > 5
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.part }} of {{ $labels.instance }} keeps changing its state."
+          summary: "{{ $labels.subsystem }} of {{ $labels.instance }} keeps changing its state."
           action: ampora status --watch shows the reason
 
       - alert: AmporaTaskPanicked
@@ -208,10 +208,10 @@ groups:
           action: search the log of that node for "panicked", and report the bug
 
       - alert: AmporaLeaseFlapping
-        expr: sum by (job, namespace, leader) (increase(ampora_leader_lease_acquisitions_total{job="ampora"}[30m])) > 6
+        expr: sum by (job, namespace, lease) (increase(ampora_leader_lease_acquisitions_total{job="ampora"}[30m])) > 6
         labels: {severity: warning}
         annotations:
-          summary: "The lease {{ $labels.leader }} keeps changing its holder."
+          summary: "The lease {{ $labels.lease }} keeps changing its holder."
           action: ampora cluster leases; look for restarts, slow disks and packet loss
 
       - alert: AmporaReplicationLagging

@@ -58,7 +58,7 @@ pub struct Cluster {
     pub term: u64,
 }
 
-/// Agent counts by state. Apart from `left` and `config_failed`, each agent is counted exactly once.
+/// Agent counts by state. Apart from `config_failed`, each agent is counted exactly once.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct AgentCounts {
     /// Connected agents that report being healthy.
@@ -69,9 +69,9 @@ pub struct AgentCounts {
     pub unknown: usize,
     pub stale: usize,
     pub disconnected: usize,
-    /// Those of `disconnected` that have announced their shutdown with `AgentDisconnect`.
+    /// Agents that have announced their shutdown with `AgentDisconnect`. They are not in `disconnected`.
     pub left: usize,
-    /// Agents that match the filter `config=failed`.
+    /// Agents that match the filter `config_reason=failed`.
     pub config_failed: usize,
 }
 
@@ -80,10 +80,10 @@ pub struct AgentCounts {
 pub struct ClusterNode {
     /// Empty until the node has registered.
     pub admin_address: Arc<str>,
+    /// Whether an operator made the node a learner, which prevents automatic promotion.
+    pub demoted: bool,
     /// The highest feature level that the node supports; null unless it is registered as a peer.
     pub feature_level: Option<u16>,
-    /// Whether an operator made the node a learner, which prevents automatic promotion.
-    pub held: bool,
     pub id: u64,
     /// The number of committed entries that the node lacks, according to the leader. If the leader
     /// is unavailable, this is null for every node except the responding one.

@@ -44,8 +44,8 @@ named_enum! {
 pub struct FleetSummary {
     pub agents: AgentTotals,
     /// Numbers of agents by the detailed state of their configuration, such as `held`. These are the values of the
-    /// filter key `config`.
-    pub config: BTreeMap<String, usize>,
+    /// filter key `config_reason`.
+    pub config_reasons: BTreeMap<String, usize>,
     /// Numbers of agents by the values of the filter key `config_state`.
     pub config_states: BTreeMap<String, usize>,
     pub rollouts: RolloutTotals,
@@ -75,7 +75,7 @@ pub struct AgentTotals {
     /// Agents that have stopped sending messages or have lost their node, but do not count as disconnected yet.
     pub stale: usize,
     pub disconnected: usize,
-    /// Those of `disconnected` that have announced their shutdown with `AgentDisconnect`.
+    /// Agents that have announced their shutdown with `AgentDisconnect`. They are not in `disconnected`.
     pub left: usize,
 }
 

@@ -36,8 +36,10 @@ pub struct Agent {
     pub owner_node: Option<u64>,
     /// The fencing number of the session, which increases with each new owner.
     pub fence: Option<u64>,
-    /// The labels that the agent reports. Identifying attributes override non-identifying ones with the same key.
+    /// The labels that selectors see: `server_labels`, and for other keys `reported_labels` without arrays and maps.
     pub labels: BTreeMap<Arc<str>, Arc<str>>,
+    /// The labels that the agent reports. Identifying attributes override non-identifying ones with the same key.
+    pub reported_labels: BTreeMap<Arc<str>, Arc<str>>,
     /// Whether the reported labels exceeded the size limit. If so, the selector operators `!=`,
     /// `notin` and `!` do not match a missing label, because it may have been dropped.
     pub labels_truncated: bool,
@@ -104,7 +106,7 @@ pub struct AgentHealth {
 }
 
 /// The desired and reported configuration of an agent. Ampora compares the two to find `reason`, from which `state` and
-/// `drifted` follow.
+/// `outdated` follow.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct AgentConfig {
     /// The summary of `reason`. It is `failed` for any reason if the agent keeps files that were withdrawn.
@@ -135,7 +137,7 @@ pub struct AgentConfig {
     pub effective_hash: Option<String>,
     /// Whether the agent should run the desired hash but does not: `reason` is `failed`, `diverged`, `applying`,
     /// `downloading` or `offline`.
-    pub drifted: bool,
+    pub outdated: bool,
     /// Why the agent is in its `state`.
     #[schema(value_type = ConfigCondition)]
     pub reason: OrOther<ConfigCondition>,

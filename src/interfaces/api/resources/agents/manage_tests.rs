@@ -35,7 +35,8 @@ async fn server_labels_are_replaced_and_override_reported_labels() {
     let labels = json!({"env": "prod", "team": "core"});
     let agent = put_labels(&app, uid, "", &labels).await.ok(200);
     assert_eq!(agent["server_labels"], labels);
-    assert_eq!(agent["labels"]["env"], "dev", "reported labels are unchanged");
+    assert_eq!(agent["reported_labels"]["env"], "dev", "reported labels are unchanged");
+    assert_eq!(agent["labels"], json!({"env": "prod", "team": "core", "zone": "a"}));
     assert_eq!((&agent["group"], &agent["config"]["desired"]["name"]), (&json!("prod"), &json!("edge")));
     let count_matching = |selector: &'static str| {
         let app = &app;
@@ -257,7 +258,7 @@ async fn an_agent_that_has_left_is_neither_unhealthy_nor_lost_nor_part_of_a_prev
         assert_eq!(app.filter_agents(filter).await, expected, "{filter}");
     }
     let totals = &app.get("/summary").await.ok(200)["agents"];
-    assert_eq!(json!([totals["total"], totals["disconnected"], totals["left"]]), json!([3, 2, 1]));
+    assert_eq!(json!([totals["total"], totals["disconnected"], totals["left"]]), json!([3, 1, 1]));
     app.upload_version("edge", "a: 1\n").await;
     let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
     let preview = app.dry_run_of_group("prod", "viewer", &body).await.ok(200);

@@ -119,9 +119,8 @@ pub(crate) fn describe_node(
         |field: fn(&records::Node) -> &Arc<str>| record.map_or_else(|| Arc::from(""), |node| field(node).clone());
     ClusterNode {
         admin_address: node_text(|node| &node.admin_address),
+        demoted: view.fleet.is_demoted(id),
         feature_level: peer.map(|peer| peer.level),
-        // A node that an operator has demoted is held back from automatic promotion.
-        held: view.fleet.is_demoted(id),
         id: id.0,
         lag: lag(view, status, progress, id),
         live: record.is_some_and(|node| node.live),
@@ -160,7 +159,7 @@ fn count_agents(index: &AgentIndex) -> AgentCounts {
         unknown: index.count(Condition::Unknown),
         stale: index.count(Condition::Stale),
         // An agent has *left* if it announced its disconnection.
-        disconnected: index.count(Condition::Disconnected) + index.count(Condition::Left),
+        disconnected: index.count(Condition::Disconnected),
         left: index.count(Condition::Left),
         config_failed: index.count_config(ConfigCondition::Failed),
     }

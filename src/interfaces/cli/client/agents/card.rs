@@ -50,9 +50,13 @@ fn text(Details { agent, flow_text }: &Details, options: &RenderOptions) -> Stri
     lines.extend(packages.map(|AgentPackages { installed, pending, failed, .. }| {
         ("packages", format!("{installed} installed, {pending} pending, {failed} failed"))
     }));
-    let labels = agent.labels.iter().map(|(key, value)| format!("{}={}", escape(key), escape(value))).collect();
-    let label_lists =
-        [("labels", labels), ("labels cut", omitted_labels(agent)), ("server labels", manage::server_labels(agent))];
+    let reported =
+        agent.reported_labels.iter().map(|(key, value)| format!("{}={}", escape(key), escape(value))).collect();
+    let label_lists = [
+        ("reported labels", reported),
+        ("labels cut", omitted_labels(agent)),
+        ("server labels", manage::server_labels(agent)),
+    ];
     lines.extend(
         label_lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(title, list)| (title, list.join("\n"))),
     );
@@ -88,8 +92,7 @@ fn config_lines(config: &AgentConfig, options: &RenderOptions) -> CardLines {
         None => "none yet: the agent keeps what it runs".to_owned(),
         Some(version) => format!("{version}, hash {desired_hash}"),
     };
-    let drift_suffix = if config.drifted { ", drifted" } else { "" };
-    let mut lines = vec![("config", format!("{}{drift_suffix}", list::config_state_text(config)))];
+    let mut lines = vec![("config", list::config_state_text(config))];
     let revision = config.revision_number.zip(config.revision_summary.as_ref());
     lines.extend(revision.map(|(number, summary)| ("revision", format!("{number}: {}", cell(summary)))));
     lines.push(("desired config", desired));
@@ -137,7 +140,7 @@ mod tests {
             effective_hash: None,
             reported_status: ConfigStatus::Failed.into(),
             error: "no such receiver".into(),
-            drifted: true,
+            outdated: true,
             revision_number: Some(7),
             revision_summary: Some("added part cut".into()),
             state: ConfigState::Failed,
@@ -146,7 +149,7 @@ mod tests {
             ..agent.config
         };
         agent.packages = Some(AgentPackages { offered_hash: String::new(), installed: 1, pending: 0, failed: 2 });
-        agent.labels = [("env".into(), "prod".into()), ("host.name".into(), "web-1".into())].into();
+        agent.reported_labels = [("env".into(), "prod".into()), ("host.name".into(), "web-1".into())].into();
         agent.server_labels = [("env".into(), "prod".into()), ("team".into(), "core".into())].into();
         agent.token_labels = [("env".into(), "prod".into())].into();
         agent.capabilities = vec!["AcceptsRemoteConfig".to_owned(), "bit16".to_owned()];

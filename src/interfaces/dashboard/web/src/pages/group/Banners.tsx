@@ -57,7 +57,7 @@ const IncidentNote = ({ incident }: { incident: Incident }) => (
   <Note
     tone={severityTone(incident)}
     title={<Coded text={incident.title} />}
-    actions={!['agents_blocked', 'drift'].includes(incident.kind) && <IncidentAction incident={incident} />}
+    actions={!['agents_stuck', 'drift'].includes(incident.kind) && <IncidentAction incident={incident} />}
   >
     <Coded text={incident.detail} />
   </Note>
@@ -125,7 +125,7 @@ function RolloutNote({ rollout, hasArrived }: { rollout: Rollout; hasArrived: bo
 
 /** Offers the rollout that frees the agents that wait for one. */
 function HeldNote({ group }: { group: Group }) {
-  const held = useMemberCounts(group.name).data?.by.config?.held
+  const held = useMemberCounts(group.name).data?.by.config_reason?.held
   const [isOpened, { open, close }] = useDisclosure(false)
   const running = runningRevision(group)
   if (!held || !running) return null
