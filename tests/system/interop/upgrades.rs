@@ -38,10 +38,10 @@ service:
     logs: {receivers: [otlp], processors: [batch], exporters: [debug]}
 ";
 
-/// Runs `configs check --with` for the newest collector.
+/// Runs `configs check --collector` for the newest collector.
 fn check(node: &Node, options: &str) -> Output {
     let collector = CollectorVersion::Newest.build("collector").join("otelcol").display().to_string();
-    let words = ["configs", "check", "--with", &collector].into_iter().chain(options.split(' '));
+    let words = ["configs", "check", "--collector", &collector].into_iter().chain(options.split(' '));
     node.try_run(&words.collect::<Vec<_>>())
 }
 
@@ -82,7 +82,7 @@ fn the_groups_and_lines_that_a_collector_refuses_are_named() {
     assert!(check(node, draft.to_str().unwrap()).failed(1).contains("refuses 1 configuration"));
     std::fs::write(&draft, HOST_BOUND.replace("${env:POD_IP}", "http://a")).unwrap();
     assert!(check(node, draft.to_str().unwrap()).failed(1).contains("own check finds errors in 1 configuration"));
-    let other = node.try_run(&["configs", "check", "--with", "true", "--all-groups"]).failed(1);
+    let other = node.try_run(&["configs", "check", "--collector", "true", "--all-groups"]).failed(1);
     assert!(other.contains("is not a collector"), "{other}");
 }
 

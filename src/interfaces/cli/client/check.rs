@@ -41,25 +41,25 @@ use crate::{CliError, ProcessContext, print};
 #[derive(Debug, Args)]
 pub struct CollectorArgs {
     /// Files, or `-` for standard input; several are merged by name
-    #[arg(value_name = "FILE", required_unless_present_any = ["with", "policies"])]
+    #[arg(value_name = "FILE", required_unless_present_any = ["collector", "policies"])]
     files: Vec<PathBuf>,
     /// Merge this file into the others as a group merges a part; may be repeated
     #[arg(long = "part", value_name = "FILE[+override]", requires = "files")]
     parts: Vec<String>,
-    /// Also report components that connected agents of this group lack; with --with, check its files
+    /// Also report components that connected agents of this group lack; with --collector, check its files
     #[arg(long, value_parser = parse_name)]
     group: Option<String>,
     /// Also judge the files by the policies in this directory; without files, judge all groups of a directory of `apply`
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["group", "with"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["group", "collector"])]
     policies: Option<PathBuf>,
     /// Run `validate` of this collector, and show the lines that it refuses
-    #[arg(long, value_name = "BINARY")]
-    with: Option<PathBuf>,
-    /// With --with: check what every group runs
-    #[arg(long, requires = "with", conflicts_with_all = ["group", "files"])]
+    #[arg(long, value_name = "PATH")]
+    collector: Option<PathBuf>,
+    /// With --collector: check what every group runs
+    #[arg(long, requires = "collector", conflicts_with_all = ["group", "files"])]
     all_groups: bool,
-    /// With --with: a variable that the agents' hosts have; may be repeated
-    #[arg(long = "env", value_name = "NAME=VALUE", requires = "with", value_parser = parse_variable)]
+    /// With --collector: a variable that the agents' hosts have; may be repeated
+    #[arg(long = "env", value_name = "NAME=VALUE", requires = "collector", value_parser = parse_variable)]
     environment: Vec<(String, String)>,
 }
 
@@ -95,7 +95,7 @@ pub(super) fn run(
     connection: ConnectionArgs,
     process: &ProcessContext,
 ) -> Result<(), CliError> {
-    if let Some(path) = args.with.take() {
+    if let Some(path) = args.collector.take() {
         return validator::run(path, args, connection, process);
     }
     if args.files.is_empty()

@@ -51,12 +51,12 @@ Examples:
     /// Check a collector configuration and show its errors and pipelines
     #[command(after_help = "\
 Works offline. With --group, it asks a node which components the agents of that group lack.
-With --with, it shows what breaks if the agents are upgraded to that collector.
+With --collector, it shows what breaks if the agents are upgraded to that collector.
 
 Examples:
   ampora configs check collector.yaml
   ampora configs check base.yaml site.yaml --group prod
-  ampora configs check --with ./otelcol-contrib --all-groups")]
+  ampora configs check --collector ./otelcol-contrib --all-groups")]
     Check(CollectorArgs),
     /// Run saved samples through their configurations, and compare the result with the expected output
     #[command(after_help = "\

@@ -1,4 +1,4 @@
-//! Runs the collector that `configs check --with` names.
+//! Runs the collector that `configs check --collector` names.
 //!
 //! A configuration holds the values of variables, so it goes through a pipe and is never written to a file.
 

@@ -1,4 +1,4 @@
-//! `ampora configs check --with`: shows which groups and lines a collector refuses, and what Ampora's own check finds.
+//! `ampora configs check --collector`: shows which groups and lines a collector refuses, and what Ampora's own check finds.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -106,7 +106,7 @@ pub(super) fn run(
     let program = Program::new(path, args.environment, process);
     let output = output_settings(&connection, process);
     if args.files.is_empty() == (args.group.is_none() && !args.all_groups) {
-        return Err(CliError::Usage("--with needs one of FILE, --group and --all-groups"));
+        return Err(CliError::Usage("--collector needs one of FILE, --group and --all-groups"));
     }
     if !args.files.is_empty() {
         let sources = LayerFiles::local(&args.files, &args.parts)?;
