@@ -39,7 +39,7 @@ impl Incidents {
             for slot in 0..SLOTS {
                 let (team, name) = (Some(team.as_str().into()), format!("{team}-{slot}"));
                 let group =
-                    PutGroup { team, silence_seconds: Some(30), ..requests::selecting(&format!("slot={slot}")) };
+                    PutGroup { team, silence_after_seconds: Some(30), ..requests::selecting(&format!("slot={slot}")) };
                 server.call(requests::put_group(&name, &group)).await?;
             }
             let uids = (1..=self.agents).map(|agent| u128::from(number) << 32 | u128::from(agent)).collect();

@@ -122,7 +122,7 @@ pub(crate) fn group(pace: Pace, admission: Admission) -> Arc<Group> {
         team: None,
         teams: Vec::new(),
         approval: Approval::Destinations,
-        own_silence_seconds: Some(600),
+        own_silence_after_seconds: Some(600),
         volume: true,
         samples: pace == Pace::SlowStart,
     })

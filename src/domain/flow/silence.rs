@@ -1,7 +1,7 @@
 //! Decides whether a source of data has fallen silent, or only pauses as it has before.
 //!
 //! A *source* is a signal or a receiver of a group, or the presence of its agents. A *span* is the time for which a
-//! source may stop (`--silence`). A *slot* is a quarter of an hour.
+//! source may stop (`--silence-after`). A *slot* is a quarter of an hour.
 //!
 //! `docs/guides/incidents.md` states the rule, and the study in `silence/study.rs` measures it.
 

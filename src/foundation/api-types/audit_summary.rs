@@ -13,9 +13,6 @@ use crate::groups::GroupVersion;
 /// Length of an abbreviated hash.
 const HASH_CHARS: usize = 12;
 
-/// The settings of a group that are numbers.
-const NUMERIC_GROUP_SETTINGS: [&str; 2] = ["priority", "silence_seconds"];
-
 /// Reads the version that a group has or gets from its state in an audit record.
 pub fn assigned_version(group: &Value) -> Option<GroupVersion> {
     version_in(&group["assignment"])
@@ -95,7 +92,8 @@ fn format_differences(before: &BTreeMap<String, String>, after: &BTreeMap<String
 /// setting, such as its resource version.
 fn is_internal(state: &Value, name: &str) -> bool {
     let is_group = state.get("assignment").is_some();
-    name.ends_with("_ms") || (is_group && state[name].is_number() && !NUMERIC_GROUP_SETTINGS.contains(&name))
+    let is_setting = name == "priority" || name.ends_with("_seconds");
+    name.ends_with("_ms") || (is_group && state[name].is_number() && !is_setting)
 }
 
 /// Formats the name and value of a field. Returns `None` for an empty field.
@@ -157,8 +155,8 @@ mod tests {
 
     #[test]
     fn the_only_numbers_of_a_group_that_show_are_its_settings() {
-        let group = |number: u32| json!({"assignment": null, "index": number, "silence_seconds": number});
-        assert_eq!(summarize(&group(1), &group(2)), "silence seconds 1 -> 2");
+        let group = |number: u32| json!({"assignment": null, "index": number, "silence_after_seconds": number});
+        assert_eq!(summarize(&group(1), &group(2)), "silence after seconds 1 -> 2");
         assert_eq!(summarize(&json!({"uses": 1}), &json!({"uses": 2})), "uses 1 -> 2");
     }
 

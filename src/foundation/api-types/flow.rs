@@ -67,7 +67,7 @@ closed_enum! {
 
 closed_enum! {
     /// The likely cause of the state `no_telemetry`.
-    SilenceCause {
+    NotReportingCause {
         /// The agent is not connected.
         Offline = "offline",
         /// The agent does not have the capability `ReportsOwnMetrics`.
@@ -171,8 +171,8 @@ pub struct AgentFlow {
     /// One sentence that explains the state. Null if the state is `flowing`.
     pub reason: Option<String>,
     /// The likely cause of the state `no_telemetry`.
-    #[schema(value_type = Option<SilenceCause>)]
-    pub cause: Option<OrOther<SilenceCause>>,
+    #[schema(value_type = Option<NotReportingCause>)]
+    pub cause: Option<OrOther<NotReportingCause>>,
     /// The time since which the agent has been losing data.
     pub losing_since: Option<String>,
     /// The time at which the last report arrived. The figures stay when reports stop, so they may be old.
@@ -258,7 +258,7 @@ pub struct FleetFlow {
     pub at: Option<String>,
     pub agents: FlowAgents,
     /// The agents that do not report although they should, by likely cause, with the largest number first.
-    pub silent: Vec<SilentAgents>,
+    pub silent: Vec<NotReportingAgents>,
     /// The rates from end to end. Items that pass from one group to another count once.
     pub signals: SignalRates,
     /// The groups that have members, by name.
@@ -290,9 +290,9 @@ pub struct FlowAgents {
 
 /// Agents in the state `no_telemetry` that have the same likely cause.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct SilentAgents {
-    #[schema(value_type = SilenceCause)]
-    pub cause: OrOther<SilenceCause>,
+pub struct NotReportingAgents {
+    #[schema(value_type = NotReportingCause)]
+    pub cause: OrOther<NotReportingCause>,
     /// The cause and its remedy.
     pub text: String,
     pub agents: usize,

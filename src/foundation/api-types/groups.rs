@@ -141,7 +141,7 @@ pub struct PutGroup {
     /// New groups default to 300.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 86_400)]
-    pub silence_seconds: Option<u32>,
+    pub silence_after_seconds: Option<u32>,
     /// Replaces all values for `${ampora:NAME}`: at most 64, with 8 KiB in total. A change is rolled
     /// out like a new version.
     #[schema(value_type = Option<BTreeMap<String, String>>)]
@@ -300,7 +300,7 @@ pub struct Group {
     /// The version that members run until a rollout of `next` reaches them.
     pub settled: Option<GroupVersion>,
     /// The time for which a steady signal or receiver may stop before an incident opens; 0 for never.
-    pub silence_seconds: u32,
+    pub silence_after_seconds: u32,
     /// The source that owns the group. Omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -337,8 +337,8 @@ pub struct Group {
     pub teams: Vec<Arc<str>>,
 }
 
-/// Returns the `silence_seconds` of a new group.
-pub const fn default_silence_seconds() -> u32 {
+/// Returns the `silence_after_seconds` of a new group.
+pub const fn default_silence_after_seconds() -> u32 {
     300
 }
 

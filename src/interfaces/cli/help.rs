@@ -78,7 +78,9 @@ fn arrange(mut command: Command, path: &[&str], shows_all: bool) -> Command {
     let (command, more) = match path {
         _ if shows_all => return command,
         [] => return select(command, ROOT_OPTIONS),
-        ["groups", "put"] => (select(command, PUT_OPTIONS), "the other options, such as --silence, --for and --once"),
+        ["groups", "put"] => {
+            (select(command, PUT_OPTIONS), "the other options, such as --silence-after, --for and --once")
+        }
         // These need the options to find a data directory or a database.
         ["cluster", "backup" | "migrate", ..] => return hide(command, |id| id == "help-all"),
         _ if !is_client => return hide(command, |id| id == "help-all"),

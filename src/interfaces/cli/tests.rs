@@ -72,7 +72,7 @@ fn completions_offer_nested_commands_and_rare_options() {
     let mut script = Vec::new();
     clap_complete::generate(clap_complete::Shell::Bash, &mut Cli::command(), "ampora", &mut script);
     let script = String::from_utf8(script).unwrap();
-    for word in ["timeline", "retry", "role-bindings", "--observe", "--silence", "--skip-plan"] {
+    for word in ["timeline", "retry", "role-bindings", "--observe", "--silence-after", "--skip-plan"] {
         assert!(script.contains(word), "{word}");
     }
 }

@@ -12,7 +12,7 @@ use ampora_collector::variables;
 use ampora_fleet::proposal::{Assign, ExpectedResourceVersion, PutGroup};
 use ampora_fleet::records::{Pace, RevisionSpecRef, RolloutPlan, Variables};
 use ampora_fleet::state::Fleet;
-use ampora_fleet::state::limits::SILENCE_SECONDS_MAX;
+use ampora_fleet::state::limits::SILENCE_AFTER_SECONDS_MAX;
 use ampora_redact::REPLACEMENT;
 
 use crate::ChangeError;
@@ -59,9 +59,9 @@ pub fn to_edit(
     if has_volume && flow == Some(false) {
         return Err(ChangeError::invalid("/volume", "volume needs flow, so that must be on too"));
     }
-    if request.silence_seconds.is_some_and(|seconds| seconds > SILENCE_SECONDS_MAX) {
-        let detail = format!("the silence is at most {SILENCE_SECONDS_MAX} seconds");
-        return Err(ChangeError::invalid("/silence_seconds", detail));
+    if request.silence_after_seconds.is_some_and(|seconds| seconds > SILENCE_AFTER_SECONDS_MAX) {
+        let detail = format!("silence_after_seconds is at most {SILENCE_AFTER_SECONDS_MAX}");
+        return Err(ChangeError::invalid("/silence_after_seconds", detail));
     }
     let addresses = request.addresses.map(|addresses| normalize_addresses(addresses, "/addresses")).transpose()?;
     Ok(PutGroup {
@@ -78,7 +78,7 @@ pub fn to_edit(
         flow,
         volume: request.volume.map(|switch| switch == Switch::On),
         samples: request.samples.map(|switch| switch == Switch::On),
-        silence_seconds: request.silence_seconds,
+        silence_after_seconds: request.silence_after_seconds,
         collector: None,
         addresses,
         assign,

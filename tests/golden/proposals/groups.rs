@@ -27,7 +27,7 @@ fn puts() -> [PutGroup; 6] {
             teams: Some(vec!["web".into()]),
             volume: Some(true),
             samples: Some(false),
-            silence_seconds: Some(600),
+            silence_after_seconds: Some(600),
             collector: Some(crate::packages::collector()),
             ..put(Assign::Revision(7))
         },

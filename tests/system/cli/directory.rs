@@ -77,7 +77,7 @@ fn applying_a_directory_is_idempotent_and_reversible() {
 #[test]
 fn flow_and_addresses_are_applied_exported_and_reset() {
     let node = AMPORA.start(&[]);
-    let prod = format!("{}flow: on\naddresses: [gateway.example.com]\nsilence_seconds: 600\n", PROD.1);
+    let prod = format!("{}flow: on\naddresses: [gateway.example.com]\nsilence_after_seconds: 600\n", PROD.1);
     apply(&node, directory(&[(PROD.0, &prod)]), "").ok();
     assert_contains(
         &run_line(&node, "groups show prod").ok(),
@@ -90,7 +90,7 @@ fn flow_and_addresses_are_applied_exported_and_reset() {
     apply(&node, directory(&[]), "").ok();
     let group = node.group("prod");
     assert_eq!((group.flow.as_str(), group.addresses.len()), ("off", 0));
-    assert_eq!(group.silence_seconds, 300);
+    assert_eq!(group.silence_after_seconds, 300);
 }
 
 /// Creates a token of the role `viewer`, and returns the option that uses it.
@@ -179,6 +179,7 @@ fn an_invalid_file_is_reported_and_changes_nothing() {
         (group, "selector: a=b\nnow: outage\n", "z.yaml:2:1: unknown field"),
         (group, "selector: a=b\nemergency: outage\n", "z.yaml:2:1: unknown field"),
         (group, "selector: a=b\ntelemetry: on\n", "z.yaml:2:1: unknown field"),
+        (group, "selector: a=b\nsilence_seconds: 60\n", "z.yaml:2:1: unknown field"),
         (group, "priority: 1\nselector: a in (\n", "z.yaml:2:1"),
         (group, "selector: a=b\nconfiguration: {name: no}", "z.yaml:2:1"),
         (group, "selector: a=b\nconfiguration: {name: edge}", "variable rate"),

@@ -87,12 +87,15 @@ fn a_failed_revision_is_an_incident_and_is_retried_but_not_rolled_back_unasked()
 #[test]
 fn the_timeline_has_comments_and_a_revision_has_its_commit() {
     let (node, _agent) = fleet_on_first_version();
-    run_line(&node, "groups put lab --selector env=lab --silence 10m --comment elsewhere").ok();
+    run_line(&node, "groups put lab --selector env=lab --silence-after 10m --comment elsewhere").ok();
     run_line(&node, "export fleet").ok();
-    assert_contains(&fs::read_to_string(node.home().join("fleet/groups/lab.yaml")).unwrap(), &["silence_seconds: 600"]);
+    assert_contains(
+        &fs::read_to_string(node.home().join("fleet/groups/lab.yaml")).unwrap(),
+        &["silence_after_seconds: 600"],
+    );
     fs::write(node.home().join("fleet/groups/lab.yaml"), "selector: env=lab\nconfiguration: {name: edge}\n").unwrap();
     run_line(&node, "apply -f fleet --commit 4f2a91c --comment merged").ok();
-    assert_eq!(node.group("lab").silence_seconds, 300);
+    assert_eq!(node.group("lab").silence_after_seconds, 300);
     assert_eq!(json(&node, "rollouts history lab")["items"][0]["commit"], "4f2a91c");
 
     let timeline = |options: &str| run_line(&node, &format!("timeline {options}")).ok();

@@ -8,8 +8,8 @@ use std::net::{SocketAddr, TcpStream};
 use ampora_api_types::agents::AgentListQuery;
 use ampora_api_types::enrollment_tokens::{CREATE_ENROLLMENT_TOKEN, NewEnrollmentToken};
 use ampora_api_types::flow::{
-    AgentFlow, FleetFlow, FlowQuery, FlowState, NewLogStream, SHOW_AGENT_FLOW, SHOW_AGENT_LOGS, SHOW_FLOW,
-    STREAM_AGENT_LOGS, SilenceCause, Switch,
+    AgentFlow, FleetFlow, FlowQuery, FlowState, NewLogStream, NotReportingCause, SHOW_AGENT_FLOW, SHOW_AGENT_LOGS,
+    SHOW_FLOW, STREAM_AGENT_LOGS, Switch,
 };
 use ampora_api_types::groups::PutGroup;
 use ampora_api_types::incidents::IncidentCode;
@@ -113,7 +113,7 @@ fn every_node_shows_a_loss_and_the_series_outlive_a_node() {
     let flow = stuck.export_until(&cluster[3], "exporter-down-2", FlowState::Losing);
     assert_eq!(flow.exporters[0].destination.as_deref(), Some("backend.example.com:443"));
     let flow = cluster[3].read(&SHOW_AGENT_FLOW.at([&silent.agent.uid.to_string()]));
-    assert_eq!((flow.cause, flow.signals), (Some(SilenceCause::Starting.into()), None));
+    assert_eq!((flow.cause, flow.signals), (Some(NotReportingCause::Starting.into()), None));
 
     for node in [1, 2, 3].map(|slot| &cluster[slot]) {
         let flow = flow_until(node, None, |flow| flow.agents.reporting == 2 && flow.agents.losing == 1);

@@ -302,7 +302,7 @@ fn trigger_incident_and_package_alerts(prometheus: &Prometheus) {
     };
     scrape(&open);
     open.assign("quiet", "a: 1\n");
-    open.run(&["groups", "put", "quiet", "--silence", "5s"]);
+    open.run(&["groups", "put", "quiet", "--silence-after", "5s"]);
     let agents = open.simulate_agents("--count 2 --label conf=quiet --seed 6");
     open.until("/groups/quiet", "the agents run the revision", |group| group["confirmed"] == 2);
     Signer::new(&AMPORA).upload_script(&open, "otelcol@1.0.0", &script_of_size(100)).succeeded();

@@ -63,8 +63,8 @@ pub struct Group {
     pub changed_at: WallTime,
     /// The actor that made the change.
     pub changed_by: Arc<str>,
-    /// The group's own limit for silence, or `None` for the default; see [`Self::silence_seconds`].
-    pub own_silence_seconds: Option<u32>,
+    /// The group's own limit for silence, or `None` for the default; see [`Self::silence_after_seconds`].
+    pub own_silence_after_seconds: Option<u32>,
     /// Whether the assigned revision, and later ones, count records by service. It needs `flow`.
     pub volume: bool,
     /// Whether some members get taps, the components that send samples. This is not part of a revision, so that a
@@ -73,12 +73,12 @@ pub struct Group {
 }
 
 impl Group {
-    /// The `silence_seconds` of a new group.
-    pub const SILENCE_SECONDS: u32 = 300;
+    /// The `silence_after_seconds` of a new group.
+    pub const SILENCE_AFTER_SECONDS: u32 = 300;
 
     /// How long a normally active signal or receiver may be silent before an incident opens; 0 for never.
-    pub fn silence_seconds(&self) -> u32 {
-        self.own_silence_seconds.unwrap_or(Self::SILENCE_SECONDS)
+    pub fn silence_after_seconds(&self) -> u32 {
+        self.own_silence_after_seconds.unwrap_or(Self::SILENCE_AFTER_SECONDS)
     }
 
     /// The assigned revision, unless it is the settled one.

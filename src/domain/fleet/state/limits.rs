@@ -435,8 +435,8 @@ pub const NOTICE_GROUPS_MAX: usize = 32;
 /// The number of revisions that a group keeps, apart from older ones that it runs or can return to.
 pub const REVISIONS_KEPT: usize = 50;
 
-/// The highest `silence_seconds` of a group: the time without data after which a steady source counts as silent.
-pub const SILENCE_SECONDS_MAX: u32 = 86_400;
+/// The highest `silence_after_seconds` of a group: the time without data after which a steady source counts as silent.
+pub const SILENCE_AFTER_SECONDS_MAX: u32 = 86_400;
 
 /// The maximum number of incidents. Above the limit, the oldest closed incident of the team with the most closed
 /// incidents is removed.

@@ -204,7 +204,7 @@ impl Fleet {
 fn add_group_to_digest(digest: &mut Digester, group: &Group) {
     let Group { selector, teams, priority, pace, plan, approval, variables, flow, addresses, .. } = group;
     digest.add(&(&selector.source, teams, priority, pace, plan, approval, variables, flow, addresses));
-    digest.add(&(group.silence_seconds(), group.volume, group.samples));
+    digest.add(&(group.silence_after_seconds(), group.volume, group.samples));
     for spec in group.assigned.iter() {
         spec.collector().into_iter().for_each(|collector| digest.add(&collector.package.to_string()));
         spec.versions().for_each(|used| digest.add(&(used.name, used.template)));

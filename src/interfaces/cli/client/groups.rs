@@ -203,7 +203,7 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     );
     lines.push((
         "silence",
-        match group.silence_seconds {
+        match group.silence_after_seconds {
             0 => "is no incident".to_owned(),
             seconds => format!("is an incident after {}", duration_text(seconds.into())),
         },

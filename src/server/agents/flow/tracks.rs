@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_api_types::flow::SilenceCause;
+use ampora_api_types::flow::NotReportingCause;
 use ampora_base::observability::exports::{ExportOutcome, count_exports};
 use ampora_base::observability::names;
 use ampora_collector::destinations::Outlets;
@@ -163,13 +163,13 @@ impl Watched {
         let is_heard = self.track.stale_at().is_some_and(|stale_at| now < stale_at);
         let was_heard = self.heard_at.is_some_and(|heard_at| heard_at > self.asked_at() + SHUTDOWN_MS);
         FlowStatus::Silent(match outlets().and_then(|outlets| outlets.obstacle) {
-            _ if is_heard => SilenceCause::Starting,
-            Some(Obstacle::LevelNone | Obstacle::EmptyKey) => SilenceCause::MetricsOff,
-            Some(Obstacle::OwnReaders) => SilenceCause::OwnReaders,
-            None if was_heard => SilenceCause::Stopped,
-            None if now.ms_since(self.asked_at()) < STARTING_MS => SilenceCause::Starting,
-            None if self.heard_at.is_some() => SilenceCause::Stopped,
-            None => SilenceCause::Unreachable,
+            _ if is_heard => NotReportingCause::Starting,
+            Some(Obstacle::LevelNone | Obstacle::EmptyKey) => NotReportingCause::MetricsOff,
+            Some(Obstacle::OwnReaders) => NotReportingCause::OwnReaders,
+            None if was_heard => NotReportingCause::Stopped,
+            None if now.ms_since(self.asked_at()) < STARTING_MS => NotReportingCause::Starting,
+            None if self.heard_at.is_some() => NotReportingCause::Stopped,
+            None => NotReportingCause::Unreachable,
         })
     }
 

@@ -102,7 +102,7 @@ fn optional_settings(group: Option<&Group>) -> [(&'static str, String); 8] {
         ("flow", switch_name(group.is_some_and(|group| group.flow)).to_string()),
         ("volume", switch_name(group.is_some_and(|group| group.volume)).to_string()),
         ("samples", switch_name(group.is_some_and(|group| group.samples)).to_string()),
-        ("silence_seconds", group.map_or(Group::SILENCE_SECONDS, Group::silence_seconds).to_string()),
+        ("silence_after_seconds", group.map_or(Group::SILENCE_AFTER_SECONDS, Group::silence_after_seconds).to_string()),
         ("addresses", list(group.map(|group| &*group.addresses))),
         ("teams", list(group.map(|group| &*group.teams))),
     ]

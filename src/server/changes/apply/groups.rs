@@ -264,7 +264,7 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
     put.flow.get_or_insert(false);
     put.volume.get_or_insert(false);
     put.samples.get_or_insert(false);
-    put.silence_seconds.get_or_insert(Group::SILENCE_SECONDS);
+    put.silence_after_seconds.get_or_insert(Group::SILENCE_AFTER_SECONDS);
     put.addresses.get_or_insert_default();
     put.teams.get_or_insert_default();
     if put.assign == Assign::Keep {
@@ -285,7 +285,7 @@ fn is_unchanged(group: &Group, put: &PutGroup, spec: Option<&RevisionSpecRef>) -
         && put.flow == Some(group.flow)
         && put.volume == Some(group.volume)
         && put.samples == Some(group.samples)
-        && put.silence_seconds == Some(group.silence_seconds())
+        && put.silence_after_seconds == Some(group.silence_after_seconds())
         && put.collector.is_none()
         && put.addresses.as_ref() == Some(&group.addresses)
         && spec == group.assigned.as_ref()

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::agents::AgentState;
-use ampora_api_types::flow::{FlowState, SilenceCause};
+use ampora_api_types::flow::{FlowState, NotReportingCause};
 use ampora_fleet::records::{AgentRecord, RevisionSpecRef};
 use ampora_flow::State;
 use ampora_ids::InstanceUid;
@@ -20,7 +20,7 @@ pub enum FlowStatus {
     /// See [`FlowState::Idle`].
     Idle,
     /// See [`FlowState::NoTelemetry`].
-    Silent(SilenceCause),
+    Silent(NotReportingCause),
     /// See [`FlowState::Off`].
     Off,
     /// See [`FlowState::CannotBeJudged`].
@@ -122,11 +122,11 @@ impl FlowStatuses {
         } else if !record.sent_telemetry() && !desired.is_some_and(|spec| spec.flow) {
             FlowStatus::Off
         } else if !record.reports_own_metrics() {
-            FlowStatus::Silent(SilenceCause::NoCapability)
+            FlowStatus::Silent(NotReportingCause::NoCapability)
         } else if state == AgentState::Disconnected {
-            FlowStatus::Silent(SilenceCause::Offline)
+            FlowStatus::Silent(NotReportingCause::Offline)
         } else {
-            self.get(record.uid).unwrap_or(FlowStatus::Silent(SilenceCause::Starting))
+            self.get(record.uid).unwrap_or(FlowStatus::Silent(NotReportingCause::Starting))
         }
     }
 }

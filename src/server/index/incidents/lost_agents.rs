@@ -96,7 +96,8 @@ fn find_loss<'a>(
     ages: &[u64],
 ) -> Option<Loss<'a>> {
     let group = place.group.as_deref().and_then(|name| context.index.fleet.group(name));
-    let silence_ms = u64::from(group.map_or(Group::SILENCE_SECONDS, |group| group.silence_seconds())) * 1000;
+    let silence_ms =
+        u64::from(group.map_or(Group::SILENCE_AFTER_SECONDS, |group| group.silence_after_seconds())) * 1000;
     let connected = context.survey.of_team(place.team.as_ref(), place.group.as_deref()).connected;
     let Departure { agents, unreplaced } = worst_departure(missing, ages)?;
     if silence_ms == 0 || unreplaced * 100 < LOST_PERCENT_MIN * (connected + unreplaced) {

@@ -74,7 +74,7 @@ fn silent_sources(alert: &Alert) -> impl Iterator<Item = (&Arc<str>, &WatchedSou
 
 /// Returns the time for which a source of a group may be silent without an alert.
 fn allowed_silence_ms(group: &Group) -> u64 {
-    u64::from(group.silence_seconds()) * 1000
+    u64::from(group.silence_after_seconds()) * 1000
 }
 
 fn presence(is_present: bool) -> Activity {
@@ -115,10 +115,12 @@ impl SilenceWatches {
             self.adopt_open_incidents(fleet);
         }
         self.groups.retain(|name, watch| {
-            fleet.group(name).is_some_and(|group| group.created_at == watch.created_at && group.silence_seconds() > 0)
+            fleet
+                .group(name)
+                .is_some_and(|group| group.created_at == watch.created_at && group.silence_after_seconds() > 0)
         });
         let observations = if was_listening { cluster_flow.observations.as_ref() } else { None };
-        for group in fleet.groups(None).filter(|group| group.silence_seconds() > 0) {
+        for group in fleet.groups(None).filter(|group| group.silence_after_seconds() > 0) {
             let AgentCounts { members, connected } = survey.of_group(&group.name);
             let has_agents = connected > 0;
             // Disconnected agents stay members for a while. If no member is left, the agents have moved to another

@@ -11,7 +11,8 @@ use super::layouts::Input;
 use crate::codec::CodecError;
 
 /// The old and the current names of fields in the state of a group.
-const RENAMED_GROUP_FIELDS: [(&str, &str); 2] = [("revision", "resource_version"), ("telemetry", "flow")];
+const RENAMED_GROUP_FIELDS: [(&str, &str); 3] =
+    [("revision", "resource_version"), ("telemetry", "flow"), ("silence_seconds", "silence_after_seconds")];
 
 pub(super) fn record(input: &mut Input<'_>) -> Result<AuditRecord, CodecError> {
     let mut record = AuditRecord {

@@ -310,7 +310,7 @@ fn group(input: &mut Input<'_>) -> Result<Group, CodecError> {
         resource_version: input.read()?,
         changed_at: input.read()?,
         changed_by: input.read()?,
-        own_silence_seconds: flag.added(input)?,
+        own_silence_after_seconds: flag.added(input)?,
         volume: flag.added(input)?,
         samples: flag.added(input)?,
     })

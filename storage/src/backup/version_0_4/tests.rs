@@ -136,5 +136,8 @@ fn the_subject_of_a_changed_group_has_the_present_names_of_its_fields() {
     let after = r#"{"assignment":null,"revision":7,"telemetry":true}"#;
     let subject = audit::subject_of(&AuditRecord { after: after.into(), ..Arc::unwrap_or_clone(record) });
     let renamed: Vec<(&str, &str)> = subject.renamed_fields.iter().map(|(old, present)| (&**old, &**present)).collect();
-    assert_eq!(renamed, [("revision", "resource_version"), ("telemetry", "flow")]);
+    assert_eq!(
+        renamed,
+        [("revision", "resource_version"), ("telemetry", "flow"), ("silence_seconds", "silence_after_seconds")]
+    );
 }

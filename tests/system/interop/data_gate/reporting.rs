@@ -65,14 +65,17 @@ fn a_collector_reports_true_figures_and_its_log_and_a_loss_pauses_its_rollout() 
 
 #[test]
 fn silence_is_announced_once_and_ends_when_the_data_returns() {
-    const SILENCE_SECONDS: u32 = 3;
+    const SILENCE_AFTER_SECONDS: u32 = 3;
     let (site, receiver) = (Site::start(LAYOUT, &[ALLOW_RECEIVERS]), Receiver::start());
     let (node, hash) = (site.node(), site.deploy(WORKING));
-    node.call(&put_group(GROUP, &PutGroup { silence_seconds: Some(SILENCE_SECONDS), ..PutGroup::default() }));
+    node.call(&put_group(
+        GROUP,
+        &PutGroup { silence_after_seconds: Some(SILENCE_AFTER_SECONDS), ..PutGroup::default() },
+    ));
     site.until_running(&hash);
     site.until_flowing();
     // The source is steady after six spans, and the applications send 200 items a second.
-    let steady = site.traffic.accepted() + 7 * SILENCE_SECONDS * 200;
+    let steady = site.traffic.accepted() + 7 * SILENCE_AFTER_SECONDS * 200;
     node.within(2 * TIMEOUT).until_agents("the source is steady", |_| site.traffic.accepted() >= steady);
     receiver.subscribe(node, "pager", &["incident.*"]);
     site.traffic.set_pattern(Pattern::Nothing);
@@ -93,7 +96,7 @@ fn silence_is_announced_once_and_ends_when_the_data_returns() {
 fn a_collector_without_a_supervisor_has_flow_and_incidents() {
     let (testbed, traffic, port) = (Testbed::new(&["opamp.auth=token"]), Traffic::start(), free_port());
     let node = &testbed.node;
-    node.run(&["groups", "put", "watched", "--selector", "*", "--silence", "3s"]);
+    node.run(&["groups", "put", "watched", "--selector", "*", "--silence-after", "3s"]);
     let pipelines = WORKING.replace("${env:RECEIVER_PORT}", &port.to_string());
     let _collector =
         Instructions::print(&testbed, "extension").for_pod().start_collector(&testbed.client_dir("host"), &pipelines);

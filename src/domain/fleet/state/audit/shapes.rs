@@ -33,7 +33,8 @@ impl From<&Group> for Json {
         };
         if let Self::Object(fields) = &mut object {
             fields.extend(approval.map(|name| ("approval", Self::from(name))));
-            fields.extend(group.own_silence_seconds.map(|seconds| ("silence_seconds", Self::from(seconds))));
+            fields
+                .extend(group.own_silence_after_seconds.map(|seconds| ("silence_after_seconds", Self::from(seconds))));
             fields.extend(group.collector().map(|collector| ("collector", Self::text(&collector.package))));
             let switches = [("samples", group.samples), ("volume", group.volume)];
             fields.extend(switches.into_iter().filter(|(_, is_on)| *is_on).map(|(name, _)| (name, Self::from(true))));

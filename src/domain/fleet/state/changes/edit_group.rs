@@ -14,7 +14,7 @@ use crate::records::{
 use crate::selector::Selector;
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length, check_selector_size};
-use crate::state::limits::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, KEY_BYTES_MAX, SILENCE_SECONDS_MAX};
+use crate::state::limits::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, KEY_BYTES_MAX, SILENCE_AFTER_SECONDS_MAX};
 use crate::state::teams::check_same_team;
 use crate::state::{Fleet, check_variables_size, limit_reached};
 
@@ -80,9 +80,9 @@ impl Fleet {
         group.volume = put.volume.unwrap_or(group.volume) && group.flow;
         group.samples = put.samples.unwrap_or(group.samples);
         group.addresses = put.addresses.clone().unwrap_or(group.addresses);
-        if let Some(seconds) = put.silence_seconds {
-            let seconds = seconds.min(SILENCE_SECONDS_MAX);
-            group.own_silence_seconds = (seconds != Group::SILENCE_SECONDS).then_some(seconds);
+        if let Some(seconds) = put.silence_after_seconds {
+            let seconds = seconds.min(SILENCE_AFTER_SECONDS_MAX);
+            group.own_silence_after_seconds = (seconds != Group::SILENCE_AFTER_SECONDS).then_some(seconds);
         }
         intent.has_new_plan = stored.as_ref().is_some_and(|old| (old.pace, &old.plan) != (group.pace, &group.plan));
         let switches = Switches { flow: group.flow, volume: group.volume };
@@ -354,7 +354,7 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
         resource_version: cx.index,
         changed_at: cx.wall_time,
         changed_by: Arc::clone(cx.actor),
-        own_silence_seconds: None,
+        own_silence_after_seconds: None,
         volume: renamed.is_some_and(|old| old.volume),
         samples: false,
     }

@@ -107,7 +107,7 @@ fn starts_rollout(edit: &Edit) -> bool {
                 flow: None,
                 volume: None,
                 samples: None,
-                silence_seconds: None,
+                silence_after_seconds: None,
                 collector: None,
                 addresses: None,
                 temporary: None,

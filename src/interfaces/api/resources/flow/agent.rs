@@ -1,8 +1,8 @@
 //! `GET /agents/{uid}/flow` and `GET /agents/{uid}/logs`, which ask the agent's owner.
 
 use ampora_api_types::flow::{
-    AgentFlow, AgentLogs, AgentLogsQuery, ExporterFlow, FlowSeries, FlowState, LogLine, ProcessorFlow, ReceiverFlow,
-    SilenceCause, VersionMarker,
+    AgentFlow, AgentLogs, AgentLogsQuery, ExporterFlow, FlowSeries, FlowState, LogLine, NotReportingCause,
+    ProcessorFlow, ReceiverFlow, VersionMarker,
 };
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Delivery, ExporterRates, ProcessorRates, ReceiverRates, Report};
@@ -34,8 +34,10 @@ pub(super) async fn flow(
     PathParams(uid): PathParams<String>,
 ) -> Result<Json<AgentFlow>, Problem> {
     let (fleet, agent) = find(&api, &uid).await?;
-    let may_have_figures =
-        !matches!(agent.flow, FlowStatus::Off | FlowStatus::Silent(SilenceCause::Offline | SilenceCause::NoCapability));
+    let may_have_figures = !matches!(
+        agent.flow,
+        FlowStatus::Off | FlowStatus::Silent(NotReportingCause::Offline | NotReportingCause::NoCapability)
+    );
     let figures = match agent.owner() {
         Some(owner) if may_have_figures => {
             let Answer::Agent(figures) = ask(&api, owner, Question::Agent(agent.uid())).await? else {
@@ -45,7 +47,7 @@ pub(super) async fn flow(
         }
         _ => None,
     };
-    let status = if may_have_figures { FlowStatus::Silent(SilenceCause::Starting) } else { agent.flow };
+    let status = if may_have_figures { FlowStatus::Silent(NotReportingCause::Starting) } else { agent.flow };
     let figures =
         figures.map_or(AgentFigures { status, report: None, losing_since: None, hour: Vec::new() }, |boxed| *boxed);
     Ok(Json(body(&figures, markers(&fleet, &agent, api.backend.now()))))
@@ -111,7 +113,7 @@ fn reason(status: FlowStatus, report: Option<&Report>) -> Option<String> {
             ampora_redact::text(&format!("The agent loses data: {}.", report?.loss.as_ref()?)).into_owned()
         }
         FlowStatus::Idle => "No item arrived between the last two reports.".to_owned(),
-        FlowStatus::Silent(cause) => values::silence_text(cause).to_owned(),
+        FlowStatus::Silent(cause) => values::not_reporting_text(cause).to_owned(),
         FlowStatus::Off => "The agent is not asked for its metrics. Switch flow on for its group.".to_owned(),
     })
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ampora_api_types::flow::{
     self as rest, DestinationFlow, FleetFlow, FlowAgents, FlowEdge, FlowPoint, FlowSeries, FlowState, FullestQueue,
-    GroupFlow, SilenceCause, SilentAgents, VersionMarker,
+    GroupFlow, NotReportingAgents, NotReportingCause, VersionMarker,
 };
 use ampora_changes::groups::switch_name;
 use ampora_fleet::records::Role;
@@ -23,7 +23,7 @@ use ampora_time::timestamp::rfc3339;
 
 use super::values::{self, rounded, signal_name};
 
-/// The maximum number of groups that are named for a cause of silence, or for a loss.
+/// The maximum number of groups that are named for a cause of missing reports, or for a loss.
 pub(super) const NAMED_GROUPS_MAX: usize = 10;
 
 /// The maximum number of rollouts that are marked in a series.
@@ -34,7 +34,7 @@ const MARKED_ROLLOUTS_MAX: usize = 50;
 pub(super) struct FlowAgentCounts {
     all: FlowAgents,
     groups: BTreeMap<Arc<str>, FlowAgents>,
-    silent: BTreeMap<SilenceCause, (usize, BTreeSet<Arc<str>>)>,
+    silent: BTreeMap<NotReportingCause, (usize, BTreeSet<Arc<str>>)>,
 }
 
 impl FlowAgentCounts {
@@ -54,10 +54,10 @@ impl FlowAgentCounts {
         }
     }
 
-    fn silent(&self) -> Vec<SilentAgents> {
-        let causes = self.silent.iter().map(|(cause, (agents, groups))| SilentAgents {
+    fn silent(&self) -> Vec<NotReportingAgents> {
+        let causes = self.silent.iter().map(|(cause, (agents, groups))| NotReportingAgents {
             cause: (*cause).into(),
-            text: values::silence_text(*cause).to_owned(),
+            text: values::not_reporting_text(*cause).to_owned(),
             agents: *agents,
             groups: groups.iter().take(NAMED_GROUPS_MAX).cloned().collect(),
         });

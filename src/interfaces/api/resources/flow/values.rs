@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::flow::{FlowPoint, Rates, SignalRates, SilenceCause, VersionMarker};
+use ampora_api_types::flow::{FlowPoint, NotReportingCause, Rates, SignalRates, VersionMarker};
 use ampora_changes::groups::group_revision;
 use ampora_fleet::records::{RevisionSpecRef, Rollout, RolloutState};
 use ampora_fleet::state::Fleet;
@@ -96,27 +96,29 @@ pub(super) fn markers(
     changes.filter(move |(at, ..)| *at >= since).map(marker)
 }
 
-/// Returns a cause of silence and its remedy.
-pub(super) fn silence_text(cause: SilenceCause) -> &'static str {
+/// Returns why agents do not report, and the remedy.
+pub(super) fn not_reporting_text(cause: NotReportingCause) -> &'static str {
     match cause {
-        SilenceCause::Offline => "The agent is not connected.",
-        SilenceCause::NoCapability => {
+        NotReportingCause::Offline => "The agent is not connected.",
+        NotReportingCause::NoCapability => {
             "Ampora cannot ask the agent for its metrics. Add the lines that `ampora agents onboard --kind extension` prints."
         }
-        SilenceCause::Starting => "The first rates take up to two minutes after a collector starts or joins a node.",
-        SilenceCause::OwnReaders => {
+        NotReportingCause::Starting => {
+            "The first rates take up to two minutes after a collector starts or joins a node."
+        }
+        NotReportingCause::OwnReaders => {
             "The configuration has its own `service.telemetry.metrics.readers`, which replace the offered one. `ampora \
              configs check` prints the lines that keep both."
         }
-        SilenceCause::MetricsOff => {
+        NotReportingCause::MetricsOff => {
             "The configuration switches the collector's metrics off. Remove `level: none`, or the empty `metrics` key, \
              from `service.telemetry`."
         }
-        SilenceCause::Unreachable => {
+        NotReportingCause::Unreachable => {
             "The collector probably cannot reach the offered address, or does not trust its certificate. Check \
              `opamp.public_url` and the proxy, and run `ampora enroll --ca-file FILE --install` for a private CA."
         }
-        SilenceCause::Stopped => "The collector has stopped sending its metrics. It may still deliver data.",
+        NotReportingCause::Stopped => "The collector has stopped sending its metrics. It may still deliver data.",
     }
 }
 

@@ -65,7 +65,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
             .collect(),
         selector: group.selector.source.clone(),
         settled: group.settled.as_ref().map(revision),
-        silence_seconds: group.silence_seconds(),
+        silence_after_seconds: group.silence_after_seconds(),
         source: ownership(fleet, &ObjectKind::Group.named(Arc::clone(&group.name))),
         taken_by: None,
         team: group.team.clone(),

@@ -70,7 +70,7 @@ async fn group_has_all_fields_and_current_counts() {
         "running": [{"name": "edge", "version": 1, "hash": hash, "revision_number": 1, "agents": 1}],
         "revision_number": 1,
         "revision_summary": "edge@1",
-        "silence_seconds": 300,
+        "silence_after_seconds": 300,
         "taken_by": [],
         "addresses": [],
         "approval": "none",

@@ -304,7 +304,7 @@ async fn a_removed_receiver_and_a_group_without_the_alarm_are_no_silence() {
     let mut node = Watched::steady().await;
     node.receive(&[("otlp", 90.0)]);
     node.run(900);
-    node.app.set_group("prod", json!({"silence_seconds": 0})).await;
+    node.app.set_group("prod", json!({"silence_after_seconds": 0})).await;
     node.receive(&[("otlp", 0.0)]);
     node.run(900);
     assert_eq!(node.steps, 0);

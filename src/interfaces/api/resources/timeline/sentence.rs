@@ -13,7 +13,7 @@ const GROUP_SETTINGS: [(&str, &str); 10] = [
     ("flow", "switched the flow of"),
     ("volume", "switched the volume of"),
     ("samples", "switched the samples of"),
-    ("silence_seconds", "changed the allowed silence of"),
+    ("silence_after_seconds", "changed the allowed silence of"),
     ("approval", "changed the approval setting of"),
     ("priority", "changed the priority of"),
     ("pace", "changed the rollout plan of"),

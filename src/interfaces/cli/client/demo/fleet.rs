@@ -28,9 +28,9 @@ const EXPORT_INTERVAL: Duration = Duration::from_secs(8);
 /// The share by which the traffic rises and falls.
 const SWING: f64 = 0.08;
 
-/// The `silence_seconds` of the group that falls silent. Its silence is an incident only if it has sent data steadily
+/// The `silence_after_seconds` of the group that falls silent. Its silence is an incident only if it has sent data steadily
 /// for six times this long.
-const SILENCE_SECONDS: u32 = 15;
+const SILENCE_AFTER_SECONDS: u32 = 15;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const POLLS_MAX: u32 = 600;
@@ -85,7 +85,7 @@ pub(super) async fn lose_data(client: &Client, delay: Duration) -> Result<(), Cl
 
 /// Stops the last set of `agents`, once they have sent data long enough for their silence to be an incident.
 pub(super) async fn fall_silent(agents: &mut Vec<SimulatedFleet>) {
-    tokio::time::sleep(Duration::from_secs(SILENCE_SECONDS.into()) * 6 + EXPORT_INTERVAL).await;
+    tokio::time::sleep(Duration::from_secs(SILENCE_AFTER_SECONDS.into()) * 6 + EXPORT_INTERVAL).await;
     if let Some(warehouse) = agents.pop() {
         warehouse.stop().await;
     }
@@ -185,7 +185,7 @@ async fn assign(client: &Client, group: &Group, pace: Pace, comment: &str) -> Re
         volume: observed,
         samples: observed,
         addresses: Some(group.addresses.iter().map(|&address| address.into()).collect()),
-        silence_seconds: (group.name == WAREHOUSE.name).then_some(SILENCE_SECONDS),
+        silence_after_seconds: (group.name == WAREHOUSE.name).then_some(SILENCE_AFTER_SECONDS),
         ..PutGroup::default()
     };
     client.call(PUT_GROUP.at([group.name]).query(&query_with_comment(comment)).body(&request)).await?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ampora_api_types::change_requests::Approval;
 use ampora_api_types::flow::Switch;
-use ampora_api_types::groups::{Assignment, Group, Pace, Part, PutGroup, default_silence_seconds};
+use ampora_api_types::groups::{Assignment, Group, Pace, Part, PutGroup, default_silence_after_seconds};
 use ampora_api_types::packages::PackageVersion;
 use ampora_api_types::rollout_plans::GroupPlan;
 use ampora_collector::yaml::{self, SyntaxError};
@@ -54,7 +54,7 @@ pub(super) struct GroupFile {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     addresses: Vec<Arc<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    silence_seconds: Option<u32>,
+    silence_after_seconds: Option<u32>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     // A value is optional only so that `read` can report a missing one with a helpful message.
     variables: BTreeMap<String, Option<String>>,
@@ -107,8 +107,9 @@ impl GroupFile {
             return Err(ClientError::InvalidFiles(error_at(path, Some(position(path, name)), message)));
         }
         let approval = file.approval.filter(|approval| *approval != Approval::None);
-        let silence_seconds = file.silence_seconds.filter(|seconds| *seconds != default_silence_seconds());
-        Ok(GroupFile { plan: file.plan.map(without_defaults), approval, silence_seconds, ..file })
+        let silence_after_seconds =
+            file.silence_after_seconds.filter(|seconds| *seconds != default_silence_after_seconds());
+        Ok(GroupFile { plan: file.plan.map(without_defaults), approval, silence_after_seconds, ..file })
     }
 
     /// Builds the file for a group. `old` is its previous file. A version is *pinned* (written with its number) if
@@ -138,7 +139,8 @@ impl GroupFile {
             volume: group.volume,
             samples: group.samples,
             addresses: group.addresses.clone(),
-            silence_seconds: Some(group.silence_seconds).filter(|seconds| *seconds != default_silence_seconds()),
+            silence_after_seconds: Some(group.silence_after_seconds)
+                .filter(|seconds| *seconds != default_silence_after_seconds()),
             variables: group
                 .variables
                 .iter()
@@ -180,7 +182,7 @@ impl GroupFile {
             samples: Some(self.samples),
             collector: self.collector.map(Some),
             addresses: Some(self.addresses),
-            silence_seconds: self.silence_seconds,
+            silence_after_seconds: self.silence_after_seconds,
             team,
             teams: Some(self.teams),
             variables: Some(variables.collect()),

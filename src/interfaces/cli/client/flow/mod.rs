@@ -5,7 +5,9 @@ pub(super) mod numbers;
 pub(super) mod tests;
 mod volume;
 
-use ampora_api_types::flow::{DestinationFlow, FleetFlow, FlowAgents, FlowQuery, SHOW_FLOW, Signal, SilentAgents};
+use ampora_api_types::flow::{
+    DestinationFlow, FleetFlow, FlowAgents, FlowQuery, NotReportingAgents, SHOW_FLOW, Signal,
+};
 use ampora_api_types::sentences::enumerated;
 use ampora_api_types::volume::{SHOW_VOLUME, VolumeBy, VolumeQuery};
 use ampora_text::counted;
@@ -100,7 +102,7 @@ fn summary_lines(flow: &FleetFlow, options: &RenderOptions) -> Vec<(&'static str
         lines.push(("data", data));
     }
     lines.extend(flow.at.as_ref().map(|at| ("last report", age(at, options.now))));
-    lines.extend(flow.silent.iter().map(|SilentAgents { agents, groups, text, .. }| {
+    lines.extend(flow.silent.iter().map(|NotReportingAgents { agents, groups, text, .. }| {
         let groups = if groups.is_empty() { String::new() } else { format!(" in {}", joined(groups, ", ")) };
         ("no figures", format!("{}{groups}: {}", agents_text(*agents), cell(text)))
     }));

@@ -1,6 +1,6 @@
 //! Tests of the output of `ampora flow`.
 
-use ampora_api_types::flow::{FlowEdge, FullestQueue, GroupFlow, Rates, SignalRates, SilenceCause, Switch};
+use ampora_api_types::flow::{FlowEdge, FullestQueue, GroupFlow, NotReportingCause, Rates, SignalRates, Switch};
 use insta::assert_snapshot;
 
 use super::*;
@@ -51,8 +51,8 @@ fn flow() -> FleetFlow {
     FleetFlow {
         at: Some(A_MINUTE_AGO.to_owned()),
         agents: FlowAgents { total: 168, reporting: 144, losing: 2, cannot_be_judged: 0, off: 21 },
-        silent: vec![SilentAgents {
-            cause: SilenceCause::MetricsOff.into(),
+        silent: vec![NotReportingAgents {
+            cause: NotReportingCause::MetricsOff.into(),
             text,
             agents: 3,
             groups: vec!["lab".into()],

@@ -32,7 +32,7 @@ const SETTINGS: [&str; 13] = [
     "observe",
     "unset",
     "approval",
-    "silence",
+    "silence_after",
     "addresses",
     "team",
     "teams",
@@ -81,7 +81,7 @@ pub struct PutArgs {
     approval: Option<String>,
     /// How long a steady source may stop before that is an incident; 0 is never [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds_or_zero)]
-    silence: Option<u64>,
+    silence_after: Option<u64>,
     /// Host by which other collectors reach this group; may be repeated, and replaces the group's list
     #[arg(long = "address", value_name = "HOST[:PORT]", value_delimiter = ',')]
     addresses: Vec<Arc<str>>,
@@ -195,7 +195,7 @@ impl PutArgs {
             addresses: setting("address", list(&self.addresses), self.unsets(&Unset::Address), Vec::new())?,
             teams: setting("admit", list(&self.teams), self.unsets(&Unset::Admit), Vec::new())?,
             // The node rejects a time that is too long, and names the limit.
-            silence_seconds: self.silence.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX)),
+            silence_after_seconds: self.silence_after.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX)),
             expected_drop: self.drop.expected_drop(),
             ..PutGroup::default()
         };
@@ -262,7 +262,7 @@ pub(super) fn is_unchanged(before: &Group, after: &Group) -> bool {
         && before.plan == after.plan
         && before.approval == after.approval
         && (before.flow, before.volume, before.samples) == (after.flow, after.volume, after.samples)
-        && before.silence_seconds == after.silence_seconds
+        && before.silence_after_seconds == after.silence_after_seconds
         && before.addresses == after.addresses
         && before.teams == after.teams
         && before.variables == after.variables

@@ -62,8 +62,8 @@ fn unset_removes_several_settings() {
         Ok(json!({"configuration": null, "plan": null, "addresses": [], "teams": []}))
     );
     assert_eq!(
-        parse(&["--unset", "observe.flow", "--silence", "10m"]),
-        Ok(json!({"flow": "off", "silence_seconds": 600}))
+        parse(&["--unset", "observe.flow", "--silence-after", "10m"]),
+        Ok(json!({"flow": "off", "silence_after_seconds": 600}))
     );
     assert_eq!(parse(&["--unset", "observe"]), Ok(json!({"flow": "off", "volume": "off", "samples": "off"})));
 }
@@ -187,7 +187,7 @@ fn group() -> Group {
         resource_version: 1,
         revision_number: Some(6),
         revision_summary: None,
-        silence_seconds: 300,
+        silence_after_seconds: 300,
         rollout: None,
         rollout_state: None,
         running: Vec::new(),

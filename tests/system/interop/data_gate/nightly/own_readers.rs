@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use ampora_api_types::flow::{SHOW_AGENT_FLOW, SilenceCause};
+use ampora_api_types::flow::{NotReportingCause, SHOW_AGENT_FLOW};
 use ampora_test_kit::{eventually, fetch, free_port};
 
 use super::{GOOD, SHORT};
@@ -17,7 +17,7 @@ fn the_proposed_reader_works_beside_one_for_prometheus() {
     let scraped = format!("{GOOD}  telemetry:\n    metrics:\n      readers:\n      - {reader}\n");
     site.until_running(&site.deploy(&scraped));
     let uid = node.agents()[0].instance_uid.to_string();
-    let is_explained = Some(SilenceCause::OwnReaders.into());
+    let is_explained = Some(NotReportingCause::OwnReaders.into());
     node.call_until(&SHOW_AGENT_FLOW.at([&uid]), "the silence is explained", |flow| flow.cause == is_explained);
 
     fs::write(node.home().join("scraped.yaml"), &scraped).unwrap();

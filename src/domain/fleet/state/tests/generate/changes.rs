@@ -103,7 +103,7 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
                     approval: None,
                     volume: None,
                     samples: None,
-                    silence_seconds: None,
+                    silence_after_seconds: None,
                     collector: None,
                 }
             },
@@ -134,7 +134,7 @@ fn edit() -> impl Strategy<Value = Edit> {
             Edit::PutGroup(PutGroup { name, volume, samples, ..PutGroup::default() })
         }),
         1 => (name(), any::<u32>()).prop_map(|(name, seconds)| {
-            Edit::PutGroup(PutGroup { name, silence_seconds: Some(seconds), ..PutGroup::default() })
+            Edit::PutGroup(PutGroup { name, silence_after_seconds: Some(seconds), ..PutGroup::default() })
         }),
         1 => text().prop_map(|comment| Edit::Explain(crate::records::Explanation { comment, commit: None })),
         1 => super::policies::declaration(),

@@ -17,7 +17,7 @@ import { ChangeDialog } from './ChangeDialog'
 import { GroupTeamFields } from './GroupTeamFields'
 
 /** The default of a node. */
-const SILENCE_SECONDS = 300
+const SILENCE_AFTER_SECONDS = 300
 
 /** Creates a group, or changes its members, variables, approval, flow, volume and samples. */
 export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => void }) {
@@ -35,7 +35,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
   const [observed, setObserved] = useState<Observed>({})
   const [addresses, setAddresses] = useState(original?.addresses.join(', ') ?? '')
   const [approval, setApproval] = useState(original?.approval ?? 'none')
-  const [silence, setSilence] = useState(original?.silence_seconds)
+  const [silence, setSilence] = useState(original?.silence_after_seconds)
   const [team, setTeam] = useState(original?.team ?? '')
   const [teams, setTeams] = useState<string>()
   const navigate = useNavigate()
@@ -47,7 +47,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
     // Volume needs flow.
     ...(flow === 'off' && original?.volume === 'on' && { volume: 'off' }),
     approval,
-    silence_seconds: silence === original?.silence_seconds ? undefined : silence,
+    silence_after_seconds: silence === original?.silence_after_seconds ? undefined : silence,
     addresses: wordsOf(addresses),
     team: team || undefined,
     teams: team || teams === undefined ? undefined : wordsOf(teams),
@@ -74,7 +74,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
             value={approval}
             onChange={(event) => setApproval(event.currentTarget.value as Group['approval'])}
           />
-          <SilenceField seconds={silence ?? SILENCE_SECONDS} onChange={setSilence} />
+          <SilenceField seconds={silence ?? SILENCE_AFTER_SECONDS} onChange={setSilence} />
         </>
       )}
       onClose={onClose}
@@ -222,7 +222,7 @@ const SilenceField = ({ seconds, onChange }: { seconds: number; onChange: (secon
   <NativeSelect
     label="Silence is an incident"
     description="A steady source has stopped, or the group has lost all its agents."
-    data={[...new Set([60, SILENCE_SECONDS, 900, 3_600, 86_400, seconds, 0])].map((one) => ({
+    data={[...new Set([60, SILENCE_AFTER_SECONDS, 900, 3_600, 86_400, seconds, 0])].map((one) => ({
       value: String(one),
       label: one ? `After ${exactDuration(one)}` : 'Never',
     }))}
