@@ -166,7 +166,7 @@ fn predicate(kind: NoticeKind) -> &'static str {
         NoticeKind::RequestWithdrawn => "was withdrawn",
         NoticeKind::RequestOutdated => "is outdated",
         NoticeKind::RequestExpired => "has expired",
-        NoticeKind::SkipApproval => "was made without approval, as an emergency",
+        NoticeKind::SkipApproval => "was made without approval",
         NoticeKind::PolicySaved => "was saved",
         NoticeKind::PolicyDeleted => "was deleted",
         NoticeKind::IncidentOpened | NoticeKind::IncidentClosed => "",

@@ -5,7 +5,7 @@ import { newTab } from './fixture'
 import { AmporaNode, until } from './node'
 import { defects } from './pages'
 
-it('a plan is saved and then skipped in an emergency, and a new group says whose agents it takes', async () => {
+it('a plan is saved and then skipped, and a new group says whose agents it takes', async () => {
   const node = await AmporaNode.serve()
   await node.simulate('web', 2, '--label=env=prod')
   await node.call('PUT', '/configurations/edge', { files: [{ body: 'receivers: {otlp: {}}' }] })

@@ -22,7 +22,7 @@ export function SkipApproval({ effect, options, onChange }: Props) {
   return (
     <>
       <Checkbox
-        label="Skip the approval in an emergency"
+        label="Skip the approval"
         checked={skips}
         onChange={(event) => onChange({ ...options, skip_approval: event.currentTarget.checked ? '' : undefined })}
       />

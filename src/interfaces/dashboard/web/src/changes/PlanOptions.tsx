@@ -33,7 +33,7 @@ export function PlanOptions({ effect, blockedBy, options, onChange }: Props) {
       )}
       {(isUrgent || (effect && isDelayed(effect))) && (
         <Checkbox
-          label="Skip the plan in an emergency"
+          label="Skip the plan"
           description="The change follows slow start, and its gates still apply."
           checked={isUrgent}
           onChange={(event) => onChange({ ...options, skip_plan: event.currentTarget.checked ? '' : undefined })}
