@@ -137,8 +137,9 @@ fn about_incident(Incident { id, alert, until, .. }: &Incident) -> Wording {
         Some(until) => (format!("Over: {title}"), format!("It lasted from {since} to {}.", rfc3339(*until))),
     };
     let data = json!({
-        "incident": id.to_string(), "kind": code.kind().as_str(), "severity": severity, "groups": groups, "since": since,
-        "until": until.map(rfc3339), "agents": agents, "signals": signals, "destinations": destination.as_slice(),
+        "incident": id.to_string(), "kind": code.kind().as_str(), "code": code.as_str(), "severity": severity,
+        "groups": groups, "since": since, "until": until.map(rfc3339), "agents": agents, "signals": signals,
+        "destinations": destination.as_slice(),
     });
     Wording { subject: text, reason, page: format!("/timeline?{group}since={since}"), data }
 }
@@ -274,6 +275,7 @@ mod tests {
         let message = body(MessageFormat::Json, NoticeKind::DataLoss, Subject::Incident(incident.clone().into()));
         assert_eq!(message["text"], "prod loses logs.");
         assert_eq!(message["reason"], "1 agent loses logs on the way to logs.example:443.");
+        assert_eq!(message["data"]["code"], "data_loss");
         assert_eq!(message["data"]["signals"], json!(["logs"]));
         assert_eq!(message["data"]["destinations"], json!(["logs.example:443"]));
 

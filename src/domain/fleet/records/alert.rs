@@ -141,6 +141,32 @@ pub enum AlertCode {
 }
 
 impl AlertCode {
+    /// Returns the public name.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::NoQuorum => "no_quorum",
+            Self::NodeDown => "node_down",
+            Self::MonitoringGap => "monitoring_gap",
+            Self::AgentsRefused => "agents_refused",
+            Self::Drift => "drift",
+            Self::RevisionBlocked => "revision_blocked",
+            Self::TeamsLeftOut => "teams_left_out",
+            Self::RolloutPaused => "rollout_paused",
+            Self::DataLoss => "data_loss",
+            Self::Silence => "silence",
+            Self::AgentsLost => "agents_lost",
+            Self::AgentsStale => "agents_stale",
+            Self::Stranded => "stranded",
+            Self::ExpiredPartRunning => "expired_part_running",
+            Self::ConfigFailed => "config_failed",
+            Self::Unhealthy => "unhealthy",
+            Self::Diverged => "diverged",
+            Self::RemoteConfigUnsupported => "remote_config_unsupported",
+            Self::Held => "held",
+            Self::CannotRender => "cannot_render",
+        }
+    }
+
     /// Returns the kind under which the API, the metrics and notifications name it.
     pub fn kind(self) -> AlertKind {
         match self {

@@ -70,7 +70,7 @@ impl IncidentView {
         rest::Incident {
             id: self.id.map_or_else(|| format!("{kind}-{}", alert.since.as_ms()), |id| id.to_string()),
             kind: IncidentKind::from(kind),
-            code: code_of(alert.code),
+            code: IncidentCode::from(alert.code.as_str()),
             severity: if alert.is_error { IncidentSeverity::Error } else { IncidentSeverity::Warning },
             group: alert.only_group().cloned(),
             groups: alert.groups.clone(),
@@ -88,31 +88,6 @@ impl IncidentView {
             until: self.until.map(rfc3339),
             region: None,
         }
-    }
-}
-
-fn code_of(code: AlertCode) -> IncidentCode {
-    match code {
-        AlertCode::NoQuorum => IncidentCode::NoQuorum,
-        AlertCode::NodeDown => IncidentCode::NodeDown,
-        AlertCode::MonitoringGap => IncidentCode::MonitoringGap,
-        AlertCode::AgentsRefused => IncidentCode::AgentsRefused,
-        AlertCode::Drift => IncidentCode::Drift,
-        AlertCode::RevisionBlocked => IncidentCode::RevisionBlocked,
-        AlertCode::TeamsLeftOut => IncidentCode::TeamsLeftOut,
-        AlertCode::RolloutPaused => IncidentCode::RolloutPaused,
-        AlertCode::DataLoss => IncidentCode::DataLoss,
-        AlertCode::Silence => IncidentCode::Silence,
-        AlertCode::AgentsLost => IncidentCode::AgentsLost,
-        AlertCode::AgentsStale => IncidentCode::AgentsStale,
-        AlertCode::Stranded => IncidentCode::Stranded,
-        AlertCode::ExpiredPartRunning => IncidentCode::ExpiredPartRunning,
-        AlertCode::ConfigFailed => IncidentCode::ConfigFailed,
-        AlertCode::Unhealthy => IncidentCode::Unhealthy,
-        AlertCode::Diverged => IncidentCode::Diverged,
-        AlertCode::RemoteConfigUnsupported => IncidentCode::RemoteConfigUnsupported,
-        AlertCode::Held => IncidentCode::Held,
-        AlertCode::CannotRender => IncidentCode::CannotRender,
     }
 }
 
