@@ -41,7 +41,7 @@ fn figures() -> Value {
 
 /// Returns a digest with every status. JSON cannot express the maps that have a place as their key.
 fn digest() -> Message {
-    let causes = ["offline", "no_capability", "starting", "own_readers", "metrics_off", "unreachable", "stopped"];
+    let causes = ["disconnected", "no_capability", "starting", "own_readers", "metrics_off", "unreachable", "stopped"];
     let mut statuses = Vec::from(["Losing", "Flowing", "Idle", "Off"].map(|status| json!([UID, status])));
     statuses.extend(causes.map(|cause| json!([UID, {"Silent": cause}])));
     statuses

@@ -68,8 +68,8 @@ closed_enum! {
 closed_enum! {
     /// The likely cause of the state `no_telemetry`.
     NotReportingCause {
-        /// The agent is not connected.
-        Offline = "offline",
+        /// The agent is disconnected.
+        Disconnected = "disconnected",
         /// The agent does not have the capability `ReportsOwnMetrics`.
         NoCapability = "no_capability",
         /// The first rates take up to two minutes after a collector starts or joins a node.

@@ -225,14 +225,14 @@ pub struct Delivery {
 /// The result of a dry run.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DispatchDryRun {
-    /// Eligible agents that are not connected. Only the targets `agent` and `selector` wait for such agents.
-    pub disconnected: u32,
     /// Always true.
     pub dry_run: bool,
     /// Agents that would get the dispatch.
     pub eligible: usize,
     /// The names of up to ten of these agents.
     pub examples: Vec<Arc<str>>,
+    /// Eligible agents that are stale or disconnected. Only the targets `agent` and `selector` wait for such agents.
+    pub offline: u32,
     /// The targeted agents that would not get the dispatch, by reason.
     pub skipped: Vec<SkippedAgents>,
 }

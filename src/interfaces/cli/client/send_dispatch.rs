@@ -224,8 +224,8 @@ fn dry_run_text(dry_run: &DispatchDryRun, effect: &str) -> String {
         let more = if dry_run.eligible > dry_run.examples.len() { ", …" } else { "" };
         text.push_str(&format!("agents: {}{more}\n", joined(&dry_run.examples, ", ")));
     }
-    if dry_run.disconnected > 0 {
-        text.push_str(&format!("{} of them only after connecting again\n", dry_run.disconnected));
+    if dry_run.offline > 0 {
+        text.push_str(&format!("{} of them only after connecting again\n", dry_run.offline));
     }
     if let Some(skipped) = dispatch::skipped_text(&dry_run.skipped) {
         text.push_str(&format!("skipped: {skipped}\n"));
@@ -354,7 +354,7 @@ mod tests {
             SkippedAgents { count: 1, reason: SkipReason::LacksCapability },
         ];
         let dry_run =
-            DispatchDryRun { disconnected: 0, dry_run: true, eligible: 12, examples: vec!["web-1".into()], skipped };
+            DispatchDryRun { dry_run: true, eligible: 12, examples: vec!["web-1".into()], offline: 0, skipped };
         assert_eq!(
             dry_run_text(&dry_run, "would be restarted"),
             "nothing was done: 12 agents would be restarted\n\

@@ -124,7 +124,7 @@ impl FlowStatuses {
         } else if !record.reports_own_metrics() {
             FlowStatus::Silent(NotReportingCause::NoCapability)
         } else if state == AgentState::Disconnected {
-            FlowStatus::Silent(NotReportingCause::Offline)
+            FlowStatus::Silent(NotReportingCause::Disconnected)
         } else {
             self.get(record.uid).unwrap_or(FlowStatus::Silent(NotReportingCause::Starting))
         }

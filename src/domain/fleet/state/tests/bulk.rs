@@ -188,7 +188,7 @@ fn an_agent_that_disconnects_before_its_restart_is_skipped() {
 }
 
 #[test]
-fn a_restart_by_selector_waits_for_disconnected_agents_and_uses_batches() {
+fn a_restart_by_selector_waits_for_offline_agents_and_uses_batches() {
     let mut restart = BulkRestart::create(30, Some(selector("*")));
     for n in 0..30 {
         restart.disconnect(n, ReleaseReason::Lost);

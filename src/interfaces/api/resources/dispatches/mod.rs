@@ -132,8 +132,7 @@ async fn create(
     let (target_choice, chosen_agents) = target::resolve(form.target, &api).await?;
     let index = api.index().await?;
     let recipients =
-        Recipients::of(&index, &chosen_agents, target_choice.waits_for_disconnected(), &action, required_capabilities)
-            .await;
+        Recipients::of(&index, &chosen_agents, target_choice.waits_for_offline(), &action, required_capabilities).await;
     // A replayed request returns its original result, even if more agents match by now.
     let key = write.origin.idempotency.as_ref().map(|idempotency| RowKey::Idempotency(idempotency.key.clone()));
     let is_replay = key.is_some_and(|key| api.backend.view().fleet.row(&key).is_some());

@@ -21,7 +21,7 @@ pub(super) struct Recipients {
     /// The agents that get the dispatch.
     pub(super) agents: Vec<InstanceUid>,
     /// The number of `agents` that are not connected. They receive the dispatch when they connect.
-    disconnected: u32,
+    waiting: u32,
     /// The number of agents that are skipped because they are unknown or not connected.
     pub(super) offline: u32,
     /// The number of agents that are skipped because they lack the capability.
@@ -42,7 +42,7 @@ impl Recipients {
     pub(super) async fn of(
         index: &AgentIndex,
         chosen: &[InstanceUid],
-        waits_for_disconnected: bool,
+        waits_for_offline: bool,
         action: &DispatchAction,
         required_capabilities: u64,
     ) -> Self {
@@ -51,12 +51,12 @@ impl Recipients {
             for uid in chunk {
                 let agent = index.agent(*uid);
                 let is_connected = agent.is_some_and(|agent| agent.state == AgentState::Connected);
-                let reachable = if is_connected || waits_for_disconnected { agent } else { None };
+                let reachable = if is_connected || waits_for_offline { agent } else { None };
                 match reachable {
                     None => recipients.offline += 1,
                     Some(agent) if supports_action(&agent.record, action, required_capabilities) => {
                         recipients.agents.push(*uid);
-                        recipients.disconnected += u32::from(!is_connected);
+                        recipients.waiting += u32::from(!is_connected);
                     }
                     Some(_) => recipients.incapable += 1,
                 }
@@ -86,10 +86,10 @@ impl Recipients {
 
     pub(super) fn to_dry_run(&self, fleet: &Fleet) -> DispatchDryRun {
         DispatchDryRun {
-            disconnected: self.disconnected,
             dry_run: true,
             eligible: self.agents.len(),
             examples: self.agents.iter().take(EXAMPLES_MAX).filter_map(|uid| agent_name(fleet, *uid)).collect(),
+            offline: self.waiting,
             skipped: skipped_by_reason(self.offline, self.incapable),
         }
     }

@@ -88,7 +88,7 @@ pub(super) async fn resolve(target: NewTarget, api: &Api) -> Result<(TargetChoic
 
 impl TargetChoice {
     /// Returns `true` if the dispatch waits for agents that are not connected.
-    pub(super) fn waits_for_disconnected(&self) -> bool {
+    pub(super) fn waits_for_offline(&self) -> bool {
         matches!(self, Self::One(_) | Self::Many(Selection::Selector(_)))
     }
 

@@ -118,7 +118,7 @@ async fn a_dry_run_or_exceeding_max_affected_creates_no_dispatch() {
     assert_eq!(
         dry_run,
         json!({
-            "dry_run": true, "eligible": 3, "examples": ["host-1", "host-2", "host-3"], "disconnected": 0,
+            "dry_run": true, "eligible": 3, "examples": ["host-1", "host-2", "host-3"], "offline": 0,
             "skipped": [{"count": 1, "reason": "lacks_capability"}],
         })
     );

@@ -36,7 +36,7 @@ pub(super) async fn flow(
     let (fleet, agent) = find(&api, &uid).await?;
     let may_have_figures = !matches!(
         agent.flow,
-        FlowStatus::Off | FlowStatus::Silent(NotReportingCause::Offline | NotReportingCause::NoCapability)
+        FlowStatus::Off | FlowStatus::Silent(NotReportingCause::Disconnected | NotReportingCause::NoCapability)
     );
     let figures = match agent.owner() {
         Some(owner) if may_have_figures => {

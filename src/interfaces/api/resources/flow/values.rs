@@ -99,7 +99,7 @@ pub(super) fn markers(
 /// Returns why agents do not report, and the remedy.
 pub(super) fn not_reporting_text(cause: NotReportingCause) -> &'static str {
     match cause {
-        NotReportingCause::Offline => "The agent is not connected.",
+        NotReportingCause::Disconnected => "The agent is not connected.",
         NotReportingCause::NoCapability => {
             "Ampora cannot ask the agent for its metrics. Add the lines that `ampora agents onboard --kind extension` prints."
         }

@@ -25,7 +25,7 @@ export function FlowNote({ agent }: { agent: Agent }) {
       </Note>
     )
   }
-  if (flow?.state !== 'no_telemetry' || (flow.cause === 'offline' && !flow.at)) return null
+  if (flow?.state !== 'no_telemetry' || (flow.cause === 'disconnected' && !flow.at)) return null
   const title = flow.at ? (
     <>
       Its metrics are <Time at={flow.at} suffix=" old" />
@@ -34,7 +34,7 @@ export function FlowNote({ agent }: { agent: Agent }) {
     'Its metrics have not arrived'
   )
   return (
-    <Note tone={flow.cause === 'starting' || flow.cause === 'offline' ? 'off' : 'warn'} title={title}>
+    <Note tone={flow.cause === 'starting' || flow.cause === 'disconnected' ? 'off' : 'warn'} title={title}>
       <Coded text={flow.reason ?? ''} />
     </Note>
   )
