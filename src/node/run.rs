@@ -471,7 +471,7 @@ fn serve_operators(
     api.connect_regions(peering, &tasks);
     api.start_events(&tasks);
     let sweeper = api.clone();
-    tasks.spawn_restarting(TaskName::SnapshotSweep, move |stop| sweeper.clone().sweep_snapshots(stop));
+    tasks.spawn_restarting(TaskName::BackupSweep, move |stop| sweeper.clone().sweep_backups(stop));
     let acceptor = certificates.admin_acceptor(config);
     let router = match listeners.metrics {
         None => ampora_api::admin(api),

@@ -264,9 +264,9 @@ fn proposals() -> Vec<Proposal> {
     samples.extend(super::policies::proposals());
     samples.extend(super::samples::proposals());
     samples.extend(super::packages::proposals());
-    samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
+    samples.extend([BackupStep::Create, BackupStep::Download].map(|step| {
         let id = "5eb1".into();
-        Proposal::NoteSnapshot(NoteSnapshot { id, step })
+        Proposal::NoteBackupAccess(NoteBackupAccess { id, step })
     }));
     samples
 }

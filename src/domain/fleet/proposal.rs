@@ -19,7 +19,7 @@ pub use crate::state::agents::node_batch::SessionOp;
 pub use crate::state::agents::note_read::RawBody;
 pub use crate::state::agents::note_silence::SilenceNote;
 pub use crate::state::approval::decide_request::Answer;
-pub use crate::state::backups::note_snapshot::SnapshotStep;
+pub use crate::state::backups::note_access::BackupStep;
 pub use crate::state::changes::{
     Arrival, Assign, Edit, ExpectedResourceVersion, PutGroup, PutSecret, Rendered, RolloutCommand, SetLabels, Start,
 };
@@ -208,7 +208,7 @@ proposals! {
         CreateEnrollmentToken(CreateEnrollmentToken) in tokens::create_enrollment_token,
         DeleteEnrollmentToken(DeleteEnrollmentToken) in tokens::delete_enrollment_token,
         SweepTokens(SweepTokens) in tokens::sweep_tokens,
-        NoteSnapshot(NoteSnapshot) in backups::note_snapshot,
+        NoteBackupAccess(NoteBackupAccess) in backups::note_access,
         LeaderStart(LeaderStart) in cluster::leader_start,
         Tick(Tick) in cluster::tick,
         DrainNode(DrainNode) in cluster::drain_node,

@@ -79,6 +79,8 @@ codes! {
     AlreadyMember = "already_member", CONFLICT, false, "the node is already a member";
     /// A group demands approval of what the request would do. Only a change can be requested.
     ApprovalRequired = "approval_required", CONFLICT, false, "a group demands approval";
+    /// The backup was not created on this node, or has expired.
+    BackupNotFound = "backup_not_found", NOT_FOUND, false, "no such backup";
     /// Parts of an uploaded configuration were removed before its version was created.
     BodyIncomplete = "body_incomplete", CONFLICT, true, "the uploaded body is incomplete";
     /// The node that stores the agent's report is unreachable, or the report was deleted.
@@ -268,8 +270,6 @@ codes! {
     SecretsKeyFile = "secrets_key_file", CONFLICT, false, "the key file does not allow this";
     /// A node does not have the secrets key.
     SecretsKeyMissing = "secrets_key_missing", SERVICE_UNAVAILABLE, true, "the secrets key is missing";
-    /// The snapshot was not taken on this node, or has expired.
-    SnapshotNotFound = "snapshot_not_found", NOT_FOUND, false, "no such snapshot";
     /// Another source owns an object of the directory.
     SourceConflict = "source_conflict", CONFLICT, false, "another source owns the object";
     /// The source does not exist.

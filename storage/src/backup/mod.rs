@@ -69,7 +69,7 @@ impl Tag {
 /// Describes the origin of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// The name of the snapshot.
+    /// The name of the backup.
     pub id: String,
     /// The lineage of the cluster: the random ID of its log, which changes with each restore.
     pub lineage: u128,

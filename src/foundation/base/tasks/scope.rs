@@ -11,6 +11,8 @@ tokio::task_local! {
 #[strum(serialize_all = "snake_case")]
 pub enum TaskName {
     Backup,
+    /// Drops the backups that wait for a download once they have expired.
+    BackupSweep,
     /// Copies the large reports (*bodies*) of agents to the node that serves those agents.
     BodyCollection,
     /// Deletes the stored reports that no agent record refers to.
@@ -59,7 +61,6 @@ pub enum TaskName {
     ShortLived,
     /// Records when an agent stops sending heartbeats, and when it resumes.
     Silence,
-    SnapshotSweep,
     /// Exports agent events from the history files of this node to Postgres.
     SpoolExport,
     /// Records the offset between wall time and the replicated clock.

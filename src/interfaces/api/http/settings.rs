@@ -107,15 +107,15 @@ pub struct Limits {
     pub event_bytes: usize,
     /// Timeout for receiving a request body.
     pub body_timeout: Duration,
-    /// Maximum number of retained snapshots; the oldest is evicted. A snapshot keeps its copy of a
+    /// Maximum number of retained backups; the oldest is evicted. A backup keeps its copy of a
     /// record in memory even after the record has changed.
-    pub snapshots: usize,
-    /// The time for which a snapshot is retained.
-    pub snapshot_lifetime: Duration,
-    /// Maximum number of concurrent snapshot downloads. Each uses a thread.
-    pub snapshot_readers: usize,
-    /// A snapshot download is aborted if the client reads nothing for this long.
-    pub snapshot_stall_timeout: Duration,
+    pub backups: usize,
+    /// The time for which a backup is retained.
+    pub backup_lifetime: Duration,
+    /// Maximum number of concurrent backup downloads. Each uses a thread.
+    pub backup_downloads: usize,
+    /// A backup download is aborted if the client reads nothing for this long.
+    pub backup_stall_timeout: Duration,
 }
 
 impl Default for Limits {
@@ -127,10 +127,10 @@ impl Default for Limits {
             streams: 1000,
             event_bytes: 48 * 1024 * 1024,
             body_timeout: Duration::from_secs(30),
-            snapshots: 2,
-            snapshot_lifetime: Duration::from_secs(600),
-            snapshot_readers: 2,
-            snapshot_stall_timeout: Duration::from_secs(60),
+            backups: 2,
+            backup_lifetime: Duration::from_secs(600),
+            backup_downloads: 2,
+            backup_stall_timeout: Duration::from_secs(60),
         }
     }
 }

@@ -59,7 +59,7 @@ pub struct Api {
     pub(crate) journal: Arc<Journal>,
     pub(crate) shared_index: Arc<SharedIndex>,
     pub(crate) caller_limits: Arc<CallerLimits>,
-    /// One permit per download of a snapshot.
+    /// One permit per download of a backup.
     pub(crate) download_permits: Arc<Semaphore>,
     /// If set, lets only one query scan the agents at a time. Used for counts and for requests from other clusters.
     pub(crate) scan_limiter: Option<Arc<Semaphore>>,
@@ -85,7 +85,7 @@ impl Api {
             journal,
             shared_index: Arc::default(),
             caller_limits: CallerLimits::new(settings.limits.concurrent_calls, settings.limits.streams, SHARE_PERCENT),
-            download_permits: Arc::new(Semaphore::new(settings.limits.snapshot_readers)),
+            download_permits: Arc::new(Semaphore::new(settings.limits.backup_downloads)),
             settings: Arc::new(settings),
             scan_limiter: None,
             anonymous_slots: ConnectionSlots::new("admin", ANONYMOUS_WAITS_MAX),

@@ -74,7 +74,7 @@ async fn each_route_requires_the_expected_role() {
             "/api/v1/audit",
             "/api/v1/regions/invitations",
             "/api/v1/cluster/join-tokens",
-            "/api/v1/cluster/snapshots",
+            "/api/v1/cluster/backups",
             "/api/v1/people",
             "/api/v1/role-bindings",
             "/api/v1/tokens",

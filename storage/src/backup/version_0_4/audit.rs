@@ -84,6 +84,8 @@ fn renamed_action(old_name: &str) -> Option<AuditAction> {
         "group.lift" => AuditAction::GroupRetry,
         "group.quarantine" => AuditAction::GroupBlock,
         "group.revert" => AuditAction::GroupRollback,
+        "snapshot.read" => AuditAction::BackupDownload,
+        "snapshot.take" => AuditAction::BackupCreate,
         _ => return None,
     })
 }

@@ -1,5 +1,5 @@
-//! Backups: records snapshots and scheduled backups, and restores a fleet from a backup.
+//! Backups: records requested and scheduled backups, and restores a fleet from a backup.
 
+pub(crate) mod note_access;
 pub(crate) mod note_backup;
-pub(crate) mod note_snapshot;
 pub(super) mod restore;

@@ -98,8 +98,8 @@ impl Fleet {
         let mut cx = Context::new(restore.index, entry.fleet_time, self.deadline_time(entry.fleet_time), &entry);
         cx.by_operator(&no_address);
         let to_json = |lineage: u128| Json::text(format_args!("{lineage:032x}"));
-        let before = Json::object([("lineage", to_json(self.meta.lineage))]);
-        let after = Json::object([("lineage", to_json(restore.lineage))]);
+        let before = Json::object([("cluster_id", to_json(self.meta.lineage))]);
+        let after = Json::object([("cluster_id", to_json(restore.lineage))]);
         self.start_lineage(restore.lineage);
         self.end_node_epochs(&mut cx);
         reset(self, &mut cx);

@@ -18,9 +18,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::proposal::{
-    CancelDispatch, ChangeBrowserSessions, CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken,
-    ExpandDispatch, ExpectedResourceVersion, ExpireDeliveries, ForgetAgent, Initialize, MoveDispatch, NoteRead,
-    NoteSnapshot, NoteVersionRead, ProposerKind, PutToken, RawBody, SnapshotStep, SweepTokens, TrimAudit,
+    BackupStep, CancelDispatch, ChangeBrowserSessions, CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken,
+    DeleteToken, ExpandDispatch, ExpectedResourceVersion, ExpireDeliveries, ForgetAgent, Initialize, MoveDispatch,
+    NoteBackupAccess, NoteRead, NoteVersionRead, ProposerKind, PutToken, RawBody, SweepTokens, TrimAudit,
 };
 use crate::records::{
     AgentPackages, BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta,
@@ -234,7 +234,7 @@ fn nodes() -> impl Strategy<Value = Proposal> {
             Proposal::NoteVersionRead(read)
         }),
         1 => text().prop_map(|id| {
-            Proposal::NoteSnapshot(NoteSnapshot { id, step: SnapshotStep::Take })
+            Proposal::NoteBackupAccess(NoteBackupAccess { id, step: BackupStep::Create })
         }),
         1 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
             |(id, name, role, hash, expires_at)| Proposal::PutToken(PutToken {

@@ -157,7 +157,7 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     let is_audit_only = match entry.proposal.inner() {
         Proposal::NoteKeyExport(_)
         | Proposal::NoteRead(_)
-        | Proposal::NoteSnapshot(_)
+        | Proposal::NoteBackupAccess(_)
         | Proposal::UseSample(_)
         | Proposal::NoteVersionRead(_) => true,
         Proposal::SetMemberRole(SetMemberRole { before, role, .. }) => before != role,

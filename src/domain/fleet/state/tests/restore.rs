@@ -3,7 +3,7 @@
 use ampora_time::WallTime;
 
 use super::*;
-use crate::proposal::{Initialize, NoteSnapshot, PutToken, SnapshotStep};
+use crate::proposal::{BackupStep, Initialize, NoteBackupAccess, PutToken};
 use crate::records::{DeliveryError, DispatchState, ReleaseReason, Role, Token};
 use crate::rows::{Row, RowKey};
 use crate::state::{RESTORE_OFFSET, Restore};
@@ -87,18 +87,18 @@ fn queued_pushes_are_kept_and_restarts_are_not() {
 fn the_audit_chain_continues_with_the_change_of_lineage() {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize(Initialize { lineage: 5, ..Initialize::default() }));
-    let note = Proposal::NoteSnapshot(NoteSnapshot { id: "snap".into(), step: SnapshotStep::Take });
+    let note = Proposal::NoteBackupAccess(NoteBackupAccess { id: "snap".into(), step: BackupStep::Create });
     let snapshot_taken = log.apply(note.by_operator("192.0.2.7".into()));
     let Some((_, Some(Row::Audit(previous)))) = snapshot_taken.puts.first() else {
         panic!("no record");
     };
-    assert_eq!((&*previous.action, &*previous.target), ("snapshot.take", "snap"));
+    assert_eq!((&*previous.action, &*previous.target), ("backup.create", "snap"));
     let (fleet, applied) = restored(&log.fleet);
     let Some((RowKey::Audit(2), Some(Row::Audit(record)))) = applied.puts.first() else {
         panic!("{:?}", applied.puts);
     };
     assert_eq!((&*record.action, &*record.target), ("cluster.restore", "snap"));
-    assert_eq!(&*record.before, "{\"lineage\":\"00000000000000000000000000000005\"}");
+    assert_eq!(&*record.before, "{\"cluster_id\":\"00000000000000000000000000000005\"}");
     assert_eq!((record.previous, record.hash), (previous.hash, fleet.audit().hash));
     assert_eq!((record.digest(), record.index), (record.hash, 900));
 }

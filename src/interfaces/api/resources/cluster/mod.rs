@@ -1,5 +1,6 @@
 //! `GET /cluster`: reports this node's view of the cluster, even without a leader.
 
+mod backups;
 pub(crate) mod join;
 mod join_tokens;
 mod leader;
@@ -10,7 +11,6 @@ mod membership_tests;
 #[cfg(test)]
 mod ownership_tests;
 mod sessions;
-mod snapshots;
 #[cfg(test)]
 mod tests;
 
@@ -35,7 +35,7 @@ use crate::http::route::{Route, VIEWER};
 
 pub(super) const RESOURCE: Resource = Resource {
     tag: "cluster",
-    text: "Membership, leadership and snapshots.",
+    text: "Membership, leadership and backups.",
     team_routes: &[],
     cluster_routes: &[
         routes,
@@ -45,13 +45,13 @@ pub(super) const RESOURCE: Resource = Resource {
         leases::routes,
         members::routes,
         sessions::routes,
-        snapshots::routes,
+        backups::routes,
         super::capacity::routes,
     ],
     parameters: &[
         PathParameter::TOKEN_ID,
         PathParameter::number("members/{id}", "The ID of a node.", "1"),
-        PathParameter::opaque("snapshots/{id}", "The id of a snapshot.", "61837aca579a60801368d3910a08c60e"),
+        PathParameter::opaque("backups/{id}", "The id of a backup.", "61837aca579a60801368d3910a08c60e"),
     ],
 };
 

@@ -48,14 +48,14 @@ fn kind_of(action: AuditAction) -> EventKind {
     use AuditAction::*;
     match action {
         SessionCreate | SessionDelete | SessionLink | SessionRefuse | SampleRead | SampleSave | SampleSaveRaw
-        | AgentReadRaw | ConfigurationReadRaw | SnapshotRead => EventKind::Access,
+        | AgentReadRaw | ConfigurationReadRaw | BackupDownload => EventKind::Access,
         RolloutAdvance | RolloutCancel | RolloutPause | RolloutReplace | RolloutResume | RolloutRollback
         | RolloutTakeOver | RolloutFailed | RolloutGatePaused | RolloutRolledBack | RolloutStageOpened
         | RolloutSucceeded | RolloutTeamStopped | GroupBlock | PartExpired | PartFailed => EventKind::Rollout,
         AgentForget | AgentLabel | AgentResetCredential | AgentRevoke | AgentStreamLogs | DispatchCancel
         | DispatchCreate => EventKind::Agent,
         NodeDemote | NodeJoin | NodePromote | NodeRemove | NodeDown | NodeUp | LeaderTransfer | ClusterRecover
-        | ClusterRestore | FeatureLevelSet | JoinTokenCreate | JoinTokenDelete | BackupSave | SnapshotTake
+        | ClusterRestore | FeatureLevelSet | JoinTokenCreate | JoinTokenDelete | BackupSave | BackupCreate
         | RegionAccept | RegionAdd | RegionInvite | RegionRemove | RegionRevoke | RegionSendVersion => {
             EventKind::Cluster
         }

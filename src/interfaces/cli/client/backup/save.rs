@@ -1,14 +1,14 @@
-//! `ampora cluster backup save`: downloads a snapshot to a temporary file, verifies the file, and then
-//! renames it. For `-`, it writes the snapshot to standard output as it arrives, which needs no disk.
+//! `ampora cluster backup save`: downloads a backup to a temporary file, verifies the file, and then
+//! renames it. For `-`, it writes the backup to standard output as it arrives, which needs no disk.
 
 use std::fs::File;
 use std::io::{self, BufReader, IsTerminal, Write};
 use std::path::Path;
 use std::time::Duration;
 
+use ampora_api_types::backups::{CREATE_BACKUP, DOWNLOAD_BACKUP};
 use ampora_api_types::client::CallError;
 use ampora_api_types::problem::Code;
-use ampora_api_types::snapshots::{READ_SNAPSHOT, TAKE_SNAPSHOT};
 use ampora_base::clock::SystemClock;
 use ampora_base::config;
 use ampora_base::process::restrict_umask;
@@ -26,7 +26,7 @@ use crate::client::input::is_standard_stream;
 use crate::client::output::{Output, print_note};
 use crate::{CliError, ProcessContext, sources};
 
-/// Maximum number of download attempts. A download is retried if it is interrupted or the snapshot no longer exists.
+/// Maximum number of download attempts. A download is retried if it is interrupted or the backup no longer exists.
 const ATTEMPTS_MAX: u32 = 3;
 
 /// Update interval of the spinner.
@@ -37,16 +37,16 @@ pub(super) async fn run(context: &CommandContext, args: &SaveArgs) -> Result<(),
     check_destination(args)?;
     if is_standard_stream(path) {
         // The output cannot be taken back, so there is only one attempt.
-        download_snapshot(context, io::stdout(), path).await?;
+        download_backup(context, io::stdout(), path).await?;
         return finish_stream(path);
     }
     let mut attempt = 1;
     let partial = loop {
         let partial = create_partial(path)?;
-        match download_snapshot(context, partial.file(), path).await {
+        match download_backup(context, partial.file(), path).await {
             Ok(()) => break partial,
             Err(error) if attempt < ATTEMPTS_MAX && is_retryable(&error) => {
-                print_note(&format!("{error}\ntaking another snapshot"));
+                print_note(&format!("{error}\ncreating another backup"));
                 attempt += 1;
             }
             Err(error) => return Err(error.into()),
@@ -114,14 +114,14 @@ fn check_destination(args: &SaveArgs) -> Result<(), ClientError> {
 }
 
 fn is_retryable(error: &ClientError) -> bool {
-    error.is_refused_with(Code::SnapshotNotFound) || matches!(error, ClientError::Call(CallError::NoResponse { .. }))
+    error.is_refused_with(Code::BackupNotFound) || matches!(error, ClientError::Call(CallError::NoResponse { .. }))
 }
 
-/// Creates a snapshot and downloads it to `out`. `path` is used only in error messages.
-async fn download_snapshot(context: &CommandContext, mut out: impl Write, path: &Path) -> Result<(), ClientError> {
-    let snapshot = context.client.call(TAKE_SNAPSHOT.call()).await?.body;
+/// Creates a backup and downloads it to `out`. `path` is used only in error messages.
+async fn download_backup(context: &CommandContext, mut out: impl Write, path: &Path) -> Result<(), ClientError> {
+    let backup = context.client.call(CREATE_BACKUP.call()).await?.body;
     let spinner = start_spinner(context);
-    let download = context.client.download(READ_SNAPSHOT.at([&snapshot.id]).request, |bytes| {
+    let download = context.client.download(DOWNLOAD_BACKUP.at([&backup.id]).request, |bytes| {
         spinner.inc(bytes.len() as u64);
         out.write_all(bytes).map_err(to_write_error(path))
     });

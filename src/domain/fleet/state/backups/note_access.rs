@@ -1,4 +1,4 @@
-//! `NoteSnapshot`: records that an operator takes or reads a snapshot. Its only effect is an audit record.
+//! `NoteBackupAccess`: records that an operator creates or downloads a backup. It only writes an audit record.
 
 use std::sync::Arc;
 
@@ -12,36 +12,36 @@ use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::KEY_BYTES_MAX;
 
-/// Records that an operator takes or reads a snapshot.
+/// Records that an operator creates or downloads a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NoteSnapshot {
-    /// The id of the snapshot, at most 128 bytes.
+pub struct NoteBackupAccess {
+    /// The id of the backup, at most 128 bytes.
     pub id: Arc<str>,
     /// The operator's action.
-    pub step: SnapshotStep,
+    pub step: BackupStep,
 }
 
-/// An operator's action on a snapshot.
+/// An operator's action on a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SnapshotStep {
-    /// Takes the snapshot.
-    Take,
-    /// Reads the snapshot.
-    Read,
+pub enum BackupStep {
+    /// Creates the backup.
+    Create,
+    /// Downloads the backup.
+    Download,
 }
 
-impl Command for NoteSnapshot {
+impl Command for NoteBackupAccess {
     const PROPOSER: ProposerKind = ProposerKind::Operator;
     type Output = ();
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
-        check_length(&self.id, KEY_BYTES_MAX, "id of a snapshot")?;
+        check_length(&self.id, KEY_BYTES_MAX, "id of a backup")?;
         let action = match self.step {
-            SnapshotStep::Take => AuditAction::SnapshotTake,
-            SnapshotStep::Read => AuditAction::SnapshotRead,
+            BackupStep::Create => AuditAction::BackupCreate,
+            BackupStep::Download => AuditAction::BackupDownload,
         };
-        let lineage = format!("{:032x}", fleet.meta.lineage);
-        let details = Json::object([("lineage", Json::from(&*lineage))]);
+        let cluster_id = format!("{:032x}", fleet.meta.lineage);
+        let details = Json::object([("cluster_id", Json::from(&*cluster_id))]);
         cx.audit(action, &self.id, Json::Null, details);
         Ok(())
     }

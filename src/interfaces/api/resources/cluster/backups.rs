@@ -1,17 +1,16 @@
-//! `/cluster/snapshots`: takes consistent snapshots and streams them as backups from a running
-//! node.
+//! `/cluster/backups`: creates consistent backups and streams them from a running node.
 //!
-//! Taking a snapshot is O(1), but retaining it costs memory in proportion to later changes. Only a
-//! few are retained, for a limited time, and only on the node that took them.
+//! Creating a backup is O(1), but retaining it costs memory in proportion to later changes. Only a
+//! few are retained, for a limited time, and only on the node that created them.
 
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_api_types::backups::{Backup, CREATE_BACKUP, DOWNLOAD_BACKUP};
 use ampora_api_types::paging::NoQuery;
-use ampora_api_types::snapshots::{READ_SNAPSHOT, Snapshot, TAKE_SNAPSHOT};
-use ampora_fleet::proposal::{NoteSnapshot, SnapshotStep};
+use ampora_fleet::proposal::{BackupStep, NoteBackupAccess};
 use ampora_fleet::state::Fleet;
 use ampora_storage::backup::{self, BodyRemoved, Header};
 use ampora_time::timestamp::rfc3339;
@@ -41,17 +40,17 @@ const CHUNKS_BUFFERED: usize = 4;
 /// The time between two attempts to add a chunk to a full download buffer.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The interval at which expired snapshots are dropped.
+/// The interval at which expired backups are dropped.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The snapshots that this node retains.
+/// The backups that this node retains.
 #[derive(Default)]
-struct Snapshots {
-    retained: Mutex<VecDeque<Arc<RetainedSnapshot>>>,
+struct Backups {
+    retained: Mutex<VecDeque<Arc<RetainedBackup>>>,
 }
 
-/// A snapshot that is held in memory until it expires or is evicted.
-struct RetainedSnapshot {
+/// A backup that is held in memory until it expires or is evicted.
+struct RetainedBackup {
     header: Header,
     fleet: Fleet,
     agent_count: usize,
@@ -59,68 +58,68 @@ struct RetainedSnapshot {
     expires_at_wall: WallTime,
 }
 
-impl Snapshots {
-    /// Adds a snapshot, evicting the oldest if there are more than `max`.
-    fn insert(&self, retained: Arc<RetainedSnapshot>, max: usize) {
-        let mut snapshots = self.retained.lock();
-        snapshots.push_back(retained);
-        while snapshots.len() > max {
-            snapshots.pop_front();
+impl Backups {
+    /// Adds a backup, evicting the oldest if there are more than `max`.
+    fn insert(&self, retained: Arc<RetainedBackup>, max: usize) {
+        let mut backups = self.retained.lock();
+        backups.push_back(retained);
+        while backups.len() > max {
+            backups.pop_front();
         }
     }
 
-    /// Drops the snapshots that have expired at `boot_time`, then returns the snapshot with the given ID.
-    fn get(&self, id: &str, boot_time: BootTime) -> Option<Arc<RetainedSnapshot>> {
-        let mut snapshots = self.retained.lock();
-        snapshots.retain(|retained| retained.expires_at > boot_time);
-        snapshots.iter().find(|retained| retained.header.id == id).cloned()
+    /// Drops the backups that have expired at `boot_time`, then returns the backup with the given ID.
+    fn get(&self, id: &str, boot_time: BootTime) -> Option<Arc<RetainedBackup>> {
+        let mut backups = self.retained.lock();
+        backups.retain(|retained| retained.expires_at > boot_time);
+        backups.iter().find(|retained| retained.header.id == id).cloned()
     }
 }
 
 impl Api {
-    /// Periodically drops expired snapshots until `stop` is cancelled.
-    pub async fn sweep_snapshots(self, stop: CancellationToken) {
-        let snapshots = self.state::<Snapshots>();
+    /// Periodically drops expired backups until `stop` is cancelled.
+    pub async fn sweep_backups(self, stop: CancellationToken) {
+        let backups = self.state::<Backups>();
         let mut interval = tokio::time::interval(SWEEP_INTERVAL);
         loop {
             tokio::select! {
-                // Any lookup drops the expired snapshots.
-                _ = interval.tick() => drop(snapshots.get("", self.backend.now().boot_time)),
+                // Any lookup drops the expired backups.
+                _ = interval.tick() => drop(backups.get("", self.backend.now().boot_time)),
                 () = stop.cancelled() => return,
             }
         }
     }
 }
 
-/// The optional body of `POST /cluster/snapshots`: an empty object.
+/// The optional body of `POST /cluster/backups`: an empty object.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct EmptyBody {}
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::write(TAKE_SNAPSHOT, ADMIN, take)
+        Route::write(CREATE_BACKUP, ADMIN, create)
             .description(
-                "The responding node retains up to two snapshots for ten minutes each. The request \
+                "The responding node retains up to two backups for ten minutes each. The request \
                  is audited.",
             )
             .errors(&[Code::InvalidJson, Code::ValidationFailed])
-            .returns(201, "The snapshot")
+            .returns(201, "The backup")
             .response_header("Location", "The download path"),
-        Route::new(READ_SNAPSHOT, ADMIN, read)
+        Route::new(DOWNLOAD_BACKUP, ADMIN, download)
             .description(
-                "Must be sent to the node that took the snapshot. An interrupted download lacks the \
+                "Must be sent to the node that created the backup. An interrupted download lacks the \
              end marker. The request is audited.",
             )
             .response_as::<String>(200, "application/octet-stream", "The backup")
             .response_header("Content-Disposition", "A suggested file name")
-            .errors(&[Code::SnapshotNotFound])
+            .errors(&[Code::BackupNotFound])
             .with_proposal_errors(),
     ]
 }
 
-/// Takes a snapshot. A replayed request returns the same one as long as it is retained.
-async fn take(
+/// Creates a backup. A replayed request returns the same one as long as it is retained.
+async fn create(
     State(api): State<Api>,
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
     write: WriteRequest,
@@ -128,28 +127,28 @@ async fn take(
     if !write.body.is_empty() {
         let EmptyBody {} = write.json()?;
     }
-    let id = snapshot_id(&write);
-    let note = NoteSnapshot { id: Arc::from(&*id), step: SnapshotStep::Take };
+    let id = backup_id(&write);
+    let note = NoteBackupAccess { id: Arc::from(&*id), step: BackupStep::Create };
     write.propose(&api, note).await?;
-    let retained = match api.state::<Snapshots>().get(&id, api.backend.now().boot_time) {
+    let retained = match api.state::<Backups>().get(&id, api.backend.now().boot_time) {
         Some(retained) => retained,
         None => {
             let retained = Arc::new(capture(&api, id));
-            let max = api.settings.limits.snapshots;
-            api.state::<Snapshots>().insert(Arc::clone(&retained), max);
+            let max = api.settings.limits.backups;
+            api.state::<Backups>().insert(Arc::clone(&retained), max);
             retained
         }
     };
-    let location = READ_SNAPSHOT.at([&retained.header.id]).request.path;
-    let mut response = (StatusCode::CREATED, Json(describe_snapshot(&retained))).into_response();
+    let location = DOWNLOAD_BACKUP.at([&retained.header.id]).request.path;
+    let mut response = (StatusCode::CREATED, Json(describe_backup(&retained))).into_response();
     if let Ok(location) = HeaderValue::from_str(&location) {
         response.headers_mut().insert(header::LOCATION, location);
     }
     Ok(response)
 }
 
-/// Derives the snapshot ID from the idempotency key. The ID cannot be guessed without the key.
-fn snapshot_id(write: &WriteRequest) -> String {
+/// Derives the backup ID from the idempotency key. The ID cannot be guessed without the key.
+fn backup_id(write: &WriteRequest) -> String {
     let mut sha = Sha256::new();
     if let Some(key) = &write.origin.idempotency {
         sha.update(key.digest);
@@ -159,13 +158,13 @@ fn snapshot_id(write: &WriteRequest) -> String {
     hex::encode(digest.get(..16).unwrap_or_default())
 }
 
-/// Takes a snapshot of the current state of the fleet.
-fn capture(api: &Api, id: String) -> RetainedSnapshot {
+/// Copies the current state of the fleet.
+fn capture(api: &Api, id: String) -> RetainedBackup {
     let view = api.backend.view();
     let now = api.backend.now();
-    let lifetime = api.settings.limits.snapshot_lifetime;
+    let lifetime = api.settings.limits.backup_lifetime;
     let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
-    RetainedSnapshot {
+    RetainedBackup {
         header: Header::new(id, &view.fleet, view.applied_index, api.backend.status().node, now.wall_time),
         agent_count: view.fleet.agents_len(),
         fleet: view.fleet,
@@ -174,46 +173,46 @@ fn capture(api: &Api, id: String) -> RetainedSnapshot {
     }
 }
 
-fn describe_snapshot(retained: &RetainedSnapshot) -> Snapshot {
+fn describe_backup(retained: &RetainedBackup) -> Backup {
     let header = &retained.header;
-    Snapshot {
+    Backup {
         agents: retained.agent_count,
         applied_index: header.applied_index,
+        cluster_id: format!("{:032x}", header.lineage),
         created_at: rfc3339(header.created_at),
         expires_at: rfc3339(retained.expires_at_wall),
         id: header.id.clone(),
-        lineage: format!("{:032x}", header.lineage),
         node_id: header.node.0,
         state: "ready".to_owned(),
     }
 }
 
-/// Streams a snapshot in the backup format.
-async fn read(
+/// Streams a retained backup.
+async fn download(
     State(api): State<Api>,
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
     PathParams(id): PathParams<String>,
     reader: ReadRequest,
 ) -> Result<Response, Problem> {
-    let snapshot = api.state::<Snapshots>().get(&id, api.backend.now().boot_time).ok_or_else(|| {
+    let retained = api.state::<Backups>().get(&id, api.backend.now().boot_time).ok_or_else(|| {
         Problem::new(
-            Code::SnapshotNotFound,
-            "the snapshot has expired or was not taken on this node: take a new one here",
+            Code::BackupNotFound,
+            "the backup has expired or was not created on this node: create a new one here",
         )
     })?;
     let permit = Arc::clone(&api.download_permits).try_acquire_owned();
     let Ok(permit) = permit else {
-        return Err(Problem::new(Code::Overloaded, "too many snapshot downloads are in progress"));
+        return Err(Problem::new(Code::Overloaded, "too many backup downloads are in progress"));
     };
-    let note = NoteSnapshot { id: Arc::from(&*snapshot.header.id), step: SnapshotStep::Read };
+    let note = NoteBackupAccess { id: Arc::from(&*retained.header.id), step: BackupStep::Download };
     reader.audit(&api, note).await?;
     let disposition = format!(
         "attachment; filename=\"ampora-{:08x}-{}.backup\"",
-        snapshot.header.lineage >> 96,
-        snapshot.header.applied_index
+        retained.header.lineage >> 96,
+        retained.header.applied_index
     );
-    let stall_timeout = api.settings.limits.snapshot_stall_timeout;
-    let body = Body::from_stream(stream_backup(Arc::clone(&api.backend), snapshot, permit, stall_timeout));
+    let stall_timeout = api.settings.limits.backup_stall_timeout;
+    let body = Body::from_stream(stream_backup(Arc::clone(&api.backend), retained, permit, stall_timeout));
     let headers =
         [(header::CONTENT_TYPE, "application/octet-stream".to_owned()), (header::CONTENT_DISPOSITION, disposition)];
     Ok((headers, body).into_response())
@@ -226,11 +225,11 @@ enum BackupChunk {
     Failed(io::Error),
 }
 
-/// Streams a backup from a blocking thread, with backpressure. A stalled download is aborted so that it cannot keep the
-/// snapshot in memory forever.
+/// Streams a backup from a blocking thread, with backpressure. A stalled download is aborted so that it cannot keep its
+/// copy of the fleet in memory forever.
 fn stream_backup(
     backend: Arc<dyn Backend>,
-    retained: Arc<RetainedSnapshot>,
+    retained: Arc<RetainedBackup>,
     permit: OwnedSemaphorePermit,
     stall_timeout: Duration,
 ) -> impl Stream<Item = io::Result<Bytes>> {
@@ -242,7 +241,7 @@ fn stream_backup(
             Ok(()) => BackupChunk::End,
             Err(error) => {
                 let is_body_removed = error.get_ref().is_some_and(|inner| inner.is::<BodyRemoved>());
-                tracing::warn!(%error, snapshot.id = retained.header.id, moved = is_body_removed, "snapshot download failed");
+                tracing::warn!(%error, backup.id = retained.header.id, moved = is_body_removed, "backup download failed");
                 BackupChunk::Failed(error)
             }
         };

@@ -1,4 +1,4 @@
-//! Tests of the snapshot endpoints.
+//! Tests of the backup endpoints.
 
 use std::time::Duration;
 
@@ -11,18 +11,18 @@ use serde_json::{Value, json};
 use crate::http::settings::{Limits, Settings};
 use crate::testing::{TestApp, TestRequest, TestResponse, WALL_TIME};
 
-fn snapshot_request(app: &TestApp) -> TestRequest<'_> {
-    let path = "/api/v1/cluster/snapshots";
+fn backup_request(app: &TestApp) -> TestRequest<'_> {
+    let path = "/api/v1/cluster/backups";
     app.request(Method::POST, path).role("admin")
 }
 
-async fn take_snapshot(app: &TestApp) -> Value {
-    snapshot_request(app).send().await.ok(201)
+async fn create_backup(app: &TestApp) -> Value {
+    backup_request(app).send().await.ok(201)
 }
 
 async fn download(app: &TestApp, id: &Value) -> TestResponse {
     let id = id.as_str().unwrap();
-    let path = format!("/api/v1/cluster/snapshots/{id}");
+    let path = format!("/api/v1/cluster/backups/{id}");
     app.request(Method::GET, &path).role("admin").send().await
 }
 
@@ -37,37 +37,37 @@ fn backup_rows(response: &TestResponse) -> Vec<(RowKey, Row)> {
 }
 
 #[tokio::test]
-async fn snapshot_excludes_later_changes() {
+async fn backup_excludes_later_changes() {
     let app = TestApp::new();
     app.upload_version("edge", "a: 1\n").await;
     app.add_agent(1, &[("env", "prod")]);
-    let taken = snapshot_request(&app).send().await;
-    let snapshot = taken.ok(201);
-    assert_eq!(taken.header("location"), format!("/api/v1/cluster/snapshots/{}", snapshot["id"].as_str().unwrap()));
-    assert_eq!(snapshot["lineage"], format!("{:032x}", 0xa1));
-    assert_eq!((&snapshot["state"], &snapshot["agents"]), (&json!("ready"), &json!(1)));
+    let taken = backup_request(&app).send().await;
+    let backup = taken.ok(201);
+    assert_eq!(taken.header("location"), format!("/api/v1/cluster/backups/{}", backup["id"].as_str().unwrap()));
+    assert_eq!(backup["cluster_id"], format!("{:032x}", 0xa1));
+    assert_eq!((&backup["state"], &backup["agents"]), (&json!("ready"), &json!(1)));
     app.add_agent(2, &[]);
     app.upload_version("edge", "a: 2\n").await;
-    let downloaded = download(&app, &snapshot["id"]).await;
+    let downloaded = download(&app, &backup["id"]).await;
     assert_eq!(downloaded.header("content-type"), "application/octet-stream");
     let header = Reader::open(&*downloaded.body).unwrap().header().clone();
-    assert_eq!(json!(header.applied_index), snapshot["applied_index"]);
+    assert_eq!(json!(header.applied_index), backup["applied_index"]);
     assert_eq!((header.node, header.created_at), (NodeId(1), WALL_TIME));
     let rows = backup_rows(&downloaded);
     let count = |predicate: fn(&RowKey) -> bool| rows.iter().filter(|(key, _)| predicate(key)).count();
     assert_eq!(count(|key| matches!(key, RowKey::Agent(_))), 1);
     assert_eq!(count(|key| matches!(key, RowKey::BodyMeta(_))), 1);
     assert_eq!(count(|key| matches!(key, RowKey::BodyPart(..))), 1);
-    // One record for the version and one for the snapshot.
+    // One record for the version and one for the backup.
     assert_eq!(count(|key| matches!(key, RowKey::Audit(_))), 2);
-    // A retained snapshot can be downloaded repeatedly.
-    assert_eq!(backup_rows(&download(&app, &snapshot["id"]).await), rows);
+    // A retained backup can be downloaded repeatedly.
+    assert_eq!(backup_rows(&download(&app, &backup["id"]).await), rows);
 }
 
 #[tokio::test]
-async fn snapshots_are_audited_and_idempotent() {
+async fn backups_are_audited_and_idempotent() {
     let app = TestApp::new();
-    let take_with_key = || snapshot_request(&app).header("idempotency-key", "nightly").send();
+    let take_with_key = || backup_request(&app).header("idempotency-key", "nightly").send();
     let first = take_with_key().await.ok(201);
     assert_eq!(take_with_key().await.ok(201), first);
     download(&app, &first["id"]).await;
@@ -80,36 +80,36 @@ async fn snapshots_are_audited_and_idempotent() {
         .map(|item| (item["action"].clone(), item["target"].clone()))
         .collect();
     let record_of = |action: &str| (json!(action), first["id"].clone());
-    assert_eq!(actions, [record_of("snapshot.read"), record_of("snapshot.take")]);
+    assert_eq!(actions, [record_of("backup.download"), record_of("backup.create")]);
 }
 
 #[tokio::test]
-async fn snapshots_are_evicted_and_expire() {
+async fn backups_are_evicted_and_expire() {
     let app = TestApp::new();
-    // Only two snapshots are retained, so the third evicts the first.
-    let [one, two, three] = [take_snapshot(&app).await, take_snapshot(&app).await, take_snapshot(&app).await];
-    download(&app, &one["id"]).await.problem(404, "snapshot_not_found");
+    // Only two backups are retained, so the third evicts the first.
+    let [one, two, three] = [create_backup(&app).await, create_backup(&app).await, create_backup(&app).await];
+    download(&app, &one["id"]).await.problem(404, "backup_not_found");
     assert_eq!(download(&app, &two["id"]).await.status, 200);
-    // A snapshot expires after exactly ten minutes.
+    // A backup expires after exactly ten minutes.
     app.advance_boot_time(599_999);
     assert_eq!(download(&app, &three["id"]).await.status, 200);
     app.advance_boot_time(1);
-    download(&app, &three["id"]).await.problem(404, "snapshot_not_found");
+    download(&app, &three["id"]).await.problem(404, "backup_not_found");
 }
 
 #[tokio::test]
 async fn excess_downloads_and_unknown_fields_are_rejected() {
     let app =
-        TestApp::with(Settings { limits: Limits { snapshot_readers: 0, ..Limits::default() }, ..Settings::default() });
-    let snapshot = take_snapshot(&app).await;
-    let response = download(&app, &snapshot["id"]).await;
+        TestApp::with(Settings { limits: Limits { backup_downloads: 0, ..Limits::default() }, ..Settings::default() });
+    let backup = create_backup(&app).await;
+    let response = download(&app, &backup["id"]).await;
     response.problem(503, "overloaded");
-    snapshot_request(&app).json(&json!({})).send().await.ok(201);
-    let response = snapshot_request(&app).json(&json!({"name": "x"})).send().await;
+    backup_request(&app).json(&json!({})).send().await.ok(201);
+    let response = backup_request(&app).json(&json!({"name": "x"})).send().await;
     response.problem(422, "validation_failed");
 }
 
-/// A stalled client must not keep a snapshot in memory or block a thread forever.
+/// A stalled client must not keep a backup in memory or block a thread forever.
 #[tokio::test]
 async fn stalled_download_is_aborted() {
     let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
@@ -129,9 +129,9 @@ async fn stalled_download_is_aborted() {
 async fn missing_body_aborts_the_download() {
     let app = TestApp::new();
     app.upload_version("edge", "a: 1\n").await;
-    let snapshot = take_snapshot(&app).await;
+    let backup = create_backup(&app).await;
     app.clear_stored_rows();
-    let path = format!("/api/v1/cluster/snapshots/{}", snapshot["id"].as_str().unwrap());
+    let path = format!("/api/v1/cluster/backups/{}", backup["id"].as_str().unwrap());
     let result = app.request(Method::GET, &path).role("admin").try_send().await;
     assert_eq!(result.unwrap_err().to_string(), BodyRemoved.to_string());
 }
