@@ -65,7 +65,7 @@ pub(crate) fn rows() -> Vec<Row> {
             memberships: vec![Membership {
                 selector: super::proposals::selector(),
                 team: Some("pay".into()),
-                teams: vec!["web".into()],
+                admitted_teams: vec!["web".into()],
             }],
         },
         requested_at: at,

@@ -120,7 +120,7 @@ pub(crate) fn group(pace: Pace, admission: Admission) -> Arc<Group> {
         changed_at: WallTime::from_ms(13),
         changed_by: "admin".into(),
         team: None,
-        teams: Vec::new(),
+        admitted_teams: Vec::new(),
         approval: Approval::Destinations,
         own_silence_after_seconds: Some(600),
         volume: true,

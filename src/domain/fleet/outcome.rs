@@ -428,7 +428,7 @@ pub enum Rejection {
     /// The object exists, and has another team than the proposal names.
     #[error("the team of {0} cannot be changed: create it again under another name")]
     TeamIsFixed(Arc<str>),
-    /// A group would have both `team` and `teams`.
+    /// A group would have both `team` and `admitted_teams`.
     #[error("group {0} has a team, so it cannot admit the agents of other teams")]
     GroupHasTeam(Arc<str>),
     /// The role binding does not exist.

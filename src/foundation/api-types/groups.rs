@@ -172,7 +172,7 @@ pub struct PutGroup {
     /// For a group without a team: replaces the teams whose agents can be members. `*` stands for all.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(max_items = 64)]
-    pub teams: Option<Vec<Arc<str>>>,
+    pub admitted_teams: Option<Vec<Arc<str>>>,
 }
 
 /// A version to assign.
@@ -334,7 +334,7 @@ pub struct Group {
     pub team: Option<Arc<str>>,
     /// For a group without a team: the teams whose agents can be members. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub teams: Vec<Arc<str>>,
+    pub admitted_teams: Vec<Arc<str>>,
 }
 
 /// Returns the `silence_after_seconds` of a new group.

@@ -67,7 +67,7 @@ pub fn to_edit(
     Ok(PutGroup {
         name,
         team: request.team,
-        teams: request.teams.map(|teams| Vec::from_iter(BTreeSet::from_iter(teams))),
+        admitted_teams: request.admitted_teams.map(|teams| Vec::from_iter(BTreeSet::from_iter(teams))),
         resource_version,
         selector,
         priority,

@@ -24,7 +24,7 @@ fn puts() -> [PutGroup; 6] {
         },
         PutGroup {
             team: Some("pay".into()),
-            teams: Some(vec!["web".into()]),
+            admitted_teams: Some(vec!["web".into()]),
             volume: Some(true),
             samples: Some(false),
             silence_after_seconds: Some(600),

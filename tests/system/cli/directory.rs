@@ -180,6 +180,7 @@ fn an_invalid_file_is_reported_and_changes_nothing() {
         (group, "selector: a=b\nemergency: outage\n", "z.yaml:2:1: unknown field"),
         (group, "selector: a=b\ntelemetry: on\n", "z.yaml:2:1: unknown field"),
         (group, "selector: a=b\nsilence_seconds: 60\n", "z.yaml:2:1: unknown field"),
+        (group, "selector: a=b\nteams: [pay]\n", "z.yaml:2:1: unknown field"),
         (group, "priority: 1\nselector: a in (\n", "z.yaml:2:1"),
         (group, "selector: a=b\nconfiguration: {name: no}", "z.yaml:2:1"),
         (group, "selector: a=b\nconfiguration: {name: edge}", "variable rate"),

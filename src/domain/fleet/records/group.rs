@@ -20,7 +20,7 @@ pub struct Group {
     /// The team that owns the group, and whose agents alone can be members. It never changes.
     pub team: Option<Arc<str>>,
     /// For a group without a team: the teams whose agents can be members too, sorted; see [`super::ALL_TEAMS`].
-    pub teams: Vec<Arc<str>>,
+    pub admitted_teams: Vec<Arc<str>>,
     /// Selects the members.
     pub selector: Selector,
     /// The priority; higher values take precedence. The default is 0.

@@ -11,7 +11,7 @@ use crate::selector::Selector;
 /// The key of the server label that names the team of an agent. A reported label with this key means nothing.
 pub const TEAM_LABEL: &str = "ampora.team";
 
-/// The item of [`Group::teams`] that stands for every team.
+/// The item of [`Group::admitted_teams`] that stands for every team.
 pub const ALL_TEAMS: &str = "*";
 
 /// The name of the configuration that switches on debug logs in the groups without a team.
@@ -82,18 +82,22 @@ pub struct Membership {
     pub selector: Selector,
     /// See [`Group::team`].
     pub team: Option<Arc<str>>,
-    /// See [`Group::teams`].
-    pub teams: Vec<Arc<str>>,
+    /// See [`Group::admitted_teams`].
+    pub admitted_teams: Vec<Arc<str>>,
 }
 
 impl Membership {
     pub(crate) fn of(group: &Group) -> Self {
-        Self { selector: group.selector.clone(), team: group.team.clone(), teams: group.teams.clone() }
+        Self {
+            selector: group.selector.clone(),
+            team: group.team.clone(),
+            admitted_teams: group.admitted_teams.clone(),
+        }
     }
 
     /// See [`Group::admits`].
     pub(crate) fn admits(&self, team: Option<&Arc<str>>) -> bool {
-        admits(self.team.as_ref(), &self.teams, team)
+        admits(self.team.as_ref(), &self.admitted_teams, team)
     }
 }
 
@@ -104,7 +108,7 @@ fn admits(owner: Option<&Arc<str>>, admitted_teams: &[Arc<str>], team: Option<&A
 impl Group {
     /// Returns `true` if agents of this team, or agents without a team, can be members.
     pub fn admits(&self, team: Option<&Arc<str>>) -> bool {
-        admits(self.team.as_ref(), &self.teams, team)
+        admits(self.team.as_ref(), &self.admitted_teams, team)
     }
 
     /// Returns `true` if the agent is a member, unless another group takes precedence.
@@ -114,6 +118,6 @@ impl Group {
 
     /// Returns the settings that decide which agents are members, in order to compare them.
     pub fn membership(&self) -> impl PartialEq {
-        (&self.selector, self.priority, &self.team, &self.teams)
+        (&self.selector, self.priority, &self.team, &self.admitted_teams)
     }
 }

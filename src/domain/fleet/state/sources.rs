@@ -202,8 +202,8 @@ impl Fleet {
 
 /// Adds what the file of a group defines. The values of secrets and temporary parts are left out.
 fn add_group_to_digest(digest: &mut Digester, group: &Group) {
-    let Group { selector, teams, priority, pace, plan, approval, variables, flow, addresses, .. } = group;
-    digest.add(&(&selector.source, teams, priority, pace, plan, approval, variables, flow, addresses));
+    let Group { selector, admitted_teams, priority, pace, plan, approval, variables, flow, addresses, .. } = group;
+    digest.add(&(&selector.source, admitted_teams, priority, pace, plan, approval, variables, flow, addresses));
     digest.add(&(group.silence_after_seconds(), group.volume, group.samples));
     for spec in group.assigned.iter() {
         spec.collector().into_iter().for_each(|collector| digest.add(&collector.package.to_string()));

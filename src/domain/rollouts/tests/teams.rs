@@ -29,7 +29,7 @@ fn teams_in(mut world: World, sizes: &[usize]) -> World {
 }
 
 fn admitting(put: Put) -> Put {
-    Put(PutGroup { teams: Some(vec![ALL_TEAMS.into()]), ..put.0 })
+    Put(PutGroup { admitted_teams: Some(vec![ALL_TEAMS.into()]), ..put.0 })
 }
 
 fn two_teams() -> World {

@@ -101,7 +101,7 @@ impl From<Rejection> for Problem {
             Rejection::TeamInUse(..) => Code::TeamInUse,
             Rejection::NameTaken(_) | Rejection::TeamNotNamed(..) | Rejection::TeamRemains(_) => Code::NameTaken,
             Rejection::TeamIsFixed(_) => return invalid("/team", &rejection),
-            Rejection::GroupHasTeam(_) => return invalid("/teams", &rejection),
+            Rejection::GroupHasTeam(_) => return invalid("/admitted_teams", &rejection),
         };
         Problem::new(code, rejection)
     }

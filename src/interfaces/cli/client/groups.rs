@@ -210,7 +210,7 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     ));
     lines.extend((!group.addresses.is_empty()).then(|| ("addresses", joined(&group.addresses, ", "))));
     lines.extend(teams::line(group.team.as_ref()));
-    lines.extend((!group.teams.is_empty()).then(|| ("admits", joined(&group.teams, ", "))));
+    lines.extend((!group.admitted_teams.is_empty()).then(|| ("admits", joined(&group.admitted_teams, ", "))));
     lines.push(("agents", progress_text(group)));
     lines.extend(group.rollout.as_ref().map(|id| ("open rollout", cell(id))));
     if let Some(blocked) = &group.blocked {

@@ -104,7 +104,7 @@ fn optional_settings(group: Option<&Group>) -> [(&'static str, String); 8] {
         ("samples", switch_name(group.is_some_and(|group| group.samples)).to_string()),
         ("silence_after_seconds", group.map_or(Group::SILENCE_AFTER_SECONDS, Group::silence_after_seconds).to_string()),
         ("addresses", list(group.map(|group| &*group.addresses))),
-        ("teams", list(group.map(|group| &*group.teams))),
+        ("admitted_teams", list(group.map(|group| &*group.admitted_teams))),
     ]
 }
 

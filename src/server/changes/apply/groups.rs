@@ -266,7 +266,7 @@ fn declared_edit(fleet: &Fleet, name: &str, form: rest::PutGroup) -> Result<PutG
     put.samples.get_or_insert(false);
     put.silence_after_seconds.get_or_insert(Group::SILENCE_AFTER_SECONDS);
     put.addresses.get_or_insert_default();
-    put.teams.get_or_insert_default();
+    put.admitted_teams.get_or_insert_default();
     if put.assign == Assign::Keep {
         put.assign = Assign::Nothing;
     }
@@ -278,7 +278,7 @@ fn is_unchanged(group: &Group, put: &PutGroup, spec: Option<&RevisionSpecRef>) -
     put.selector.as_ref() == Some(&group.selector)
         && (put.priority, put.pace) == (Some(group.priority), Some(group.pace))
         && put.team == group.team
-        && put.teams.as_ref() == Some(&group.teams)
+        && put.admitted_teams.as_ref() == Some(&group.admitted_teams)
         && put.plan.as_ref() == Some(&group.plan)
         && put.approval == Some(group.approval)
         && put.variables.as_ref().is_none_or(|values| *values == group.variables)

@@ -128,8 +128,9 @@ pub(crate) fn key_warning(context: &ChangeContext<'_>, fleet: &Fleet, impact: &I
 pub(crate) fn warnings(context: &ChangeContext<'_>, comparison: &Comparison<'_>) -> Vec<String> {
     let Comparison { before, after, .. } = *comparison;
     let groups = comparison.groups.iter().filter_map(|name| after.group(name)).filter(|group| {
-        let has_new_members =
-            before.group(&group.name).is_none_or(|old| (&old.selector, &old.teams) != (&group.selector, &group.teams));
+        let has_new_members = before
+            .group(&group.name)
+            .is_none_or(|old| (&old.selector, &old.admitted_teams) != (&group.selector, &group.admitted_teams));
         has_new_members || comparison.started.iter().any(|rollout| rollout.group == group.name)
     });
     let warnings: BTreeSet<_> = groups.filter_map(|group| exposure_warning(context, after, group)).collect();

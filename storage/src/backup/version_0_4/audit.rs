@@ -11,8 +11,12 @@ use super::layouts::Input;
 use crate::codec::CodecError;
 
 /// The old and the current names of fields in the state of a group.
-const RENAMED_GROUP_FIELDS: [(&str, &str); 3] =
-    [("revision", "resource_version"), ("telemetry", "flow"), ("silence_seconds", "silence_after_seconds")];
+const RENAMED_GROUP_FIELDS: [(&str, &str); 4] = [
+    ("revision", "resource_version"),
+    ("telemetry", "flow"),
+    ("silence_seconds", "silence_after_seconds"),
+    ("teams", "admitted_teams"),
+];
 
 pub(super) fn record(input: &mut Input<'_>) -> Result<AuditRecord, CodecError> {
     let mut record = AuditRecord {

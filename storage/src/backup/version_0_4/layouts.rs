@@ -279,7 +279,7 @@ fn overlay(input: &mut Input<'_>) -> Result<Overlay, CodecError> {
 fn group(input: &mut Input<'_>) -> Result<Group, CodecError> {
     let name = input.read()?;
     let team = input.read()?;
-    let teams = input.read()?;
+    let admitted_teams = input.read()?;
     let selector = input.read()?;
     let priority = input.read()?;
     let pace = input.read()?;
@@ -290,7 +290,7 @@ fn group(input: &mut Input<'_>) -> Result<Group, CodecError> {
     Ok(Group {
         name,
         team,
-        teams,
+        admitted_teams,
         selector,
         priority,
         pace,

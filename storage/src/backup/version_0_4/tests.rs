@@ -144,6 +144,11 @@ fn the_subject_of_a_changed_group_has_the_present_names_of_its_fields() {
     let renamed: Vec<(&str, &str)> = subject.renamed_fields.iter().map(|(old, present)| (&**old, &**present)).collect();
     assert_eq!(
         renamed,
-        [("revision", "resource_version"), ("telemetry", "flow"), ("silence_seconds", "silence_after_seconds")]
+        [
+            ("revision", "resource_version"),
+            ("telemetry", "flow"),
+            ("silence_seconds", "silence_after_seconds"),
+            ("teams", "admitted_teams")
+        ]
     );
 }

@@ -151,7 +151,7 @@ impl Fleet {
                 memberships => memberships.iter().any(|membership| group.may_overlap(membership)),
             };
             for rival in self.groups.values().filter(is_rival) {
-                digest.add(&(&rival.name, &rival.selector.source, rival.priority, &rival.teams));
+                digest.add(&(&rival.name, &rival.selector.source, rival.priority, &rival.admitted_teams));
             }
         }
         digest.finish()

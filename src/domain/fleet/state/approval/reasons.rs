@@ -65,7 +65,8 @@ impl Fleet {
                 found.extend(causes.into_iter().filter_map(|cause| approval_reason(old, cause)));
             }
             if let Some(new) = new.filter(|new| old.is_none_or(|old| old.membership() != new.membership())) {
-                let same = old.filter(|old| (&old.selector, &old.teams) == (&new.selector, &new.teams));
+                let same =
+                    old.filter(|old| (&old.selector, &old.admitted_teams) == (&new.selector, &new.admitted_teams));
                 let may_lose_members =
                     |group: &Group| new.may_take_from(group) && same.is_none_or(|old| !old.may_take_from(group));
                 let losing = protected.iter().filter(|group| group.name != *name && may_lose_members(group));
@@ -78,7 +79,7 @@ impl Fleet {
     /// Returns the reasons why the edit of a protected group needs approval.
     fn causes(&self, old: &Group, new: &Group, change: &Change, is_retried: bool) -> Vec<ApprovalCause> {
         let may_lose_members =
-            (&old.selector, &old.teams) != (&new.selector, &new.teams) || new.priority < old.priority;
+            (&old.selector, &old.admitted_teams) != (&new.selector, &new.admitted_teams) || new.priority < old.priority;
         let had =
             |secret: (&Arc<str>, _)| old.assigned.iter().flat_map(RevisionSpecRef::secrets).any(|used| used == secret);
         let has_new_secret = new.assigned.iter().flat_map(RevisionSpecRef::secrets).any(|secret| !had(secret));

@@ -39,7 +39,9 @@ impl From<&Group> for Json {
             let switches = [("samples", group.samples), ("volume", group.volume)];
             fields.extend(switches.into_iter().filter(|(_, is_on)| *is_on).map(|(name, _)| (name, Self::from(true))));
         }
-        let object = object.with_team(group.team.as_ref()).with_list("teams", group.teams.iter().map(Self::from));
+        let object = object
+            .with_team(group.team.as_ref())
+            .with_list("admitted_teams", group.admitted_teams.iter().map(Self::from));
         object.with_list("temporary_parts", group.temporary.iter().map(|part| Self::from(&**part)))
     }
 }

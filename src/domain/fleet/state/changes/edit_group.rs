@@ -66,9 +66,9 @@ impl Fleet {
             }
             (None, None) => return Err(Rejection::SelectorMissing),
         };
-        if let Some(teams) = &put.teams {
+        if let Some(teams) = &put.admitted_teams {
             self.check_teams(&group, teams)?;
-            group.teams.clone_from(teams);
+            group.admitted_teams.clone_from(teams);
         }
         group.selector = put.selector.clone().unwrap_or(group.selector);
         group.priority = put.priority.unwrap_or(group.priority);
@@ -334,7 +334,7 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
     Group {
         name: Arc::clone(name),
         team: None,
-        teams: Vec::new(),
+        admitted_teams: Vec::new(),
         selector: selector.clone(),
         priority: 0,
         pace: Pace::SlowStart,

@@ -97,7 +97,7 @@ fn starts_rollout(edit: &Edit) -> bool {
             | Edit::Explain(_)
             | Edit::PutGroup(PutGroup {
                 start: Some(_),
-                teams: None,
+                admitted_teams: None,
                 selector: None,
                 priority: None,
                 pace: None,

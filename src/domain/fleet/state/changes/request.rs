@@ -134,7 +134,7 @@ pub struct PutGroup {
     /// The team; `None` for that of the proposer. An existing group must have it, unless `start` is set.
     pub team: Option<Arc<str>>,
     /// All teams that a group without a team admits, sorted. At most [`crate::state::limits::GROUP_TEAMS_MAX`].
-    pub teams: Option<Vec<Arc<str>>>,
+    pub admitted_teams: Option<Vec<Arc<str>>>,
     /// Selects the members. A new group needs one.
     pub selector: Option<Selector>,
     /// The priority; 0 for a new group.

@@ -61,7 +61,10 @@ fn first_owned_kind(fleet: &Fleet, team: &Arc<str>) -> Option<&'static str> {
         ("enrollment rules", own.enrollment_rules(None).next().is_some()),
         ("policies", own.policies(None).any(|policy| policy.team.is_some())),
         ("sources", own.sources(None).next().is_some()),
-        ("a place in the `teams` of a group", fleet.groups(None).any(|group| group.teams.contains(team))),
+        (
+            "a place in the `admitted_teams` of a group",
+            fleet.groups(None).any(|group| group.admitted_teams.contains(team)),
+        ),
     ];
     kinds.into_iter().find(|(_, exists)| *exists).map(|(what, _)| what)
 }

@@ -69,7 +69,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         source: ownership(fleet, &ObjectKind::Group.named(Arc::clone(&group.name))),
         taken_by: None,
         team: group.team.clone(),
-        teams: group.teams.clone(),
+        admitted_teams: group.admitted_teams.clone(),
         variables: group.variables.clone(),
         warnings: None,
         slow_start: latest.and_then(|latest| current_batch(latest)),

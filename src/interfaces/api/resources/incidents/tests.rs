@@ -361,7 +361,7 @@ async fn a_team_sees_only_the_incidents_and_events_of_its_agents() {
     node.app.add_token("pay", Role::Viewer, None);
     let token = Token::clone(node.app.memory.view().fleet.token_with_id("pay").unwrap());
     node.app.apply(PutToken { token: Token { team: Some("pay".into()), ..token } }.into());
-    node.app.as_admin(Method::PUT, "/groups/prod").json(&json!({"teams": ["*"]})).send().await.ok(200);
+    node.app.as_admin(Method::PUT, "/groups/prod").json(&json!({"admitted_teams": ["*"]})).send().await.ok(200);
     let own = node.app.add_agent(20, &[("env", "prod")]);
     let labels = node.app.as_admin(Method::PUT, &format!("/agents/{own}/labels"));
     labels.json(&json!({TEAM_LABEL: "pay"})).send().await.ok(200);

@@ -396,7 +396,7 @@ async fn nodes_still_find_a_value_that_only_a_host_has() {
         app.answer_offers(&[agent], ConfigStatus::Applied, "");
         [Step::Settle, Step::End].into_iter().for_each(|step| app.take_step("prod", step));
     }
-    app.set_group("prod", json!({"teams": ["*"]})).await;
+    app.set_group("prod", json!({"admitted_teams": ["*"]})).await;
     // The host has been forgotten, and returns with the token of a team.
     let fleet = app.memory.view().fleet;
     let is_sought = |id| fleet.may_have_reached(fleet.secret_value(id).unwrap(), &"pay".into(), None);

@@ -56,7 +56,10 @@ async fn only_an_administrator_moves_an_agent_between_teams() {
 async fn a_team_sees_what_a_group_without_a_team_gives_its_agents_but_not_the_group() {
     let TwoTeams { app, ours, .. } = TwoTeams::new().await;
     app.upload_version("base", "a: 1\n").await;
-    let group = json!({"selector": "*", "priority": 9, "teams": [OURS], "configuration": {"name": "base"}, "pace": "all-at-once", "allow_missing": true});
+    let group = json!({
+        "selector": "*", "priority": 9, "admitted_teams": [OURS], "configuration": {"name": "base"},
+        "pace": "all-at-once", "allow_missing": true,
+    });
     assert_eq!(app.set_group("platform", group).await["matched"], 2);
     let path = format!("/agents/{}", ours.uid);
     let agent = read(&app, OURS, &path).await;

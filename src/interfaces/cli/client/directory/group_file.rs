@@ -30,7 +30,7 @@ const FILE_BYTES_MAX: u64 = 32 * 1024;
 pub(super) struct GroupFile {
     selector: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    teams: Vec<Arc<str>>,
+    admitted_teams: Vec<Arc<str>>,
     #[serde(default)]
     priority: i32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -124,7 +124,7 @@ impl GroupFile {
             .map(|part| Part { version: part.version.and_then(|version| pin(&part.name, version)), ..part.clone() });
         GroupFile {
             selector: group.selector.to_string(),
-            teams: group.teams.clone(),
+            admitted_teams: group.admitted_teams.clone(),
             priority: group.priority,
             configuration: group.configuration.as_ref().map(|assigned| AssignedVersion {
                 name: assigned.name.to_string(),
@@ -184,7 +184,7 @@ impl GroupFile {
             addresses: Some(self.addresses),
             silence_after_seconds: self.silence_after_seconds,
             team,
-            teams: Some(self.teams),
+            admitted_teams: Some(self.admitted_teams),
             variables: Some(variables.collect()),
             max_affected: self.max_affected,
             allow_missing: self.allow_missing.unwrap_or(false),

@@ -35,7 +35,7 @@ const SETTINGS: [&str; 13] = [
     "silence_after",
     "addresses",
     "team",
-    "teams",
+    "admitted_teams",
 ];
 
 /// The values of `--observe`.
@@ -89,7 +89,7 @@ pub struct PutArgs {
     team: TeamArgs,
     /// For a group without a team: admit the agents of this team, or of all with '*'; replaces the group's list
     #[arg(long = "admit", value_name = "TEAM", value_delimiter = ',')]
-    teams: Vec<Arc<str>>,
+    admitted_teams: Vec<Arc<str>>,
     /// Assign the version even if agents lack components that it uses
     #[arg(long)]
     allow_missing: bool,
@@ -193,7 +193,7 @@ impl PutArgs {
             volume: self.observed("volume")?,
             samples: self.observed("samples")?,
             addresses: setting("address", list(&self.addresses), self.unsets(&Unset::Address), Vec::new())?,
-            teams: setting("admit", list(&self.teams), self.unsets(&Unset::Admit), Vec::new())?,
+            admitted_teams: setting("admit", list(&self.admitted_teams), self.unsets(&Unset::Admit), Vec::new())?,
             // The node rejects a time that is too long, and names the limit.
             silence_after_seconds: self.silence_after.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX)),
             expected_drop: self.drop.expected_drop(),
@@ -264,6 +264,6 @@ pub(super) fn is_unchanged(before: &Group, after: &Group) -> bool {
         && (before.flow, before.volume, before.samples) == (after.flow, after.volume, after.samples)
         && before.silence_after_seconds == after.silence_after_seconds
         && before.addresses == after.addresses
-        && before.teams == after.teams
+        && before.admitted_teams == after.admitted_teams
         && before.variables == after.variables
 }

@@ -59,7 +59,7 @@ fn body_contains_only_the_given_options() {
 fn unset_removes_several_settings() {
     assert_eq!(
         parse(&["--unset", "config,plan", "--unset", "address,admit"]),
-        Ok(json!({"configuration": null, "plan": null, "addresses": [], "teams": []}))
+        Ok(json!({"configuration": null, "plan": null, "addresses": [], "admitted_teams": []}))
     );
     assert_eq!(
         parse(&["--unset", "observe.flow", "--silence-after", "10m"]),
@@ -199,7 +199,7 @@ fn group() -> Group {
         slow_start: None,
         region: None,
         team: None,
-        teams: Vec::new(),
+        admitted_teams: Vec::new(),
         approval: Approval::None,
     }
 }

@@ -93,8 +93,8 @@ fn a_group_has_only_agents_of_its_team_or_of_the_teams_that_it_lists() {
         log.as_team(team, delete_group(team)).unwrap();
     }
     for (teams, expected) in [(&[][..], ["", ""]), (&["web"], ["", "g"]), (&["*"], ["g", "g"])] {
-        let teams = Some(teams.iter().copied().map(Arc::from).collect());
-        log.put(PutGroup { name: "g".into(), teams, ..PutGroup::default() }).unwrap();
+        let admitted_teams = Some(teams.iter().copied().map(Arc::from).collect());
+        log.put(PutGroup { name: "g".into(), admitted_teams, ..PutGroup::default() }).unwrap();
         assert_eq!(log.groups_of_agents()[..2], expected);
     }
 }
@@ -192,7 +192,7 @@ fn requests_for_everything_stay_inside_the_team() {
 #[test]
 fn a_team_starts_no_rollout_in_a_group_without_a_team() {
     let mut log = Log::with_teams();
-    log.put(PutGroup { name: "g".into(), teams: Some(vec!["*".into()]), ..PutGroup::default() }).unwrap();
+    log.put(PutGroup { name: "g".into(), admitted_teams: Some(vec!["*".into()]), ..PutGroup::default() }).unwrap();
     let before = log.group().clone();
     log.as_team("pay", change_of([delete_group("pay"), log.arrival("g", "pay")])).unwrap();
     assert_eq!((log.group(), log.desired_version(1)), (&before, 1));

@@ -99,7 +99,7 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
                     addresses: None,
                     temporary,
                     team: None,
-                    teams: None,
+                    admitted_teams: None,
                     approval: None,
                     volume: None,
                     samples: None,

@@ -34,7 +34,7 @@ async fn a_team_decides_the_requests_that_stay_inside_it() {
     site.answer("paul", "approve", &wider).await.problem(404, "change_request_not_found");
     // The group of another team can take none of these agents.
     site.call("wim", "PUT /groups/web", json!({"selector": "*", "priority": 9})).await.ok(201);
-    site.request("PUT /groups/all", json!({"selector": "*", "priority": 9, "teams": ["*"]})).await;
+    site.request("PUT /groups/all", json!({"selector": "*", "priority": 9, "admitted_teams": ["*"]})).await;
 }
 
 #[tokio::test]
@@ -89,7 +89,7 @@ async fn a_team_is_told_its_share_of_a_wider_request_or_skipped_approval() {
 async fn a_team_skips_the_approval_of_its_own_groups_only() {
     let site = site().await;
     site.add_person("ada", "ada", Role::Admin, Some("pay"));
-    let base = json!({"selector": "*", "priority": -1, "teams": ["pay"], "approval": "always"});
+    let base = json!({"selector": "*", "priority": -1, "admitted_teams": ["pay"], "approval": "always"});
     site.make("PUT /groups/base", base).await;
     site.call("ada", "PUT /groups/pay?skip_approval=outage", version(1)).await.ok(200);
     // The agent would enter `base`.
@@ -101,8 +101,11 @@ async fn a_team_does_not_approve_that_its_agents_leave_the_group_of_another_owne
     let site = site().await;
     let deleted = site.call("admin", "DELETE /groups/pay?skip_approval=test", Value::Null).await;
     assert_eq!(deleted.status, 204);
-    site.make("PUT /groups/base", json!({"selector": "*", "priority": -1, "teams": ["pay"], "approval": "always"}))
-        .await;
+    site.make(
+        "PUT /groups/base",
+        json!({"selector": "*", "priority": -1, "admitted_teams": ["pay"], "approval": "always"}),
+    )
+    .await;
     let request = site.call("pia", "PUT /groups/pay", json!({"selector": "*"})).await.ok(202);
     site.answer("paul", "approve", &request).await.problem(403, "forbidden");
     let seen = site.call("paul", &format!("GET /change-requests/{}", id(&request)), Value::Null).await.ok(200);

@@ -50,7 +50,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
     silence_after_seconds: silence === original?.silence_after_seconds ? undefined : silence,
     addresses: wordsOf(addresses),
     team: team || undefined,
-    teams: team || teams === undefined ? undefined : wordsOf(teams),
+    admitted_teams: team || teams === undefined ? undefined : wordsOf(teams),
     variables: variables === originalVariables ? undefined : parsePairs(variables),
   }
   return (
@@ -103,7 +103,7 @@ export function GroupDialog({ group, onClose }: { group?: Group; onClose: () => 
           <GroupTeamFields
             isNew={!original}
             team={team}
-            teams={teams ?? original?.teams?.join(', ') ?? ''}
+            teams={teams ?? original?.admitted_teams?.join(', ') ?? ''}
             onTeam={setTeam}
             onTeams={setTeams}
           />
