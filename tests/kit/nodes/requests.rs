@@ -99,13 +99,7 @@ pub fn push_config(target: NewTarget) -> Call<Dispatch, DispatchQuery, NewDispat
 }
 
 fn dispatch(action: NewAction, target: NewTarget) -> Call<Dispatch, DispatchQuery, NewDispatch> {
-    CREATE_DISPATCH.call().body(&NewDispatch {
-        action,
-        target,
-        expires_in_seconds: None,
-        max_affected: None,
-        pace: None,
-    })
+    CREATE_DISPATCH.call().body(&NewDispatch { action, target, ttl_seconds: None, max_affected: None, pace: None })
 }
 
 /// Creates an API token that does not expire.

@@ -208,7 +208,7 @@ fn a_queued_delivery_can_be_cancelled_or_expire() {
     assert_eq!(output["counts"]["queued"], 1, "{output}");
     let cancelled = run_line(&node, &format!("agents cancel {id}")).ok();
     assert_contains(&cancelled, &["agents    1 cancelled\n"]);
-    let expired = run_line(&node, &format!("{restart} --expires-in 1"));
+    let expired = run_line(&node, &format!("{restart} --ttl 1"));
     assert_contains(&expired.out, &["agents    1 expired\n"]);
     assert_contains(&expired.failed(1), &["did not succeed"]);
 }

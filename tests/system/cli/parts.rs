@@ -61,5 +61,5 @@ fn one_command_switches_on_debug_logs_for_a_while() {
     eventually("an earlier end", || run_line(&node, &format!("agents debug {uid} --for 2s")).code == Some(0));
     apply_offer(&mut agent, "level: debug", false);
     assert!(node.group("prod").parts.is_empty());
-    assert_contains(&run_line(&node, &format!("agents debug {uid} --end")).failed(1), &["has no temporary part"]);
+    assert_contains(&run_line(&node, &format!("agents debug {uid} --stop")).failed(1), &["has no temporary part"]);
 }

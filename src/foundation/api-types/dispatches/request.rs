@@ -13,7 +13,7 @@ pub struct DispatchQuery {
     pub max_affected: Option<usize>,
 }
 
-/// The default for `expires_in_seconds`.
+/// The default for `ttl_seconds`.
 pub const DEFAULT_EXPIRY_SECONDS: u64 = 3600;
 
 closed_enum! {
@@ -35,7 +35,7 @@ pub struct NewDispatch {
     /// Seconds after which queued deliveries expire. Defaults to 3600.
     #[schema(minimum = 1, maximum = 604_800, default = 3600)]
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub expires_in_seconds: Option<u64>,
+    pub ttl_seconds: Option<u64>,
     /// Fails the request with 409 `too_many_affected` if more agents would receive the dispatch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_affected: Option<usize>,

@@ -28,7 +28,7 @@ use super::text::agents_text;
 use super::times::parse_seconds;
 use crate::CliError;
 
-/// Maximum value of `--expires-in`, in seconds.
+/// Maximum value of `--ttl`, in seconds.
 const EXPIRY_MAX_S: u64 = 604_800;
 /// How long to keep waiting after the dispatch has expired. A restart that was sent at the last moment may take another
 /// 120 s; the rest is a margin.
@@ -54,7 +54,7 @@ pub struct DispatchArgs {
     bulk: BulkArgs,
     /// Skip the agents that are not reached within this time, such as 10m; at most 7d [default: 1h]
     #[arg(long, value_name = "DURATION", value_parser = parse_expiry)]
-    expires_in: Option<u64>,
+    ttl: Option<u64>,
     /// Do not wait for the result
     #[arg(long)]
     no_wait: bool,
@@ -97,7 +97,7 @@ fn parse_label_selector(text: &str) -> Result<String, String> {
     }
 }
 
-/// Parses `--expires-in`, with the same limit as the REST API.
+/// Parses `--ttl`, with the same limit as the REST API.
 fn parse_expiry(text: &str) -> Result<u64, String> {
     let seconds = parse_seconds(text)?;
     let is_valid = seconds <= EXPIRY_MAX_S;
@@ -151,7 +151,7 @@ pub(super) async fn run(context: &CommandContext, action: RequestedAction, args:
     let mut body = NewDispatch {
         action,
         target: target(context, &args).await?,
-        expires_in_seconds: args.expires_in,
+        ttl_seconds: args.ttl,
         max_affected: args.bulk.max_affected.map(limit),
         pace,
     };
@@ -185,7 +185,7 @@ pub(super) async fn run(context: &CommandContext, action: RequestedAction, args:
     }
     let id = cell(&created.body.summary.id);
     let title = dispatch::title(&created.body.summary);
-    let timeout_s = args.expires_in.unwrap_or(DEFAULT_EXPIRY_SECONDS) + OUTCOME_WAIT_S;
+    let timeout_s = args.ttl.unwrap_or(DEFAULT_EXPIRY_SECONDS) + OUTCOME_WAIT_S;
     let finished = tokio::select! {
         result = wait_until_done(context, &id, created.body.summary, Duration::from_secs(timeout_s)) => result?,
         _ = interrupt.recv() => {
@@ -329,8 +329,8 @@ mod tests {
         assert!(matches!(agent.agents[..], [AgentName::Uid(_)]) && agent.selector.is_none());
         let named = parse(&["web-1"]).unwrap().target;
         assert_eq!(named.agents, [AgentName::Text("web-1".to_owned())]);
-        let selected = parse(&["--selector", "env=prod", "--expires-in", "7d"]).unwrap();
-        assert_eq!(selected.expires_in, Some(EXPIRY_MAX_S));
+        let selected = parse(&["--selector", "env=prod", "--ttl", "7d"]).unwrap();
+        assert_eq!(selected.ttl, Some(EXPIRY_MAX_S));
         assert!(selected.target.agents.is_empty() && selected.bulk.needs_count());
         for bad in [
             &[][..],
@@ -339,8 +339,8 @@ mod tests {
             &["-l", "*", "--include-offline", "--except", "web-1"],
             &["-l", "group!=db"],
             &[""],
-            &[UID, "--expires-in", "0"],
-            &[UID, "--expires-in", "604801"],
+            &[UID, "--ttl", "0"],
+            &[UID, "--ttl", "604801"],
         ] {
             let error = parse(bad).err().map(|error| error.exit_code());
             assert_eq!(error, Some(2), "{bad:?}");

@@ -63,7 +63,7 @@ fn routes() -> Vec<Route> {
             .example(json!({
                 "action": {"restart": {}},
                 "target": {"selector": "env=staging"},
-                "expires_in_seconds": 600,
+                "ttl_seconds": 600,
             }))
             .returns(202, "The dispatch with the first page of its deliveries")
             .response_header("Location", "The path of the dispatch.")
@@ -106,14 +106,14 @@ fn parse_message(message: NewMessage) -> Result<DispatchAction, Problem> {
     })
 }
 
-/// Converts `expires_in_seconds` to milliseconds.
+/// Converts `ttl_seconds` to milliseconds.
 fn expiry_ms(seconds: Option<u64>) -> Result<u64, Problem> {
     let expiry_ms = seconds.unwrap_or(DEFAULT_EXPIRY_SECONDS).saturating_mul(1000);
     if !(EXPIRY_MIN_MS..=EXPIRY_MAX_MS).contains(&expiry_ms) {
         return Err(Problem::at(
             Code::ValidationFailed,
-            "/expires_in_seconds",
-            format_args!("expires_in_seconds must be from 1 to {}", EXPIRY_MAX_MS / 1000),
+            "/ttl_seconds",
+            format_args!("ttl_seconds must be from 1 to {}", EXPIRY_MAX_MS / 1000),
         ));
     }
     Ok(expiry_ms)
@@ -128,7 +128,7 @@ async fn create(
     let form: NewDispatch = write.json()?;
     let is_dry_run = query.dry_run == Some(true);
     let (action, required_capabilities) = parse_action(form.action)?;
-    let expires_in_ms = expiry_ms(form.expires_in_seconds)?;
+    let expires_in_ms = expiry_ms(form.ttl_seconds)?;
     let (target_choice, chosen_agents) = target::resolve(form.target, &api).await?;
     let index = api.index().await?;
     let recipients =

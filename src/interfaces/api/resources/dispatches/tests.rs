@@ -85,7 +85,7 @@ async fn invalid_dispatches_are_rejected() {
     // The expiry must be between one second and seven days.
     for seconds in [0, 604_801] {
         let mut body = restart(json!({"agent": uid}));
-        body["expires_in_seconds"] = json!(seconds);
+        body["ttl_seconds"] = json!(seconds);
         post_dispatch(&app, body).await.problem(422, "validation_failed");
     }
     app.get("/dispatches/77").await.problem(404, "dispatch_not_found");

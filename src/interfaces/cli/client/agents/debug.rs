@@ -38,7 +38,7 @@ pub struct DebugArgs {
     part: String,
     /// Remove the part now
     #[arg(long, conflicts_with = "seconds")]
-    end: bool,
+    stop: bool,
 }
 
 pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(), CliError> {
@@ -54,7 +54,7 @@ pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(),
     let part =
         Part { name: part, version: None, selector, r#override: true, until: Some(timestamp_after(args.seconds)) };
     let mut parts = group.parts;
-    let text = if args.end {
+    let text = if args.stop {
         let is_same_temporary_part = |existing: &Part| {
             existing.until.is_some() && (&existing.name, &existing.selector) == (&part.name, &part.selector)
         };

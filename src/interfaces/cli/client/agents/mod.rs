@@ -71,7 +71,7 @@ Examples:
 Examples:
   ampora agents debug web-1
   ampora agents debug web-1 --for 2h --part debug-exporter
-  ampora agents debug web-1 --end")]
+  ampora agents debug web-1 --stop")]
     Debug(debug::DebugArgs),
     /// Restart agents, and wait until they are back
     #[command(after_help = "\
