@@ -127,7 +127,7 @@ const OPERATOR_REQUESTS: &[TimedRequest] = &[
     ("page_of_all", |_| list_agents().limit(100).request),
     ("page_by_pattern", |_| select_agents("team =~ t7,env=e1").limit(100).request),
     ("page_by_text", |turn| {
-        let query = AgentListQuery { q: Some(format!("host-{turn}1")), ..AgentListQuery::default() };
+        let query = AgentListQuery { text: Some(format!("host-{turn}1")), ..AgentListQuery::default() };
         list_agents().query(&query).limit(100).request
     }),
     ("counts_of_a_group", |_| SHOW_GROUP.at(["g1"]).request),

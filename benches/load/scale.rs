@@ -128,7 +128,7 @@ const QUERIES: &[Query] = &[
     ("sorted_page", |_| sorted_page().request),
     // Few agents match, so the search has to visit all of them.
     ("text_search", |turn| {
-        let query = AgentListQuery { q: Some(format!("host-0{turn:03}1")), ..AgentListQuery::default() };
+        let query = AgentListQuery { text: Some(format!("host-0{turn:03}1")), ..AgentListQuery::default() };
         requests::list_agents().query(&query).limit(100).request
     }),
     ("counts_of_a_group", |_| SHOW_GROUP.at(["all"]).request),

@@ -139,7 +139,7 @@ pub struct ReplayFocus {
     /// The maximum number of records. Defaults to 200.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 2000)]
-    pub count: Option<usize>,
+    pub limit: Option<usize>,
 }
 
 /// The result of a replay. It proves nothing about receivers, exporters, or records that the sample lacks.
@@ -294,7 +294,7 @@ pub struct ReplayDetail {
     pub fields: Vec<FieldEffect>,
     /// The services, those that lose the most records first. At most 50.
     pub services: Vec<ServiceOutcome>,
-    /// The number of records that the focus selects, including those beyond its `count`.
+    /// The number of records that the focus selects, including those beyond its `limit`.
     pub total: usize,
     /// Dropped errors come first.
     pub records: Vec<RecordChange>,

@@ -180,13 +180,13 @@ pub struct RecordQuery {
     pub after: Option<u32>,
     /// The maximum number of records. Defaults to 200.
     #[param(minimum = 1, maximum = 20_000)]
-    pub count: Option<usize>,
+    pub limit: Option<usize>,
 }
 
 /// Records of a sample.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RecordList {
-    /// The number of records that match, including those beyond `count`.
+    /// The number of records that match, including those beyond `limit`.
     pub total: usize,
     pub items: Vec<Record>,
 }

@@ -58,7 +58,7 @@ fn new_agent(node: &Node, number: u8, capabilities: u64) -> Agent {
 fn connect_agent(node: &Node, number: u8, capabilities: u64) -> Agent {
     let mut agent = new_agent(node, number, capabilities);
     agent.hello();
-    let by_name = AgentListQuery { q: Some(format!("host-{number}")), ..AgentListQuery::default() };
+    let by_name = AgentListQuery { text: Some(format!("host-{number}")), ..AgentListQuery::default() };
     node.call_until(&requests::list_agents().query(&by_name), "the report of the agent", |list| {
         list.items.iter().any(|view| view.instance_uid == agent.uid)
     });

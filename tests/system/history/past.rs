@@ -77,7 +77,7 @@ fn past_states_are_not_available_without_postgres() {
     cluster[1].try_get(path).expect_problem(409, "history_unsupported");
     let printed = cluster[1].try_run(&["agents", "list", "--at", "2026-01-01T00:00:00Z"]).failed(1);
     assert!(printed.contains("postgres.url"), "{printed}");
-    for (path, expected_status) in [("/agents?at=yesterday", 400), ("/agents?at=2026-01-01T00:00:00Z&q=x", 409)] {
+    for (path, expected_status) in [("/agents?at=yesterday", 400), ("/agents?at=2026-01-01T00:00:00Z&text=x", 409)] {
         cluster[1].try_get(path).expect_status(expected_status);
     }
 }

@@ -82,7 +82,7 @@ pub(super) fn of(
         fields: field_effects(pairs, ignored),
         services: services(pairs),
         total: selected.len(),
-        records: selected.iter().take(focus.count.unwrap_or(RECORDS_DEFAULT).min(RECORDS_MAX)).map(change).collect(),
+        records: selected.iter().take(focus.limit.unwrap_or(RECORDS_DEFAULT).min(RECORDS_MAX)).map(change).collect(),
     }))
 }
 

@@ -40,7 +40,7 @@ pub struct AgentListQuery {
     pub selector: Option<String>,
     /// A part of the name, uid, type or version, ignoring case.
     #[param(example = "edge")]
-    pub q: Option<String>,
+    pub text: Option<String>,
     /// `connected`, `stale` or `disconnected`.
     #[param(pattern = "^(connected|stale|disconnected)$", example = "connected")]
     pub state: Option<String>,

@@ -160,15 +160,15 @@ async fn pages_are_merged_up_to_the_last_page_or_the_limit() {
     let pages = || vec![page(&[1, 2], Some("t1")), page(&[3], None)];
     let node = ScriptedServer::start(pages()).await;
     let mut call = untyped(Method::GET, "/api/v1/agents");
-    call.request.set("q", Some("a&b".to_owned()));
+    call.request.set("text", Some("a&b".to_owned()));
     let client = node.client();
     let merged = client.pages(call.clone(), "items", None).await.unwrap();
     assert_eq!(merged.body, json!({"items": [1, 2, 3], "continue": null, "applied_index": 7}));
     assert_eq!(
         node.request_lines(),
         [
-            "GET /behind/api/v1/agents?q=a%26b&limit=1000 HTTP/1.1",
-            "GET /behind/api/v1/agents?q=a%26b&limit=1000&continue=t1 HTTP/1.1",
+            "GET /behind/api/v1/agents?text=a%26b&limit=1000 HTTP/1.1",
+            "GET /behind/api/v1/agents?text=a%26b&limit=1000&continue=t1 HTTP/1.1",
         ]
     );
 

@@ -163,7 +163,7 @@ async fn long_uris_large_bodies_and_excess_requests_are_rejected() {
         limits: Limits { uri_bytes: 100, body_bytes: 50, ..Limits::default() },
         ..Settings::default()
     });
-    app.get(&format!("/agents?q={}", "x".repeat(100))).await.problem(414, "uri_too_long");
+    app.get(&format!("/agents?text={}", "x".repeat(100))).await.problem(414, "uri_too_long");
     let response = app.write(Method::POST, "/dispatches").raw("application/json", "x".repeat(51)).send().await;
     response.problem(413, "payload_too_large");
     let chunks = futures_util::stream::iter([Ok::<_, std::io::Error>("x".repeat(40)), Ok("x".repeat(40))]);

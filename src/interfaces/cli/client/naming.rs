@@ -49,7 +49,7 @@ impl AgentName {
         let FullAgentList { items: mut agents, incomplete } = context.client.list(by_name, limit).await?.body;
         if agents.is_empty() && is_uid_prefix(text) {
             let prefix = text.to_ascii_lowercase();
-            let search = list_agents(&AgentListQuery { q: Some(prefix.clone()), ..AgentListQuery::default() });
+            let search = list_agents(&AgentListQuery { text: Some(prefix.clone()), ..AgentListQuery::default() });
             agents = context.client.list(search, Some(SEARCH_RESULTS_MAX)).await?.body.items;
             agents.retain(|agent| agent.instance_uid.to_string().starts_with(&prefix));
         }

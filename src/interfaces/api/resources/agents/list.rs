@@ -36,7 +36,7 @@ pub(super) fn criteria_parameters(query: &AgentListQuery) -> [(Option<&str>, &'s
         (query.uids.as_deref(), "/query/uids"),
         (query.fields.as_deref(), "/query/fields"),
         (query.selector.as_deref(), "/query/selector"),
-        (query.q.as_deref(), "/query/q"),
+        (query.text.as_deref(), "/query/text"),
         (query.state.as_deref(), "/query/state"),
         (query.group.as_deref(), "/query/group"),
     ]
@@ -69,7 +69,7 @@ impl Criteria {
         let state = query.state.as_deref().map(|name| {
             AgentState::named(name).ok_or_else(|| invalid_parameter("state", "is connected, stale or disconnected"))
         });
-        let text = query.q.as_deref().filter(|q| !q.is_empty()).map(str::to_lowercase);
+        let text = query.text.as_deref().filter(|text| !text.is_empty()).map(str::to_lowercase);
         let mut trigrams = Trigrams::default();
         trigrams.add(text.as_deref().unwrap_or_default());
         Ok(Self {

@@ -19,7 +19,7 @@ use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::replay::run_heavy;
 
-const COUNT_DEFAULT: usize = 200;
+const LIMIT_DEFAULT: usize = 200;
 
 /// The most configurations in an export: the two sides of a replay.
 const CONFIGS_MAX: usize = 2;
@@ -30,11 +30,11 @@ pub(super) async fn list(
     QueryParams(query): QueryParams<RecordQuery>,
     read: ReadRequest,
 ) -> Result<Json<RecordList>, Problem> {
-    let RecordQuery { exporter, sensitive, after, count } = query;
-    let count = count.unwrap_or(COUNT_DEFAULT);
-    if !(1..=SAMPLE_RECORDS_MAX as usize).contains(&count) {
-        let detail = format!("count must be from 1 to {SAMPLE_RECORDS_MAX}");
-        return Err(Problem::at(Code::InvalidParameter, "/query/count", detail));
+    let RecordQuery { exporter, sensitive, after, limit } = query;
+    let limit = limit.unwrap_or(LIMIT_DEFAULT);
+    if !(1..=SAMPLE_RECORDS_MAX as usize).contains(&limit) {
+        let detail = format!("limit must be from 1 to {SAMPLE_RECORDS_MAX}");
+        return Err(Problem::at(Code::InvalidParameter, "/query/limit", detail));
     }
     let sample = find(&api, &id).await?;
     read.audit(&api, UseSample { id: Arc::clone(&sample.id), purpose: SampleUse::Read }).await?;
@@ -50,7 +50,7 @@ pub(super) async fn list(
             later.filter(|record| sensitive != Some(true) || !record.sensitive().is_empty()).collect();
         RecordList {
             total: matching.len(),
-            items: matching.into_iter().take(count).map(Record::to_masked_api_record).collect(),
+            items: matching.into_iter().take(limit).map(Record::to_masked_api_record).collect(),
         }
     });
     Ok(Json(page.await?))

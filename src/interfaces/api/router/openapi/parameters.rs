@@ -62,10 +62,10 @@ fn add_maximum(schema: &mut Value) {
     }
 }
 
-/// Completes the descriptions of `limit` and `continue`.
+/// Completes the descriptions of `limit` and `continue`. A `limit` that is already an integer has bounds of its own.
 fn describe_paging(parameter: &mut Value) {
     let (text, schema) = match parameter["name"].as_str() {
-        Some("limit") => (
+        Some("limit") if parameter["schema"]["type"] != "integer" => (
             "The maximum number of items per page.",
             json!({"type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": LIMIT_DEFAULT}),
         ),

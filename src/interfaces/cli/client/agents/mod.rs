@@ -272,8 +272,7 @@ async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) ->
         _ => (expression, state),
     };
     let sort = sort.or_else(|| context.output.is_human_readable().then(|| "name".to_owned()));
-    let query =
-        AgentListQuery { filter: expression, sort, selector, q: text, state, group, ..AgentListQuery::default() };
+    let query = AgentListQuery { filter: expression, sort, selector, text, state, group, ..AgentListQuery::default() };
     let fetch = async || {
         let narrowed = without_left_agents(context, &query).await;
         let query = narrowed.as_ref().unwrap_or(&query);
@@ -311,7 +310,8 @@ async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) ->
 /// such agent matches, the output is not a table, or the query mentions `left` or searches for a text.
 async fn without_left_agents(context: &CommandContext, query: &AgentListQuery) -> Option<AgentListQuery> {
     let mut words = query.filter.iter().flat_map(|filter| filter.split(|c: char| !c.is_alphanumeric()));
-    if !context.output.is_human_readable() || query.q.is_some() || words.any(|word| ["left", "text"].contains(&word)) {
+    if !context.output.is_human_readable() || query.text.is_some() || words.any(|word| ["left", "text"].contains(&word))
+    {
         return None;
     }
     let query_with =

@@ -240,7 +240,7 @@ async fn take(context: &CommandContext, args: TakeArgs) -> Result<(), CliError> 
         let Sample { id, records, wanted, .. } = &reply.body;
         if follows && *records > u64::from(last_printed) {
             let query =
-                RecordQuery { after: Some(last_printed), count: Some(*wanted as usize), ..RecordQuery::default() };
+                RecordQuery { after: Some(last_printed), limit: Some(*wanted as usize), ..RecordQuery::default() };
             let page = context.client.call(LIST_RECORDS.at([id]).query(&query)).await?.body.items;
             last_printed = page.last().map_or(last_printed, |record| record.number);
             print(&page.iter().map(|record| record_line(record) + "\n").collect::<String>())?;
@@ -269,7 +269,7 @@ fn check_taken(Reply { body: sample, .. }: &Reply<Sample>) -> Result<(), CliErro
 
 async fn show(context: &CommandContext, ShowArgs { id, after, sensitive, limit }: ShowArgs) -> Result<(), CliError> {
     if after.is_some() {
-        let focus = ReplayFocus { component: after, sensitive, count: Some(limit), ..ReplayFocus::default() };
+        let focus = ReplayFocus { component: after, sensitive, limit: Some(limit), ..ReplayFocus::default() };
         let request = NewReplay { focus: Some(focus), ..NewReplay::default() };
         return context.show(&context.client.call(REPLAY_SAMPLE.at([&id]).body(&request)).await?, report::DETAIL);
     }
@@ -277,7 +277,7 @@ async fn show(context: &CommandContext, ShowArgs { id, after, sensitive, limit }
         context.show(&context.client.call(SHOW_SAMPLE.at([&id])).await?, DETAILS)?;
         print("\n")?;
     }
-    let query = RecordQuery { sensitive: sensitive.then_some(true), count: Some(limit), ..RecordQuery::default() };
+    let query = RecordQuery { sensitive: sensitive.then_some(true), limit: Some(limit), ..RecordQuery::default() };
     context.show(&context.client.call(LIST_RECORDS.at([&id]).query(&query)).await?, RECORDS)
 }
 

@@ -121,7 +121,7 @@ pub(in crate::client) async fn run(
     args: &ReplayArgs,
 ) -> Result<(), CliError> {
     let outcomes = vec![Outcome::Dropped, Outcome::Changed, Outcome::Added];
-    let focus = ReplayFocus { outcomes, count: Some(args.limit), ..ReplayFocus::default() };
+    let focus = ReplayFocus { outcomes, limit: Some(args.limit), ..ReplayFocus::default() };
     let program = args.collector.clone();
     let node = if is_file(&args.sample) { None } else { context };
     let reply = match (program, node) {

@@ -83,7 +83,7 @@ async fn past_agents_are_paginated() {
 async fn filters_and_invalid_times_are_rejected() {
     let app = app();
     for (query, pointer) in [
-        ("at=2023-11-14T22:13:20Z&q=a", "/query/q"),
+        ("at=2023-11-14T22:13:20Z&text=a", "/query/text"),
         ("at=2023-11-14T22:13:20Z&selector=a", "/query/selector"),
         ("at=2023-11-14T22:13:20Z&state=stale", "/query/state"),
         ("at=2023-11-14T22:13:20Z&group=g", "/query/group"),
