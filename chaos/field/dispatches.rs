@@ -145,7 +145,7 @@ pub(crate) struct DispatchResults {
     pub(crate) open: usize,
     /// Milliseconds from `queued_at` to `sent_at`, grouped by the node that owns the agent.
     sent_ms: BTreeMap<u64, Vec<i128>>,
-    /// Milliseconds from `queued_at` to `finished_at` for each successful dispatch, sorted.
+    /// Milliseconds from `queued_at` to `ended_at` for each successful dispatch, sorted.
     pub(crate) finished_ms: Vec<i128>,
 }
 
@@ -160,7 +160,7 @@ impl DispatchResults {
         match delivery.state {
             OrOther::Known(DeliveryState::Succeeded) => {
                 self.succeeded += 1;
-                self.finished_ms.extend(ms_since_queued(&delivery, delivery.finished_at.as_deref()));
+                self.finished_ms.extend(ms_since_queued(&delivery, delivery.ended_at.as_deref()));
             }
             OrOther::Known(DeliveryState::Failed | DeliveryState::Expired | DeliveryState::Cancelled) => {
                 *self.failed.entry(delivery.error.unwrap_or_else(|| "no error".to_owned())).or_default() += 1;

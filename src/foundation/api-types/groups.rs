@@ -239,9 +239,9 @@ pub struct Group {
     #[schema(nullable = false)]
     pub applied_index: Option<u64>,
     pub approval: Approval,
-    pub changed_at: String,
+    pub updated_at: String,
     /// The name of the token that made the last change.
-    pub changed_by: Arc<str>,
+    pub updated_by: Arc<str>,
     /// The collector of the assigned version. Omitted if the hosts run their own.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -99,8 +99,8 @@ pub struct Notification {
     pub delivered_at: Option<String>,
     /// Set if the last attempt failed.
     pub failure: Option<NotificationFailure>,
-    pub changed_at: String,
-    pub changed_by: Arc<str>,
+    pub updated_at: String,
+    pub updated_by: Arc<str>,
 }
 
 /// An unbroken series of failed attempts to send a message.

@@ -71,8 +71,8 @@ pub struct PackageFile {
     pub signers: Vec<String>,
     /// The nodes that answer and have the file. Null for a caller with a team.
     pub nodes: Option<Vec<u64>>,
-    pub added_at: String,
-    pub added_by: Arc<str>,
+    pub created_at: String,
+    pub created_by: Arc<str>,
 }
 
 closed_enum! {

@@ -96,8 +96,8 @@ pub struct Secret {
     /// Whether the value was lost with the secrets key, and has to be set again.
     pub lost: bool,
     pub created_at: String,
-    pub changed_at: String,
-    pub changed_by: Arc<str>,
+    pub updated_at: String,
+    pub updated_by: Arc<str>,
     pub used_by: Vec<SecretUser>,
     /// Set in the answer to a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]

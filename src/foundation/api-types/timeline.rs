@@ -74,7 +74,7 @@ pub struct TimelineQuery {
         example = "change,incident"
     )]
     pub kind: Option<String>,
-    /// A case-insensitive text in `text`, `by`, `group` or `comment`.
+    /// A case-insensitive text in `text`, `actor`, `group` or `comment`.
     #[param(example = "prod")]
     pub text: Option<String>,
     pub limit: Option<String>,
@@ -95,7 +95,7 @@ pub struct TimelineEvent {
     /// kind of an event in the agent's history.
     pub action: Arc<str>,
     pub group: Option<Arc<str>>,
-    /// The event as a sentence without the name in `by`, such as `Created prod revision 7: added part cut`.
+    /// The event as a sentence without the name in `actor`, such as `Created prod revision 7: added part cut`.
     pub text: String,
     /// The first part of `text`, which says what happened.
     pub title: String,
@@ -104,7 +104,7 @@ pub struct TimelineEvent {
     /// Null for an event that is neither good nor bad.
     pub severity: Option<EventSeverity>,
     /// The person or token that caused it.
-    pub by: Option<Arc<str>>,
+    pub actor: Option<Arc<str>>,
     /// The comment or the reason that they gave.
     pub comment: Option<String>,
     /// The revision of `group` that it concerns.

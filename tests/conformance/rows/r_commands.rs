@@ -139,7 +139,7 @@ fn c_243_result_is_observed() {
         server.wait_for_delivery(&path, "sent");
         agent.send_part(|message| message.health = Some(messages::health(true, "StatusOK")));
         let delivery = server.wait_for_delivery(&path, "succeeded");
-        assert!(delivery["finished_at"].is_string(), "{via:?}: {delivery}");
+        assert!(delivery["ended_at"].is_string(), "{via:?}: {delivery}");
 
         let path = restart(&server, &agent);
         expect_restart(&mut agent);

@@ -27,7 +27,7 @@ pub(crate) fn deliver(
     let [delivery] = &done.page.deliveries[..] else { panic!("{done:#?}") };
     assert_eq!(delivery.agent.to_string(), uid, "{done:#?}");
     assert_eq!((&delivery.state, &delivery.error), (&DeliveryState::Succeeded.into(), &None), "{done:#?}");
-    assert!(delivery.sent_at.is_some() && delivery.finished_at.is_some(), "{done:#?}");
+    assert!(delivery.sent_at.is_some() && delivery.ended_at.is_some(), "{done:#?}");
 }
 
 fn check_restart(transport: Transport, target: impl Fn(&str) -> NewTarget) {

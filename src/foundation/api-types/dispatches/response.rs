@@ -61,7 +61,7 @@ pub struct DispatchSummary {
     /// Whether deliveries are still being created for matching agents.
     pub expanding: bool,
     pub expires_at: String,
-    pub finished_at: Option<String>,
+    pub ended_at: Option<String>,
     #[schema(example = "17")]
     pub id: String,
     pub state: DispatchState,
@@ -213,7 +213,7 @@ pub struct Delivery {
     pub agent_name: Option<Arc<str>>,
     /// A stable error code, optionally followed by a colon and the agent's message.
     pub error: Option<String>,
-    pub finished_at: Option<String>,
+    pub ended_at: Option<String>,
     /// The node that sent the delivery or, if it has not been sent, the node that currently owns the agent.
     pub owner_node: Option<u64>,
     pub queued_at: String,

@@ -51,7 +51,7 @@ fn details_text(Dispatch { summary, page }: &Dispatch, options: &RenderOptions) 
     lines.extend(summary.skipped.as_deref().and_then(skipped_text).map(|text| ("skipped", text)));
     lines.extend(summary.progress.as_ref().and_then(|progress| progress.batch).map(|batch| ("stage", cell(batch))));
     lines.extend(stop_reason(summary, &page.deliveries).map(|text| ("stopped", text)));
-    lines.push(match &summary.finished_at {
+    lines.push(match &summary.ended_at {
         Some(at) => ("finished", age(at)),
         None => ("expires", cell(&summary.expires_at)),
     });
@@ -65,7 +65,7 @@ fn details_text(Dispatch { summary, page }: &Dispatch, options: &RenderOptions) 
         .column("NODE", |delivery| optional(delivery.owner_node))
         .column("QUEUED", |delivery| age(&delivery.queued_at))
         .column("SENT", |delivery| optional(delivery.sent_at.as_deref().map(age)))
-        .column("FINISHED", |delivery| optional(delivery.finished_at.as_deref().map(age)))
+        .column("FINISHED", |delivery| optional(delivery.ended_at.as_deref().map(age)))
         .column("ERROR", |delivery| optional(delivery.error.as_ref()));
     format!("{}\n{}", card(&lines), table.render(""))
 }
@@ -163,7 +163,7 @@ pub(super) mod tests {
             created_by: "admin".into(),
             expanding: false,
             expires_at: "1970-01-01T01:00:00.000Z".to_owned(),
-            finished_at: Some("1970-01-01T00:00:30.000Z".to_owned()),
+            ended_at: Some("1970-01-01T00:00:30.000Z".to_owned()),
             id: "7".to_owned(),
             state: DispatchState::Done,
             target: DispatchTarget { selector: Some("env=prod".into()), ..DispatchTarget::default() },
@@ -179,7 +179,7 @@ pub(super) mod tests {
             agent: Uuid::from_u128(1),
             agent_name: Some("web-1".into()),
             error: None,
-            finished_at: Some("1970-01-01T00:00:20.000Z".to_owned()),
+            ended_at: Some("1970-01-01T00:00:20.000Z".to_owned()),
             owner_node: Some(1),
             queued_at: A_MINUTE_AGO.to_owned(),
             sent_at: Some("1970-01-01T00:00:10.000Z".to_owned()),

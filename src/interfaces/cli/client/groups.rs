@@ -150,8 +150,8 @@ fn list_text(list: &GroupList, options: &RenderOptions) -> String {
     with_progress(table)
         .wide("PLAN", |group| if group.plan.is_some() { cell(RolloutPlan::Staged) } else { cell(&group.pace) })
         .wide("FLOW", |group| group.flow)
-        .wide("CHANGED", |group| age(&group.changed_at, options.now))
-        .wide("BY", |group| &group.changed_by)
+        .wide("CHANGED", |group| age(&group.updated_at, options.now))
+        .wide("BY", |group| &group.updated_by)
         .render("no groups: create one with `ampora groups put dev --selector env=dev --config CONFIGURATION`")
 }
 
@@ -225,7 +225,7 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
         let agents = agents_text(batch.agents as usize);
         lines.push(("stage", format!("{agents}, opened {}", age(&batch.opened_at, options.now))));
     }
-    lines.push(("changed", format!("{} by {}", age(&group.changed_at, options.now), cell(&group.changed_by))));
+    lines.push(("changed", format!("{} by {}", age(&group.updated_at, options.now), cell(&group.updated_by))));
     lines.extend(variables::lines(group));
     if group.failed > 0
         && let Some(id) = &group.latest_rollout

@@ -149,7 +149,7 @@ fn notification_text(notification: &Notification, options: &RenderOptions) -> St
         ("group", group_text(notification)),
         ("messages", format!("{} waiting, {} dropped", notification.waiting, notification.dropped)),
         ("state", state_text(notification, options)),
-        ("changed", format!("{} by {}", age(&notification.changed_at, options.now), cell(&notification.changed_by))),
+        ("changed", format!("{} by {}", age(&notification.updated_at, options.now), cell(&notification.updated_by))),
     ]);
     lines.extend(
         notification
@@ -195,8 +195,8 @@ mod tests {
             dropped: 0,
             delivered_at: Some(A_MINUTE_AGO.to_owned()),
             failure: None,
-            changed_at: A_MINUTE_AGO.to_owned(),
-            changed_by: "ann".into(),
+            updated_at: A_MINUTE_AGO.to_owned(),
+            updated_by: "ann".into(),
         };
         let error = "the receiver answered 502 Bad Gateway".into();
         let failure = Some(NotificationFailure { since: A_MINUTE_AGO.to_owned(), error });

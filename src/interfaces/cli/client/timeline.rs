@@ -52,7 +52,7 @@ const VIEW: Renderers<Timeline> = Renderers {
             .column("KIND", |event| &event.kind)
             .wide("ACTION", |event| &event.action)
             .column("GROUP", |event| optional(event.group.as_ref()))
-            .column("BY", |event| optional(event.by.as_ref()))
+            .column("BY", |event| optional(event.actor.as_ref()))
             .column("WHAT", |event| match event.comment.as_deref().filter(|comment| !comment.is_empty()) {
                 Some(comment) => format!("{} \"{comment}\"", event.text),
                 None => event.text.clone(),
@@ -92,7 +92,7 @@ mod tests {
              "title": "prod has fallen silent", "text": "prod has fallen silent"},
             {"id": "a9", "at": "2026-12-17T04:12:00+01:00", "kind": "change", "action": "group.put", "group": "prod",
              "title": "Created prod revision 7", "detail": "added part cut",
-             "text": "Created prod revision 7: added part cut", "by": "ada", "comment": "less\u{1b} noise"},
+             "text": "Created prod revision 7: added part cut", "actor": "ada", "comment": "less\u{1b} noise"},
         ]});
         insta::assert_snapshot!(rendered(VIEW, &serde_json::from_value(timeline).unwrap()));
     }

@@ -130,7 +130,7 @@ async fn agents_without_a_rollback_target_are_stranded_until_they_get_another_ve
     assert_eq!(ended["reason"], "rolled back by operator; 4 agents could not return and keep the version");
     let event = app.get("/timeline?kind=rollout").await.ok(200)["items"][0].take();
     assert_eq!([&event["action"], &event["severity"]], ["rollout.failed", "error"]);
-    assert_eq!(event["by"], Value::Null);
+    assert_eq!(event["actor"], Value::Null);
     assign(&app, "a: 2\n").await;
     assert_eq!(agents_of_incident(&app, "stranded").await, None);
 }

@@ -32,7 +32,7 @@ fn progress(bulk: &Bulk) -> BulkProgress {
 pub(crate) fn summarize(fleet: &Fleet, dispatch: &Dispatch) -> DispatchSummary {
     let counts = dispatch.counts;
     let bulk = dispatch.target.bulk();
-    let (state, finished_at) = match dispatch.state {
+    let (state, ended_at) = match dispatch.state {
         DispatchState::Expanding { .. } | DispatchState::Active => (rest::DispatchState::Active, None),
         DispatchState::Done { finished_at, .. } => (rest::DispatchState::Done, Some(rfc3339(finished_at))),
     };
@@ -50,7 +50,7 @@ pub(crate) fn summarize(fleet: &Fleet, dispatch: &Dispatch) -> DispatchSummary {
         created_by: dispatch.created_by.clone(),
         expanding: matches!(dispatch.state, DispatchState::Expanding { .. }),
         expires_at: rfc3339(dispatch.expires_at_wall),
-        finished_at,
+        ended_at,
         id: dispatch.id.to_string(),
         state,
         target: target_body(fleet, &dispatch.target),
@@ -127,7 +127,7 @@ pub(crate) fn describe_delivery(view: &View, delivery: &Delivery) -> rest::Deliv
         agent: delivery.agent,
         agent_name: agent_name(&view.fleet, delivery.agent),
         error: delivery_error(&delivery.state),
-        finished_at: delivery.finished_at.map(rfc3339),
+        ended_at: delivery.finished_at.map(rfc3339),
         owner_node: owner.map(|node| node.0),
         queued_at: rfc3339(delivery.queued_at),
         sent_at: delivery.sent_at.map(rfc3339),

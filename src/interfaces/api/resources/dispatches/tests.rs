@@ -30,7 +30,7 @@ async fn restart_of_one_agent_is_accepted_with_a_location() {
         "created_at": "2023-11-14T22:13:20.000Z",
         "created_by": "operator",
         "expires_at": "2023-11-14T23:13:20.000Z",
-        "finished_at": null,
+        "ended_at": null,
         "deliveries": [{
             "agent": uid,
             "agent_name": "host-1",
@@ -38,7 +38,7 @@ async fn restart_of_one_agent_is_accepted_with_a_location() {
             "owner_node": 1,
             "queued_at": "2023-11-14T22:13:20.000Z",
             "sent_at": null,
-            "finished_at": null,
+            "ended_at": null,
             "error": null,
         }],
         "continue": null,

@@ -276,7 +276,7 @@ fn to_body(fleet: &Fleet, notification: &Notification) -> rest::Notification {
         failure: failure
             .as_ref()
             .map(|failure| NotificationFailure { since: rfc3339(failure.since), error: Arc::clone(&failure.error) }),
-        changed_at: rfc3339(notification.changed_at),
-        changed_by: Arc::clone(&notification.changed_by),
+        updated_at: rfc3339(notification.changed_at),
+        updated_by: Arc::clone(&notification.changed_by),
     }
 }

@@ -175,8 +175,8 @@ fn describe(fleet: &Fleet, package: &Package, holders: &Holders) -> rest::Packag
             sha256: sha256.to_string(),
             signers: signatures.map(|signature| signature.key.to_string()).collect(),
             nodes: holders.as_ref().map(|all| all.get(&sha256).into_iter().flatten().map(|node| node.0).collect()),
-            added_at: rfc3339(file.added_at),
-            added_by: file.added_by.clone(),
+            created_at: rfc3339(file.added_at),
+            created_by: file.added_by.clone(),
         }
     });
     let (name, version) = package.id.split_once('@').unwrap_or_default();

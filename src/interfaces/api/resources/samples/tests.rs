@@ -203,6 +203,6 @@ async fn the_timeline_of_a_group_has_its_samples() {
     site.place_taps().await;
     site.take(json!({})).await.ok(201);
     let event = site.app.get("/timeline?group=prod").await.ok(200)["items"][0].take();
-    assert_eq!([&event["action"], &event["group"], &event["by"]], ["sample.take", "prod", "operator"]);
+    assert_eq!([&event["action"], &event["group"], &event["actor"]], ["sample.take", "prod", "operator"]);
     assert_eq!(event["text"], "Took a sample of prod");
 }

@@ -73,7 +73,7 @@ async fn a_blocked_revision_is_a_warning_without_an_author() {
     assert_eq!([&event["action"], &event["severity"]], ["group.block", "warning"]);
     assert_eq!(event["title"], "A gate has blocked prod revision 1");
     assert!(event["detail"].as_str().unwrap().contains("1 agent failed"), "{event}");
-    assert_eq!(event["by"], Value::Null);
+    assert_eq!(event["actor"], Value::Null);
 }
 
 #[tokio::test]
@@ -92,7 +92,7 @@ async fn secrets_are_redacted_and_only_the_audit_has_states_and_addresses() {
 
     for role in ["viewer", "operator", "admin"] {
         let events = items(&app, role, "/timeline").await;
-        assert_eq!([&events[0]["text"], &events[0]["by"]], ["Changed who belongs to lab", "operator"]);
+        assert_eq!([&events[0]["text"], &events[0]["actor"]], ["Changed who belongs to lab", "operator"]);
         let text = Value::from(events).to_string();
         assert!(text.contains("incident.opened") && text.contains("password=[REDACTED]"), "{role}: {text}");
         for hidden in ["hunter22", "api_key", "env=", address] {
@@ -121,7 +121,7 @@ async fn skipping_the_approval_of_many_groups_is_recorded_for_each() {
         let events = items(&app, "viewer", &format!("/timeline?group={name}")).await;
         let skips: Vec<_> = events.iter().filter(|event| event["action"] == "change.skip_approval").collect();
         assert_eq!(skips.len(), 1, "{name}: {events:?}");
-        assert_eq!([&skips[0]["by"], &skips[0]["comment"]], ["admin", "outage"]);
+        assert_eq!([&skips[0]["actor"], &skips[0]["comment"]], ["admin", "outage"]);
         assert!(skips[0]["text"].as_str().unwrap().contains(name.as_str()), "{name}: {events:?}");
     }
     let records = items(&app, "admin", "/audit?action=change.skip_approval").await;

@@ -33,7 +33,7 @@ fn new_event(id: String, at: String, kind: EventKind, action: Arc<str>, wording:
         title,
         detail,
         severity: None,
-        by: None,
+        actor: None,
         comment: None,
         revision_number: None,
         rollout: None,
@@ -167,7 +167,7 @@ pub(super) fn of_record(record: &AuditRecord, is_for_team: bool) -> Option<Timel
     Some(TimelineEvent {
         group: if subject.groups.len() == 1 { subject.groups.first().cloned() } else { None },
         severity: action.and_then(severity_of),
-        by: has_actor.then(|| Arc::clone(subject.revision_created_by.as_ref().unwrap_or(&record.actor))),
+        actor: has_actor.then(|| Arc::clone(subject.revision_created_by.as_ref().unwrap_or(&record.actor))),
         comment: comment.map(|text| ampora_redact::text(text).into_owned()),
         revision_number: subject.revision.as_ref().map(|revision| revision.number),
         rollout: subject.rollout.map(|id| id.to_string()),

@@ -53,7 +53,7 @@ impl TimelineFilter {
 
     /// Returns `true` if an event has a wanted kind and the wanted text.
     pub(super) fn accepts(&self, event: &TimelineEvent) -> bool {
-        let texts = [Some(&*event.text), event.by.as_deref(), event.group.as_deref(), event.comment.as_deref()];
+        let texts = [Some(&*event.text), event.actor.as_deref(), event.group.as_deref(), event.comment.as_deref()];
         let has_text = |wanted: &String| texts.iter().flatten().any(|text| text.to_lowercase().contains(wanted));
         self.kinds.contains(&event.kind) && self.text.as_ref().is_none_or(has_text)
     }

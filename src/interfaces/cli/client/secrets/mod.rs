@@ -191,7 +191,7 @@ fn secret_text(secret: &Secret, options: &RenderOptions) -> String {
         ("version", version_text(secret)),
         ("hosts", hosts_text(secret)),
         ("used by", users_text(secret)),
-        ("changed", format!("{} by {}", age(&secret.changed_at, options.now), cell(&secret.changed_by))),
+        ("changed", format!("{} by {}", age(&secret.updated_at, options.now), cell(&secret.updated_by))),
     ]);
     card(&lines) + &effect_text(secret.effect.as_ref(), secret.dry_run)
 }
@@ -208,8 +208,8 @@ fn table(secrets: &[Secret], options: &RenderOptions) -> String {
         .column("VERSION", version_text)
         .column("HOSTS", hosts_text)
         .column("USED BY", users_text)
-        .column("CHANGED", |secret| age(&secret.changed_at, options.now))
-        .wide("BY", |secret| &secret.changed_by)
+        .column("CHANGED", |secret| age(&secret.updated_at, options.now))
+        .wide("BY", |secret| &secret.updated_by)
         .render("there are no secrets: store one with `ampora secrets put NAME`")
 }
 
@@ -252,8 +252,8 @@ mod tests {
             hosts: vec!["otlp.example.com".into()],
             lost: false,
             created_at: A_MINUTE_AGO.to_owned(),
-            changed_at: A_MINUTE_AGO.to_owned(),
-            changed_by: "ann".into(),
+            updated_at: A_MINUTE_AGO.to_owned(),
+            updated_by: "ann".into(),
             used_by: vec![user("edge", &[3]), user("prod", &[2, 3])],
             dry_run: None,
             effect: None,

@@ -116,7 +116,7 @@ async fn opening_a_stage_and_pausing_at_a_gate_are_in_the_timeline() {
     ] {
         let event = &timeline["items"][index];
         assert_eq!([&event["action"], &event["severity"]], [action, severity]);
-        assert_eq!([&event["by"], &event["rollout"]], [&Value::Null, &rollout["id"]]);
+        assert_eq!([&event["actor"], &event["rollout"]], [&Value::Null, &rollout["id"]]);
         assert!(event["text"].as_str().unwrap().starts_with(text), "{event}");
     }
 }

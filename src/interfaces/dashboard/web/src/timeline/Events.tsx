@@ -77,7 +77,7 @@ const isOngoing = ({ incident }: TimelineEvent, open: Incident[]) =>
   incident !== null && !incident.until && open.some(({ id }) => id === incident.id)
 
 function Row({ event, ongoing }: { event: TimelineEvent; ongoing: boolean }) {
-  const { at, kind, group, title, detail, severity, by, comment, incident, change_request } = event
+  const { at, kind, group, title, detail, severity, actor, comment, incident, change_request } = event
   const [isOpen, setOpen] = useState(false)
   const tone = severity && TONES[severity]
   const KindIcon = change_request ? IconGitPullRequest : (ICONS[kind] ?? IconCircleDashed)
@@ -104,7 +104,7 @@ function Row({ event, ongoing }: { event: TimelineEvent; ongoing: boolean }) {
             </span>
             {comment && <q>{comment}</q>}
           </span>
-          <span className="quiet clip">{by}</span>
+          <span className="quiet clip">{actor}</span>
           <IconChevronRight size={14} aria-hidden />
         </summary>
         {isOpen && <Details event={event} />}
@@ -115,7 +115,7 @@ function Row({ event, ongoing }: { event: TimelineEvent; ongoing: boolean }) {
 
 /** The diff of an event, and the links to everything that it concerns. */
 function Details({ event }: { event: TimelineEvent }) {
-  const { at, kind, group, by, revision_number, rollout, change_request, incident, version: saved } = event
+  const { at, kind, group, actor, revision_number, rollout, change_request, incident, version: saved } = event
   const exists = useQuery(groupsQuery()).data?.some(({ name }) => name === group)
   return (
     <div className={classes.details}>
@@ -141,9 +141,9 @@ function Details({ event }: { event: TimelineEvent }) {
             Show agents
           </Link>
         )}
-        {by && (
-          <Link className="link" to="/timeline" search={{ text: by, range: '7d' }}>
-            Show what {by} did
+        {actor && (
+          <Link className="link" to="/timeline" search={{ text: actor, range: '7d' }}>
+            Show what {actor} did
           </Link>
         )}
       </p>

@@ -84,7 +84,7 @@ const GroupLead = ({ group }: { group: Group }) => (
     {teamText(group) && <span>{teamText(group)}</span>}
     {group.approval !== 'none' && <span>{APPROVALS[group.approval]?.label.toLowerCase()}</span>}
     <span>
-      changed <Clock at={group.changed_at} /> by {group.changed_by}
+      changed <Clock at={group.updated_at} /> by {group.updated_by}
     </span>
     <OwnedBy source={group.source} />
   </div>

@@ -32,7 +32,7 @@ export function Variables({ group }: { group: Group }) {
               </dd>
             </div>
           ))}
-          {secrets.map(({ name, changed_at }) => (
+          {secrets.map(({ name, updated_at }) => (
             <div key={`secret.${name}`}>
               <dt className="clip" title={name}>
                 <Link to="/configurations" search={{ tab: 'secrets', text: name }}>
@@ -40,7 +40,7 @@ export function Variables({ group }: { group: Group }) {
                 </Link>
               </dt>
               <dd className="clip">
-                Secret, changed <Time at={changed_at} />
+                Secret, changed <Time at={updated_at} />
               </dd>
             </div>
           ))}

@@ -63,13 +63,13 @@ function useView() {
   }
 }
 
-const recordOf = ({ at, kind, action, group, text, by, comment }: TimelineEvent) => ({
+const recordOf = ({ at, kind, action, group, text, actor, comment }: TimelineEvent) => ({
   Time: at,
   Kind: kind,
   Action: action,
   Group: group,
   Event: text,
-  By: by,
+  By: actor,
   Comment: comment,
 })
 

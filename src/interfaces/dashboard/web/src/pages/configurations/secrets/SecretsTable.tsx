@@ -42,7 +42,7 @@ interface RowProps extends Omit<Props, 'secrets'> {
 }
 
 function Row({ secret, showsTeam, open, onEdit, onDelete }: RowProps) {
-  const { name, version, hosts, lost, used_by, changed_at, changed_by } = secret
+  const { name, version, hosts, lost, used_by, updated_at, updated_by } = secret
   // A group that is rolling out the current value still has an earlier one.
   const users = used_by.map(({ group, versions }) => ({ group, version: versions[0] ?? version }))
   // The secrets of two teams can have the same name.
@@ -74,7 +74,7 @@ function Row({ secret, showsTeam, open, onEdit, onDelete }: RowProps) {
         ))}
       </td>
       <td className="quiet">
-        <Time at={changed_at} /> by {changed_by}
+        <Time at={updated_at} /> by {updated_by}
       </td>
       <td>
         <RoleButton needs="operator" variant="subtle" aria-label={`Change ${name}`} onClick={() => onEdit(secret)}>
