@@ -218,7 +218,7 @@ fn c_288_secrets_are_never_exposed() {
     }
     server.revoke_enrollment(&id);
     let audit = server.get("/audit").to_string();
-    for action in ["token.create", "enrollment_token.create", "enrollment_token.delete"] {
+    for action in ["token.create", "enrollment_token.create", "enrollment_token.revoke"] {
         assert!(audit.contains(action), "{audit}");
     }
     outputs.push(audit);

@@ -85,11 +85,14 @@ fn renamed_action(old_name: &str) -> Option<AuditAction> {
     Some(match old_name {
         "change.emergency" => AuditAction::ChangeSkipApproval,
         "change.now" => AuditAction::ChangeSkipPlan,
+        "enrollment_token.delete" => AuditAction::EnrollmentTokenRevoke,
         "group.lift" => AuditAction::GroupRetry,
         "group.quarantine" => AuditAction::GroupBlock,
         "group.revert" => AuditAction::GroupRollback,
+        "join_token.delete" => AuditAction::JoinTokenRevoke,
         "snapshot.read" => AuditAction::BackupDownload,
         "snapshot.take" => AuditAction::BackupCreate,
+        "token.delete" => AuditAction::TokenRevoke,
         _ => return None,
     })
 }

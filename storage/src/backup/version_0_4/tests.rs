@@ -152,3 +152,18 @@ fn the_subject_of_a_changed_group_has_the_present_names_of_its_fields() {
         ]
     );
 }
+
+#[test]
+fn the_subject_has_the_present_name_of_an_action_on_a_backup_or_a_token() {
+    let Row::Audit(record) = sample("audit_records.0") else { panic!() };
+    for (old, present) in [
+        ("snapshot.take", "backup.create"),
+        ("snapshot.read", "backup.download"),
+        ("token.delete", "token.revoke"),
+        ("enrollment_token.delete", "enrollment_token.revoke"),
+        ("join_token.delete", "join_token.revoke"),
+    ] {
+        let subject = audit::subject_of(&AuditRecord { action: old.into(), ..AuditRecord::clone(&record) });
+        assert_eq!(subject.renamed_action.as_deref(), Some(present));
+    }
+}

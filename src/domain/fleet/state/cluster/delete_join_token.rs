@@ -27,7 +27,7 @@ impl Command for DeleteJoinToken {
         let token = fleet.join_tokens.get(id);
         let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
         let before = Json::from(&**token);
-        cx.audit(AuditAction::JoinTokenDelete, id, before, Json::Null);
+        cx.audit(AuditAction::JoinTokenRevoke, id, before, Json::Null);
         fleet.join_tokens.remove(cx, id);
         Ok(())
     }

@@ -26,7 +26,7 @@ impl Command for DeleteEnrollmentToken {
         let token = fleet.enrollment_token(id);
         let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
         let before = Json::from(&**token);
-        cx.audit_in(token.team(), AuditAction::EnrollmentTokenDelete, id, before, Json::Null);
+        cx.audit_in(token.team(), AuditAction::EnrollmentTokenRevoke, id, before, Json::Null);
         fleet.remove_enrollment_token(cx, id);
         Ok(())
     }

@@ -39,7 +39,7 @@ impl Command for DeleteToken {
         if is_cluster_admin(&token) && !fleet.tokens().any(|other| is_replacement(other)) {
             return Err(Rejection::LastAdminToken);
         }
-        cx.audit_in(token.team.as_ref(), AuditAction::TokenDelete, id, Json::from(&*token), Json::Null);
+        cx.audit_in(token.team.as_ref(), AuditAction::TokenRevoke, id, Json::from(&*token), Json::Null);
         fleet.remove_token(cx, &token);
         Ok(())
     }

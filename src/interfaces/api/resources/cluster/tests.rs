@@ -85,7 +85,7 @@ async fn join_tokens_are_listed_without_secrets_and_revoked() {
     assert_eq!(revoke().await.status, 204);
     assert_eq!(list().await, json!([]));
     revoke().await.problem(404, "token_not_found");
-    assert_eq!(app.audit_count("join_token.delete").await, 1);
+    assert_eq!(app.audit_count("join_token.revoke").await, 1);
 }
 
 #[tokio::test]

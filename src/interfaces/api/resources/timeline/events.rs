@@ -55,7 +55,7 @@ fn kind_of(action: AuditAction) -> EventKind {
         AgentForget | AgentLabel | AgentResetCredential | AgentRevoke | AgentStreamLogs | DispatchCancel
         | DispatchCreate => EventKind::Agent,
         NodeDemote | NodeJoin | NodePromote | NodeRemove | NodeDown | NodeUp | LeaderTransfer | ClusterRecover
-        | ClusterRestore | FeatureLevelSet | JoinTokenCreate | JoinTokenDelete | BackupSave | BackupCreate
+        | ClusterRestore | FeatureLevelSet | JoinTokenCreate | JoinTokenRevoke | BackupSave | BackupCreate
         | RegionAccept | RegionAdd | RegionInvite | RegionRemove | RegionRevoke | RegionSendVersion => {
             EventKind::Cluster
         }

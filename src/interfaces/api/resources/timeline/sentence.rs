@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn the_states_add_details() {
         assert_eq!(text("group.put", Some([json!({}), json!({})]), None), "changed group prod");
-        assert_eq!(text("token.delete", None, None), "revoked API token prod");
+        assert_eq!(text("token.revoke", None, None), "revoked API token prod");
         let restart = json!({"action": "restart", "target": {"eligible": 2}});
         for (action, before, after, expected) in [
             ("group.put", runs(1), runs(2), "assigned edge@2 to prod"),
@@ -116,7 +116,7 @@ mod tests {
             ("group.put", json!({}), json!({"temporary_parts": [{}]}), "changed the temporary parts of prod"),
             ("group.put", Value::Null, runs(2), "created group prod"),
             ("group.block", runs(2), Value::Null, "edge@2 was blocked in prod"),
-            ("token.delete", json!({"name": "ci"}), Value::Null, "revoked API token ci"),
+            ("token.revoke", json!({"name": "ci"}), Value::Null, "revoked API token ci"),
             ("dispatch.create", Value::Null, restart, "sent a restart to 2 agents"),
         ] {
             assert_eq!(text(action, Some([before, after]), None), expected);

@@ -176,7 +176,7 @@ fn a_revoked_join_token_admits_no_nodes() {
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2));
     let delete = Proposal::DeleteJoinToken(DeleteJoinToken { id: "a".into() });
     let applied = log.apply(delete.clone().by_operator("192.0.2.7".into()));
-    assert_eq!(&*audit_record(&applied).unwrap().action, "join_token.delete");
+    assert_eq!(&*audit_record(&applied).unwrap().action, "join_token.revoke");
     let late = log.outcome(redeem("a", peer(0, 3)));
     assert_eq!(late, rejected(Rejection::JoinTokenUnknown));
     assert!(log.fleet.peer(SECOND).is_some(), "nodes that joined stay members");
