@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ampora_api_types::agents::ConfigCondition;
-use ampora_api_types::cluster::{MemberRole, SHOW_CLUSTER};
+use ampora_api_types::cluster::{NodeRole, SHOW_CLUSTER};
 use ampora_api_types::endpoint::Call;
 use ampora_api_types::join::{CREATE_JOIN_TOKEN, NewJoinToken};
 use ampora_api_types::summary::SHOW_SUMMARY;
@@ -144,7 +144,7 @@ impl Cluster {
     pub(crate) async fn wait_until_healthy(&self, agents: usize) -> anyhow::Result<()> {
         self.wait_for(SHOW_SUMMARY.call(), |summary| summary.agents.healthy == agents).await?;
         self.wait_for(SHOW_CLUSTER.call(), |view| {
-            view.nodes.iter().filter(|node| node.role == MemberRole::Voter && node.live).count() == self.nodes.len()
+            view.nodes.iter().filter(|node| node.role == NodeRole::Voter && node.live).count() == self.nodes.len()
         })
         .await
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ampora_api_types::cluster::{Cluster, MemberRole};
+use ampora_api_types::cluster::{Cluster, NodeRole};
 use ampora_api_types::join::{CREATE_JOIN_TOKEN, NewJoinToken};
 use ampora_simulate::SimulatedFleet;
 use ampora_test_kit::{Node, Signal, Stopwatch, requests};
@@ -63,7 +63,7 @@ impl Testbed {
         testbed.start(3).await?;
         testbed
             .wait_for_cluster(1, "three voters", |cluster| {
-                let voters = cluster.nodes.iter().filter(|node| node.role == MemberRole::Voter);
+                let voters = cluster.nodes.iter().filter(|node| node.role == NodeRole::Voter);
                 voters.count() == 3 && cluster.nodes.iter().all(|node| node.live)
             })
             .await?;

@@ -22,7 +22,7 @@ use ampora_base::tasks::heavy;
 use ampora_cluster::token::DecodedJoinToken;
 use ampora_cluster::{JoinError, JoiningNode, KeySharing, Peering, PendingMove};
 use ampora_fleet::proposal::{Origin, Proposal};
-use ampora_fleet::records::{AuditRecord, MemberRole};
+use ampora_fleet::records::{AuditRecord, NodeRole};
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_history::reader::HistoryReader;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
@@ -420,7 +420,7 @@ impl Backend for NodeBackend {
         self.apply_member_step(step).boxed()
     }
 
-    fn wait_for_role(&self, node: NodeId, role: MemberRole) -> BoxFuture<'_, bool> {
+    fn wait_for_role(&self, node: NodeId, role: NodeRole) -> BoxFuture<'_, bool> {
         ampora_cluster::wait_for_role(self.consensus(), node, role).boxed()
     }
 

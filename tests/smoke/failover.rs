@@ -1,6 +1,6 @@
 //! Tests that a cluster of three nodes survives the loss of its leader, and changes of its membership.
 
-use ampora_api_types::cluster::MemberRole;
+use ampora_api_types::cluster::NodeRole;
 use ampora_api_types::groups::LIST_GROUPS;
 use ampora_test_kit::{Cluster, NEXT_WRITE_WITHIN};
 
@@ -48,7 +48,7 @@ fn check_demotion_and_promotion(cluster: &Cluster) {
     let other = cluster.other_node(leader);
     let printed = cluster[leader].run(&["cluster", "demote", &other.to_string()]);
     assert!(printed.contains(&format!("learners  {other}")), "{printed}");
-    cluster[leader].until_member(other, "the node is a learner", |node| node.role == MemberRole::Learner);
+    cluster[leader].until_member(other, "the node is a learner", |node| node.role == NodeRole::Learner);
     let printed = cluster[leader].run(&["cluster", "promote", &other.to_string()]);
     assert!(printed.contains("voters    1, 2, 3"), "{printed}");
     let printed = cluster[leader].run(&["cluster", "transfer-leader", &other.to_string()]);

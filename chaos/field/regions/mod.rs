@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ampora_api_types::client::CallError;
-use ampora_api_types::cluster::{MemberRole, SHOW_CLUSTER};
+use ampora_api_types::cluster::{NodeRole, SHOW_CLUSTER};
 use ampora_api_types::endpoint::Call;
 use ampora_api_types::join::{CREATE_JOIN_TOKEN, NewJoinToken};
 use ampora_api_types::regions::{
@@ -116,7 +116,7 @@ impl Region {
 
     async fn until_three_voters(&self) -> anyhow::Result<Duration> {
         self.until(SHOW_CLUSTER.call(), |cluster| {
-            cluster.nodes.iter().filter(|node| node.role == MemberRole::Voter && node.live).count() == 3
+            cluster.nodes.iter().filter(|node| node.role == NodeRole::Voter && node.live).count() == 3
         })
         .await
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ampora_api_types::cluster::{ClusterNode, MemberRole};
+use ampora_api_types::cluster::{ClusterNode, NodeRole};
 use ampora_test_kit::Stopwatch;
 use anyhow::Context;
 
@@ -51,7 +51,7 @@ pub(crate) async fn add_learner_under_load(testbed: &mut Testbed) -> anyhow::Res
     let ready_after = began.elapsed();
     let leader = testbed.leader().await?;
     let is_up_to_date_learner =
-        |node: &ClusterNode| node.id == 4 && node.live && node.role == MemberRole::Learner && node.lag == Some(0);
+        |node: &ClusterNode| node.id == 4 && node.live && node.role == NodeRole::Learner && node.lag == Some(0);
     testbed
         .wait_for_cluster(leader, "an up-to-date learner", |seen| seen.nodes.iter().any(is_up_to_date_learner))
         .await?;

@@ -13,7 +13,7 @@ endpoints! {
     /// Get the cluster status
     SHOW_CLUSTER = GET "/api/v1/cluster" query(NoQuery) -> Cluster;
     /// Promote or demote a member
-    SET_MEMBER_ROLE = POST "/api/v1/cluster/members" body(NewMemberRole) -> Membership;
+    SET_MEMBER_ROLE = POST "/api/v1/cluster/members" body(NewNodeRole) -> Membership;
     /// Remove a node permanently
     REMOVE_MEMBER = DELETE "/api/v1/cluster/members/{id}" -> Membership;
     /// Transfer leadership
@@ -28,7 +28,7 @@ endpoints! {
 
 named_enum! {
     /// Whether a member votes.
-    MemberRole {
+    NodeRole {
         Voter = "voter",
         Learner = "learner",
     }
@@ -92,7 +92,7 @@ pub struct ClusterNode {
     pub name: Arc<str>,
     pub opamp_address: Arc<str>,
     pub peer_address: Option<Arc<str>>,
-    pub role: MemberRole,
+    pub role: NodeRole,
     /// The number of agent sessions that the node owns.
     pub sessions: usize,
     pub version: Arc<str>,
@@ -101,9 +101,9 @@ pub struct ClusterNode {
 /// A request to change a member's role.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct NewMemberRole {
+pub struct NewNodeRole {
     pub node_id: u64,
-    pub role: MemberRole,
+    pub role: NodeRole,
 }
 
 /// The voters and learners of the cluster.

@@ -21,7 +21,7 @@ use ampora_fleet::proposal::{
     Entry, Initialize, NodeBatch, Origin, Proposal, ProposerKind, PutToken, RegisterNode, SessionOp,
 };
 use ampora_fleet::records::{
-    AgentUpdate, AuditRecord, ConfigReport, ConfigStatus, DescriptionFields, LabelFields, MemberRole, ReleaseReason,
+    AgentUpdate, AuditRecord, ConfigReport, ConfigStatus, DescriptionFields, LabelFields, NodeRole, ReleaseReason,
     Role, Token, Transport,
 };
 use ampora_fleet::rows::{Row, RowKey};
@@ -258,7 +258,7 @@ impl Backend for MemoryBackend {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn wait_for_role(&self, node: NodeId, role: MemberRole) -> BoxFuture<'_, bool> {
+    fn wait_for_role(&self, node: NodeId, role: NodeRole) -> BoxFuture<'_, bool> {
         Box::pin(std::future::ready(self.apply_role(node, role)))
     }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ampora_fleet::records::MemberRole;
+use ampora_fleet::records::NodeRole;
 use ampora_fleet::state::Fleet;
 use ampora_ids::NodeId;
 use ampora_raft::{Consensus, MemberStep, RaftStatus};
@@ -51,11 +51,11 @@ impl MembershipTracker {
 }
 
 /// Waits until a member has `role`. Returns `false` on timeout.
-pub async fn wait_for_role(consensus: &Consensus, node: NodeId, role: MemberRole) -> bool {
+pub async fn wait_for_role(consensus: &Consensus, node: NodeId, role: NodeRole) -> bool {
     let mut waited = Duration::ZERO;
     loop {
         let status = consensus.status();
-        if status.voters.contains(&node) == (role == MemberRole::Voter) {
+        if status.voters.contains(&node) == (role == NodeRole::Voter) {
             return true;
         }
         if waited >= ROLE_CHANGE_TIMEOUT {

@@ -12,7 +12,7 @@ use ampora_base::entropy;
 use ampora_base::observability::log_limiter::FOR_TEN_SECONDS;
 use ampora_fleet::outcome::Outcome;
 use ampora_fleet::proposal::{CreateJoinToken, Proposal, RemoveNode, SetMemberRole};
-use ampora_fleet::records::{JoinToken, MemberRole};
+use ampora_fleet::records::{JoinToken, NodeRole};
 use ampora_raft::Consensus;
 use ampora_time::Clock;
 use futures_util::future::join_all;
@@ -159,8 +159,8 @@ pub async fn prepare_admission(consensus: &Consensus, key: KeyHash, address: &st
             return Err(format!("node {node} has this address and is still live"));
         }
         current.check_removal(node, &format!("replacing node {node}")).map_err(|error| error.to_string())?;
-        let role = MemberRole::Learner;
-        let before = if current.voters.contains(&node) { MemberRole::Voter } else { role };
+        let role = NodeRole::Learner;
+        let before = if current.voters.contains(&node) { NodeRole::Voter } else { role };
         commit(consensus, address, Proposal::SetMemberRole(SetMemberRole { node, before, role })).await?;
         if !wait_for_role(consensus, node, role).await {
             return Err(format!("node {node} has not stopped voting yet"));

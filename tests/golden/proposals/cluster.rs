@@ -5,7 +5,7 @@ use ampora_fleet::proposal::{
     LeaveNode, NoteClock, NoteProgress, NoteVersionRead, Proposal, PutPeer, RedeemJoinToken, ReleaseLease, RemoveNode,
     SetFeatureLevel, SetMemberRole, Tick, TransferLeader,
 };
-use ampora_fleet::records::{JoinToken, MemberRole, Peer};
+use ampora_fleet::records::{JoinToken, NodeRole, Peer};
 use ampora_ids::{DispatchId, Epoch, Fence, NodeId};
 use ampora_storage::codec::{EnvelopeKind, decode, encode};
 use ampora_time::{DeadlineTime, WallTime};
@@ -63,7 +63,7 @@ pub(super) fn proposals() -> Vec<Proposal> {
 /// configuration version.
 fn operator_requests() -> Vec<Proposal> {
     let (node, term) = (NodeId(2), 300);
-    let (voter, learner) = (MemberRole::Voter, MemberRole::Learner);
+    let (voter, learner) = (NodeRole::Voter, NodeRole::Learner);
     let set_role = |before, role| Proposal::SetMemberRole(SetMemberRole { node, before, role });
     let transfer_leader = |before, to| Proposal::TransferLeader(TransferLeader { before, to, term });
     let note_read = |compared_with| {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ampora_api_types::agents::{Agent, ConfigStatus, SHOW_AGENT};
 use ampora_api_types::audit::{AuditItem, AuditQuery, AuditRecord, LIST_AUDIT};
-use ampora_api_types::cluster::{Cluster, ClusterNode, MemberRole, SHOW_CLUSTER};
+use ampora_api_types::cluster::{Cluster, ClusterNode, NodeRole, SHOW_CLUSTER};
 use ampora_api_types::dispatches::{Dispatch, DispatchState, SHOW_DISPATCH};
 use ampora_api_types::groups::{Group, LIST_GROUPS, PutGroup, SHOW_GROUP};
 use ampora_api_types::join::{CREATE_JOIN_TOKEN, NewJoinToken};
@@ -212,8 +212,7 @@ impl Api {
     #[track_caller]
     pub fn wait_for_three_voters(&self) {
         self.until_cluster("three live voters", |cluster| {
-            cluster.quorum
-                && cluster.nodes.iter().filter(|node| node.role == MemberRole::Voter && node.live).count() == 3
+            cluster.quorum && cluster.nodes.iter().filter(|node| node.role == NodeRole::Voter && node.live).count() == 3
         });
     }
 }

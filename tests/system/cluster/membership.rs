@@ -4,8 +4,8 @@
 //! that would lose the quorum are rejected with an explanation.
 
 use ampora_api_types::cluster::{
-    MemberRole, Membership, NewFeatureLevel, NewLeader, NewMemberRole, REMOVE_MEMBER, SET_FEATURE_LEVEL,
-    SET_MEMBER_ROLE, TRANSFER_LEADER,
+    Membership, NewFeatureLevel, NewLeader, NewNodeRole, NodeRole, REMOVE_MEMBER, SET_FEATURE_LEVEL, SET_MEMBER_ROLE,
+    TRANSFER_LEADER,
 };
 use ampora_api_types::endpoint::Call;
 use ampora_api_types::problem::Code;
@@ -28,8 +28,8 @@ fn keyed<R: DeserializeOwned + Send, Q, B>(node: &Node, call: &Call<R, Q, B>, ke
     reply.body
 }
 
-fn set_role(node_id: u64, role: MemberRole) -> Call<Membership, (), NewMemberRole> {
-    SET_MEMBER_ROLE.call().body(&NewMemberRole { node_id, role })
+fn set_role(node_id: u64, role: NodeRole) -> Call<Membership, (), NewNodeRole> {
+    SET_MEMBER_ROLE.call().body(&NewNodeRole { node_id, role })
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
     let demoted = cluster.other_node(leader);
     // sent to the node itself, twice with the same key
     for _ in 0..2 {
-        assert_eq!(keyed(&cluster[demoted], &set_role(demoted, MemberRole::Learner), "once", 200).learners, [demoted]);
+        assert_eq!(keyed(&cluster[demoted], &set_role(demoted, NodeRole::Learner), "once", 200).learners, [demoted]);
     }
     let term = cluster[leader].cluster().term;
     cluster.kill(leader);
@@ -48,8 +48,8 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
     // the demoted node would be promoted before the new node; only its hold (the mark that an operator demoted it)
     // prevents that
     cluster.start(4, &[&cluster[leader].join_setting(1)]);
-    cluster[leader].until_member(4, "the new node is a voter", |node| node.role == MemberRole::Voter);
-    assert!(cluster[leader].cluster().nodes.iter().any(|node| node.id == demoted && node.role == MemberRole::Learner));
+    cluster[leader].until_member(4, "the new node is a voter", |node| node.role == NodeRole::Voter);
+    assert!(cluster[leader].cluster().nodes.iter().any(|node| node.id == demoted && node.role == NodeRole::Learner));
     let nodes = cluster[demoted].cluster().nodes;
     assert!(nodes.iter().filter(|node| node.held).map(|node| node.id).eq([demoted]), "{nodes:?}");
 
@@ -58,11 +58,11 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
     assert_eq!(*records[0].target, demoted.to_string());
     assert_eq!(records[0].before, json!({"held": false, "role": "voter"}));
     assert!(records[0].from.starts_with("127.0.0.") && !records[0].request_id.is_empty(), "{records:?}");
-    refusal(cluster[demoted].attempt(&set_role(leader, MemberRole::Learner), Some("once")), Code::IdempotencyKeyReused);
+    refusal(cluster[demoted].attempt(&set_role(leader, NodeRole::Learner), Some("once")), Code::IdempotencyKeyReused);
     // the cluster already has three voters, so the promotion is deferred until one of them is removed
-    keyed(&cluster[leader], &set_role(demoted, MemberRole::Voter), "back", 202);
+    keyed(&cluster[leader], &set_role(demoted, NodeRole::Voter), "back", 202);
     cluster[leader].run(&["cluster", "remove", "4"]);
-    cluster[leader].until_member(demoted, "the node is a voter again", |node| node.role == MemberRole::Voter);
+    cluster[leader].until_member(demoted, "the node is a voter again", |node| node.role == NodeRole::Voter);
     assert_eq!(cluster[leader].audit_of("node.promote").len(), 1);
 }
 
@@ -138,7 +138,7 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
     cluster[1].until_member(3, "node 3 has expired", |node| !node.live);
     let no_quorum = "3 voters, 2 live; demoting node 2 leaves 2 voters of which 1 is live: quorum needs 2";
     assert_refused(&cluster, &["demote", "2"], no_quorum);
-    let problem = refusal(cluster[1].try_call(&set_role(2, MemberRole::Learner)), Code::QuorumWouldBeLost);
+    let problem = refusal(cluster[1].try_call(&set_role(2, NodeRole::Learner)), Code::QuorumWouldBeLost);
     assert_eq!(problem.detail, no_quorum);
     assert_refused(&cluster, &["remove", "2"], "removing node 2 leaves 2 voters of which 1 is live: quorum needs 2");
     assert_refused(

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 /// The role of a member in consensus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MemberRole {
+pub enum NodeRole {
     /// Takes part in elections and decisions.
     Voter,
     /// Receives the log without voting.
     Learner,
 }
 
-impl MemberRole {
+impl NodeRole {
     /// The name in the REST API and the audit log.
     #[must_use]
     pub const fn as_str(self) -> &'static str {

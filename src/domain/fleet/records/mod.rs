@@ -102,7 +102,7 @@ pub use last_backup::LastBackup;
 pub use lease::Lease;
 pub use liveness::Liveness;
 pub use log_progress::LogProgress;
-pub use member_note::{MemberNote, MemberRole};
+pub use member_note::{MemberNote, NodeRole};
 pub use node::{FleetMeta, Node};
 pub use notice::{Notice, NoticeKind, Outbox, Subject};
 pub use notification::{MessageFormat, Notification, NotificationFailure, NotificationSettings};

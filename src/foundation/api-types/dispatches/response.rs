@@ -66,15 +66,15 @@ pub struct DispatchSummary {
     pub id: String,
     pub state: DispatchState,
     pub target: DispatchTarget,
-    /// The progress of a bulk dispatch: a dispatch for `agents` or `filter`, or a restart in batches.
+    /// The progress of a dispatch for `agents` or `filter`, or of a restart in batches.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub progress: Option<BulkProgress>,
-    /// The number of agents that a bulk dispatch could reach when it was requested.
+    pub progress: Option<DispatchProgress>,
+    /// The number of agents that a dispatch with `progress` could reach when it was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub eligible: Option<u32>,
-    /// The targeted agents that the bulk dispatch skipped, by reason.
+    /// The targeted agents that a dispatch with `progress` skipped, by reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub skipped: Option<Vec<SkippedAgents>>,
@@ -170,9 +170,9 @@ pub struct DispatchTarget {
     pub excepted: Option<u32>,
 }
 
-/// The progress of a bulk dispatch.
+/// The progress of a dispatch for a fixed set of agents.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct BulkProgress {
+pub struct DispatchProgress {
     /// The number of the current batch, or 0 before the first. Null if the dispatch has no batches.
     pub batch: Option<u32>,
     pub stopped: Option<DispatchStopReason>,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use ampora_cluster::peer::Reading;
 use ampora_fleet::proposal::{Origin, Proposal};
-use ampora_fleet::records::{AuditRecord, MemberRole, Transport};
+use ampora_fleet::records::{AuditRecord, NodeRole, Transport};
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
@@ -199,7 +199,7 @@ pub trait Backend: Send + Sync + 'static {
     fn change_membership(&self, step: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>>;
 
     /// Waits until a member has the given role. Returns `false` after a timeout of some seconds.
-    fn wait_for_role(&self, node: NodeId, role: MemberRole) -> BoxFuture<'_, bool>;
+    fn wait_for_role(&self, node: NodeId, role: NodeRole) -> BoxFuture<'_, bool>;
 
     /// Asks the leader for the replication progress of all members. Returns `None` on timeout.
     fn progress(&self) -> BoxFuture<'_, Option<Progress>>;

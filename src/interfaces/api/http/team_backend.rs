@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use ampora_fleet::proposal::{Origin, Proposal};
-use ampora_fleet::records::{AuditRecord, MemberRole};
+use ampora_fleet::records::{AuditRecord, NodeRole};
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
@@ -198,7 +198,7 @@ impl Backend for TeamBackend {
         Box::pin(ready(Err(ProposeError::Unavailable(NOT_FOR_TEAMS.to_owned()))))
     }
 
-    fn wait_for_role(&self, _: NodeId, _: MemberRole) -> BoxFuture<'_, bool> {
+    fn wait_for_role(&self, _: NodeId, _: NodeRole) -> BoxFuture<'_, bool> {
         Box::pin(ready(false))
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_fleet::proposal::{Origin, Proposal, PutPeer, RegisterNode};
-use ampora_fleet::records::{MemberRole, Peer};
+use ampora_fleet::records::{NodeRole, Peer};
 use ampora_fleet::state::Feature;
 use ampora_ids::{InstanceUid, NodeId};
 
@@ -73,14 +73,14 @@ impl MemoryBackend {
 
     /// Carries out a role change as the leader would. Returns `false` for a promotion that would leave an even number
     /// of voters.
-    pub(super) fn apply_role(&self, node: NodeId, role: MemberRole) -> bool {
+    pub(super) fn apply_role(&self, node: NodeId, role: NodeRole) -> bool {
         let (voters, _) = self.state.lock().cluster.members.clone().unwrap_or_default();
         let mut new_voters: BTreeSet<NodeId> = voters.into_iter().collect();
         match role {
-            MemberRole::Voter => new_voters.insert(node),
-            MemberRole::Learner => new_voters.remove(&node),
+            NodeRole::Voter => new_voters.insert(node),
+            NodeRole::Learner => new_voters.remove(&node),
         };
-        let is_allowed = role == MemberRole::Learner || !new_voters.len().is_multiple_of(2);
+        let is_allowed = role == NodeRole::Learner || !new_voters.len().is_multiple_of(2);
         if is_allowed {
             self.apply_step(MemberStep::SetVoters(new_voters));
         }

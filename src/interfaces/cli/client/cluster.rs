@@ -3,7 +3,7 @@
 mod change;
 pub(super) mod recover;
 
-use ampora_api_types::cluster::{Cluster, LIST_LEASES, LeaseList, MemberRole, SHOW_CLUSTER};
+use ampora_api_types::cluster::{Cluster, LIST_LEASES, LeaseList, NodeRole, SHOW_CLUSTER};
 use ampora_api_types::join::{DELETE_JOIN_TOKEN, JoinTokenList, LIST_JOIN_TOKENS};
 use ampora_text::pluralize;
 use clap::Subcommand;
@@ -104,8 +104,8 @@ pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Re
             tokens::revoke(context, DELETE_JOIN_TOKEN.at([&id]).request, &id, None).await
         }
         ClusterCommand::Join(args) => change::join(context, args).await,
-        ClusterCommand::Promote(args) => change::set_role(context, &args, MemberRole::Voter).await,
-        ClusterCommand::Demote(args) => change::set_role(context, &args, MemberRole::Learner).await,
+        ClusterCommand::Promote(args) => change::set_role(context, &args, NodeRole::Voter).await,
+        ClusterCommand::Demote(args) => change::set_role(context, &args, NodeRole::Learner).await,
         ClusterCommand::Remove(args) => change::remove(context, &args).await,
         ClusterCommand::TransferLeader { node } => change::transfer_leader(context, node).await,
         ClusterCommand::Leases(args) => {
@@ -199,7 +199,7 @@ pub(super) fn leader_text(cluster: &Cluster) -> String {
     if let Some(id) = leader(cluster) {
         return format!("node {id}");
     }
-    let voters: Vec<_> = cluster.nodes.iter().filter(|node| node.role == MemberRole::Voter).collect();
+    let voters: Vec<_> = cluster.nodes.iter().filter(|node| node.role == NodeRole::Voter).collect();
     let live_count = voters.iter().filter(|node| node.live).count();
     let quorum_size = voters.len() / 2 + 1;
     if live_count < quorum_size {
@@ -231,7 +231,7 @@ pub(super) mod tests {
             name: format!("n{id}").into(),
             opamp_address: format!("n{id}:4320").into(),
             peer_address: None,
-            role: MemberRole::Voter,
+            role: NodeRole::Voter,
             sessions: 3,
             version: format!("1.{id}.0").into(),
         });
@@ -265,7 +265,7 @@ pub(super) mod tests {
     #[test]
     fn status_explains_why_there_is_no_leader() {
         let mut cluster = Cluster { quorum: false, ..cluster_of(&[true, false, false, true]) };
-        cluster.nodes[3].role = MemberRole::Learner;
+        cluster.nodes[3].role = NodeRole::Learner;
         assert_eq!(leader_text(&cluster), "none: 1 of 3 voters answers, changes need 2");
         cluster.nodes[1].live = true;
         let text = rendered(STATUS, &cluster);

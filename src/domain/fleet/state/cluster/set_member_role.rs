@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AuditAction, MemberNote, MemberRole};
+use crate::records::{AuditAction, MemberNote, NodeRole};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -18,9 +18,9 @@ use crate::state::context::Context;
 pub struct SetMemberRole {
     pub node: NodeId,
     /// The role that the proposer read, for the audit record.
-    pub before: MemberRole,
+    pub before: NodeRole,
     /// The new role.
-    pub role: MemberRole,
+    pub role: NodeRole,
 }
 
 impl Command for SetMemberRole {
@@ -33,14 +33,14 @@ impl Command for SetMemberRole {
             return Err(Rejection::UnknownNode(node));
         }
         let was_demoted = fleet.is_demoted(node);
-        let is_demoted = role == MemberRole::Learner;
-        let to_json = |is_demoted: bool, role: MemberRole| {
+        let is_demoted = role == NodeRole::Learner;
+        let to_json = |is_demoted: bool, role: NodeRole| {
             Json::object([("held", Json::from(is_demoted)), ("role", Json::from(role.as_str()))])
         };
         if before != role || was_demoted != is_demoted {
             let action = match role {
-                MemberRole::Voter => AuditAction::NodePromote,
-                MemberRole::Learner => AuditAction::NodeDemote,
+                NodeRole::Voter => AuditAction::NodePromote,
+                NodeRole::Learner => AuditAction::NodeDemote,
             };
             cx.audit(action, &node, to_json(was_demoted, before), to_json(is_demoted, role));
         }

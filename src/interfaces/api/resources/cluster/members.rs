@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_api_types::cluster::{self as rest, Membership, REMOVE_MEMBER, SET_MEMBER_ROLE};
 use ampora_cluster::quorum::Voters;
 use ampora_fleet::proposal::{RemoveNode, SetMemberRole};
-use ampora_fleet::records::{IdempotencyRow, MemberRole};
+use ampora_fleet::records::{IdempotencyRow, NodeRole};
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_ids::NodeId;
 use axum::Json;
@@ -46,12 +46,12 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// Records the desired role in the log, for the leader to carry out.
 async fn set_role(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCode, Json<Membership>), Problem> {
-    let form: rest::NewMemberRole = write.json()?;
+    let form: rest::NewNodeRole = write.json()?;
     let node = NodeId(form.node_id);
     let role = match form.role {
-        rest::MemberRole::Voter => MemberRole::Voter,
-        rest::MemberRole::Learner => MemberRole::Learner,
-        rest::MemberRole::Other(_) => {
+        rest::NodeRole::Voter => NodeRole::Voter,
+        rest::NodeRole::Learner => NodeRole::Learner,
+        rest::NodeRole::Other(_) => {
             return Err(Problem::at(Code::ValidationFailed, "/role", "role must be voter or learner"));
         }
     };
@@ -66,7 +66,7 @@ async fn set_role(State(api): State<Api>, write: WriteRequest) -> Result<(Status
     let proposal = SetMemberRole { node, before, role };
     write.propose(&api, proposal).await?;
     // A replayed request may have been superseded by a newer one.
-    let is_still_requested = api.backend.view().fleet.is_demoted(node) == (role == MemberRole::Learner);
+    let is_still_requested = api.backend.view().fleet.is_demoted(node) == (role == NodeRole::Learner);
     let is_done = !is_still_requested || is_immediate && api.backend.wait_for_role(node, role).await;
     let membership = membership(&api.backend.status());
     let status_code = if is_done { StatusCode::OK } else { StatusCode::ACCEPTED };
@@ -82,13 +82,13 @@ fn check_role_change(
     view: &View,
     status: &RaftStatus,
     node: NodeId,
-    role: MemberRole,
+    role: NodeRole,
 ) -> Result<bool, Problem> {
     if role_of(status, node) == role {
         return Ok(true);
     }
     let voters = current_voters(view, status);
-    if role == MemberRole::Learner {
+    if role == NodeRole::Learner {
         require_quorum(voters.check_removal(node, &format!("demoting node {node}")))?;
         return Ok(true);
     }
@@ -130,7 +130,7 @@ async fn remove(
 /// The demotion has its own audit record, and stays in effect if the removal fails.
 async fn demote_before_removal(api: &Api, write: &WriteRequest, node: NodeId) -> Result<(), Problem> {
     let status = api.backend.status();
-    let role = MemberRole::Learner;
+    let role = NodeRole::Learner;
     let before = role_of(&status, node);
     let proposal = SetMemberRole { node, before, role };
     write.submit_audited_step(api, proposal.into()).await?;
@@ -155,8 +155,8 @@ pub(super) fn stored_result(view: &View, write: &WriteRequest) -> Option<Arc<Ide
     None
 }
 
-fn role_of(status: &RaftStatus, node: NodeId) -> MemberRole {
-    if status.voters.contains(&node) { MemberRole::Voter } else { MemberRole::Learner }
+fn role_of(status: &RaftStatus, node: NodeId) -> NodeRole {
+    if status.voters.contains(&node) { NodeRole::Voter } else { NodeRole::Learner }
 }
 
 /// Returns 404 `node_not_found` unless `node` is a member of the cluster.

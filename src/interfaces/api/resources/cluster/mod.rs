@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::agents::{Condition, ConfigCondition};
-use ampora_api_types::cluster::{AgentCounts, Cluster, ClusterNode, MemberRole, SHOW_CLUSTER};
+use ampora_api_types::cluster::{AgentCounts, Cluster, ClusterNode, NodeRole, SHOW_CLUSTER};
 pub(crate) use ampora_api_types::paging::NoQuery;
 use ampora_fleet::records;
 use ampora_ids::NodeId;
@@ -127,7 +127,7 @@ pub(crate) fn describe_node(
         name: node_text(|node| &node.name),
         opamp_address: node_text(|node| &node.opamp_address),
         peer_address: peer.map(|peer| peer.address.clone()),
-        role: if status.voters.contains(&id) { MemberRole::Voter } else { MemberRole::Learner },
+        role: if status.voters.contains(&id) { NodeRole::Voter } else { NodeRole::Learner },
         sessions,
         version: node_text(|node| &node.version),
     }

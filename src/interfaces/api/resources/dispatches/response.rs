@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_api_types::dispatches::{
-    self as rest, BulkProgress, CustomMessage, DeliveryCounts, DispatchStopReason, DispatchSummary, DispatchTarget,
+    self as rest, CustomMessage, DeliveryCounts, DispatchProgress, DispatchStopReason, DispatchSummary, DispatchTarget,
     Empty,
 };
 use ampora_fleet::records::{Bulk, Delivery, Dispatch, DispatchAction, DispatchState, Selection, StopReason, Target};
@@ -17,8 +17,8 @@ use crate::http::backend::View;
 use crate::http::paging::PageRequest;
 use crate::resources::agents::agent_name;
 
-fn progress(bulk: &Bulk) -> BulkProgress {
-    BulkProgress {
+fn progress(bulk: &Bulk) -> DispatchProgress {
+    DispatchProgress {
         batch: bulk.in_batches.then_some(bulk.progress.batch),
         stopped: bulk.progress.stopped.map(|reason| match reason {
             StopReason::Cancelled => DispatchStopReason::Cancelled,

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use ampora_api_types::cluster::{
-    FeatureLevel, FinalizeQuery, Leader, MemberRole, Membership, NewFeatureLevel, NewLeader, NewMemberRole,
-    REMOVE_MEMBER, SET_FEATURE_LEVEL, SET_MEMBER_ROLE, TRANSFER_LEADER,
+    FeatureLevel, FinalizeQuery, Leader, Membership, NewFeatureLevel, NewLeader, NewNodeRole, NodeRole, REMOVE_MEMBER,
+    SET_FEATURE_LEVEL, SET_MEMBER_ROLE, TRANSFER_LEADER,
 };
 use ampora_api_types::join::{CREATE_JOIN_TOKEN, JOIN_CLUSTER, Join, JoinToken, Joining, NewJoinToken};
 use http::StatusCode;
@@ -101,8 +101,8 @@ pub(super) async fn join(context: &CommandContext, args: JoinArgs) -> Result<(),
     context.show(&context.client.call(JOIN_CLUSTER.call().body(&body)).await?, JOIN_ACCEPTED)
 }
 
-pub(super) async fn set_role(context: &CommandContext, args: &NodeArgs, role: MemberRole) -> Result<(), CliError> {
-    let body = NewMemberRole { node_id: node_id(context, &args.node).await?, role };
+pub(super) async fn set_role(context: &CommandContext, args: &NodeArgs, role: NodeRole) -> Result<(), CliError> {
+    let body = NewNodeRole { node_id: node_id(context, &args.node).await?, role };
     let reply = context.client.call(SET_MEMBER_ROLE.call().body(&body)).await?;
     context.show(&reply, MEMBERSHIP)?;
     if reply.status == StatusCode::ACCEPTED {

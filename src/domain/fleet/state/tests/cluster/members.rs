@@ -6,13 +6,13 @@ use super::joining::{joined, redeem};
 use super::*;
 use crate::effect::Effect;
 use crate::proposal::{DeleteJoinToken, LeaderStart, PutPeer, PutToken, RemoveNode, SetMemberRole, TransferLeader};
-use crate::records::{AuditRecord, MemberNote, MemberRole, Role, Token};
+use crate::records::{AuditRecord, MemberNote, NodeRole, Role, Token};
 use crate::rows::{Row, RowKey};
 use crate::state::limits::REMOVED_MAX;
 
-const ROLES: [MemberRole; 2] = [MemberRole::Voter, MemberRole::Learner];
+const ROLES: [NodeRole; 2] = [NodeRole::Voter, NodeRole::Learner];
 
-fn set_role(node: NodeId, before: MemberRole, role: MemberRole) -> Proposal {
+fn set_role(node: NodeId, before: NodeRole, role: NodeRole) -> Proposal {
     let set = Proposal::SetMemberRole(SetMemberRole { node, before, role });
     set.by_operator("192.0.2.7".into())
 }
@@ -42,7 +42,7 @@ impl Log {
 
 #[test]
 fn a_demoted_node_stays_demoted_until_an_operator_promotes_it() {
-    use MemberRole::{Learner, Voter};
+    use NodeRole::{Learner, Voter};
     let mut log = Log::with_two_nodes();
     let applied = log.apply(set_role(SECOND, Voter, Learner));
     assert_eq!(applied.outcome, Outcome::Done);
@@ -72,7 +72,7 @@ fn unknown_nodes_get_neither_a_role_nor_leadership() {
     let before = log.fleet.clone();
     let unknown = rejected(Rejection::UnknownNode(NodeId(9)));
     for wanted in ROLES {
-        assert_eq!(log.outcome(set_role(NodeId(9), MemberRole::Voter, wanted)), unknown);
+        assert_eq!(log.outcome(set_role(NodeId(9), NodeRole::Voter, wanted)), unknown);
     }
     let transfer = Proposal::TransferLeader(TransferLeader { before: Some(NODE), to: Some(NodeId(9)), term: 1 });
     assert_eq!(log.outcome(transfer.by_operator("".into())), unknown);
@@ -100,7 +100,7 @@ fn a_transfer_leaves_a_record_and_returns_its_term() {
 #[test]
 fn the_key_of_a_removed_node_is_kept_and_may_join_again() {
     let mut log = Log::with_two_nodes();
-    log.outcome(set_role(SECOND, MemberRole::Learner, MemberRole::Learner));
+    log.outcome(set_role(SECOND, NodeRole::Learner, NodeRole::Learner));
     assert_eq!(log.remove_node(2), Outcome::Done);
     assert!(!log.fleet.is_demoted(SECOND));
     assert!(log.fleet.removed_peers().eq([(SECOND, [2; 32])]));

@@ -10,7 +10,7 @@ use crate::proposal::{
     AcquireLease, CreateJoinToken, DeleteJoinToken, DrainNode, LeaderStart, LeaveNode, NoteClock, NoteProgress,
     PutPeer, RedeemJoinToken, ReleaseLease, RemoveNode, SetFeatureLevel, SetMemberRole, Tick, TransferLeader,
 };
-use crate::records::{JoinToken, MemberRole, Peer};
+use crate::records::{JoinToken, NodeRole, Peer};
 use crate::state::Feature;
 
 fn node() -> impl Strategy<Value = NodeId> {
@@ -21,8 +21,8 @@ fn epoch() -> impl Strategy<Value = Epoch> {
     (1..4_u64).prop_map(Epoch)
 }
 
-fn role() -> impl Strategy<Value = MemberRole> {
-    prop_oneof![Just(MemberRole::Voter), Just(MemberRole::Learner)]
+fn role() -> impl Strategy<Value = NodeRole> {
+    prop_oneof![Just(NodeRole::Voter), Just(NodeRole::Learner)]
 }
 
 fn name() -> impl Strategy<Value = Arc<str>> {
