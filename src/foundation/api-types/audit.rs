@@ -113,7 +113,8 @@ pub struct AuditVerification {
     /// The sequence number of the newest record.
     pub last: u64,
     pub ok: bool,
+    /// What is wrong with the record `broken_at`.
+    pub reason: Option<String>,
     /// The number of records that this request verified.
     pub records: u64,
-    pub why: Option<String>,
 }

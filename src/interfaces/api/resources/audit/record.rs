@@ -38,8 +38,8 @@ fn concerned_agent(record: &AuditRecord) -> Option<InstanceUid> {
     record.subject.agent.or_else(|| InstanceUid::parse_str(&record.target).ok())
 }
 
-pub(super) fn damaged(seq: u64, why: &str) -> AuditItem {
-    let damaged = why.to_owned();
+pub(super) fn damaged(seq: u64, reason: &str) -> AuditItem {
+    let damaged = reason.to_owned();
     AuditItem::Damaged(AuditDamaged { damaged, seq })
 }
 

@@ -124,19 +124,19 @@ async fn verification_locates_tampering() {
         change(&app);
         let verified = get_as_admin(&app, "/audit/verify").await.ok(200);
         assert_eq!(verified["ok"], false, "{verified}");
-        (verified["broken_at"].clone(), verified["why"].as_str().unwrap().to_owned())
+        (verified["broken_at"].clone(), verified["reason"].as_str().unwrap().to_owned())
     };
     // A modified record.
-    let (broken_at, why) = verify_after(|app| {
+    let (broken_at, reason) = verify_after(|app| {
         app.tamper(3, |mut record| {
             record.actor = "intruder".into();
             Some(record)
         });
     })
     .await;
-    assert_eq!((broken_at, &*why), (json!(3), "the record's content does not match its hash"));
+    assert_eq!((broken_at, &*reason), (json!(3), "the record's content does not match its hash"));
     // A modified record with a recomputed hash breaks the link from the next one.
-    let (broken_at, why) = verify_after(|app| {
+    let (broken_at, reason) = verify_after(|app| {
         app.tamper(3, |mut record| {
             record.actor = "intruder".into();
             record.hash = record.digest();
@@ -144,7 +144,7 @@ async fn verification_locates_tampering() {
         });
     })
     .await;
-    assert_eq!((broken_at, &*why), (json!(4), "the record does not link to the previous one"));
+    assert_eq!((broken_at, &*reason), (json!(4), "the record does not link to the previous one"));
     // The newest record is checked against the hash in the fleet.
     let (broken_at, _) = verify_after(|app| {
         app.tamper(5, |mut record| {
@@ -155,8 +155,8 @@ async fn verification_locates_tampering() {
     })
     .await;
     assert_eq!(broken_at, json!(5));
-    let (broken_at, why) = verify_after(|app| app.tamper(2, |_| None)).await;
-    assert_eq!((broken_at, &*why), (json!(2), "the record is missing"));
+    let (broken_at, reason) = verify_after(|app| app.tamper(2, |_| None)).await;
+    assert_eq!((broken_at, &*reason), (json!(2), "the record is missing"));
     // The first record must have no predecessor.
     let (broken_at, _) = verify_after(|app| {
         app.tamper(1, |mut record| {

@@ -27,7 +27,7 @@ struct VerifyProgress {
 /// The first invalid record in the chain.
 struct ChainBreak {
     seq: u64,
-    why: String,
+    reason: String,
 }
 
 /// `GET /audit/verify`.
@@ -57,7 +57,7 @@ pub(super) async fn verify(
     {
         chain_break = Some(ChainBreak {
             seq: head.last,
-            why: "the record's hash does not match the head of the chain".to_owned(),
+            reason: "the record's hash does not match the head of the chain".to_owned(),
         });
     }
     let next_token = (!reached_head && chain_break.is_none()).then(|| page.token(&progress.next_seq.to_be_bytes()));
@@ -69,8 +69,8 @@ pub(super) async fn verify(
         hash: hex::encode(head.hash),
         last: head.last,
         ok: chain_break.is_none(),
+        reason: chain_break.map(|found| found.reason),
         records: progress.records,
-        why: chain_break.map(|found| found.why),
     }))
 }
 
@@ -91,7 +91,7 @@ async fn initial_progress(api: &Api, first: u64, resume_at: u64) -> VerifyProgre
 
 fn verify_record(api: &Api, progress: &mut VerifyProgress, audit_row: AuditRow) -> Result<(), ChainBreak> {
     let seq = audit_row.seq;
-    let chain_break = |why: &str| ChainBreak { seq, why: why.to_owned() };
+    let chain_break = |reason: &str| ChainBreak { seq, reason: reason.to_owned() };
     let record = match audit_row.row {
         Ok(Some(record)) => record,
         Ok(None) if seq < api.backend.view().fleet.audit().first => {

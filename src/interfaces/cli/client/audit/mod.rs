@@ -156,7 +156,7 @@ async fn verify(context: &CommandContext) -> Result<(), CliError> {
         return Ok(());
     }
     let broken_seq = optional(reply.body.broken_at);
-    let reason = optional(reply.body.why);
+    let reason = optional(reply.body.reason);
     Err(ClientError::Audit(format!("the audit chain is broken at record {broken_seq}: {reason}")).into())
 }
 
