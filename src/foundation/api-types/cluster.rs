@@ -164,7 +164,7 @@ pub struct LeaseList {
     pub items: Vec<NamedLease>,
 }
 
-/// The lease of a task that only one node performs at a time.
+/// The lease of a singleton task, which only one node runs at a time.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct NamedLease {
     /// The holder's epoch when it acquired the lease. A node gets a new epoch each time it registers.

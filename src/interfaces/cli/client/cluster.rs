@@ -57,7 +57,7 @@ Examples:
         /// Node id or name, from `cluster status` [default: any other node]
         node: Option<String>,
     },
-    /// Show which node performs which duty
+    /// Show which node runs which singleton task
     Leases(WatchArgs),
     /// Enable the features of a new version once every node runs it; this cannot be undone
     #[command(name = "finalize-upgrade")]

@@ -25,7 +25,7 @@ export function Leases({ nodes }: { nodes: ClusterNode[] }) {
           <table className={table.table}>
             <thead className="unseen">
               <tr>
-                <th>Duty</th>
+                <th>Singleton task</th>
                 <th>Node</th>
               </tr>
             </thead>
