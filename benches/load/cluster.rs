@@ -112,7 +112,8 @@ impl Cluster {
 
     /// Adds an empty node.
     pub(crate) async fn join(&mut self, slot: u8, program: &Path) -> anyhow::Result<()> {
-        let created = self.call(CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: None, ttl_seconds: None })).await?;
+        let created =
+            self.call(CREATE_JOIN_TOKEN.call().body(&NewJoinToken { max_uses: None, ttl_seconds: None })).await?;
         self.start(slot, program, tempfile::tempdir()?, created.token.as_deref()).await
     }
 

@@ -57,7 +57,7 @@ impl Testbed {
             watch: None,
             peaks: PeakCounts::default(),
         };
-        let create = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: Some(3), ttl_seconds: Some(7200) });
+        let create = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { max_uses: Some(3), ttl_seconds: Some(7200) });
         testbed.join_token = Some(testbed.operator.call(1, create).await?.token.context("no join token")?);
         testbed.start(2).await?;
         testbed.start(3).await?;

@@ -130,7 +130,7 @@ pub(crate) fn enrollment_token() -> EnrollmentToken {
         id: "id".into(),
         name: "edge".into(),
         hash: [6; 32],
-        uses: Some(300),
+        max_uses: Some(300),
         expires_at: Some(DeadlineTime::from_ms(3)),
         exchange_only: false,
         exchanges: 0,

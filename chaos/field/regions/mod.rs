@@ -104,7 +104,7 @@ impl Region {
     }
 
     async fn join_token(&self) -> anyhow::Result<String> {
-        let create = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: None, ttl_seconds: None });
+        let create = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { max_uses: None, ttl_seconds: None });
         self.change(create).await?.token.context("no join token")
     }
 

@@ -157,7 +157,7 @@ mod tests {
     fn the_only_numbers_of_a_group_that_show_are_its_settings() {
         let group = |number: u32| json!({"assignment": null, "index": number, "silence_after_seconds": number});
         assert_eq!(summarize(&group(1), &group(2)), "silence after seconds 1 -> 2");
-        assert_eq!(summarize(&json!({"uses": 1}), &json!({"uses": 2})), "uses 1 -> 2");
+        assert_eq!(summarize(&json!({"max_uses": 1}), &json!({"max_uses": 2})), "max uses 1 -> 2");
     }
 
     #[test]

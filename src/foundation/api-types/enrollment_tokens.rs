@@ -34,7 +34,7 @@ pub struct NewEnrollmentToken {
     pub name: String,
     /// Maximum number of distinct agents that may enroll. Unlimited by default.
     #[schema(minimum = 1)]
-    pub uses: Option<u32>,
+    pub max_uses: Option<u32>,
     /// Whether the token only serves `ampora enroll`, which exchanges it for a credential, and opens no connection.
     #[serde(default)]
     pub exchange_only: bool,
@@ -86,7 +86,7 @@ pub struct EnrollmentToken {
     pub token: Option<String>,
     /// The number of agents that are enrolled with this token, or have exchanged it.
     pub used: u32,
-    pub uses: Option<u32>,
+    pub max_uses: Option<u32>,
     /// The team that owns it. Omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -33,7 +33,7 @@ named_enum! {
 pub struct NewJoinToken {
     /// The number of nodes that may join with the token. Defaults to 1.
     #[schema(minimum = 1, maximum = 64)]
-    pub uses: Option<u32>,
+    pub max_uses: Option<u32>,
     /// The lifetime in seconds. Defaults to one hour.
     #[schema(minimum = 1, maximum = 2_592_000)]
     pub ttl_seconds: Option<u64>,
@@ -55,7 +55,7 @@ pub struct JoinToken {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub token: Option<String>,
-    pub uses: u32,
+    pub max_uses: u32,
 }
 
 page!(JoinTokenList of JoinTokenSummary: "A page of join tokens, sorted by ID.");
@@ -72,7 +72,7 @@ pub struct JoinTokenSummary {
     pub nodes: Vec<u64>,
     pub state: JoinTokenState,
     /// The number of nodes that may join with the token.
-    pub uses: u32,
+    pub max_uses: u32,
 }
 
 /// A request to join another cluster.

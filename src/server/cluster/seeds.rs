@@ -174,7 +174,7 @@ pub async fn prepare_admission(consensus: &Consensus, key: KeyHash, address: &st
     let token = JoinToken {
         id: format!("seed-{}", hex::encode(entropy::bytes::<6>())).into(),
         hash,
-        uses: 1,
+        max_uses: 1,
         expires_at: fleet.deadline_time(consensus.fleet_time()) + TOKEN_TTL_MS,
         created_at: SystemClock.wall_time(),
         created_by: Arc::from(""),

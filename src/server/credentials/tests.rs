@@ -53,7 +53,7 @@ fn enrolled(key: &KeyPair, vault: &Vault) -> (Fleet, Signer) {
         id: "a".into(),
         name: "a".into(),
         hash: [0; 32],
-        uses: None,
+        max_uses: None,
         exchange_only: true,
         exchanges: 0,
         expires_at: None,

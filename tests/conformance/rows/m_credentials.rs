@@ -175,7 +175,8 @@ fn c_170_the_identity_stays() {
 
 fn c_173_a_token_is_exchanged() {
     let server = Server::start(&["opamp.auth=token"]);
-    let (id, token) = server.create_enrollment_token(&json!({"exchange_only": true, "uses": 2, "labels": {"a": "b"}}));
+    let (id, token) =
+        server.create_enrollment_token(&json!({"exchange_only": true, "max_uses": 2, "labels": {"a": "b"}}));
     assert_eq!(upgrade_status(&server, &token), 401);
     let uids = [messages::uid(), messages::uid()];
     let secrets = uids.map(|uid| server.exchange_token(&token, uid).unwrap());

@@ -200,7 +200,7 @@ fn c_288_secrets_are_never_exposed() {
     let operator = json!({"name": "conformance", "role": "viewer"});
     let created = server.post("/tokens", &operator).expect_status(201);
     secrets.push(created["token"].as_str().expect("a token").to_owned());
-    let (id, token) = server.create_enrollment_token(&json!({"uses": 1}));
+    let (id, token) = server.create_enrollment_token(&json!({"max_uses": 1}));
     let wrong = format!("amp_{}", "w".repeat(43));
     let mut outputs = Vec::new();
     for secret in [&token, &wrong] {

@@ -22,7 +22,7 @@ fn token_uses(server: &Server, id: &str) -> Value {
 
 pub(crate) fn uses_of_a_token_count_distinct_agents() {
     let server = server::with_token_auth();
-    let (id, token) = server.create_enrollment_token(&json!({"uses": 2}));
+    let (id, token) = server.create_enrollment_token(&json!({"max_uses": 2}));
     let uids = [messages::uid(), messages::uid()];
     for (uid, via) in uids.into_iter().zip(BOTH) {
         for _ in 0..2 {
@@ -98,7 +98,7 @@ pub(crate) fn token_labels_override_reported_labels() {
 
 pub(crate) fn enrollments_survive_a_crash() {
     let server = Server::start(&["opamp.auth=token"]);
-    let (id, token) = server.create_enrollment_token(&json!({"uses": 1}));
+    let (id, token) = server.create_enrollment_token(&json!({"max_uses": 1}));
     let (other_id, other) = server.create_enrollment_token(&json!({}));
     let uid = messages::uid();
     let mut agent = Agent::with_token(&server, Via::WebSocket, uid, &token);
@@ -121,7 +121,7 @@ pub(crate) fn enrollments_survive_a_crash() {
 pub(crate) fn requesting_a_uid_counts_as_one_token_use() {
     let server = server::with_token_auth();
     for via in BOTH {
-        let (id, token) = server.create_enrollment_token(&json!({"uses": 1}));
+        let (id, token) = server.create_enrollment_token(&json!({"max_uses": 1}));
         let mut agent = Agent::with_token(&server, via, messages::uid(), &token);
         let reply = agent.hello_with(|message| message.flags = 0x1);
         let assigned = reply.agent_identification.unwrap();

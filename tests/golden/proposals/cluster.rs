@@ -20,7 +20,7 @@ pub(crate) fn join_token() -> JoinToken {
     JoinToken {
         id: "id".into(),
         hash: [8; 32],
-        uses: 3,
+        max_uses: 3,
         expires_at: DeadlineTime::from_ms(300),
         created_at: WallTime::from_ms(70_000),
         created_by: "admin".into(),

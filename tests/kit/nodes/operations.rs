@@ -175,13 +175,15 @@ impl Api {
     }
 
     /// Creates a join token for this number of nodes.
-    pub fn join_token(&self, uses: u32) -> String {
-        self.call(&CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: Some(uses), ttl_seconds: None })).token.unwrap()
+    pub fn join_token(&self, max_uses: u32) -> String {
+        self.call(&CREATE_JOIN_TOKEN.call().body(&NewJoinToken { max_uses: Some(max_uses), ttl_seconds: None }))
+            .token
+            .unwrap()
     }
 
     /// Returns the setting with which this number of new nodes join the cluster.
-    pub fn join_setting(&self, uses: u32) -> String {
-        format!("cluster.join={}", self.join_token(uses))
+    pub fn join_setting(&self, max_uses: u32) -> String {
+        format!("cluster.join={}", self.join_token(max_uses))
     }
 
     /// Returns the cluster as this node sees it.

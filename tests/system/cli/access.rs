@@ -57,7 +57,7 @@ fn an_expired_token_is_rejected_and_removed() {
 #[test]
 fn enrollment_tokens_can_be_created_listed_and_revoked() {
     let node = AMPORA.start(&["opamp.auth=token"]);
-    let words = "admin enrollment create edge --uses 3 --ttl 24h --label env=prod --label site=b";
+    let words = "admin enrollment create edge --max-uses 3 --ttl 24h --label env=prod --label site=b";
     let created = run_line(&node, words).ok();
     assert_contains(&created, &["uses     0 of 3\n", "labels   env=prod,site=b\n", "token    amp_"]);
     let list = run_line(&node, "admin enrollment list").ok();

@@ -27,7 +27,7 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     let mut cluster = AMPORA.cluster_of_one(&[]);
     let valid = cluster[1].join_token(1);
     let short_lived =
-        cluster[1].call(&CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: Some(1), ttl_seconds: Some(1) }));
+        cluster[1].call(&CREATE_JOIN_TOKEN.call().body(&NewJoinToken { max_uses: Some(1), ttl_seconds: Some(1) }));
     let issued = Instant::now();
     let mut assert_refused = |token: &str, slot, extra_settings: &[&str], reason: &str| {
         let printed = join(&mut cluster, slot, token, extra_settings);

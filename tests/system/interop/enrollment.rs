@@ -27,7 +27,7 @@ fn check_enrollment(transport: Transport) {
     let testbed = Testbed::new(&["opamp.auth=token"]);
     let labels = Some([("env".to_owned(), "prod".to_owned())].into());
     let new_token =
-        NewEnrollmentToken { name: "edge".to_owned(), uses: Some(1), labels, ..NewEnrollmentToken::default() };
+        NewEnrollmentToken { name: "edge".to_owned(), max_uses: Some(1), labels, ..NewEnrollmentToken::default() };
     let created = testbed.node.call(&CREATE_ENROLLMENT_TOKEN.call().body(&new_token));
     let token = &created.token.unwrap();
     check_rejected_without_token(&testbed, transport);

@@ -32,7 +32,7 @@ pub struct EnrollmentToken {
     /// SHA-256 of the secret.
     pub hash: [u8; 32],
     /// How many agents can enroll; `None` for any number.
-    pub uses: Option<u32>,
+    pub max_uses: Option<u32>,
     /// Whether the token can only be exchanged for credentials, and cannot be used to connect.
     pub exchange_only: bool,
     /// How many uses were spent by exchanging the token for an agent's own credential.

@@ -15,7 +15,7 @@ pub struct JoinToken {
     /// TLS handshake.
     pub hash: [u8; 32],
     /// How many nodes can join, 1 to [`crate::state::limits::JOIN_USES_MAX`].
-    pub uses: u32,
+    pub max_uses: u32,
     /// Deadline time at which the token expires.
     pub expires_at: DeadlineTime,
     /// Wall time of the creation, for display.

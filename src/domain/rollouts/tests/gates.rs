@@ -119,7 +119,7 @@ pub(super) fn token(number: u8, id: &str, labels: &[(&str, &str)]) -> Enrollment
         id: id.into(),
         name: id.into(),
         hash: [number; 32],
-        uses: None,
+        max_uses: None,
         expires_at: None,
         exchange_only: false,
         exchanges: 0,

@@ -53,10 +53,10 @@ fn routes() -> Vec<Route> {
         Route::new(LIST_ENROLLMENT_TOKENS, ADMIN, list).returns(200, "A page of results"),
         Route::write(CREATE_ENROLLMENT_TOKEN, OPERATOR, create)
             .description(
-                "The secret is returned only in this response. `uses` counts distinct agents. Expiry only prevents new \
-                 enrollments. A token that lasts more than 24 hours needs the role `admin`.",
+                "The secret is returned only in this response. `max_uses` counts distinct agents. Expiry only \
+                 prevents new enrollments. A token that lasts more than 24 hours needs the role `admin`.",
             )
-            .example(json!({"name": "factory", "uses": 100, "ttl_seconds": 86400, "labels": {"env": "prod"}}))
+            .example(json!({"name": "factory", "max_uses": 100, "ttl_seconds": 86400, "labels": {"env": "prod"}}))
             .returns(201, "The token"),
         Route::write(DELETE_ENROLLMENT_TOKEN, ADMIN, delete)
             .description(
@@ -87,11 +87,11 @@ async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest
     }
     let now = api.backend.now();
     let expiry = TokenExpiry::of(form.ttl_seconds, &api.backend.view(), now)?;
-    if form.uses.is_some_and(|uses| !(1..=TOKEN_USES_MAX).contains(&uses)) {
+    if form.max_uses.is_some_and(|max_uses| !(1..=TOKEN_USES_MAX).contains(&max_uses)) {
         return Err(Problem::at(
             Code::ValidationFailed,
-            "/uses",
-            format_args!("uses must be from 1 to {TOKEN_USES_MAX}; omit it to allow any number of agents"),
+            "/max_uses",
+            format_args!("max_uses must be from 1 to {TOKEN_USES_MAX}; omit it to allow any number of agents"),
         ));
     }
     let (secret, id) = generate_secret(&api);
@@ -99,7 +99,7 @@ async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest
         id: id.clone(),
         name: validate_token_name(&form.name)?,
         hash: secrets::hash(&secret),
-        uses: form.uses,
+        max_uses: form.max_uses,
         exchange_only: form.exchange_only,
         exchanges: 0,
         expires_at: expiry.deadline_time,
@@ -203,7 +203,7 @@ fn to_body(view: &View, now: Now, token: &EnrollmentToken) -> rest::EnrollmentTo
     let used = view.fleet.used_count(token);
     let state = if token.expires_at.is_some_and(|at| at <= view.fleet.deadline_time(now.fleet_time)) {
         EnrollmentTokenState::Expired
-    } else if token.uses.is_some_and(|uses| used >= uses) {
+    } else if token.max_uses.is_some_and(|max_uses| used >= max_uses) {
         EnrollmentTokenState::Spent
     } else {
         EnrollmentTokenState::Active
@@ -221,6 +221,6 @@ fn to_body(view: &View, now: Now, token: &EnrollmentToken) -> rest::EnrollmentTo
         team: token.team().cloned(),
         token: None,
         used,
-        uses: token.uses,
+        max_uses: token.max_uses,
     }
 }

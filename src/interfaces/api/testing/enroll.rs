@@ -15,7 +15,7 @@ impl TestApp {
             id: "edge".into(),
             name: "edge".into(),
             hash: [9; 32],
-            uses: None,
+            max_uses: None,
             expires_at: None,
             exchange_only: false,
             exchanges: 0,

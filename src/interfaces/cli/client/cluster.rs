@@ -28,7 +28,7 @@ pub enum ClusterCommand {
         after_help = "\
 Examples:
   ampora cluster join-token
-  ampora cluster join-token --uses 2 --ttl 10m -o json"
+  ampora cluster join-token --max-uses 2 --ttl 10m -o json"
     )]
     JoinToken(change::TokenArgs),
     /// List join tokens and the nodes that used them
@@ -125,7 +125,7 @@ const JOIN_TOKENS: Renderers<JoinTokenList> = Renderers {
         Table::new(&list.items, options)
             .column("ID", |token| &token.id)
             .column("STATE", |token| &token.state)
-            .column("USES", |token| format!("{} of {}", token.nodes.len(), token.uses))
+            .column("USES", |token| format!("{} of {}", token.nodes.len(), token.max_uses))
             .column("NODES", |token| joined(&token.nodes, ", "))
             .column("CREATED", |token| age(&token.created_at, options.now))
             .column("BY", |token| &token.created_by)
@@ -282,7 +282,7 @@ pub(super) mod tests {
             id: id.into(),
             nodes,
             state,
-            uses: 2,
+            max_uses: 2,
         };
         let items = vec![token("a", JoinTokenState::Active, vec![]), token("b", JoinTokenState::Spent, vec![2, 3])];
         assert_snapshot!(rendered(JOIN_TOKENS, &JoinTokenList { applied_index: 9, r#continue: None, items }));

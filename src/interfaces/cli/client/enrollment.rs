@@ -31,7 +31,7 @@ pub enum EnrollmentCommand {
 
 Examples:
   ampora admin enrollment create edge --label env=prod --label site=berlin
-  ampora admin enrollment create rollout --uses 200 --ttl 24h --exchange-only")]
+  ampora admin enrollment create rollout --max-uses 200 --ttl 24h --exchange-only")]
     Create(CreateArgs),
     /// Revoke an enrollment token; every agent that connects with it is disconnected at once
     Revoke {
@@ -58,7 +58,7 @@ pub struct CreateArgs {
     name: String,
     /// Number of agents that may enroll [default: unlimited]
     #[arg(long, value_name = "N")]
-    uses: Option<u32>,
+    max_uses: Option<u32>,
     /// Serve only `ampora enroll`, and open no connection
     #[arg(long)]
     exchange_only: bool,
@@ -110,10 +110,10 @@ const CREATED: Renderers<EnrollmentToken> = Renderers {
 pub(super) async fn run(context: &CommandContext, command: EnrollmentCommand) -> Result<(), CliError> {
     match command {
         EnrollmentCommand::List(limit) => context.list(LIST_ENROLLMENT_TOKENS.call(), limit.limit, LIST).await,
-        EnrollmentCommand::Create(CreateArgs { name, uses, exchange_only, ttl, labels, forget_after, team }) => {
+        EnrollmentCommand::Create(CreateArgs { name, max_uses, exchange_only, ttl, labels, forget_after, team }) => {
             let body = NewEnrollmentToken {
                 name,
-                uses,
+                max_uses,
                 exchange_only,
                 ttl_seconds: ttl,
                 forget_after_seconds: forget_after,
@@ -144,7 +144,7 @@ pub(super) async fn run(context: &CommandContext, command: EnrollmentCommand) ->
 
 /// Formats how often a token was used, as `3 of 200`, or as `3` if it has no limit.
 fn uses_text(token: &EnrollmentToken) -> String {
-    let uses = token.uses.map_or_else(|| cell(token.used), |limit| format!("{} of {limit}", token.used));
+    let uses = token.max_uses.map_or_else(|| cell(token.used), |limit| format!("{} of {limit}", token.used));
     if token.exchange_only { format!("{uses}, exchange only") } else { uses }
 }
 
@@ -174,14 +174,14 @@ mod tests {
             state: EnrollmentTokenState::Active,
             token: Some("amp_x".to_owned()),
             used: 2,
-            uses: None,
+            max_uses: None,
             team: None,
         };
         let spent = EnrollmentToken {
             expires_at: Some("1970-01-02T00:00:00.000Z".to_owned()),
             labels: [("env".into(), "lab".into()), ("site".into(), "b".into())].into(),
             state: EnrollmentTokenState::Spent,
-            uses: Some(2),
+            max_uses: Some(2),
             ..unlimited.clone()
         };
         assert_snapshot!("created", rendered(CREATED, &spent));

@@ -113,7 +113,7 @@ mod tests {
             id: id.into(),
             name: id.into(),
             hash: Sha256::digest(id).into(),
-            uses: None,
+            max_uses: None,
             expires_at: None,
             exchange_only: false,
             exchanges: 0,

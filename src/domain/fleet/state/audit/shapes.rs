@@ -206,7 +206,7 @@ impl From<&EnrollmentToken> for Json {
             ("expires_at_ms", Self::or_null(token.expires_at)),
             ("labels", Self::List(labels.collect())),
             ("name", Self::from(&token.name)),
-            ("uses", Self::or_null(token.uses)),
+            ("max_uses", Self::or_null(token.max_uses)),
         ])
     }
 }
@@ -253,7 +253,7 @@ impl From<&Authority> for Json {
 /// Omits the hash, which could be used to guess the secret.
 impl From<&JoinToken> for Json {
     fn from(token: &JoinToken) -> Self {
-        Self::object([("expires_at_ms", Self::from(token.expires_at)), ("uses", Self::from(token.uses))])
+        Self::object([("expires_at_ms", Self::from(token.expires_at)), ("max_uses", Self::from(token.max_uses))])
     }
 }
 

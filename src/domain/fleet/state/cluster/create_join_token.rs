@@ -26,7 +26,7 @@ impl Command for CreateJoinToken {
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Arc<str>, Rejection> {
         let new_token = &self.token;
         check_length(&new_token.id, KEY_BYTES_MAX, "id of a token")?;
-        if new_token.uses == 0 || new_token.uses > JOIN_USES_MAX {
+        if new_token.max_uses == 0 || new_token.max_uses > JOIN_USES_MAX {
             return Err(Rejection::TooLarge("uses of a join token".into()));
         }
         if fleet.join_tokens.get(&new_token.id).is_some() || fleet.join_token(&new_token.hash).is_some() {

@@ -50,7 +50,7 @@ impl Command for RedeemJoinToken {
         if token.expires_at <= cx.deadline_time {
             return Err(Rejection::JoinTokenExpired);
         }
-        if token.redeemed.len() >= token.uses as usize {
+        if token.redeemed.len() >= token.max_uses as usize {
             return Err(Rejection::JoinTokenSpent);
         }
         if let Some(duplicate) = requested_id.filter(|id| fleet.is_node_id_taken(*id)) {

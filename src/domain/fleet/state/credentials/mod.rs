@@ -70,7 +70,7 @@ impl Fleet {
     /// meanwhile.
     pub(super) fn drop_renewable_access(&mut self, cx: &mut Context<'_>, agent: InstanceUid) {
         let token = self.enrollments.get(&agent).and_then(|enrollment| self.token_of_enrollment(enrollment));
-        if token.is_some_and(|token| token.uses.is_none() && token.expires_at.is_none()) {
+        if token.is_some_and(|token| token.max_uses.is_none() && token.expires_at.is_none()) {
             self.take_enrollment(cx, agent);
         } else if let Some(credential) =
             self.credentials.get(&agent).filter(|credential| credential.revoked_at.is_none())

@@ -20,12 +20,12 @@ pub(super) fn labels(pairs: &[(&str, &str)]) -> Vec<(Arc<str>, Arc<str>)> {
     pairs.map(|(key, value)| (Arc::from(*key), Arc::from(*value))).collect()
 }
 
-pub(super) fn token(id: &str, uses: Option<u32>, expires_at_ms: Option<u64>) -> EnrollmentToken {
+pub(super) fn token(id: &str, max_uses: Option<u32>, expires_at_ms: Option<u64>) -> EnrollmentToken {
     EnrollmentToken {
         id: id.into(),
         name: "edge".into(),
         hash: [id.as_bytes()[0]; 32],
-        uses,
+        max_uses,
         expires_at: expires_at_ms.map(DeadlineTime::from_ms),
         exchange_only: false,
         exchanges: 0,

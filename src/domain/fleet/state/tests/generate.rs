@@ -289,12 +289,12 @@ fn tokens() -> impl Strategy<Value = Proposal> {
         }),
         2 => "[ab]".prop_map(|id| Proposal::DeleteToken(DeleteToken { id: id.into() })),
         3 => ("[ef]", option::of(0..4_u32), option::of(number()), labels).prop_map(
-            |(id, uses, expires_at, labels)| Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
+            |(id, max_uses, expires_at, labels)| Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
                 token: EnrollmentToken {
                     hash: [id.as_bytes()[0]; 32],
                     id: id.into(),
                     name: "edge".into(),
-                    uses, expires_at: expires_at.map(DeadlineTime::from_ms),
+                    max_uses, expires_at: expires_at.map(DeadlineTime::from_ms),
                     exchange_only: false,
                     exchanges: 0,
                     expires_at_wall: None,

@@ -99,7 +99,7 @@ impl Fleet {
         if token.expires_at.is_some_and(|at| at <= now) {
             return Err(EnrollmentRefusal::Expired);
         }
-        let is_spent = token.uses.is_some_and(|uses| self.used_count(token) >= uses);
+        let is_spent = token.max_uses.is_some_and(|max_uses| self.used_count(token) >= max_uses);
         if is_spent { Err(EnrollmentRefusal::Spent) } else { Ok(()) }
     }
 
@@ -336,7 +336,7 @@ impl Fleet {
     pub(in crate::state) fn evictable_enrollment(&self) -> Option<InstanceUid> {
         let has_unlimited_uses = |token: &Arc<str>| {
             let token = self.enrollment_tokens.get(token);
-            token.is_none_or(|token| token.uses.is_none())
+            token.is_none_or(|token| token.max_uses.is_none())
         };
         let tokens = self.derived.vacant_count.into_iter().filter(|(token, _)| has_unlimited_uses(token));
         let tokens = tokens.map(|(token, count)| {

@@ -50,7 +50,7 @@ pub(super) fn routes() -> Vec<Route> {
                 "Opens the peer listener on the responding node. The secret is returned only in this \
              response.",
             )
-            .example(json!({"uses": 1, "ttl_seconds": 3600}))
+            .example(json!({"max_uses": 1, "ttl_seconds": 3600}))
             .returns(201, "The token and a command that starts a node with it")
             .errors(&[Code::PeerListenerClosed]),
         Route::write(JOIN_CLUSTER, ADMIN, join)
@@ -72,8 +72,8 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Response, Problem> {
     let form: NewJoinToken = write.json()?;
-    let uses = check_range("/uses", form.uses.unwrap_or(DEFAULT_USES).into(), JOIN_USES_MAX.into())?;
-    let uses = u32::try_from(uses).unwrap_or(JOIN_USES_MAX);
+    let max_uses = check_range("/max_uses", form.max_uses.unwrap_or(DEFAULT_USES).into(), JOIN_USES_MAX.into())?;
+    let max_uses = u32::try_from(max_uses).unwrap_or(JOIN_USES_MAX);
     let ttl_ms = token_ttl_ms(form.ttl_seconds)?;
     api.backend.open_peer_listener().await?;
     let view = api.backend.view();
@@ -85,7 +85,7 @@ async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Res
     let record = records::JoinToken {
         id: id.clone(),
         hash,
-        uses,
+        max_uses,
         expires_at: view.fleet.deadline_time(now.fleet_time) + ttl_ms,
         created_at: now.wall_time,
         created_by: Arc::from(""),
@@ -101,10 +101,10 @@ async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Res
     // A replayed request returns the original token, whose secret is not stored.
     let secret = (stored_id == id).then(|| new_token.encode());
     let first_address = new_token.addresses.first().map_or("", |address| &**address);
-    let commands = secret.as_deref().map(|token| join_commands(token, first_address, &view, uses));
+    let commands = secret.as_deref().map(|token| join_commands(token, first_address, &view, max_uses));
     let commands = commands.unwrap_or_default();
     let body =
-        JoinToken { command: commands.first().cloned(), commands, expires_at, id: stored_id, token: secret, uses };
+        JoinToken { command: commands.first().cloned(), commands, expires_at, id: stored_id, token: secret, max_uses };
     Ok((StatusCode::CREATED, Json(body)).into_response())
 }
 
@@ -148,7 +148,7 @@ const TOKEN_FILE: &str = "ampora-join.token";
 ///
 /// A cluster on loopback gets one command for each node that may join, with unused ports. Any other
 /// cluster gets a single command that listens on all interfaces.
-fn join_commands(token: &str, peer_address: &str, view: &View, uses: u32) -> Vec<String> {
+fn join_commands(token: &str, peer_address: &str, view: &View, max_uses: u32) -> Vec<String> {
     // `printf` is a shell builtin, so the token appears in no process's arguments.
     let save_token = format!("(umask 077; printf '%s\\n' {token} > {TOKEN_FILE}) &&");
     let join = format!("--set cluster.join={peer_address} --set cluster.join_token_file={TOKEN_FILE}");
@@ -171,7 +171,7 @@ fn join_commands(token: &str, peer_address: &str, view: &View, uses: u32) -> Vec
         let offset = u16::try_from(PORT_OFFSET * slot).ok()?;
         is_free(offset).then_some((slot + 1, offset))
     });
-    let lines = candidates.take(uses as usize).map(|(number, offset)| {
+    let lines = candidates.take(max_uses as usize).map(|(number, offset)| {
         let listeners = default_ports.map(|(listener, port)| {
             format!("--set {listener}.listen={}", SocketAddr::new(loopback.ip(), port + offset))
         });

@@ -46,7 +46,7 @@ async fn delete(
 
 fn summarize(view: &View, now: Now, token: &records::JoinToken) -> JoinTokenSummary {
     let deadline_time = view.fleet.deadline_time(now.fleet_time);
-    let is_spent = token.redeemed.len() >= token.uses as usize;
+    let is_spent = token.redeemed.len() >= token.max_uses as usize;
     JoinTokenSummary {
         created_at: rfc3339(token.created_at),
         created_by: token.created_by.clone(),
@@ -58,6 +58,6 @@ fn summarize(view: &View, now: Now, token: &records::JoinToken) -> JoinTokenSumm
             false if is_spent => JoinTokenState::Spent,
             false => JoinTokenState::Active,
         },
-        uses: token.uses,
+        max_uses: token.max_uses,
     }
 }

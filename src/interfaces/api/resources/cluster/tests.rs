@@ -34,7 +34,7 @@ impl TestApp {
 #[tokio::test]
 async fn join_token_includes_addresses_keys_and_a_command() {
     let app = TestApp::new();
-    let created = app.post_cluster("/join-tokens", json!({"uses": 2, "ttl_seconds": 60})).await.ok(201);
+    let created = app.post_cluster("/join-tokens", json!({"max_uses": 2, "ttl_seconds": 60})).await.ok(201);
     let text = created["token"].as_str().unwrap();
     let token = DecodedJoinToken::decode(text).unwrap();
     assert_eq!(token.cluster, 0xa1);
@@ -50,7 +50,7 @@ async fn join_token_includes_addresses_keys_and_a_command() {
     assert!(!serve.contains(text), "{command}");
     let view = crate::http::backend::Backend::view(&*app.memory);
     let stored = view.fleet.join_tokens().next().unwrap().clone();
-    assert_eq!((stored.hash, stored.uses, &*stored.created_by), (token.key().unwrap().key_hash(), 2, "admin"));
+    assert_eq!((stored.hash, stored.max_uses, &*stored.created_by), (token.key().unwrap().key_hash(), 2, "admin"));
 }
 
 #[tokio::test]
@@ -70,14 +70,14 @@ async fn replay_creates_one_token_and_omits_the_secret() {
 #[tokio::test]
 async fn join_tokens_are_listed_without_secrets_and_revoked() {
     let app = TestApp::new();
-    let created = app.post_cluster("/join-tokens", json!({"uses": 2, "ttl_seconds": 60})).await.ok(201);
+    let created = app.post_cluster("/join-tokens", json!({"max_uses": 2, "ttl_seconds": 60})).await.ok(201);
     let list = async || {
         let request = app.admin_request(Method::GET, "/join-tokens").send().await;
         request.ok(200)["items"].clone()
     };
     let expected = json!([{
         "created_at": "2023-11-14T22:13:20.000Z", "created_by": "admin", "expires_at": created["expires_at"],
-        "id": created["id"], "nodes": [], "state": "active", "uses": 2,
+        "id": created["id"], "nodes": [], "state": "active", "max_uses": 2,
     }]);
     assert_eq!(list().await, expected);
     let path = format!("/join-tokens/{}", created["id"].as_str().unwrap());
@@ -91,7 +91,8 @@ async fn join_tokens_are_listed_without_secrets_and_revoked() {
 #[tokio::test]
 async fn join_tokens_are_validated_and_require_the_peer_listener() {
     let app = TestApp::new();
-    for body in [json!({"uses": 0}), json!({"uses": 65}), json!({"ttl_seconds": 0}), json!({"ttl_seconds": 2_592_001})]
+    for body in
+        [json!({"max_uses": 0}), json!({"max_uses": 65}), json!({"ttl_seconds": 0}), json!({"ttl_seconds": 2_592_001})]
     {
         app.post_cluster("/join-tokens", body).await.problem(422, "validation_failed");
     }

@@ -47,7 +47,7 @@ async fn replay_omits_the_secret() {
     let app = TestApp::new();
     for (path, request_body) in [
         ("/tokens", json!({"name": "a", "role": "operator"})),
-        ("/enrollment-tokens", json!({"name": "a", "uses": 2, "labels": {"env": "x"}})),
+        ("/enrollment-tokens", json!({"name": "a", "max_uses": 2, "labels": {"env": "x"}})),
     ] {
         let create = || {
             let request = app.as_admin(Method::POST, path).json(&request_body);
@@ -97,7 +97,7 @@ async fn validation_errors_point_to_the_invalid_field() {
         app.create_token("/tokens", request_body).await.problem(422, "validation_failed");
     }
     for (request_body, pointer) in [
-        (json!({"name": "a", "uses": 0}), "/uses"),
+        (json!({"name": "a", "max_uses": 0}), "/max_uses"),
         (json!({"name": "a", "labels": {"": "x"}}), "/labels"),
         (json!({"name": "a", "labels": {"k": "a\u{7}"}}), "/labels"),
         (json!({"name": "a", "labels": {"k": "x".repeat(600)}}), "/labels"),
@@ -112,7 +112,10 @@ async fn validation_errors_point_to_the_invalid_field() {
 async fn enrollment_token_is_not_an_api_token() {
     let app = TestApp::new();
     let created = app.create_token("/enrollment-tokens", json!({"name": "edge"})).await.ok(201);
-    assert_eq!((&created["state"], &created["used"], &created["uses"]), (&json!("active"), &json!(0), &Value::Null));
+    assert_eq!(
+        (&created["state"], &created["used"], &created["max_uses"]),
+        (&json!("active"), &json!(0), &Value::Null)
+    );
     app.get_with_token(&created["token"]).await.problem(401, "unauthenticated");
 }
 

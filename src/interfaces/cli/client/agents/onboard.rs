@@ -139,7 +139,7 @@ async fn create_token(
     let body = NewEnrollmentToken {
         forget_after_seconds: None,
         name: format!("onboard {kind}"),
-        uses: None,
+        max_uses: None,
         exchange_only: onboarding.token_exchange_only,
         ttl_seconds: Some(onboarding.token_ttl_seconds),
         labels: Some(labels),

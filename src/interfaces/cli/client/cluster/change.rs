@@ -22,8 +22,8 @@ use crate::client::token_file::read_trimmed;
 #[derive(Debug, clap::Args)]
 pub struct TokenArgs {
     /// Number of nodes that may join with the token [default: 1]
-    #[arg(long)]
-    uses: Option<u32>,
+    #[arg(long, value_name = "N")]
+    max_uses: Option<u32>,
     /// Lifetime of the token, such as 30m or 24h [default: 1h]
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     ttl: Option<u64>,
@@ -92,7 +92,7 @@ const FEATURE_LEVEL: Renderers<FeatureLevel> = Renderers {
 };
 
 pub(super) async fn create_join_token(context: &CommandContext, args: &TokenArgs) -> Result<(), CliError> {
-    let call = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: args.uses, ttl_seconds: args.ttl });
+    let call = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { max_uses: args.max_uses, ttl_seconds: args.ttl });
     context.show(&context.client.call(call).await?, JOIN_TOKEN)
 }
 

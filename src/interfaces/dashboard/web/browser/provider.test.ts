@@ -18,7 +18,7 @@ beforeAll(async () => {
   provider = await IdentityProvider.start(balancer.url)
   node = await AmporaNode.serve(provider.settings)
   await node.call('PUT', '/role-bindings/ops', { claims: { groups: 'ops' }, role: 'operator' })
-  const { token } = await node.call('POST', '/cluster/join-tokens', { uses: 2 })
+  const { token } = await node.call('POST', '/cluster/join-tokens', { max_uses: 2 })
   const join = () => AmporaNode.serve([...provider.settings, `cluster.join=${token}`])
   nodes = [node, await join(), await join()]
   let turn = 0

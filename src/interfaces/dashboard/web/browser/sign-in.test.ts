@@ -79,7 +79,7 @@ async function changeRole(page: Page, name: string, verb: string, role: RegExp) 
 }
 
 it('a session works and ends on every node, changes roles, and can only read without a quorum', async () => {
-  const { token } = await node.call('POST', '/cluster/join-tokens', { uses: 2 })
+  const { token } = await node.call('POST', '/cluster/join-tokens', { max_uses: 2 })
   const second = await AmporaNode.serve([`cluster.join=${token}`])
   const third = await AmporaNode.serve(['node.name=third', `cluster.join=${token}`])
   await until('three voters', async () => {

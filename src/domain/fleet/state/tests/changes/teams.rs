@@ -39,7 +39,7 @@ fn enrollment_token(id: &str) -> Proposal {
         id: id.into(),
         name: id.into(),
         hash: [id.as_bytes()[0]; 32],
-        uses: None,
+        max_uses: None,
         expires_at: None,
         exchange_only: false,
         exchanges: 0,

@@ -22,7 +22,7 @@ pub(super) fn joined(node: u64) -> Outcome {
 
 impl Log {
     /// Creates a cluster of one node. The node has key 1, and there is a join token `a`.
-    pub(super) fn with_token(uses: u32, expires_ms: u64) -> Self {
+    pub(super) fn with_token(max_uses: u32, expires_ms: u64) -> Self {
         let mut log = Self::with_node();
         for proposal in [
             Proposal::Initialize(Initialize { lineage: 5, ..Initialize::default() }),
@@ -30,7 +30,7 @@ impl Log {
         ] {
             assert_eq!(log.outcome(proposal), Outcome::Done);
         }
-        let token = token("a", uses, expires_ms);
+        let token = token("a", max_uses, expires_ms);
         let outcome = log.outcome(Proposal::CreateJoinToken(CreateJoinToken { token }));
         assert_eq!(outcome, Outcome::JoinToken("a".into()));
         log
@@ -172,8 +172,8 @@ fn node_keys_can_be_rotated_and_are_unique() {
 #[test]
 fn the_oldest_expired_join_token_is_replaced_at_the_limit() {
     let mut log = Log::with_token(1, 1_000);
-    let create = |id: &str, uses| {
-        let mut token = token(id, uses, 2_000);
+    let create = |id: &str, max_uses| {
+        let mut token = token(id, max_uses, 2_000);
         token.hash = [0; 32];
         token.hash[..id.len()].copy_from_slice(id.as_bytes());
         Proposal::CreateJoinToken(CreateJoinToken { token })
@@ -184,8 +184,8 @@ fn the_oldest_expired_join_token_is_replaced_at_the_limit() {
     }
     let full = log.outcome(create("more", 1));
     assert!(matches!(full, Outcome::Rejected(Rejection::LimitReached { .. })));
-    for uses in [0, JOIN_USES_MAX + 1] {
-        let refusal = log.outcome(create("more", uses));
+    for max_uses in [0, JOIN_USES_MAX + 1] {
+        let refusal = log.outcome(create("more", max_uses));
         assert!(matches!(refusal, Outcome::Rejected(Rejection::TooLarge(_))));
     }
     log.at(FleetTime::from_ms(1_000));
@@ -206,7 +206,7 @@ fn joins_and_removals_write_audit_records() {
     let token = token("b", 1, 1_000);
     let created = record_of(log.apply(by_operator(Proposal::CreateJoinToken(CreateJoinToken { token }))));
     assert_eq!((&*created.action, &*created.target), ("join_token.create", "b"));
-    assert_eq!(&*created.after, "{\"expires_at_ms\":1000,\"uses\":1}", "the record contains no hash");
+    assert_eq!(&*created.after, "{\"expires_at_ms\":1000,\"max_uses\":1}", "the record contains no hash");
     let join_record = record_of(log.apply(redeem("a", peer(0, 2))));
     assert_eq!((&*join_record.actor, &*join_record.from), ("join-token:a", "host:4322"));
     assert_eq!((&*join_record.action, &*join_record.target), ("node.join", "2"));

@@ -67,11 +67,11 @@ impl Log {
 }
 
 /// Builds a join token whose hash repeats the first byte of `id`.
-fn token(id: &str, uses: u32, expires_ms: u64) -> JoinToken {
+fn token(id: &str, max_uses: u32, expires_ms: u64) -> JoinToken {
     JoinToken {
         id: id.into(),
         hash: [id.as_bytes()[0]; 32],
-        uses,
+        max_uses,
         expires_at: DeadlineTime::from_ms(expires_ms),
         created_at: WallTime::from_ms(3),
         created_by: "".into(),

@@ -44,12 +44,12 @@ fn peer() -> impl Strategy<Value = Peer> {
 }
 
 fn create_join_token() -> impl Strategy<Value = Proposal> {
-    ("[jk]", 0..4_u32, number()).prop_map(|(id, uses, expires_ms)| {
+    ("[jk]", 0..4_u32, number()).prop_map(|(id, max_uses, expires_ms)| {
         Proposal::CreateJoinToken(CreateJoinToken {
             token: JoinToken {
                 hash: [id.as_bytes()[0]; 32],
                 id: id.into(),
-                uses,
+                max_uses,
                 expires_at: DeadlineTime::from_ms(expires_ms),
                 created_at: WallTime::from_ms(5),
                 created_by: "".into(),

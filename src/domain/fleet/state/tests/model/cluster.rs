@@ -15,7 +15,7 @@ pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
         assert!(applied.effects.contains(&Effect::PeersChanged));
     }
     for token in after.join_tokens() {
-        assert!(token.redeemed.len() <= token.uses as usize);
+        assert!(token.redeemed.len() <= token.max_uses as usize);
         let old = before.join_tokens().find(|old| old.id == token.id);
         let old_uses = old.map_or(0, |old| old.redeemed.len());
         assert!(token.redeemed.len() <= old_uses + 1, "one join per entry");

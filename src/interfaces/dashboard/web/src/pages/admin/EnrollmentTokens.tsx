@@ -81,7 +81,7 @@ function List({ tokens, onRevoke }: { tokens: EnrollmentToken[]; onRevoke: (toke
           <td>{token.state}</td>
           <td className={table.number}>
             {count(token.used)}
-            {token.uses && ` of ${count(token.uses)}`}
+            {token.max_uses && ` of ${count(token.max_uses)}`}
           </td>
           <td className="quiet">
             <Time at={token.created_at} /> by {token.created_by}
