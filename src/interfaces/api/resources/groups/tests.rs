@@ -286,7 +286,22 @@ async fn the_names_of_version_0_4_are_errors() {
         let detail = refused.problem(422, "validation_failed")["detail"].to_string();
         assert!(detail.contains("unknown field `telemetry`"), "{path}: {detail}");
     }
-    for path in ["/groups/prod/quarantine/lift", "/groups/prod/revert"] {
+    for (method, path, old, body) in [
+        (Method::PUT, "/groups/prod", "silence_seconds", json!({"silence_seconds": 60})),
+        (Method::PUT, "/groups/prod", "teams", json!({"teams": ["*"]})),
+        (Method::POST, "/dispatches", "expires_in_seconds", json!({"expires_in_seconds": 60})),
+        (Method::POST, "/enrollment-tokens", "uses", json!({"name": "a", "uses": 1})),
+        (Method::POST, "/cluster/join-tokens", "uses", json!({"uses": 1})),
+        (Method::POST, "/samples/3f9a02c1/replays", "count", json!({"focus": {"count": 1}})),
+    ] {
+        let refused = app.as_admin(method, path).json(&body).send().await;
+        let detail = refused.problem(422, "validation_failed")["detail"].to_string();
+        assert!(detail.contains(&format!("unknown field `{old}`")), "{path}: {detail}");
+    }
+    for path in ["/agents?q=web", "/samples/3f9a02c1/records?count=1"] {
+        app.as_admin(Method::GET, path).send().await.problem(400, "invalid_parameter");
+    }
+    for path in ["/groups/prod/quarantine/lift", "/groups/prod/revert", "/cluster/snapshots"] {
         assert_eq!(app.write(Method::POST, path).send().await.status, 404, "{path}");
     }
 }
