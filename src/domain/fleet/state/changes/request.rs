@@ -154,7 +154,8 @@ pub struct PutGroup {
     pub volume: Option<bool>,
     /// See [`crate::records::Group::samples`]. The proposer checks that only an administrator switches it on.
     pub samples: Option<bool>,
-    /// See [`crate::records::Group::silence_after_seconds`]. At most [`crate::state::limits::SILENCE_AFTER_SECONDS_MAX`].
+    /// See [`crate::records::Group::silence_after_seconds`]. At most
+    /// [`crate::state::limits::SILENCE_AFTER_SECONDS_MAX`].
     pub silence_after_seconds: Option<u32>,
     /// The collector, or `Some(None)` for each host's own. It changes the assigned revision.
     pub collector: Option<Option<Arc<Collector>>>,

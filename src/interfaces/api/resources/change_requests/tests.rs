@@ -346,7 +346,8 @@ async fn a_request_expires_and_is_later_removed() {
 #[tokio::test]
 async fn only_an_administrator_skips_the_approval_and_everyone_is_told() {
     let site = Site::new("always").await;
-    let receiver = json!({"url": "https://chat.example/hook", "kinds": ["change_request.*", "change.skip_approval"], "group": "prod"});
+    let patterns = ["change_request.*", "change.skip_approval"];
+    let receiver = json!({"url": "https://chat.example/hook", "kinds": patterns, "group": "prod"});
     site.call("admin", "PUT /notifications/chat", receiver).await.ok(201);
     let mut body = version(3);
     let request = site.request("PUT /groups/prod", body.clone()).await;

@@ -241,7 +241,8 @@ fn stream_backup(
             Ok(()) => BackupChunk::End,
             Err(error) => {
                 let is_body_removed = error.get_ref().is_some_and(|inner| inner.is::<BodyRemoved>());
-                tracing::warn!(%error, backup.id = retained.header.id, moved = is_body_removed, "backup download failed");
+                let id = &retained.header.id;
+                tracing::warn!(%error, backup.id = id.as_str(), moved = is_body_removed, "backup download failed");
                 BackupChunk::Failed(error)
             }
         };

@@ -1,4 +1,5 @@
-//! `ampora configs check --collector`: shows which groups and lines a collector refuses, and what Ampora's own check finds.
+//! `ampora configs check --collector`: shows which groups and lines a collector refuses, and what Ampora's own check
+//! finds.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

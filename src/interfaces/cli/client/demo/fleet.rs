@@ -28,8 +28,8 @@ const EXPORT_INTERVAL: Duration = Duration::from_secs(8);
 /// The share by which the traffic rises and falls.
 const SWING: f64 = 0.08;
 
-/// The `silence_after_seconds` of the group that falls silent. Its silence is an incident only if it has sent data steadily
-/// for six times this long.
+/// The `silence_after_seconds` of the group that falls silent. Its silence is an incident only if it has sent data
+/// steadily for six times this long.
 const SILENCE_AFTER_SECONDS: u32 = 15;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

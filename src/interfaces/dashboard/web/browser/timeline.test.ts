@@ -13,7 +13,12 @@ beforeAll(async () => {
   agents = await node.simulate('web', 3)
   for (const version of [1, 2, 3]) {
     await node.call('PUT', '/configurations/edge', { files: [{ body: `processors: {batch: {timeout: ${version}s}}` }] })
-    const group = { selector: '*', pace: 'all-at-once', silence_after_seconds: 10, configuration: { name: 'edge', version } }
+    const group = {
+      selector: '*',
+      pace: 'all-at-once',
+      silence_after_seconds: 10,
+      configuration: { name: 'edge', version },
+    }
     await node.call('PUT', `/groups/prod?comment=Attempt+${version}`, group)
     await node.hasAgents(3, `configuration=edge@${version}, config=current`)
   }
