@@ -129,7 +129,7 @@ kinds! {
     /// A change request has expired without a decision.
     RequestExpired = "change_request.expired",
     /// An administrator has made a change without the approval that it needs.
-    SkipApproval = "change.skip_approval",
+    SkipApproval = "change_request.skip_approval",
     /// An incident has opened, or has returned.
     IncidentOpened = "incident.opened",
     /// The cause of an incident has ended.

@@ -164,13 +164,12 @@ fn decode_row(envelope: &[u8]) -> io::Result<Row> {
     decode_body(&body)
 }
 
-/// Rewrites the filter of a notification, so that it matches the same notices as before.
+/// Rewrites the filter of a notification. Patterns with `*` still match the same notices.
 fn rename_notice_kinds(notification: &mut Notification) {
-    let kinds = &mut notification.settings.kinds;
-    let old_name = "change_request.emergency";
-    if kinds.iter().any(|pattern| &**pattern == old_name || &**pattern == "change_request.*") {
-        kinds.retain(|pattern| &**pattern != old_name);
-        kinds.push(NoticeKind::SkipApproval.as_str().into());
+    for pattern in &mut notification.settings.kinds {
+        if &**pattern == "change_request.emergency" {
+            *pattern = NoticeKind::SkipApproval.as_str().into();
+        }
     }
 }
 

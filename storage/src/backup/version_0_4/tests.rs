@@ -123,16 +123,10 @@ fn stored_errors_are_classified() {
 fn a_notification_keeps_wanting_a_renamed_kind() {
     let Row::Notification(notification) = sample("notifications.0") else { panic!() };
     let mut notification = Arc::unwrap_or_clone(notification);
-    for (old, present) in [
-        ("change_request.emergency", "change.skip_approval"),
-        ("change_request.*", "change_request.*,change.skip_approval"),
-        ("change_request.emergency,change_request.*", "change_request.*,change.skip_approval"),
-        ("change_request.opened,*", "change_request.opened,*"),
-    ] {
-        notification.settings.kinds = old.split(',').map(Arc::from).collect();
-        rename_notice_kinds(&mut notification);
-        assert_eq!(notification.settings.kinds.join(","), present);
-    }
+    notification.settings.kinds = vec!["change_request.emergency".into(), "change_request.*".into()];
+    rename_notice_kinds(&mut notification);
+    let kinds: Vec<&str> = notification.settings.kinds.iter().map(|pattern| &**pattern).collect();
+    assert_eq!(kinds, ["change_request.skip_approval", "change_request.*"]);
 }
 
 #[test]

@@ -346,8 +346,7 @@ async fn a_request_expires_and_is_later_removed() {
 #[tokio::test]
 async fn only_an_administrator_skips_the_approval_and_everyone_is_told() {
     let site = Site::new("always").await;
-    let patterns = ["change_request.*", "change.skip_approval"];
-    let receiver = json!({"url": "https://chat.example/hook", "kinds": patterns, "group": "prod"});
+    let receiver = json!({"url": "https://chat.example/hook", "kinds": ["change_request.*"], "group": "prod"});
     site.call("admin", "PUT /notifications/chat", receiver).await.ok(201);
     let mut body = version(3);
     let request = site.request("PUT /groups/prod", body.clone()).await;
@@ -360,7 +359,7 @@ async fn only_an_administrator_skips_the_approval_and_everyone_is_told() {
     assert_eq!(site.audit(2).await, ["admin group.put", "admin change.skip_approval"]);
     let fleet = site.app.memory.view().fleet;
     let kinds: Vec<_> = fleet.notices(0).map(|notice| notice.kind.as_str()).collect();
-    assert_eq!(kinds, ["change_request.opened", "change.skip_approval", "change_request.outdated"]);
+    assert_eq!(kinds, ["change_request.opened", "change_request.skip_approval", "change_request.outdated"]);
 }
 
 #[tokio::test]

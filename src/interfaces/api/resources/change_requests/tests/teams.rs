@@ -63,7 +63,7 @@ async fn a_team_is_told_its_share_of_a_wider_request_or_skipped_approval() {
     site.answer("paul", "approve", &site.call("pia", "PUT /groups/pay", version(1)).await.ok(202)).await.ok(200);
     site.make("PUT /groups/prod", json!({"approval": "always"})).await;
     for token in ["ada", "admin"] {
-        let receiver = json!({"url": "https://chat.example", "kinds": ["change_request.*", "change.*"]});
+        let receiver = json!({"url": "https://chat.example", "kinds": ["change_request.*"]});
         site.call(token, &format!("PUT /notifications/{token}"), receiver).await.ok(201);
     }
     let request = site.request("POST /configurations/edge/rollout?comment=for+prod", json!({})).await;
@@ -74,7 +74,7 @@ async fn a_team_is_told_its_share_of_a_wider_request_or_skipped_approval() {
     let [share, whole] = ["ada", "admin"].map(|name| Vec::from_iter(fleet.backlog(fleet.notification(name).unwrap())));
     for notices in [&share, &whole] {
         let kinds: Vec<_> = notices.iter().map(|notice| notice.kind.as_str()).collect();
-        assert_eq!(kinds, ["change_request.opened", "change.skip_approval", "change_request.outdated"]);
+        assert_eq!(kinds, ["change_request.opened", "change_request.skip_approval", "change_request.outdated"]);
     }
     let mut told = format!("{share:?}");
     for action in ["change_request.open", "change.skip_approval"] {
