@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ampora_api_types::cluster::{Cluster, MemberRole};
+use ampora_api_types::cluster::{Cluster, NodeRole};
 use ampora_api_types::join::{CREATE_JOIN_TOKEN, NewJoinToken};
 use ampora_simulate::SimulatedFleet;
 use ampora_test_kit::{Node, Signal, Stopwatch, requests};
@@ -57,13 +57,13 @@ impl Testbed {
             watch: None,
             peaks: PeakCounts::default(),
         };
-        let create = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: Some(3), ttl_seconds: Some(7200) });
+        let create = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { max_uses: Some(3), ttl_seconds: Some(7200) });
         testbed.join_token = Some(testbed.operator.call(1, create).await?.token.context("no join token")?);
         testbed.start(2).await?;
         testbed.start(3).await?;
         testbed
             .wait_for_cluster(1, "three voters", |cluster| {
-                let voters = cluster.nodes.iter().filter(|node| node.role == MemberRole::Voter);
+                let voters = cluster.nodes.iter().filter(|node| node.role == NodeRole::Voter);
                 voters.count() == 3 && cluster.nodes.iter().all(|node| node.live)
             })
             .await?;

@@ -130,7 +130,7 @@ pub(crate) fn enrollment_token() -> EnrollmentToken {
         id: "id".into(),
         name: "edge".into(),
         hash: [6; 32],
-        uses: Some(300),
+        max_uses: Some(300),
         expires_at: Some(DeadlineTime::from_ms(3)),
         exchange_only: false,
         exchanges: 0,
@@ -264,9 +264,9 @@ fn proposals() -> Vec<Proposal> {
     samples.extend(super::policies::proposals());
     samples.extend(super::samples::proposals());
     samples.extend(super::packages::proposals());
-    samples.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
+    samples.extend([BackupStep::Create, BackupStep::Download].map(|step| {
         let id = "5eb1".into();
-        Proposal::NoteSnapshot(NoteSnapshot { id, step })
+        Proposal::NoteBackupAccess(NoteBackupAccess { id, step })
     }));
     samples
 }

@@ -120,9 +120,9 @@ pub(crate) fn group(plan_preset: PlanPreset, admission: Admission) -> Arc<Group>
         changed_at: WallTime::from_ms(13),
         changed_by: "admin".into(),
         team: None,
-        teams: Vec::new(),
+        admitted_teams: Vec::new(),
         approval: Approval::Destinations,
-        own_silence_seconds: Some(600),
+        own_silence_after_seconds: Some(600),
         volume: true,
         samples: plan_preset == PlanPreset::SlowStart,
     })

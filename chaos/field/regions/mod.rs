@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ampora_api_types::client::CallError;
-use ampora_api_types::cluster::{MemberRole, SHOW_CLUSTER};
+use ampora_api_types::cluster::{NodeRole, SHOW_CLUSTER};
 use ampora_api_types::endpoint::Call;
 use ampora_api_types::join::{CREATE_JOIN_TOKEN, NewJoinToken};
 use ampora_api_types::regions::{
@@ -104,7 +104,7 @@ impl Region {
     }
 
     async fn join_token(&self) -> anyhow::Result<String> {
-        let create = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: None, ttl_seconds: None });
+        let create = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { max_uses: None, ttl_seconds: None });
         self.change(create).await?.token.context("no join token")
     }
 
@@ -116,7 +116,7 @@ impl Region {
 
     async fn until_three_voters(&self) -> anyhow::Result<Duration> {
         self.until(SHOW_CLUSTER.call(), |cluster| {
-            cluster.nodes.iter().filter(|node| node.role == MemberRole::Voter && node.live).count() == 3
+            cluster.nodes.iter().filter(|node| node.role == NodeRole::Voter && node.live).count() == 3
         })
         .await
     }

@@ -140,7 +140,7 @@ pub struct PutGroup {
     /// New groups default to 300.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 86_400)]
-    pub silence_seconds: Option<u32>,
+    pub silence_after_seconds: Option<u32>,
     /// Replaces all values for `${ampora:NAME}`: at most 64, with 8 KiB in total. A change is rolled
     /// out like a new version.
     #[schema(value_type = Option<BTreeMap<String, String>>)]
@@ -171,7 +171,7 @@ pub struct PutGroup {
     /// For a group without a team: replaces the teams whose agents can be members. `*` stands for all.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(max_items = 64)]
-    pub teams: Option<Vec<Arc<str>>>,
+    pub admitted_teams: Option<Vec<Arc<str>>>,
 }
 
 /// A version to assign.
@@ -238,9 +238,9 @@ pub struct Group {
     #[schema(nullable = false)]
     pub applied_index: Option<u64>,
     pub approval: Approval,
-    pub changed_at: String,
+    pub updated_at: String,
     /// The name of the token that made the last change.
-    pub changed_by: Arc<str>,
+    pub updated_by: Arc<str>,
     /// The collector of the assigned revision. Omitted if the hosts run their own.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -297,7 +297,7 @@ pub struct Group {
     /// The revision that members run until a rollout of `next` reaches them.
     pub settled: Option<RevisionRef>,
     /// The time for which a steady signal or receiver may stop before an incident opens; 0 for never.
-    pub silence_seconds: u32,
+    pub silence_after_seconds: u32,
     /// The source that owns the group. Omitted if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -331,11 +331,11 @@ pub struct Group {
     pub team: Option<Arc<str>>,
     /// For a group without a team: the teams whose agents can be members. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub teams: Vec<Arc<str>>,
+    pub admitted_teams: Vec<Arc<str>>,
 }
 
-/// Returns the `silence_seconds` of a new group.
-pub const fn default_silence_seconds() -> u32 {
+/// Returns the `silence_after_seconds` of a new group.
+pub const fn default_silence_after_seconds() -> u32 {
     300
 }
 

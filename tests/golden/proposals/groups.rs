@@ -29,10 +29,10 @@ fn puts() -> [PutGroup; 6] {
         },
         PutGroup {
             team: Some("pay".into()),
-            teams: Some(vec!["web".into()]),
+            admitted_teams: Some(vec!["web".into()]),
             volume: Some(true),
             samples: Some(false),
-            silence_seconds: Some(600),
+            silence_after_seconds: Some(600),
             collector: Some(crate::packages::collector()),
             ..put(Assign::Revision(7))
         },

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ampora_api_types::agents::{Agent, ConfigStatus, SHOW_AGENT};
 use ampora_api_types::audit::{AuditItem, AuditQuery, AuditRecord, LIST_AUDIT};
-use ampora_api_types::cluster::{Cluster, ClusterNode, MemberRole, SHOW_CLUSTER};
+use ampora_api_types::cluster::{Cluster, ClusterNode, NodeRole, SHOW_CLUSTER};
 use ampora_api_types::dispatches::{Dispatch, DispatchState, SHOW_DISPATCH};
 use ampora_api_types::groups::{Group, LIST_GROUPS, PutGroup, SHOW_GROUP};
 use ampora_api_types::join::{CREATE_JOIN_TOKEN, NewJoinToken};
@@ -175,13 +175,15 @@ impl Api {
     }
 
     /// Creates a join token for this number of nodes.
-    pub fn join_token(&self, uses: u32) -> String {
-        self.call(&CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: Some(uses), ttl_seconds: None })).token.unwrap()
+    pub fn join_token(&self, max_uses: u32) -> String {
+        self.call(&CREATE_JOIN_TOKEN.call().body(&NewJoinToken { max_uses: Some(max_uses), ttl_seconds: None }))
+            .token
+            .unwrap()
     }
 
     /// Returns the setting with which this number of new nodes join the cluster.
-    pub fn join_setting(&self, uses: u32) -> String {
-        format!("cluster.join={}", self.join_token(uses))
+    pub fn join_setting(&self, max_uses: u32) -> String {
+        format!("cluster.join={}", self.join_token(max_uses))
     }
 
     /// Returns the cluster as this node sees it.
@@ -212,8 +214,7 @@ impl Api {
     #[track_caller]
     pub fn wait_for_three_voters(&self) {
         self.until_cluster("three live voters", |cluster| {
-            cluster.quorum
-                && cluster.nodes.iter().filter(|node| node.role == MemberRole::Voter && node.live).count() == 3
+            cluster.quorum && cluster.nodes.iter().filter(|node| node.role == NodeRole::Voter && node.live).count() == 3
         });
     }
 }

@@ -61,20 +61,20 @@ pub struct DispatchSummary {
     /// Whether deliveries are still being created for matching agents.
     pub expanding: bool,
     pub expires_at: String,
-    pub finished_at: Option<String>,
+    pub ended_at: Option<String>,
     #[schema(example = "17")]
     pub id: String,
     pub state: DispatchState,
     pub target: DispatchTarget,
-    /// The progress of a bulk dispatch: a dispatch for `agents` or `filter`, or a restart in batches.
+    /// The progress of a dispatch for `agents` or `filter`, or of a restart in batches.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub progress: Option<BulkProgress>,
-    /// The number of agents that a bulk dispatch could reach when it was requested.
+    pub progress: Option<DispatchProgress>,
+    /// The number of agents that a dispatch with `progress` could reach when it was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub eligible: Option<u32>,
-    /// The targeted agents that the bulk dispatch skipped, by reason.
+    /// The targeted agents that a dispatch with `progress` skipped, by reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub skipped: Option<Vec<SkippedAgents>>,
@@ -170,9 +170,9 @@ pub struct DispatchTarget {
     pub excepted: Option<u32>,
 }
 
-/// The progress of a bulk dispatch.
+/// The progress of a dispatch for a fixed set of agents.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct BulkProgress {
+pub struct DispatchProgress {
     /// The number of the current batch, or 0 before the first. Null if the dispatch has no batches.
     pub batch: Option<u32>,
     pub stopped: Option<DispatchStopReason>,
@@ -213,7 +213,7 @@ pub struct Delivery {
     pub agent_name: Option<Arc<str>>,
     /// A stable error code, optionally followed by a colon and the agent's message.
     pub error: Option<String>,
-    pub finished_at: Option<String>,
+    pub ended_at: Option<String>,
     /// The node that sent the delivery or, if it has not been sent, the node that currently owns the agent.
     pub owner_node: Option<u64>,
     pub queued_at: String,
@@ -225,14 +225,14 @@ pub struct Delivery {
 /// The result of a dry run.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DispatchDryRun {
-    /// Eligible agents that are not connected. Only the targets `agent` and `selector` wait for such agents.
-    pub disconnected: u32,
     /// Always true.
     pub dry_run: bool,
     /// Agents that would get the dispatch.
     pub eligible: usize,
     /// The names of up to ten of these agents.
     pub examples: Vec<Arc<str>>,
+    /// Eligible agents that are stale or disconnected. Only the targets `agent` and `selector` wait for such agents.
+    pub offline: u32,
     /// The targeted agents that would not get the dispatch, by reason.
     pub skipped: Vec<SkippedAgents>,
 }

@@ -149,8 +149,8 @@ fn list_text(list: &GroupList, options: &RenderOptions) -> String {
     with_progress(table)
         .wide("PLAN", |group| cell(group.plan.name()))
         .wide("FLOW", |group| group.flow)
-        .wide("CHANGED", |group| age(&group.changed_at, options.now))
-        .wide("BY", |group| &group.changed_by)
+        .wide("CHANGED", |group| age(&group.updated_at, options.now))
+        .wide("BY", |group| &group.updated_by)
         .render("no groups: create one with `ampora groups put dev --selector env=dev --config CONFIGURATION`")
 }
 
@@ -202,14 +202,14 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
     );
     lines.push((
         "silence",
-        match group.silence_seconds {
+        match group.silence_after_seconds {
             0 => "is no incident".to_owned(),
             seconds => format!("is an incident after {}", duration_text(seconds.into())),
         },
     ));
     lines.extend((!group.addresses.is_empty()).then(|| ("addresses", joined(&group.addresses, ", "))));
     lines.extend(teams::line(group.team.as_ref()));
-    lines.extend((!group.teams.is_empty()).then(|| ("admits", joined(&group.teams, ", "))));
+    lines.extend((!group.admitted_teams.is_empty()).then(|| ("admits", joined(&group.admitted_teams, ", "))));
     lines.push(("agents", progress_text(group)));
     lines.extend(group.rollout.as_ref().map(|id| ("open rollout", cell(id))));
     if let Some(blocked) = &group.blocked {
@@ -224,7 +224,7 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
         let agents = agents_text(batch.agents as usize);
         lines.push(("stage", format!("{agents}, opened {}", age(&batch.opened_at, options.now))));
     }
-    lines.push(("changed", format!("{} by {}", age(&group.changed_at, options.now), cell(&group.changed_by))));
+    lines.push(("changed", format!("{} by {}", age(&group.updated_at, options.now), cell(&group.updated_by))));
     lines.extend(variables::lines(group));
     if group.failed > 0
         && let Some(id) = &group.latest_rollout

@@ -264,9 +264,9 @@ fn declared_edit(fleet: &Fleet, name: &str, mut form: rest::PutGroup) -> Result<
     put.flow.get_or_insert(false);
     put.volume.get_or_insert(false);
     put.samples.get_or_insert(false);
-    put.silence_seconds.get_or_insert(Group::SILENCE_SECONDS);
+    put.silence_after_seconds.get_or_insert(Group::SILENCE_AFTER_SECONDS);
     put.addresses.get_or_insert_default();
-    put.teams.get_or_insert_default();
+    put.admitted_teams.get_or_insert_default();
     if put.assign == Assign::Keep {
         put.assign = Assign::Nothing;
     }
@@ -279,14 +279,14 @@ fn is_unchanged(group: &Group, put: &PutGroup, spec: Option<&RevisionSpecRef>) -
         && put.priority == Some(group.priority)
         && put.plan_preset.is_none_or(|preset| preset == group.plan_preset)
         && put.team == group.team
-        && put.teams.as_ref() == Some(&group.teams)
+        && put.admitted_teams.as_ref() == Some(&group.admitted_teams)
         && put.plan.as_ref() == Some(&group.plan)
         && put.approval == Some(group.approval)
         && put.variables.as_ref().is_none_or(|values| *values == group.variables)
         && put.flow == Some(group.flow)
         && put.volume == Some(group.volume)
         && put.samples == Some(group.samples)
-        && put.silence_seconds == Some(group.silence_seconds())
+        && put.silence_after_seconds == Some(group.silence_after_seconds())
         && put.collector.is_none()
         && put.addresses.as_ref() == Some(&group.addresses)
         && spec == group.assigned.as_ref()

@@ -11,8 +11,12 @@ use super::layouts::Input;
 use crate::codec::CodecError;
 
 /// The old and the current names of fields in the state of a group.
-const RENAMED_GROUP_FIELDS: [(&str, &str); 3] =
-    [("pace", "plan"), ("revision", "resource_version"), ("telemetry", "flow")];
+const RENAMED_GROUP_FIELDS: [(&str, &str); 5] = [("pace", "plan"),
+    ("revision", "resource_version"),
+    ("telemetry", "flow"),
+    ("silence_seconds", "silence_after_seconds"),
+    ("teams", "admitted_teams"),
+];
 
 pub(super) fn record(input: &mut Input<'_>) -> Result<AuditRecord, CodecError> {
     let mut record = AuditRecord {
@@ -81,10 +85,15 @@ fn renamed_action(old_name: &str) -> Option<AuditAction> {
     Some(match old_name {
         "change.emergency" => AuditAction::ChangeSkipApproval,
         "change.now" => AuditAction::ChangeSkipPlan,
+        "enrollment_token.delete" => AuditAction::EnrollmentTokenRevoke,
         "group.lift" => AuditAction::GroupRetry,
         "group.quarantine" => AuditAction::GroupBlock,
         "group.revert" => AuditAction::GroupRollback,
         "rollout.advance" => AuditAction::RolloutPromote,
+        "join_token.delete" => AuditAction::JoinTokenRevoke,
+        "snapshot.read" => AuditAction::BackupDownload,
+        "snapshot.take" => AuditAction::BackupCreate,
+        "token.delete" => AuditAction::TokenRevoke,
         _ => return None,
     })
 }

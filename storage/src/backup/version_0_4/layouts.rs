@@ -279,7 +279,7 @@ fn overlay(input: &mut Input<'_>) -> Result<Overlay, CodecError> {
 fn group(input: &mut Input<'_>) -> Result<Group, CodecError> {
     let name = input.read()?;
     let team = input.read()?;
-    let teams = input.read()?;
+    let admitted_teams = input.read()?;
     let selector = input.read()?;
     let priority = input.read()?;
     let plan_preset = input.read()?;
@@ -290,7 +290,7 @@ fn group(input: &mut Input<'_>) -> Result<Group, CodecError> {
     Ok(Group {
         name,
         team,
-        teams,
+        admitted_teams,
         selector,
         priority,
         plan_preset,
@@ -310,7 +310,7 @@ fn group(input: &mut Input<'_>) -> Result<Group, CodecError> {
         resource_version: input.read()?,
         changed_at: input.read()?,
         changed_by: input.read()?,
-        own_silence_seconds: flag.added(input)?,
+        own_silence_after_seconds: flag.added(input)?,
         volume: flag.added(input)?,
         samples: flag.added(input)?,
     })

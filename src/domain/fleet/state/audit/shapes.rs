@@ -32,12 +32,15 @@ impl From<&Group> for Json {
         };
         if let Self::Object(fields) = &mut object {
             fields.extend(approval.map(|name| ("approval", Self::from(name))));
-            fields.extend(group.own_silence_seconds.map(|seconds| ("silence_seconds", Self::from(seconds))));
+            fields
+                .extend(group.own_silence_after_seconds.map(|seconds| ("silence_after_seconds", Self::from(seconds))));
             fields.extend(group.collector().map(|collector| ("collector", Self::text(&collector.package))));
             let switches = [("samples", group.samples), ("volume", group.volume)];
             fields.extend(switches.into_iter().filter(|(_, is_on)| *is_on).map(|(name, _)| (name, Self::from(true))));
         }
-        let object = object.with_team(group.team.as_ref()).with_list("teams", group.teams.iter().map(Self::from));
+        let object = object
+            .with_team(group.team.as_ref())
+            .with_list("admitted_teams", group.admitted_teams.iter().map(Self::from));
         object.with_list("temporary_parts", group.temporary.iter().map(|part| Self::from(&**part)))
     }
 }
@@ -202,7 +205,7 @@ impl From<&EnrollmentToken> for Json {
             ("expires_at_ms", Self::or_null(token.expires_at)),
             ("labels", Self::List(labels.collect())),
             ("name", Self::from(&token.name)),
-            ("uses", Self::or_null(token.uses)),
+            ("max_uses", Self::or_null(token.max_uses)),
         ])
     }
 }
@@ -249,7 +252,7 @@ impl From<&Authority> for Json {
 /// Omits the hash, which could be used to guess the secret.
 impl From<&JoinToken> for Json {
     fn from(token: &JoinToken) -> Self {
-        Self::object([("expires_at_ms", Self::from(token.expires_at)), ("uses", Self::from(token.uses))])
+        Self::object([("expires_at_ms", Self::from(token.expires_at)), ("max_uses", Self::from(token.max_uses))])
     }
 }
 

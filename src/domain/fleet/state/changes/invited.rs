@@ -97,7 +97,7 @@ fn starts_rollout(edit: &Edit) -> bool {
             | Edit::Explain(_)
             | Edit::PutGroup(PutGroup {
                 start: Some(_),
-                teams: None,
+                admitted_teams: None,
                 selector: None,
                 priority: None,
                 plan_preset: None,
@@ -107,7 +107,7 @@ fn starts_rollout(edit: &Edit) -> bool {
                 flow: None,
                 volume: None,
                 samples: None,
-                silence_seconds: None,
+                silence_after_seconds: None,
                 collector: None,
                 addresses: None,
                 temporary: None,

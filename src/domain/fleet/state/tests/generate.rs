@@ -18,9 +18,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::proposal::{
-    CancelDispatch, ChangeBrowserSessions, CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken,
-    ExpandDispatch, ExpectedResourceVersion, ExpireDeliveries, ForgetAgent, Initialize, MoveDispatch, NoteRead,
-    NoteSnapshot, NoteVersionRead, ProposerKind, PutToken, RawBody, SnapshotStep, SweepTokens, TrimAudit,
+    BackupStep, CancelDispatch, ChangeBrowserSessions, CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken,
+    DeleteToken, ExpandDispatch, ExpectedResourceVersion, ExpireDeliveries, ForgetAgent, Initialize, MoveDispatch,
+    NoteBackupAccess, NoteRead, NoteVersionRead, ProposerKind, PutToken, RawBody, SweepTokens, TrimAudit,
 };
 use crate::records::{
     AgentPackages, BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta,
@@ -234,7 +234,7 @@ fn nodes() -> impl Strategy<Value = Proposal> {
             Proposal::NoteVersionRead(read)
         }),
         1 => text().prop_map(|id| {
-            Proposal::NoteSnapshot(NoteSnapshot { id, step: SnapshotStep::Take })
+            Proposal::NoteBackupAccess(NoteBackupAccess { id, step: BackupStep::Create })
         }),
         1 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
             |(id, name, role, hash, expires_at)| Proposal::PutToken(PutToken {
@@ -289,12 +289,12 @@ fn tokens() -> impl Strategy<Value = Proposal> {
         }),
         2 => "[ab]".prop_map(|id| Proposal::DeleteToken(DeleteToken { id: id.into() })),
         3 => ("[ef]", option::of(0..4_u32), option::of(number()), labels).prop_map(
-            |(id, uses, expires_at, labels)| Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
+            |(id, max_uses, expires_at, labels)| Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
                 token: EnrollmentToken {
                     hash: [id.as_bytes()[0]; 32],
                     id: id.into(),
                     name: "edge".into(),
-                    uses, expires_at: expires_at.map(DeadlineTime::from_ms),
+                    max_uses, expires_at: expires_at.map(DeadlineTime::from_ms),
                     exchange_only: false,
                     exchanges: 0,
                     expires_at_wall: None,

@@ -1,5 +1,6 @@
 //! `GET /cluster`: reports this node's view of the cluster, even without a leader.
 
+mod backups;
 pub(crate) mod join;
 mod join_tokens;
 mod leader;
@@ -10,7 +11,6 @@ mod membership_tests;
 #[cfg(test)]
 mod ownership_tests;
 mod sessions;
-mod snapshots;
 #[cfg(test)]
 mod tests;
 
@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::agents::{Condition, ConfigCondition};
-use ampora_api_types::cluster::{AgentCounts, Cluster, ClusterNode, MemberRole, SHOW_CLUSTER};
+use ampora_api_types::cluster::{AgentCounts, Cluster, ClusterNode, NodeRole, SHOW_CLUSTER};
 pub(crate) use ampora_api_types::paging::NoQuery;
 use ampora_fleet::records;
 use ampora_ids::NodeId;
@@ -35,7 +35,7 @@ use crate::http::route::{Route, VIEWER};
 
 pub(super) const RESOURCE: Resource = Resource {
     tag: "cluster",
-    text: "Membership, leadership and snapshots.",
+    text: "Membership, leadership and backups.",
     routes_open_to_teams: &[],
     routes_denied_to_teams: &[
         routes,
@@ -45,13 +45,13 @@ pub(super) const RESOURCE: Resource = Resource {
         leases::routes,
         members::routes,
         sessions::routes,
-        snapshots::routes,
+        backups::routes,
         super::capacity::routes,
     ],
     parameters: &[
         PathParameter::TOKEN_ID,
         PathParameter::number("members/{id}", "The ID of a node.", "1"),
-        PathParameter::opaque("snapshots/{id}", "The id of a snapshot.", "61837aca579a60801368d3910a08c60e"),
+        PathParameter::opaque("backups/{id}", "The id of a backup.", "61837aca579a60801368d3910a08c60e"),
     ],
 };
 
@@ -127,7 +127,7 @@ pub(crate) fn describe_node(
         name: node_text(|node| &node.name),
         opamp_address: node_text(|node| &node.opamp_address),
         peer_address: peer.map(|peer| peer.address.clone()),
-        role: if status.voters.contains(&id) { MemberRole::Voter } else { MemberRole::Learner },
+        role: if status.voters.contains(&id) { NodeRole::Voter } else { NodeRole::Learner },
         sessions,
         version: node_text(|node| &node.version),
     }

@@ -30,7 +30,7 @@ async fn restart_of_one_agent_is_accepted_with_a_location() {
         "created_at": "2023-11-14T22:13:20.000Z",
         "created_by": "operator",
         "expires_at": "2023-11-14T23:13:20.000Z",
-        "finished_at": null,
+        "ended_at": null,
         "deliveries": [{
             "agent": uid,
             "agent_name": "host-1",
@@ -38,7 +38,7 @@ async fn restart_of_one_agent_is_accepted_with_a_location() {
             "owner_node": 1,
             "queued_at": "2023-11-14T22:13:20.000Z",
             "sent_at": null,
-            "finished_at": null,
+            "ended_at": null,
             "error": null,
         }],
         "continue": null,
@@ -85,7 +85,7 @@ async fn invalid_dispatches_are_rejected() {
     // The expiry must be between one second and seven days.
     for seconds in [0, 604_801] {
         let mut body = restart(json!({"agent": uid}));
-        body["expires_in_seconds"] = json!(seconds);
+        body["ttl_seconds"] = json!(seconds);
         post_dispatch(&app, body).await.problem(422, "validation_failed");
     }
     app.get("/dispatches/77").await.problem(404, "dispatch_not_found");
@@ -118,7 +118,7 @@ async fn a_dry_run_or_exceeding_max_affected_creates_no_dispatch() {
     assert_eq!(
         dry_run,
         json!({
-            "dry_run": true, "eligible": 3, "examples": ["host-1", "host-2", "host-3"], "disconnected": 0,
+            "dry_run": true, "eligible": 3, "examples": ["host-1", "host-2", "host-3"], "offline": 0,
             "skipped": [{"count": 1, "reason": "lacks_capability"}],
         })
     );

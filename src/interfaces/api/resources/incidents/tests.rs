@@ -304,7 +304,7 @@ async fn a_removed_receiver_and_a_group_without_the_alarm_are_no_silence() {
     let mut node = Watched::steady().await;
     node.receive(&[("otlp", 90.0)]);
     node.run(900);
-    node.app.set_group("prod", json!({"silence_seconds": 0})).await;
+    node.app.set_group("prod", json!({"silence_after_seconds": 0})).await;
     node.receive(&[("otlp", 0.0)]);
     node.run(900);
     assert_eq!(node.steps, 0);
@@ -361,7 +361,7 @@ async fn a_team_sees_only_the_incidents_and_events_of_its_agents() {
     node.app.add_token("pay", Role::Viewer, None);
     let token = Token::clone(node.app.memory.view().fleet.token_with_id("pay").unwrap());
     node.app.apply(PutToken { token: Token { team: Some("pay".into()), ..token } }.into());
-    node.app.as_admin(Method::PUT, "/groups/prod").json(&json!({"teams": ["*"]})).send().await.ok(200);
+    node.app.as_admin(Method::PUT, "/groups/prod").json(&json!({"admitted_teams": ["*"]})).send().await.ok(200);
     let own = node.app.add_agent(20, &[("env", "prod")]);
     let labels = node.app.as_admin(Method::PUT, &format!("/agents/{own}/labels"));
     labels.json(&json!({TEAM_LABEL: "pay"})).send().await.ok(200);

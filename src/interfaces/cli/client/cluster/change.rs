@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use ampora_api_types::cluster::{
-    FeatureLevel, FinalizeQuery, Leader, MemberRole, Membership, NewFeatureLevel, NewLeader, NewMemberRole,
-    REMOVE_MEMBER, SET_FEATURE_LEVEL, SET_MEMBER_ROLE, TRANSFER_LEADER,
+    FeatureLevel, FinalizeQuery, Leader, Membership, NewFeatureLevel, NewLeader, NewNodeRole, NodeRole, REMOVE_MEMBER,
+    SET_FEATURE_LEVEL, SET_MEMBER_ROLE, TRANSFER_LEADER,
 };
 use ampora_api_types::join::{CREATE_JOIN_TOKEN, JOIN_CLUSTER, Join, JoinToken, Joining, NewJoinToken};
 use http::StatusCode;
@@ -22,8 +22,8 @@ use crate::client::token_file::read_trimmed;
 #[derive(Debug, clap::Args)]
 pub struct TokenArgs {
     /// Number of nodes that may join with the token [default: 1]
-    #[arg(long)]
-    uses: Option<u32>,
+    #[arg(long, value_name = "N")]
+    max_uses: Option<u32>,
     /// Lifetime of the token, such as 30m or 24h [default: 1h]
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     ttl: Option<u64>,
@@ -93,7 +93,7 @@ const FEATURE_LEVEL: Renderers<FeatureLevel> = Renderers {
 };
 
 pub(super) async fn create_join_token(context: &CommandContext, args: &TokenArgs) -> Result<(), CliError> {
-    let call = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: args.uses, ttl_seconds: args.ttl });
+    let call = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { max_uses: args.max_uses, ttl_seconds: args.ttl });
     context.show(&context.client.call(call).await?, JOIN_TOKEN)
 }
 
@@ -102,8 +102,8 @@ pub(super) async fn join(context: &CommandContext, args: JoinArgs) -> Result<(),
     context.show(&context.client.call(JOIN_CLUSTER.call().body(&body)).await?, JOIN_ACCEPTED)
 }
 
-pub(super) async fn set_role(context: &CommandContext, args: &NodeArgs, role: MemberRole) -> Result<(), CliError> {
-    let body = NewMemberRole { node_id: node_id(context, &args.node).await?, role };
+pub(super) async fn set_role(context: &CommandContext, args: &NodeArgs, role: NodeRole) -> Result<(), CliError> {
+    let body = NewNodeRole { node_id: node_id(context, &args.node).await?, role };
     let reply = context.client.call(SET_MEMBER_ROLE.call().body(&body)).await?;
     context.show(&reply, MEMBERSHIP)?;
     if reply.status == StatusCode::ACCEPTED {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ampora_api_types::change_requests::Approval;
 use ampora_api_types::flow::Switch;
-use ampora_api_types::groups::{Assignment, Group, Part, PutGroup, default_silence_seconds};
+use ampora_api_types::groups::{Assignment, Group, Part, PutGroup, default_silence_after_seconds};
 use ampora_api_types::packages::PackageVersion;
 use ampora_api_types::rollout_plans::GroupPlan;
 use ampora_collector::yaml::{self, SyntaxError};
@@ -30,7 +30,7 @@ const FILE_BYTES_MAX: u64 = 32 * 1024;
 pub(super) struct GroupFile {
     selector: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    teams: Vec<Arc<str>>,
+    admitted_teams: Vec<Arc<str>>,
     #[serde(default)]
     priority: i32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -52,7 +52,7 @@ pub(super) struct GroupFile {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     addresses: Vec<Arc<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    silence_seconds: Option<u32>,
+    silence_after_seconds: Option<u32>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     // A value is optional only so that `read` can report a missing one with a helpful message.
     variables: BTreeMap<String, Option<String>>,
@@ -101,9 +101,10 @@ impl GroupFile {
             return Err(ClientError::InvalidFiles(error_at(path, Some(position(path, name)), message)));
         }
         let approval = file.approval.filter(|approval| *approval != Approval::None);
-        let silence_seconds = file.silence_seconds.filter(|seconds| *seconds != default_silence_seconds());
+        let silence_after_seconds =
+            file.silence_after_seconds.filter(|seconds| *seconds != default_silence_after_seconds());
         let plan = Some(without_defaults(file.plan.unwrap_or_default()));
-        Ok(GroupFile { plan, approval, silence_seconds, ..file })
+        Ok(GroupFile { plan, approval, silence_after_seconds, ..file })
     }
 
     /// Builds the file for a group. `old` is its previous file. A version is *pinned* (written with its number) if
@@ -118,7 +119,7 @@ impl GroupFile {
             .map(|part| Part { version: part.version.and_then(|version| pin(&part.name, version)), ..part.clone() });
         GroupFile {
             selector: group.selector.to_string(),
-            teams: group.teams.clone(),
+            admitted_teams: group.admitted_teams.clone(),
             priority: group.priority,
             configuration: group.configuration.as_ref().map(|assigned| AssignedVersion {
                 name: assigned.name.to_string(),
@@ -132,7 +133,8 @@ impl GroupFile {
             volume: group.volume,
             samples: group.samples,
             addresses: group.addresses.clone(),
-            silence_seconds: Some(group.silence_seconds).filter(|seconds| *seconds != default_silence_seconds()),
+            silence_after_seconds: Some(group.silence_after_seconds)
+                .filter(|seconds| *seconds != default_silence_after_seconds()),
             variables: group
                 .variables
                 .iter()
@@ -168,9 +170,9 @@ impl GroupFile {
             samples: Some(self.samples),
             collector: self.collector.map(Some),
             addresses: Some(self.addresses),
-            silence_seconds: self.silence_seconds,
+            silence_after_seconds: self.silence_after_seconds,
             team,
-            teams: Some(self.teams),
+            admitted_teams: Some(self.admitted_teams),
             variables: Some(variables.collect()),
             max_affected: self.max_affected,
             allow_missing: self.allow_missing.unwrap_or(false),

@@ -59,11 +59,11 @@ fn body_contains_only_the_given_options() {
 fn unset_removes_several_settings() {
     assert_eq!(
         parse(&["--unset", "config,plan", "--unset", "address,admit"]),
-        Ok(json!({"configuration": null, "plan": null, "addresses": [], "teams": []}))
+        Ok(json!({"configuration": null, "plan": null, "addresses": [], "admitted_teams": []}))
     );
     assert_eq!(
-        parse(&["--unset", "observe.flow", "--silence", "10m"]),
-        Ok(json!({"flow": "off", "silence_seconds": 600}))
+        parse(&["--unset", "observe.flow", "--silence-after", "10m"]),
+        Ok(json!({"flow": "off", "silence_after_seconds": 600}))
     );
     assert_eq!(parse(&["--unset", "observe"]), Ok(json!({"flow": "off", "volume": "off", "samples": "off"})));
 }
@@ -166,8 +166,8 @@ fn group() -> Group {
         samples: Switch::Off,
         outdated: 2,
         applied_index: None,
-        changed_at: A_MINUTE_AGO.to_owned(),
-        changed_by: "admin".into(),
+        updated_at: A_MINUTE_AGO.to_owned(),
+        updated_by: "admin".into(),
         configuration: Some(version("edge", 2)),
         up_to_date: 1,
         disconnected: 0,
@@ -186,7 +186,7 @@ fn group() -> Group {
         resource_version: 1,
         revision_number: Some(6),
         revision_summary: None,
-        silence_seconds: 300,
+        silence_after_seconds: 300,
         rollout: None,
         rollout_state: None,
         running: Vec::new(),
@@ -198,7 +198,7 @@ fn group() -> Group {
         slow_start: None,
         region: None,
         team: None,
-        teams: Vec::new(),
+        admitted_teams: Vec::new(),
         approval: Approval::None,
     }
 }
