@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ampora_api_types::agents::DesiredVersion;
 use ampora_fleet::records::{ConfigStatus, Description, ReleaseReason, Transport};
 use ampora_ids::{BodyHash, NodeId};
 use ampora_proto::excerpt::excerpt;
@@ -58,6 +59,8 @@ pub enum AgentEvent {
         status: ConfigStatus,
         /// The complete error message.
         error: Box<str>,
+        /// The version that the hash stood for at that time, if the fleet knew it.
+        version: Option<Box<DesiredVersion>>,
     },
     /// The agent reported the configuration that it runs.
     EffectiveConfig(Box<ReportedConfig>),
@@ -119,7 +122,10 @@ impl AgentEvent {
         match self {
             Self::Connected { .. } | Self::Disconnected(_) => 0,
             Self::Description { description, .. } => description.bytes(),
-            Self::ConfigStatus { hash, error, .. } => hash.len() + error.len(),
+            Self::ConfigStatus { hash, error, version, .. } => {
+                let part_names = version.iter().flat_map(|version| &version.parts);
+                hash.len() + error.len() + part_names.map(String::len).sum::<usize>()
+            }
             Self::Health(body) | Self::Starting(body) | Self::Started { health: body, .. } | Self::Packages(body) => {
                 body.len()
             }
@@ -154,10 +160,11 @@ pub fn to_stored(
         AgentEvent::Description { description, capabilities } => {
             serialize_within_limit(&DescriptionJson::new(description, *capabilities))
         }
-        AgentEvent::ConfigStatus { hash, status, error } => serialize_within_limit(&ConfigStatusJson {
+        AgentEvent::ConfigStatus { hash, status, error, version } => serialize_within_limit(&ConfigStatusJson {
             error: ampora_redact::text(error),
             hash: hex::encode(hash),
             status: status_name(*status).as_str(),
+            version: version.as_deref(),
         }),
         AgentEvent::EffectiveConfig(config) => {
             let stored = documents.store(config, stored_documents);
@@ -189,6 +196,8 @@ struct ConfigStatusJson<'a> {
     error: Cow<'a, str>,
     hash: String,
     status: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<&'a DesiredVersion>,
 }
 
 #[derive(Serialize)]

@@ -16,6 +16,18 @@ pub fn desired_version(agent: &AgentRecord, version: &RevisionSpecRef) -> Desire
     DesiredVersion { name: Arc::clone(&version.configuration), version: version.version, parts }
 }
 
+/// Returns the version that an agent means when it reports this hash now. Versions with equal files share a hash, so
+/// the desired one is preferred.
+pub fn reported_version(fleet: &Fleet, agent: &AgentRecord, hash: &[u8]) -> Option<DesiredVersion> {
+    let hash: [u8; 32] = hash.try_into().ok()?;
+    let desired = fleet.desired(agent);
+    let of_group = desired.group.iter().flat_map(|group| group.specs());
+    let given = agent.rollout_history.spec.into_iter().chain(agent.attempt().map(|attempt| attempt.spec));
+    let given = given.filter_map(|id| fleet.revision_spec(id)).map(|spec| &spec.reference);
+    let spec = desired.version.iter().chain(of_group).chain(given).find(|spec| agent.hash_of(spec).0 == hash)?;
+    Some(desired_version(agent, spec))
+}
+
 /// Returns the number of the revision that an agent should run.
 pub fn revision_number(fleet: &Fleet, agent: &IndexedAgent) -> Option<u32> {
     let (group, spec) = agent.assignment.group.as_ref().zip(agent.assignment.desired.as_ref())?;

@@ -125,6 +125,7 @@ fn check_history_of_removed_agent(cluster: &Cluster, uid: &str) {
     for kind in ["disconnected", "health", "description", "config_status", "connected"] {
         assert!(printed.contains(&format!("agent.{kind}")), "{kind}: {printed}");
     }
+    assert!(printed.contains("The agent runs asked@1"), "{printed}");
     let limited = cluster[1].run(&["timeline", "--agent", uid, "--query", "healthy", "--limit", "1"]);
     assert_eq!(limited.lines().count(), 2, "expected a header and one row: {limited}");
 }

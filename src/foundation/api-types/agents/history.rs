@@ -53,7 +53,7 @@ pub struct HistoryItem {
     /// The event data. Its structure depends on `kind`.
     #[schema(value_type = std::collections::BTreeMap<String, Value>)]
     pub body: Value,
-    /// The version that the hash of a `config_status` event stands for. Omitted if it is not known any more.
+    /// The version that the hash of a `config_status` event stood for at that time. Omitted if it was unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub version: Option<DesiredVersion>,

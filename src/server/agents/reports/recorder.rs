@@ -21,6 +21,7 @@ use ampora_history::documents::ReportedConfig;
 use ampora_history::event::{AgentEvent, DisconnectReason};
 use ampora_history::queue::{HistoryQueue, PendingEvent};
 use ampora_ids::{Fence, InstanceUid};
+use ampora_index::row::reported_version;
 use ampora_proto::session::Report;
 use ampora_proto::wire;
 use ampora_storage_history::event::EventKind;
@@ -141,6 +142,7 @@ pub(crate) fn record_report(
                 hash: config.hash.as_slice().into(),
                 status: config.status,
                 error: status.error_message.as_str().into(),
+                version: record.and_then(|record| reported_version(&view.fleet, record, &config.hash)).map(Box::new),
             });
         }
         if let (Some(body), Some(hash)) = (&parts.effective, update.effective) {

@@ -101,7 +101,12 @@ fn a_long_error_is_shortened_in_the_middle() {
     let error = format!("collector exited\n{log}address already in use\n");
     let health =
         AgentEvent::Health(encoded(&wire::ComponentHealth { last_error: error.clone(), ..Default::default() }));
-    let failed = AgentEvent::ConfigStatus { hash: [7; 32].into(), status: ConfigStatus::Failed, error: error.into() };
+    let failed = AgentEvent::ConfigStatus {
+        hash: [7; 32].into(),
+        status: ConfigStatus::Failed,
+        error: error.into(),
+        version: None,
+    };
     for (event, field) in [(health, "last_error"), (failed, "error")] {
         let (body, _) = event_json(event);
         let text = body[field].as_str().unwrap();
@@ -153,7 +158,9 @@ fn events_use_the_field_names_of_the_rest_api() {
         hash: [0xfe, 0x01].into(),
         status: ConfigStatus::Failed,
         error: "password=hunter2 was refused".into(),
+        version: Some(Box::new(DesiredVersion { name: "edge".into(), version: 2, parts: vec!["cut@1".to_owned()] })),
     });
+    assert_eq!(body["version"], json!({"name": "edge", "version": 2, "parts": ["cut@1"]}));
     assert_eq!((&body["hash"], &body["status"]), (&"fe01".into(), &"failed".into()));
     assert!(!body["error"].to_string().contains("hunter2"), "{body}");
 
@@ -258,6 +265,7 @@ fn any_event() -> impl Strategy<Value = AgentEvent> {
             hash: hash.to_vec().into(),
             status: ConfigStatus::Failed,
             error: error.into(),
+            version: None,
         }),
     ]
 }

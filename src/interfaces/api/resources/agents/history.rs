@@ -1,20 +1,16 @@
 //! `GET /agents/{uid}/history`: lists the events of an agent, newest first.
 
-use std::collections::BTreeMap;
-
 use ampora_api_types::agents::{DesiredVersion, HistoryItem, HistoryList, HistoryQuery, LIST_AGENT_HISTORY};
 use ampora_base::tasks::heavy;
-use ampora_fleet::records::AgentRecord;
-use ampora_fleet::state::Fleet;
 use ampora_history::reader::HistoryError;
 use ampora_ids::InstanceUid;
-use ampora_index::row::desired_version;
 use ampora_storage_history::event::{EventKind, StreamId};
 use ampora_storage_history::query::{Item, Position, Query};
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 use axum::Json;
 use axum::extract::State;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::parse_uid;
@@ -26,35 +22,6 @@ use crate::http::reject::read_error;
 
 /// Size of a position in a `continue` token: time, stream and sequence number.
 const POSITION_BYTES: usize = 8 + 16 + 8;
-
-/// The revisions that an agent may have been offered, by the hash of its offer, each with the start of its rollout.
-/// Versions with equal files share a hash, so each list begins with the rollouts of the agent's group, newest first.
-#[derive(Default)]
-pub(crate) struct VersionsByHash(BTreeMap<String, Vec<(WallTime, DesiredVersion)>>);
-
-impl VersionsByHash {
-    pub(crate) fn of(fleet: &Fleet, agent: &AgentRecord) -> Self {
-        let desired = fleet.desired(agent);
-        let mut rollouts: Vec<_> = fleet.rollouts(None).collect();
-        rollouts.sort_by_key(|rollout| desired.group.as_ref().is_none_or(|group| group.name != rollout.group));
-        let started = rollouts.iter().map(|rollout| (rollout.started_at, &rollout.to));
-        // The rollouts that brought these revisions may have been removed.
-        let older = rollouts.iter().filter_map(|rollout| rollout.from.as_ref()).chain(&desired.version);
-        let mut offers = Self::default();
-        for (since, spec) in started.chain(older.map(|spec| (WallTime::ZERO, spec))) {
-            let same_hash = offers.0.entry(agent.hash_of(spec).to_string()).or_default();
-            same_hash.push((since, desired_version(agent, spec)));
-        }
-        offers
-    }
-
-    /// Returns the version that had this hash at the wall time `at`.
-    fn version(&self, hash: &str, at: WallTime) -> Option<DesiredVersion> {
-        let same_hash = self.0.get(hash)?;
-        let (_, version) = same_hash.iter().find(|(since, _)| *since <= at).or(same_hash.first())?;
-        Some(version.clone())
-    }
-}
 
 /// Parses and redacts the JSON of a history event.
 pub(super) fn parse_body(item: &Item) -> Value {
@@ -68,10 +35,10 @@ pub(super) fn parse_body(item: &Item) -> Value {
     body
 }
 
-pub(crate) fn history_item(item: Item, offers: &VersionsByHash) -> HistoryItem {
+pub(crate) fn history_item(item: Item) -> HistoryItem {
     let body = parse_body(&item);
-    let hash = if item.kind == EventKind::ConfigStatus { body["hash"].as_str() } else { None };
-    let version = hash.and_then(|hash| offers.version(hash, item.position.at));
+    let version =
+        if item.kind == EventKind::ConfigStatus { DesiredVersion::deserialize(&body["version"]).ok() } else { None };
     HistoryItem {
         at: rfc3339(item.position.at),
         node: item.node.0,
@@ -115,11 +82,7 @@ pub(super) async fn history(
         let text = format_args!("there is no agent {agent} in the fleet or in history");
         return Err(Problem::new(Code::AgentNotFound, text));
     }
-    let fleet = view.fleet.clone();
-    let items = heavy(move || {
-        let offers = fleet.agent(agent).map(|record| VersionsByHash::of(&fleet, record)).unwrap_or_default();
-        items.into_iter().map(|item| history_item(item, &offers)).collect()
-    });
+    let items = heavy(move || items.into_iter().map(history_item).collect());
     Ok(Json(HistoryList {
         r#continue: found.page.next.map(|next| page.token(&encode_position(next))),
         items: items.await.map_err(|error| read_error(&error))?,

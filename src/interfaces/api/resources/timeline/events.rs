@@ -212,8 +212,7 @@ pub(super) fn of_incident(incident: &Incident, position: usize, event: &Incident
 
 /// Describes an event of an agent's history. Its body is a stored document, whose fields depend on its kind.
 ///
-/// History does not record the agent's group, so the event has no group. It records only the hash of a configuration,
-/// so the version can be named only as long as the fleet knows that hash.
+/// History does not record the agent's group, so the event has no group.
 pub(super) fn of_report(item: &HistoryItem) -> TimelineEvent {
     let field = |name: &str| item.body[name].as_str().filter(|text| !text.is_empty());
     let version = item.version.as_ref().map_or("a configuration".to_owned(), ToString::to_string);

@@ -29,7 +29,7 @@ use crate::http::paging::{PageKey, PageRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::Resource;
 use crate::http::route::{Route, VIEWER};
-use crate::resources::agents::history::{VersionsByHash, history_error, history_item};
+use crate::resources::agents::history::{history_error, history_item};
 use crate::resources::groups::require_known_group;
 
 /// The most events that one incident has.
@@ -141,8 +141,6 @@ async fn list(
         },
     };
     let mut others = other_events(&api, fleet, &filter, cursor.below, page.limit).await?;
-    let agent = filter.agent.and_then(|uid| fleet.agent(uid));
-    let offers = agent.map(|agent| VersionsByHash::of(fleet, agent)).unwrap_or_default();
     let mut audit = AuditReader::new(&api, fleet, filter.since);
     let mut items = Vec::new();
     let has_more = loop {
@@ -165,7 +163,7 @@ async fn list(
             cursor.below = position;
             Some(match other {
                 OtherEvent::Incident(incident, index) => events::of_incident(incident, index, &incident.events[index]),
-                OtherEvent::Report(item) => events::of_report(&history_item(item, &offers)),
+                OtherEvent::Report(item) => events::of_report(&history_item(item)),
             })
         } else {
             None

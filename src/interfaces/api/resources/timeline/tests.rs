@@ -1,7 +1,7 @@
 //! Tests the order, the filters and the pages of the timeline, and that its rows never change.
 
 use ampora_fleet::records::ReleaseReason;
-use ampora_ids::{Fence, NodeId};
+use ampora_ids::{Fence, InstanceUid, NodeId};
 use ampora_storage_history::event::{EventKind, StreamId};
 use ampora_storage_history::query::{Item, Position};
 use ampora_time::timestamp::rfc3339;
@@ -169,6 +169,21 @@ async fn the_report_of_an_agent_does_not_follow_it_to_another_group() {
     assert_eq!(before[0]["text"], "The agent is healthy");
     app.set_group("prod", json!({"selector": "env=prod"})).await;
     assert_eq!(all_rows(&app, &query).await, before);
+}
+
+#[tokio::test]
+async fn a_report_names_its_version_after_the_fleet_has_forgotten_the_agent_and_the_hash() {
+    let app = TestApp::new();
+    let uid = InstanceUid::from_u128(77);
+    let report = Item {
+        position: Position { at: WALL_TIME, stream: StreamId(9), seq: 1 },
+        node: NodeId(1),
+        fence: Fence(1),
+        kind: EventKind::ConfigStatus,
+        body: json!({"hash": "07", "status": "applied", "version": {"name": "edge", "version": 2}}).to_string(),
+    };
+    app.set_history(uid, vec![report]);
+    assert_eq!(all_rows(&app, &format!("agent={uid}&kind=agent")).await[0]["text"], "The agent runs edge@2");
 }
 
 #[tokio::test]

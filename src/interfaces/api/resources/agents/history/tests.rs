@@ -1,8 +1,10 @@
 //! Tests of agent history: pagination, filters and invalid queries.
 
 use ampora_ids::{Fence, InstanceUid, NodeId};
+use ampora_index::row::reported_version;
 
 use super::*;
+use crate::http::backend::Backend;
 use crate::testing::{TestApp, WALL_TIME};
 
 /// An agent that exists only in history.
@@ -59,13 +61,19 @@ async fn item_has_time_node_and_body() {
 async fn the_status_of_a_configuration_names_its_version() {
     let app = TestApp::new();
     let uid = app.add_agent(1, &[]);
-    let mut hashes = vec![json!("00")];
-    for body in ["a: 1\n", "a: 2\n"] {
-        hashes.push(app.upload_version("edge", body).await["hash"].clone());
+    // Like a node, this finds the version when the agent reports the hash.
+    let event = |seq, hash: &str| {
+        let fleet = app.memory.view().fleet;
+        let version = reported_version(&fleet, fleet.agent(uid).unwrap(), &hex::decode(hash).unwrap());
+        Item { body: json!({"hash": hash, "version": version}).to_string(), ..item(seq, EventKind::ConfigStatus) }
+    };
+    let mut events = vec![event(1, "00")];
+    for (seq, body) in [(2, "a: 1\n"), (3, "a: 2\n")] {
+        let version = app.upload_version("edge", body).await;
         app.set_group("all", json!({"selector": "*", "configuration": {"name": "edge"}})).await;
+        events.push(event(seq, version["hash"].as_str().unwrap()));
     }
-    let event = |(seq, hash)| Item { body: json!({"hash": hash}).to_string(), ..item(seq, EventKind::ConfigStatus) };
-    app.set_history(uid, (1..).zip(hashes).map(event).collect());
+    app.set_history(uid, events);
     let page = app.get(&format!("/agents/{uid}/history")).await.ok(200);
     let versions: Vec<_> = page["items"].as_array().unwrap().iter().map(|item| item["version"].clone()).collect();
     assert_eq!(versions, [json!({"name": "edge", "version": 2}), json!({"name": "edge", "version": 1}), Value::Null]);
