@@ -88,6 +88,7 @@ fn incident() -> Incident {
         relapses: 2,
         opened_as: AlertCode::RolloutPaused,
         events: vec![event(Transition::Opened, 8), event(Transition::Closed, 9)],
+        late_groups: [].into(),
     }
 }
 

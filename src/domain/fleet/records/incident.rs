@@ -3,13 +3,14 @@
 //! Every node finds the [alerts](Alert) by itself. The fleet records only which of them have lasted, so that all nodes
 //! give an incident the same identity and it is announced once. See `docs/adr/2026-12-29-incidents.md`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{Alert, AlertCode, NoticeKind};
-use crate::state::limits::NOTICE_GROUPS_MAX;
+use crate::state::limits::{GROUPS_MAX, NOTICE_GROUPS_MAX};
 
 /// An alert that has lasted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +33,19 @@ pub struct Incident {
     pub earlier_groups: Vec<Arc<str>>,
     /// Each time that it opened or closed, oldest first. These are its rows in the timeline, and never change.
     pub events: Vec<Arc<IncidentEvent>>,
+    /// The groups that were not affected when it first opened. Their timelines lack the earlier events. At most
+    /// [`GROUPS_MAX`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub late_groups: BTreeMap<Arc<str>, LateGroup>,
+}
+
+/// The point at which an incident first affected a group that it did not begin with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LateGroup {
+    /// The index in [`Incident::events`] of the latest opening at that time.
+    pub opening: usize,
+    /// Wall time at which the open incident spread to the group; `None` if that opening already included the group.
+    pub spread_at: Option<WallTime>,
 }
 
 /// The opening or the closing of an incident.
@@ -66,6 +80,7 @@ impl Incident {
             relapses: 0,
             earlier_groups: Vec::new(),
             events: Vec::new(),
+            late_groups: BTreeMap::new(),
         };
         incident.add_event(Transition::Opened, since);
         incident
@@ -85,6 +100,19 @@ impl Incident {
         self.changed_at = now;
         self.relapses = self.relapses.saturating_add(1);
         self.opened_as = self.alert.code;
+    }
+
+    /// Records the groups that the open incident affects, and that `old`, its previous state, has never affected.
+    pub(crate) fn add_late_groups(&mut self, old: &Self, now: WallTime) {
+        let opened_at = self.events.last().map_or(now, |opening| opening.at);
+        let spread_at = if old.until.is_none() { Some(now.max(opened_at)) } else { None };
+        let late = LateGroup { opening: self.events.len().saturating_sub(1), spread_at };
+        for group in &self.alert.groups {
+            let was_affected = old.alert.affects(group) || old.earlier_groups.binary_search(group).is_ok();
+            if !was_affected && self.late_groups.len() < GROUPS_MAX {
+                self.late_groups.entry(Arc::clone(group)).or_insert(late);
+            }
+        }
     }
 
     /// Returns the time of the new event, which is not before that of the last one.

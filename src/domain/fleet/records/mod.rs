@@ -93,7 +93,7 @@ pub use group::{Admission, Group, Pace};
 pub use hash_key::HashKey;
 pub use health::{Condition, ErrorFingerprint, Health, normalized_words};
 pub use idempotency::IdempotencyRow;
-pub use incident::{Incident, IncidentEvent, Transition};
+pub use incident::{Incident, IncidentEvent, LateGroup, Transition};
 pub use join_token::JoinToken;
 pub(crate) use kind::KIND_KEYS;
 pub use kind::{AgentKind, ConfigKind};

@@ -174,6 +174,7 @@ impl Fleet {
                 self.announce_incident(cx, &new, Some(&new_groups));
             }
         }
+        new.add_late_groups(&old, cx.wall_time);
         self.incidents.put(cx, id, new);
     }
 
@@ -205,6 +206,7 @@ impl Fleet {
         let subject = Subject::Incident(Arc::new(Incident {
             earlier_groups: Vec::new(),
             events: Vec::new(),
+            late_groups: BTreeMap::new(),
             ..incident.clone()
         }));
         self.next_notice(cx, kind, alert.team.clone(), alert.only_group().cloned(), subject)

@@ -121,7 +121,7 @@ declare::tables! {
     /// A revision spec as numbered by one group, under [`Revision::key`].
     64 revisions: ExternalKeyTable<Revision> as Revision(key: Arc<str>), parts: 8;
     /// A problem that needs a person, such as data loss.
-    65 incidents: Table<Incident> as Incident(id: u64), parts: 140;
+    65 incidents: Table<Incident> as Incident(id: u64), parts: 162;
     /// A rule that warns about a change, or refuses it.
     66 policies: Table<Policy> as Policy(name: Arc<str>), parts: 3, user_data: "policies";
     /// A directory managed by `ampora apply`, and the objects that it owns, under [`ApplySource::key`].

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ampora_api_types::agents::HistoryItem;
 use ampora_api_types::timeline::{EventKind, EventSeverity, SavedVersion, TimelineEvent};
 use ampora_fleet::records::{AuditAction, AuditRecord, Incident, IncidentEvent, RevisionName, Transition};
+use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 use serde_json::Value;
 
@@ -207,6 +208,20 @@ pub(super) fn of_incident(incident: &Incident, position: usize, event: &Incident
         severity: Some(severity),
         incident: Some(body),
         ..timeline_event
+    }
+}
+
+/// Returns the event that an incident, whose latest opening was at `position`, has spread to a group.
+pub(super) fn of_spread(incident: &Incident, position: usize, group: &Arc<str>, at: WallTime) -> TimelineEvent {
+    let opening = of_incident(incident, position, &incident.events[position]);
+    let id = format!("incident.spread.{}.{group}", incident.id);
+    let detail = Some(format!("it began with \"{}\"", opening.title));
+    let wording = Wording { title: format!("An incident has spread to {group}"), detail };
+    TimelineEvent {
+        group: Some(Arc::clone(group)),
+        severity: opening.severity,
+        incident: opening.incident,
+        ..new_event(id, rfc3339(at), EventKind::Incident, opening.action, wording)
     }
 }
 

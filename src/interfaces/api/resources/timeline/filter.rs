@@ -18,7 +18,7 @@ pub(super) struct TimelineFilter {
     pub(super) since: WallTime,
     pub(super) until: WallTime,
     /// The group that was asked for, or else that of the agent.
-    group: Option<Arc<str>>,
+    pub(super) group: Option<Arc<str>>,
     pub(super) agent: Option<InstanceUid>,
     pub(super) kinds: Vec<EventKind>,
     /// In lower case.

@@ -11,6 +11,8 @@ mod sentence;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use ampora_api_types::timeline::{EventKind, LIST_TIMELINE, Timeline, TimelineEvent, TimelineQuery};
 use ampora_fleet::records::{AuditRecord, Incident};
 use ampora_fleet::state::Fleet;
@@ -105,6 +107,13 @@ impl PageKey for Cursor {
 enum OtherEvent<'a> {
     /// The event at this index among those of an incident.
     Incident(&'a Incident, usize),
+    /// The incident spread to a group at this time. In that group's timeline, this replaces the opening at the index.
+    Spread {
+        incident: &'a Incident,
+        index: usize,
+        group: &'a Arc<str>,
+        at: WallTime,
+    },
     Report(Item),
 }
 
@@ -163,6 +172,7 @@ async fn list(
             cursor.below = position;
             Some(match other {
                 OtherEvent::Incident(incident, index) => events::of_incident(incident, index, &incident.events[index]),
+                OtherEvent::Spread { incident, index, group, at } => events::of_spread(incident, index, group, at),
                 OtherEvent::Report(item) => events::of_report(&history_item(item)),
             })
         } else {
@@ -197,10 +207,7 @@ async fn other_events<'a>(
             if !filter.covers(&incident.alert.groups, None) && !filter.covers(&incident.earlier_groups, None) {
                 continue;
             }
-            for (index, event) in incident.events.iter().enumerate() {
-                let position = Position { at: event.at, tie: incident.id * INCIDENT_EVENTS_MAX + index as u64 };
-                events.push((position, OtherEvent::Incident(incident, index)));
-            }
+            events.extend(incident_events(incident, filter.group.as_deref()));
         }
     }
     // The time of the oldest report that was read, if there are older ones.
@@ -220,6 +227,25 @@ async fn other_events<'a>(
     events.sort_unstable_by_key(|(position, _)| *position);
     let has_older = read_until.is_some() && !events.is_empty();
     Ok(OtherEvents { events, has_older })
+}
+
+/// Returns the events of an incident for the timeline of a group, or for the whole timeline.
+fn incident_events<'a>(incident: &'a Incident, group: Option<&str>) -> Vec<(Position, OtherEvent<'a>)> {
+    let late_group = group.and_then(|group| incident.late_groups.get_key_value(group));
+    let first = late_group.map_or(0, |(_, late)| late.opening);
+    let mut events = Vec::new();
+    for (index, event) in incident.events.iter().enumerate().skip(first) {
+        let tie = incident.id * INCIDENT_EVENTS_MAX + index as u64;
+        if index == first
+            && let Some((group, late)) = late_group
+            && let Some(at) = late.spread_at
+        {
+            events.push((Position { at, tie }, OtherEvent::Spread { incident, index, group, at }));
+        } else {
+            events.push((Position { at: event.at, tie }, OtherEvent::Incident(incident, index)));
+        }
+    }
+    events
 }
 
 /// Returns the query for the reports of an agent up to and including the time `last`.

@@ -153,6 +153,34 @@ async fn a_row_never_changes() {
 }
 
 #[tokio::test]
+async fn a_group_that_joins_an_incident_late_gets_no_row_in_the_past() {
+    for joins_at_relapse in [false, true] {
+        let mut node = Watched::new().await;
+        let in_lab = node.app.add_agent(20, &[("env", "lab")]);
+        node.app.set_group("lab", json!({"selector": "env=lab"})).await;
+        node.app.report_health(node.agents[0], "broken");
+        node.run(60);
+        if joins_at_relapse {
+            node.app.report_health(node.agents[0], "");
+            node.run(30);
+        }
+        let of_lab = "/timeline?group=lab&kind=incident";
+        let past = format!("{of_lab}&until={}", rfc3339(node.app.memory.now().wall_time));
+        assert!(node.column(of_lab, "id").await.is_empty());
+
+        node.app.report_health(in_lab, "broken");
+        node.run(60);
+        assert_eq!(node.column("/incidents?state=all", "until").await, [Value::Null]);
+        assert_eq!(node.column(of_lab, "action").await, ["incident.opened"]);
+        assert_eq!(node.column(of_lab, "group").await, ["lab"]);
+        if !joins_at_relapse {
+            assert_eq!(node.column(of_lab, "title").await, ["An incident has spread to lab"]);
+            assert!(node.column(&past, "id").await.is_empty());
+        }
+    }
+}
+
+#[tokio::test]
 async fn the_report_of_an_agent_does_not_follow_it_to_another_group() {
     let app = TestApp::new();
     let uid = app.add_agent(1, &[("env", "prod")]);
