@@ -31,6 +31,10 @@ use crate::http::request_layer::RequestPermit;
 #[derive(Clone, Debug)]
 pub(crate) struct RequestId(pub(crate) Arc<str>);
 
+/// A request extension that the router sets if the route takes no body.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NoBody;
+
 /// The client's address, set by the listener and used for rate limits, logs and audit records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClientAddr(pub(crate) IpAddr);
@@ -204,6 +208,9 @@ impl WriteRequest {
             read_body(&parts.headers, body, bytes_max, limits.body_timeout).await?
         };
         permit.reacquire(api, &caller)?;
+        if parts.extensions.get::<NoBody>().is_some() {
+            reject_body(&body)?;
+        }
         let key: Idempotency = idempotency(
             &parts.headers,
             idempotency::RequestFingerprint {
@@ -288,6 +295,15 @@ fn extension<T: Clone + Send + Sync + 'static>(parts: &Parts) -> Result<T, Probl
         .get::<T>()
         .cloned()
         .ok_or_else(|| Problem::new(Code::Internal, "the route is missing a middleware"))
+}
+
+/// Rejects a body whose content would be ignored. Many clients send `{}` or `null` if they have nothing to send.
+fn reject_body(body: &[u8]) -> Result<(), Problem> {
+    let content: Vec<u8> = body.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
+    if matches!(content.as_slice(), b"" | b"{}" | b"null") {
+        return Ok(());
+    }
+    Err(Problem::new(Code::ValidationFailed, "this call takes no body; any parameters belong in the query"))
 }
 
 /// Rejects any `Content-Encoding` other than `identity`, because the server never decompresses a request body.

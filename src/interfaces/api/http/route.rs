@@ -126,6 +126,7 @@ impl Route {
             Code::RequestTimeout,
             Code::TeamNotFound,
             Code::UnsupportedMediaType,
+            Code::ValidationFailed,
         ])
     }
 
@@ -176,6 +177,11 @@ impl Route {
     pub(crate) fn header(mut self, name: &'static str) -> Route {
         self.headers.push(name);
         self
+    }
+
+    /// Returns `true` if a request may have a body, of any media type.
+    pub(crate) fn takes_body(&self) -> bool {
+        self.endpoint.body.is_some() || !self.examples.is_empty()
     }
 
     /// States that a request may leave the body out.

@@ -24,6 +24,8 @@ use http::{Method, Uri};
 
 use crate::Api;
 use crate::http::auth::{self, Access, Caller};
+use crate::http::extract::NoBody;
+use crate::http::freshness::CONSISTENT;
 use crate::http::problem::{Code, Problem};
 use crate::http::request_layer::{self, RequestPermit};
 use crate::http::request_span;
@@ -73,8 +75,10 @@ pub fn admin_and_metrics(api: Api) -> (Router, Router) {
 fn guarded_router(api: &Api, routes: Vec<Route>) -> Router<Api> {
     let mut router = Router::new();
     for route in routes {
+        let takes_body = route.takes_body();
         let Route { endpoint, access, has_open_dry_run, is_open_to_teams, across_regions, handler, .. } = route;
-        let rules = AccessRules { access, has_open_dry_run, is_open_to_teams, across_regions };
+        let takes_query = endpoint.query.is_some();
+        let rules = AccessRules { access, has_open_dry_run, is_open_to_teams, across_regions, takes_query, takes_body };
         let guard = middleware::from_fn_with_state((api.clone(), rules), guard);
         router = router.route(endpoint.path, with_team_filter(&endpoint.method, handler).route_layer(guard));
     }
@@ -99,6 +103,8 @@ struct AccessRules {
     has_open_dry_run: bool,
     is_open_to_teams: bool,
     across_regions: Option<AcrossRegions>,
+    takes_query: bool,
+    takes_body: bool,
 }
 
 impl AccessRules {
@@ -113,6 +119,23 @@ impl AccessRules {
             Err(Problem::at(Code::Forbidden, "/query/region", "a caller with a team cannot use other regions"))
         } else {
             Ok(())
+        }
+    }
+
+    /// Refuses query parameters if the route has none of its own. Its handler would ignore them, even `dry_run`.
+    fn check_query(self, method: &Method, uri: &Uri) -> Result<(), Problem> {
+        if self.takes_query {
+            return Ok(());
+        }
+        // The middleware handles these two.
+        let is_common = |name: &str| name == "region" || name == CONSISTENT && *method == Method::GET;
+        let mut query = url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+        match query.find(|(name, _)| !is_common(name)) {
+            Some((name, _)) => {
+                let detail = format!("`{name}` is not a parameter of this call");
+                Err(Problem::at(Code::InvalidParameter, "/query", detail))
+            }
+            None => Ok(()),
         }
     }
 }
@@ -137,11 +160,15 @@ async fn guard(State((api, rules)): State<(Api, AccessRules)>, mut request: Requ
     };
     let span = request_span::start(&mut request);
     let allowed = auth::authorize(&caller, role).and_then(|()| rules.check_team(&caller, request.uri()));
+    let allowed = allowed.and_then(|()| rules.check_query(request.method(), request.uri()));
     let permit = allowed.and_then(|()| RequestPermit::try_new(&api, &caller));
     let mut response = match permit {
         Ok(permit) => {
             request.extensions_mut().insert(caller.clone());
             request.extensions_mut().insert(permit.clone());
+            if !rules.takes_body {
+                request.extensions_mut().insert(NoBody);
+            }
             let response = regions::route_by_region(&api, rules.across_regions, request, next).await.into_response();
             drop(permit);
             response

@@ -8,6 +8,7 @@ use http::Method;
 
 use super::{Access, routes};
 use crate::http::backend::{NodeHealth, ProposeError, SubsystemHealth, SubsystemState};
+use crate::http::route::Route;
 use crate::http::settings::{Limits, Settings};
 use crate::testing::TestApp;
 
@@ -272,6 +273,34 @@ async fn malformed_requests_are_rejected_with_the_error_location() {
     assert_eq!(problem["errors"][0]["pointer"], "/query/limit");
     let problem = app.get("/agents?continue=AAAA").await.problem(400, "continue_invalid");
     assert_eq!(problem["errors"][0]["pointer"], "/query/continue");
+}
+
+#[tokio::test]
+async fn no_route_ignores_a_query_parameter() {
+    let app = TestApp::new();
+    for route in routes().into_iter().filter(|route| route.access != Access::Open) {
+        let parameter = if route.endpoint.query.is_some() { "unknown" } else { "dry_run" };
+        let path = format!("{}?{parameter}=true", sample_path(route.endpoint.path));
+        let response = app.request(route.endpoint.method.clone(), &path).role("admin").send().await;
+        assert_eq!(response.status, 400, "{} {path}", route.endpoint.method);
+        response.problem(400, "invalid_parameter");
+    }
+}
+
+#[tokio::test]
+async fn no_write_ignores_a_body() {
+    let app = TestApp::new();
+    let is_write = |route: &Route| route.headers.contains(&"Idempotency-Key");
+    for route in routes().into_iter().filter(|route| is_write(route) && !route.takes_body()) {
+        let path = sample_path(route.endpoint.path);
+        let request = || app.request(route.endpoint.method.clone(), &path).role("admin");
+        let refused = request().json(&serde_json::json!({"dry_run": true})).send().await;
+        assert_eq!(refused.status, 422, "{} {path}", route.endpoint.method);
+        let detail = refused.problem(422, "validation_failed")["detail"].to_string();
+        assert!(detail.contains("takes no body"), "{path}: {detail}");
+    }
+    let empty = app.write(Method::POST, "/groups/edge/rollback").json(&serde_json::json!({})).send().await;
+    empty.problem(404, "group_not_found");
 }
 
 #[tokio::test]

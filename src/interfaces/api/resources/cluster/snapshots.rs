@@ -24,7 +24,6 @@ use bytes::Bytes;
 use futures_util::{Stream, stream};
 use http::{HeaderValue, StatusCode, header};
 use parking_lot::Mutex;
-use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -92,11 +91,6 @@ impl Api {
     }
 }
 
-/// The optional body of `POST /cluster/snapshots`: an empty object.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct EmptyBody {}
-
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::write(TAKE_SNAPSHOT, ADMIN, take)
@@ -104,7 +98,6 @@ pub(super) fn routes() -> Vec<Route> {
                 "The responding node retains up to two snapshots for ten minutes each. The request \
                  is audited.",
             )
-            .errors(&[Code::InvalidJson, Code::ValidationFailed])
             .returns(201, "The snapshot")
             .response_header("Location", "The download path"),
         Route::new(READ_SNAPSHOT, ADMIN, read)
@@ -125,9 +118,6 @@ async fn take(
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
-    if !write.body.is_empty() {
-        let EmptyBody {} = write.json()?;
-    }
     let id = snapshot_id(&write);
     let note = NoteSnapshot { id: Arc::from(&*id), step: SnapshotStep::Take };
     write.propose(&api, note).await?;

@@ -203,6 +203,7 @@ fn middleware_errors(route: &Route) -> &'static [Code] {
             Code::Forbidden,
             Code::HostNotAllowed,
             Code::Internal,
+            Code::InvalidParameter,
             Code::IssuerUnavailable,
             Code::Overloaded,
             Code::TooManyAttempts,

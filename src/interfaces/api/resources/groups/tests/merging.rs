@@ -148,10 +148,10 @@ async fn another_change_brings_the_new_rules_and_going_back_restores_the_old_one
         post_apply(&app, &declared_without_parts(&format!("{EDGE}# new\n"))).await.ok(200);
         assert!(!is_by_first_rules(&app, agent).await);
         settle(&app, agent);
-        let roll_back = |body| app.write(Method::POST, "/groups/prod/rollback").json(&body).send();
+        let roll_back = |query: &str| app.write(Method::POST, &format!("/groups/prod/rollback{query}")).send();
         match rollback {
-            "rollback" => roll_back(json!({})).await,
-            "rollback to" => roll_back(json!({"to": "edge@1"})).await,
+            "rollback" => roll_back("").await,
+            "rollback to" => roll_back("?to=edge@1").await,
             _ => post_apply(&app, &declared_without_parts(EDGE)).await,
         }
         .ok(200);
