@@ -466,7 +466,7 @@ pub const TEAM_POLICIES_MAX: usize = 16;
 /// The maximum size of each expression of a policy.
 pub const EXPRESSION_BYTES_MAX: usize = 4096;
 
-/// The maximum number of violations of policies that the audit record of one change names.
+/// The maximum number of violations of policies that one edit names. A change has as many such edits as it needs.
 pub const AUDITED_VIOLATIONS_MAX: usize = 8;
 
 /// The maximum number of sources of one team, or without a team.

@@ -21,6 +21,9 @@ pub struct ServiceCount {
 ///
 /// The times of the points are those of the counted records, which may be old, so they are ignored too.
 ///
+/// The caller must limit the size. Each count repeats its resource, so a request may exceed
+/// [`MAX_REQUEST_BYTES`](super::MAX_REQUEST_BYTES).
+///
 /// # Errors
 /// Fails if the request is malformed.
 pub fn decode_counts(body: Bytes) -> Result<Vec<ServiceCount>, DecodeError> {

@@ -16,7 +16,7 @@ pub use self::{
     otlp::decode_instance_id,
 };
 
-/// The largest request, after decompression. A collector with three pipelines sends 7.5 kB.
+/// The largest request with own metrics or logs, after decompression. A collector with three pipelines sends 7.5 kB.
 pub const MAX_REQUEST_BYTES: usize = 1 << 20;
 
 /// The reason why a request cannot be decoded.

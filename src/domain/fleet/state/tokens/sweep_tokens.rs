@@ -9,8 +9,8 @@ use crate::state::context::Context;
 use crate::state::limits::SWEEP_STEP;
 use crate::state::{Fleet, first};
 
-/// The number of rows that change when one token is removed: the token, its note and its browser sessions.
-const TOKEN_ROWS: usize = 3;
+/// The number of rows that change when one token is removed: the token and its browser sessions.
+const TOKEN_ROWS: usize = 2;
 
 /// Removes expired tokens, and the enrollments of revoked enrollment tokens.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
