@@ -101,7 +101,7 @@ pub(crate) fn identify(
             // The replacement uid may also be bound to another token.
             check(new)?;
             if requests_uid && identities.node.consensus.view().fleet.agent_record(uid).is_some() {
-                // The outcome is irrelevant: a concurrent rename has the same result (C-068).
+                // A concurrent rename has the same result (C-068), and the task that proposes batches logs a refusal.
                 drop(identities.reports.batches.rename(uid, new, source.quota_key(&identities.node, None)));
             }
         }

@@ -193,6 +193,14 @@ async fn commit(
                 };
                 let completed = completions(&batch);
                 let ignored = ignored_reports(&batch, &outcomes);
+                for (uid, new_uid) in refused_renames(&batch, &outcomes) {
+                    tracing::warn!(
+                        agent = %uid,
+                        %new_uid,
+                        "an agent has too many queued deliveries to move to its new instance UID; its record and its \
+                         deliveries stay under the old one"
+                    );
+                }
                 let senders = batch.ops.into_iter().map(|queued| queued.outcome_sender);
                 send_outcomes(senders, outcomes);
                 return BatchResult::Committed(completed, ignored);
@@ -262,6 +270,19 @@ fn ignored_reports(batch: &OpBatch, outcomes: &[OpOutcome]) -> BTreeSet<Instance
         .filter(|(_, outcome)| **outcome == OpOutcome::NotOwner)
         .filter_map(|(queued, _)| queued.reporting_agent())
         .collect()
+}
+
+/// Returns the old and the new uid of each rename that did not fit into the log entry. No caller waits for that outcome.
+pub(super) fn refused_renames(batch: &OpBatch, outcomes: &[OpOutcome]) -> Vec<(InstanceUid, InstanceUid)> {
+    let mut refused = Vec::new();
+    for (queued, outcome) in batch.ops.iter().zip(outcomes) {
+        if let SessionOp::Rename { from, to } = &queued.op
+            && *outcome == OpOutcome::TooLarge
+        {
+            refused.push((*from, *to));
+        }
+    }
+    refused
 }
 
 fn completions(batch: &OpBatch) -> Vec<Completion> {

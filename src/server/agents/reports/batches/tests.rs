@@ -59,6 +59,17 @@ fn an_agent_that_changes_its_token_does_not_overtake_its_own_operations() {
 }
 
 #[test]
+fn a_rename_that_does_not_fit_into_its_entry_is_reported() {
+    let batcher = Batcher::default();
+    let [old, new] = [1, 2].map(InstanceUid::from_u128);
+    drop(batcher.rename(old, new, token("a")));
+    let batch = batcher.next_batch(BootTime::from_ms(10), false);
+    assert_eq!(super::drive::refused_renames(&batch, &[OpOutcome::TooLarge]), [(old, new)]);
+    // Another connection has made the same rename first.
+    assert!(super::drive::refused_renames(&batch, &[OpOutcome::NotOwner]).is_empty());
+}
+
+#[test]
 fn batches_stay_within_the_entry_limits() {
     let batcher = Batcher::default();
     let uid = |n: u16| InstanceUid::from_u128(u128::from(n) + 1);
