@@ -29,6 +29,9 @@ fn main() -> ExitCode {
     if cfg!(debug_assertions) && std::env::var_os("TEST_AS_NEXT_AMPORA").is_some() {
         ampora_fleet::state::Feature::enable_test_level();
     }
+    if cfg!(debug_assertions) && std::env::var_os("TEST_PANICS").is_some() {
+        ampora::node::test_panics::enable();
+    }
     let server = LocalServer { dashboard: Dashboard(ampora_dashboard::FILES) };
     let Err(error) = ampora_cli::run(args::parse(arguments), &process_context(), &server) else {
         return ExitCode::SUCCESS;

@@ -26,6 +26,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::history::HistoryParts;
+use super::test_panics;
 
 /// Starts all background tasks. Returns the task group that contains the singleton tasks, because a drain stops that
 /// group first.
@@ -48,6 +49,7 @@ pub(super) fn start(
     final_tasks.spawn_critical_on(raft_runtime, "lease renewal", renewing);
     // This task shares a runtime with the sockets, so the busier they are, the larger and cheaper its batches become.
     let batching = batches::drive(server.reports.clone(), final_tasks.stopping());
+    let batching = test_panics::on_trigger("panic-in-batches", batching);
     final_tasks.spawn_critical_on(opamp_runtime, "session batches", batching);
     // The drain waits for this task, which saves the series of the data flow when it stops.
     let flow = server.flow.clone();
@@ -142,7 +144,7 @@ fn start_cluster_tasks(
     let lock_delay = config.dispatch.leader_lease;
     let node = &server.node;
     let flow = server.flow.clone();
-    let roll_out = move |lease| rollout::perform(lease, flow.clone());
+    let roll_out = move |lease| test_panics::on_trigger("panic-in-rollout", rollout::perform(lease, flow.clone()));
     leases::spawn(singletons, node, TaskName::Rollout, leases::ROLLOUT, lock_delay, roll_out);
     // A duplicate notification is harmless, so the next holder of this lease starts without a lock delay. It may have
     // to report that the previous holder is down.

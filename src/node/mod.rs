@@ -19,6 +19,7 @@ mod run;
 mod runtime;
 mod spans;
 mod startup;
+pub mod test_panics;
 mod usage;
 
 pub use backend::NodeBackend;

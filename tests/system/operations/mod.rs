@@ -1,7 +1,8 @@
-//! Tests of long-term operation: capacity, scheduled backups, recovery, and the runbooks.
+//! Tests of long-term operation: capacity, scheduled backups, panics, recovery, and the runbooks.
 
 mod backups;
 mod capacity;
+mod panics;
 mod recovery;
 mod runbook;
 mod situations;
