@@ -272,7 +272,7 @@ fn ignored_reports(batch: &OpBatch, outcomes: &[OpOutcome]) -> BTreeSet<Instance
         .collect()
 }
 
-/// Returns the old and the new uid of each rename that did not fit into the log entry. No caller waits for that outcome.
+/// Returns the old and the new uid of each rename that did not fit into the log entry. No caller waits for it.
 pub(super) fn refused_renames(batch: &OpBatch, outcomes: &[OpOutcome]) -> Vec<(InstanceUid, InstanceUid)> {
     let mut refused = Vec::new();
     for (queued, outcome) in batch.ops.iter().zip(outcomes) {
