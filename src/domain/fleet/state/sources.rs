@@ -202,7 +202,8 @@ impl Fleet {
 
 /// Adds what the file of a group defines. The values of secrets and temporary parts are left out.
 fn add_group_to_digest(digest: &mut Digester, group: &Group) {
-    let Group { selector, admitted_teams, priority, plan_preset, plan, approval, variables, flow, addresses, .. } = group;
+    let Group { selector, admitted_teams, priority, plan_preset, plan, approval, variables, flow, addresses, .. } =
+        group;
     digest.add(&(&selector.source, admitted_teams, priority, plan_preset, plan, approval, variables, flow, addresses));
     digest.add(&(group.silence_after_seconds(), group.volume, group.samples));
     for spec in group.assigned.iter() {

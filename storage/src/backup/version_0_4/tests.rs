@@ -169,7 +169,8 @@ fn the_subject_of_a_changed_group_has_the_present_names_of_its_fields() {
     assert_eq!(
         renamed,
         [
-            ("pace", "plan"), ("revision", "resource_version"),
+            ("pace", "plan"),
+            ("revision", "resource_version"),
             ("telemetry", "flow"),
             ("silence_seconds", "silence_after_seconds"),
             ("teams", "admitted_teams")

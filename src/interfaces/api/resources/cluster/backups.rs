@@ -23,7 +23,6 @@ use bytes::Bytes;
 use futures_util::{Stream, stream};
 use http::{HeaderValue, StatusCode, header};
 use parking_lot::Mutex;
-use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -94,11 +93,6 @@ impl Api {
     }
 }
 
-/// The optional body of `POST /cluster/backups`: an empty object.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct EmptyBody {}
-
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::write(CREATE_BACKUP, ADMIN, create)
@@ -106,7 +100,6 @@ pub(super) fn routes() -> Vec<Route> {
                 "The responding node retains up to two backups for ten minutes each. The request \
                  is audited.",
             )
-            .errors(&[Code::InvalidJson, Code::ValidationFailed])
             .returns(201, "The backup")
             .response_header("Location", "The download path"),
         Route::new(DOWNLOAD_BACKUP, ADMIN, download)
@@ -128,9 +121,6 @@ async fn create(
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
-    if !write.body.is_empty() {
-        let EmptyBody {} = write.json()?;
-    }
     let id = backup_id(&write);
     let audit_proposal = NoteBackupAccess { id: Arc::from(&*id), step: BackupStep::Create };
     write.propose(&api, audit_proposal).await?;

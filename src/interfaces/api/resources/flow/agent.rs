@@ -36,7 +36,8 @@ pub(super) async fn flow(
     let (fleet, agent) = find(&api, &uid).await?;
     let may_have_figures = !matches!(
         agent.flow,
-        FlowStatus::Off | FlowStatus::Silent(NotReportingCause::Disconnected | NotReportingCause::OwnMetricsUnsupported)
+        FlowStatus::Off
+            | FlowStatus::Silent(NotReportingCause::Disconnected | NotReportingCause::OwnMetricsUnsupported)
     );
     let figures = match agent.owner() {
         Some(owner) if may_have_figures => {

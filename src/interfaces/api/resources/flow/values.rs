@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::flow::{FlowPoint, NotReportingCause, Rates, SignalRates, RevisionMarker};
+use ampora_api_types::flow::{FlowPoint, NotReportingCause, Rates, RevisionMarker, SignalRates};
 use ampora_changes::groups::group_revision;
 use ampora_fleet::records::{RevisionSpecRef, Rollout, RolloutState};
 use ampora_fleet::state::Fleet;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ampora_api_types::agents::HistoryItem;
 use ampora_api_types::timeline::{EventKind, EventSeverity, SavedVersion, TimelineEvent};
 use ampora_fleet::records::{AuditAction, AuditRecord, Incident, IncidentEvent, RevisionName, Transition};
+use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 use serde_json::Value;
 
@@ -212,10 +213,23 @@ pub(super) fn of_incident(incident: &Incident, position: usize, event: &Incident
     }
 }
 
+/// Returns the event that an incident, whose latest opening was at `position`, has spread to a group.
+pub(super) fn of_spread(incident: &Incident, position: usize, group: &Arc<str>, at: WallTime) -> TimelineEvent {
+    let opening = of_incident(incident, position, &incident.events[position]);
+    let id = format!("incident.spread.{}.{group}", incident.id);
+    let detail = Some(format!("it began with \"{}\"", opening.title));
+    let wording = Wording { title: format!("An incident has spread to {group}"), detail };
+    TimelineEvent {
+        group: Some(Arc::clone(group)),
+        severity: opening.severity,
+        incident: opening.incident,
+        ..new_event(id, rfc3339(at), EventKind::Incident, opening.action, wording)
+    }
+}
+
 /// Describes an event of an agent's history. Its body is a stored document, whose fields depend on its kind.
 ///
-/// History does not record the agent's group, so the event has no group. It records only the hash of a configuration,
-/// so the version can be named only as long as the fleet knows that hash.
+/// History does not record the agent's group, so the event has no group.
 pub(super) fn of_report(item: &HistoryItem) -> TimelineEvent {
     let field = |name: &str| item.body[name].as_str().filter(|text| !text.is_empty());
     let version = item.version.as_ref().map_or("a configuration".to_owned(), ToString::to_string);

@@ -11,6 +11,8 @@ mod sentence;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use ampora_api_types::timeline::{EventKind, LIST_TIMELINE, Timeline, TimelineEvent, TimelineQuery};
 use ampora_fleet::records::{AuditRecord, Incident};
 use ampora_fleet::state::Fleet;
@@ -29,7 +31,7 @@ use crate::http::paging::{PageKey, PageRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::Resource;
 use crate::http::route::{Route, VIEWER};
-use crate::resources::agents::history::{VersionsByHash, history_error, history_item};
+use crate::resources::agents::history::{history_error, history_item};
 use crate::resources::groups::require_known_group;
 
 /// The most events that one incident has.
@@ -105,6 +107,13 @@ impl PageKey for Cursor {
 enum OtherEvent<'a> {
     /// The event at this index among those of an incident.
     Incident(&'a Incident, usize),
+    /// The incident spread to a group at this time. In that group's timeline, this replaces the opening at the index.
+    Spread {
+        incident: &'a Incident,
+        index: usize,
+        group: &'a Arc<str>,
+        at: WallTime,
+    },
     Report(Item),
 }
 
@@ -141,8 +150,6 @@ async fn list(
         },
     };
     let mut others = other_events(&api, fleet, &filter, cursor.below, page.limit).await?;
-    let agent = filter.agent.and_then(|uid| fleet.agent(uid));
-    let offers = agent.map(|agent| VersionsByHash::of(fleet, agent)).unwrap_or_default();
     let mut audit = AuditReader::new(&api, fleet, filter.since);
     let mut items = Vec::new();
     let has_more = loop {
@@ -165,7 +172,8 @@ async fn list(
             cursor.below = position;
             Some(match other {
                 OtherEvent::Incident(incident, index) => events::of_incident(incident, index, &incident.events[index]),
-                OtherEvent::Report(item) => events::of_report(&history_item(item, &offers)),
+                OtherEvent::Spread { incident, index, group, at } => events::of_spread(incident, index, group, at),
+                OtherEvent::Report(item) => events::of_report(&history_item(item)),
             })
         } else {
             None
@@ -199,10 +207,7 @@ async fn other_events<'a>(
             if !filter.covers(&incident.alert.groups, None) && !filter.covers(&incident.earlier_groups, None) {
                 continue;
             }
-            for (index, event) in incident.events.iter().enumerate() {
-                let position = Position { at: event.at, tie: incident.id * INCIDENT_EVENTS_MAX + index as u64 };
-                events.push((position, OtherEvent::Incident(incident, index)));
-            }
+            events.extend(incident_events(incident, filter.group.as_deref()));
         }
     }
     // The time of the oldest report that was read, if there are older ones.
@@ -222,6 +227,25 @@ async fn other_events<'a>(
     events.sort_unstable_by_key(|(position, _)| *position);
     let has_older = read_until.is_some() && !events.is_empty();
     Ok(OtherEvents { events, has_older })
+}
+
+/// Returns the events of an incident for the timeline of a group, or for the whole timeline.
+fn incident_events<'a>(incident: &'a Incident, group: Option<&str>) -> Vec<(Position, OtherEvent<'a>)> {
+    let late_group = group.and_then(|group| incident.late_groups.get_key_value(group));
+    let first = late_group.map_or(0, |(_, late)| late.opening);
+    let mut events = Vec::new();
+    for (index, event) in incident.events.iter().enumerate().skip(first) {
+        let tie = incident.id * INCIDENT_EVENTS_MAX + index as u64;
+        if index == first
+            && let Some((group, late)) = late_group
+            && let Some(at) = late.spread_at
+        {
+            events.push((Position { at, tie }, OtherEvent::Spread { incident, index, group, at }));
+        } else {
+            events.push((Position { at: event.at, tie }, OtherEvent::Incident(incident, index)));
+        }
+    }
+    events
 }
 
 /// Returns the query for the reports of an agent up to and including the time `last`.
