@@ -1,7 +1,9 @@
 //! Golden samples of alerts and incidents.
 
 use ampora_fleet::proposal::{IncidentStep, NoteIncidents, Proposal};
-use ampora_fleet::records::{Alert, AlertCode, Cause, Incident, IncidentEvent, Subject, Transition, WatchedSource};
+use ampora_fleet::records::{
+    Alert, AlertCode, Cause, Incident, IncidentEvent, LateGroup, Subject, Transition, WatchedSource,
+};
 use ampora_fleet::rows::Row;
 use ampora_flow::Signal;
 use ampora_ids::{NodeId, RevisionSpecId};
@@ -102,7 +104,8 @@ pub(super) fn proposal() -> Proposal {
 }
 
 pub(super) fn row() -> Row {
-    Row::Incident(incident().into())
+    let late = LateGroup { opening: 0, spread_at: Some(WallTime::from_ms(9)) };
+    Row::Incident(Incident { late_groups: [("lab".into(), late)].into(), ..incident() }.into())
 }
 
 pub(super) fn subject() -> Subject {

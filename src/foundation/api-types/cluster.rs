@@ -41,7 +41,7 @@ pub struct Cluster {
     pub agents: usize,
     pub agents_by_state: AgentCounts,
     pub applied_index: u64,
-    /// The random identity (lineage) of the cluster. A restored cluster gets a new one.
+    /// The random identity of the cluster. A restored cluster gets a new one.
     pub cluster_id: String,
     /// The feature level that every node supports, as finalized after the last upgrade.
     pub feature_level: u16,

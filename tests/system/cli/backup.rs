@@ -134,27 +134,27 @@ fn a_restore_keeps_acknowledged_writes_and_raises_fences() {
     let (token, cluster) = (source.token.clone(), json(&source, "cluster status"));
     source.kill();
 
-    assert_eq!(saved["lineage"], cluster["cluster_id"]);
+    assert_eq!(saved["cluster_id"], cluster["cluster_id"]);
     let inspected = run_backup(home.path(), &["inspect", "-o", "json"], &file).ok();
     let inspected: Value = serde_json::from_str(&inspected).expect("JSON");
     assert_eq!(inspected, saved);
     assert_eq!(inspected["rows"]["agents"], 3);
-    let lineages: Vec<String> = ["one", "two"]
+    let cluster_ids: Vec<String> = ["one", "two"]
         .map(|name| {
             let other = home.path().join(name);
             fs::create_dir(&other).unwrap();
             let restored = restore(&other, &file);
-            assert_eq!(restored["previous_lineage"], cluster["cluster_id"]);
-            restored["lineage"].as_str().expect("text").to_owned()
+            assert_eq!(restored["previous_cluster_id"], cluster["cluster_id"]);
+            restored["cluster_id"].as_str().expect("text").to_owned()
         })
         .into();
-    assert_ne!(lineages[0], lineages[1]);
+    assert_ne!(cluster_ids[0], cluster_ids[1]);
 
     let home = home.path().join("one");
     fs::write(home.join("data/admin.token"), format!("{token}\n")).expect("written");
     let node = AMPORA.start_in(&home, &[]);
     assert_eq!(node.token, token, "the admin token in the backup stays valid");
-    assert_eq!(json(&node, "cluster status")["cluster_id"], lineages[0].as_str());
+    assert_eq!(json(&node, "cluster status")["cluster_id"], cluster_ids[0].as_str());
     assert_eq!(stable_agent_fields(&node), agents_before);
     for (version, body) in &before {
         let raw = run_line(&node, &format!("configs show {version} --raw")).ok();
@@ -167,7 +167,7 @@ fn a_restore_keeps_acknowledged_writes_and_raises_fences() {
     assert_audit_chain_intact(&node);
     assert_contains(
         &run_line(&node, "admin audit list --action cluster.restore -o wide").ok(),
-        &[&lineages[0], cluster["cluster_id"].as_str().expect("text")],
+        &[&cluster_ids[0], cluster["cluster_id"].as_str().expect("text")],
     );
 
     for agent in &mut agents {

@@ -88,7 +88,7 @@ impl DescriptionFields<'_> {
         let keys = self.labels.iter().map(|label| FlaggedText { text: &label.key, flag: label.scalar });
         let values = self.labels.iter().map(|label| {
             let is_name = label.value == self.name;
-            FlaggedText { text: if is_name { "" } else { &*label.value }, flag: is_name }
+            FlaggedText { text: if is_name { "" } else { &label.value }, flag: is_name }
         });
         let name = FlaggedText { text: &self.name, flag: false };
         let agent_type = FlaggedText { text: &self.agent_type, flag: self.truncated };

@@ -257,7 +257,7 @@ mod tests {
         let [applied, failed, _applying, lost] = [1, 2, 3, 4].map(|number| app.add_agent(number, &[("env", "prod")]));
         app.add_agent(5, &[]);
         let version = app.upload_version("edge", "a: 1\n").await;
-        let group = json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
+        let group = json!({"selector": "env=prod", "configuration": {"name": "edge"}, "plan": "all-at-once"});
         app.set_group("prod", group).await;
         let hash = version["hash"].as_str().unwrap();
         app.report_config(applied, hash, ConfigStatus::Applied, "");

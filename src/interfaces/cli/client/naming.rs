@@ -119,7 +119,7 @@ pub(super) fn find_by_id_or_name<'a, T>(
     if let [] | [_] = matching[..] {
         return Ok(matching.first().copied());
     }
-    let ids = joined(matching.iter().map(|item| id_and_name(item).id.clone()), ", ");
+    let ids = joined(matching.iter().map(|item| id_and_name(item).id), ", ");
     Err(ClientError::UnresolvedName(format!("`{text}` names more than one {kind}: {ids}\nhint: name one by its id")))
 }
 

@@ -59,7 +59,7 @@ fn the_filter_of_a_dispatch_gets_the_present_names() {
     let with_filter = |text: &str| {
         let Row::Dispatch(dispatch) = sample("dispatches.0") else { panic!() };
         let bulk = Bulk {
-            selection: Selection::Filter { text: text.into(), excepted: 0 },
+            selection: Selection::Filter { text: text.into(), excluded_count: 0 },
             eligible: 1,
             offline: 0,
             incapable: 0,

@@ -168,7 +168,7 @@ struct FilterArgs {
     /// Only agents that match a filter, such as `state=unhealthy, env=prod`
     #[arg(long = "filter", value_name = "FILTER")]
     expression: Option<String>,
-    /// Sort by name, state, config_reason, group or another key; `-KEY` reverses the order
+    /// Sort by name, state, group or another key; `-KEY` reverses the order
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     sort: Option<String>,
     /// Only agents whose labels match, such as `env=prod`

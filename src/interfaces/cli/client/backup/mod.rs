@@ -98,7 +98,7 @@ struct Backup {
     file: String,
     id: String,
     /// The random ID of the cluster's Raft log, which changes with each restore.
-    lineage: String,
+    cluster_id: String,
     applied_index: u64,
     #[serde(rename = "fleet_time_ms")]
     fleet_time: FleetTime,
@@ -120,7 +120,7 @@ impl Backup {
         Self {
             file: file.display().to_string(),
             id: header.id.clone(),
-            lineage: format!("{:032x}", header.lineage),
+            cluster_id: format!("{:032x}", header.lineage),
             applied_index: header.applied_index,
             fleet_time: header.fleet_time,
             created_at: rfc3339(header.created_at),
@@ -147,7 +147,7 @@ const BACKUP_VIEW: Renderers<Backup> = Renderers {
         card(&[
             ("backup", cell(&backup.file)),
             ("created", cell(&backup.created_at)),
-            ("lineage", cell(&backup.lineage)),
+            ("cluster id", cell(&backup.cluster_id)),
             ("index", cell(backup.applied_index)),
             ("by", format!("node {}, ampora {}", backup.node_id, cell(&backup.version))),
             ("rows", backup.row_counts()),

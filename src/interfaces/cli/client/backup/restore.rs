@@ -22,12 +22,12 @@ use crate::client::output::{Output, Renderers};
 use crate::client::text::card;
 use crate::{CliError, ProcessContext, sources};
 
-/// A restored backup. Its lineage and node are those of the new cluster.
+/// A restored backup. Its cluster ID and node are those of the new cluster.
 #[derive(Serialize)]
 struct Restored {
     #[serde(flatten)]
     backup: Backup,
-    previous_lineage: String,
+    previous_cluster_id: String,
     data_dir: String,
     /// The secrets that the node cannot read, because its key file lacks the key of the backup.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -38,13 +38,13 @@ struct Restored {
 }
 
 const RESTORED: Renderers<Restored> = Renderers {
-    text: |Restored { backup, previous_lineage, data_dir, unreadable_secrets, key_file }, _| {
+    text: |Restored { backup, previous_cluster_id, data_dir, unreadable_secrets, key_file }, _| {
         let dir = cell(data_dir);
         let details = card(&[
             ("restored", backup.row_counts()),
             ("created", cell(&backup.created_at)),
             ("index", cell(backup.applied_index)),
-            ("lineage", format!("{}, was {previous_lineage}", backup.lineage)),
+            ("cluster id", format!("{}, was {previous_cluster_id}", backup.cluster_id)),
             ("node", cell(backup.node_id)),
             ("into", dir.clone()),
         ]);
@@ -77,7 +77,7 @@ const RESTORED: Renderers<Restored> = Renderers {
             secrets.unwrap_or_default(),
         )
     },
-    names: |restored| vec![cell(&restored.backup.lineage)],
+    names: |restored| vec![cell(&restored.backup.cluster_id)],
 };
 
 pub(super) fn run(
@@ -97,8 +97,8 @@ pub(super) fn run(
     let has_key =
         key_file.read().is_ok_and(|keys| keys.iter().any(|key| Some(key.id()) == restored.summary.secrets_key));
     let description = Restored {
-        backup: Backup { lineage: format!("{:032x}", restored.lineage), node_id: restored.node.0, ..original },
-        previous_lineage: original.lineage,
+        backup: Backup { cluster_id: format!("{:032x}", restored.lineage), node_id: restored.node.0, ..original },
+        previous_cluster_id: original.cluster_id,
         data_dir: config.node.data_dir.display().to_string(),
         unreadable_secrets: if has_key { Vec::new() } else { restored.secrets },
         key_file: (!has_key).then(|| key_file.path.display().to_string()),
