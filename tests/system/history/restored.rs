@@ -42,7 +42,7 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
     let restored =
         AMPORA.run(&cluster.home_of(2), &["cluster", "backup", "restore", &file, "--data-dir", "data", "-o", "json"]);
     let restored: Value = serde_json::from_str(&restored.succeeded()).unwrap();
-    let lineage = restored["lineage"].as_str().unwrap().to_owned();
+    let lineage = restored["cluster_id"].as_str().unwrap().to_owned();
     cluster.start(2, &[]);
     wait_for_export(&cluster[2]);
     let fleet = Fleet::quiet(AGENTS, &cluster[2]);

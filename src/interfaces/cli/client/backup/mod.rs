@@ -147,7 +147,7 @@ const BACKUP_VIEW: Renderers<Backup> = Renderers {
         card(&[
             ("backup", cell(&backup.file)),
             ("created", cell(&backup.created_at)),
-            ("cluster id", cell(&backup.cluster_id)),
+            ("cluster", cell(&backup.cluster_id)),
             ("index", cell(backup.applied_index)),
             ("by", format!("node {}, ampora {}", backup.node_id, cell(&backup.version))),
             ("rows", backup.row_counts()),

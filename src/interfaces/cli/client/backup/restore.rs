@@ -44,7 +44,7 @@ const RESTORED: Renderers<Restored> = Renderers {
             ("restored", backup.row_counts()),
             ("created", cell(&backup.created_at)),
             ("index", cell(backup.applied_index)),
-            ("cluster id", format!("{}, was {previous_cluster_id}", backup.cluster_id)),
+            ("cluster", format!("{}, was {previous_cluster_id}", backup.cluster_id)),
             ("node", cell(backup.node_id)),
             ("into", dir.clone()),
         ]);
