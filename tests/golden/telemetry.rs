@@ -108,7 +108,7 @@ fn evidence() -> Value {
         "suffered": per_signal(|n| json!(n == 1)), "per_minute": per_signal(outcomes), "is_brief": true,
     });
     json!({
-        "process": {"components": [component], "lengths_ms": [1, 2, 3], "seen": 4}, "restarted": true,
+        "process": {"components": [component], "lengths_ms": [1, 2, 3], "seen_intervals": 4}, "restarted": true,
         "uptime_ms": 2, "age_ms": 3, "interval_ms": 4, "memory_bytes": 5, "past": past, "taken_over_ms": 6,
     })
 }

@@ -77,6 +77,7 @@ impl Command for DeletePolicy {
 }
 
 impl Fleet {
+    /// Returns the policy with this name. A team also sees the policies without a team.
     pub fn policy(&self, name: &str) -> Option<&Arc<Policy>> {
         self.policies.get(name)
     }

@@ -100,6 +100,7 @@ impl Fleet {
         self.bodies.iter().map(|(hash, body)| (*hash, body))
     }
 
+    /// Returns the group with this name, unless the team filter hides it.
     pub fn group(&self, name: &str) -> Option<&Arc<Group>> {
         self.groups.get(name)
     }
@@ -122,6 +123,7 @@ impl Fleet {
         *self.rollout_rules
     }
 
+    /// Returns an open dispatch, or an ended one that is still retained.
     pub fn dispatch(&self, id: DispatchId) -> Option<&Arc<Dispatch>> {
         self.dispatches.get(&id)
     }

@@ -194,6 +194,7 @@ impl Command for MoveSamples {
 }
 
 impl Fleet {
+    /// Returns the metadata of a sample. Its records are in the memory of one node.
     pub fn sample(&self, id: &str) -> Option<&Arc<Sample>> {
         self.samples.get(id)
     }

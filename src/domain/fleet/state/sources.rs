@@ -71,6 +71,7 @@ impl Change {
 }
 
 impl Fleet {
+    /// Returns the source with this name in `team`. Each team has names of its own.
     pub fn source(&self, team: Option<&Arc<str>>, name: &str) -> Option<&Arc<ApplySource>> {
         self.sources.get(&ApplySource::key(team, name))
     }

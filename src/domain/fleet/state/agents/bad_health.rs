@@ -209,8 +209,9 @@ impl Fleet {
             [(&health.last_error, health.error_class().unwrap_or_default()), (&health.status, ErrorClass::default())]
         });
         let agent_text = reported.into_iter().chain(health_texts).find(|(text, _)| !text.is_empty());
-        let explained = if gate == Gate::Unhealthy { agent.health.as_ref() } else { None };
-        let (message, error_class) = (explained.and_then(|health| explain_bad_health(health, attempt.bad_health)))
+        let bad_health = if gate == Gate::Unhealthy { agent.health.as_ref() } else { None };
+        let explanation = bad_health.and_then(|health| explain_bad_health(health, attempt.bad_health));
+        let (message, error_class) = explanation
             .map(unclassified)
             .or_else(|| agent_text.map(|(text, class)| (Arc::clone(text), class)))
             .unwrap_or_else(|| unclassified(NO_REASON.into()));

@@ -52,6 +52,7 @@ pub enum ApprovalRejection {
 }
 
 impl Fleet {
+    /// Returns an open request, or an ended one that is still retained.
     pub fn change_request(&self, id: ChangeRequestId) -> Option<&Arc<ChangeRequest>> {
         self.change_requests.get(&id)
     }

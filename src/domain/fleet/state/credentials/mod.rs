@@ -36,6 +36,7 @@ impl Fleet {
         self.credentials.values()
     }
 
+    /// Returns the rule with this name, unless the team filter hides it.
     pub fn enrollment_rule(&self, name: &str) -> Option<&Arc<EnrollmentRule>> {
         self.enrollment_rules.get(name)
     }

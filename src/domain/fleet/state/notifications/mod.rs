@@ -21,6 +21,7 @@ use super::limits::{NOTICE_KEPT_MS, NOTICES_MAX};
 use crate::records::{Notice, NoticeKind, Notification, Outbox, Subject};
 
 impl Fleet {
+    /// Returns the notification with this name, unless the team filter hides it. Its URL is encrypted.
     pub fn notification(&self, name: &str) -> Option<&Arc<Notification>> {
         self.notifications.get(name)
     }

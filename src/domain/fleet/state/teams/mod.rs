@@ -40,6 +40,7 @@ impl Fleet {
         self.teams.scope()
     }
 
+    /// Returns the team with this name. With a team filter, other teams are hidden.
     pub fn team(&self, name: &str) -> Option<&Arc<Team>> {
         self.teams.get(name)
     }

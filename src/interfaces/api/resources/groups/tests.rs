@@ -176,7 +176,7 @@ async fn failed_preconditions_prevent_changes() {
     second.ok(200);
     assert_ne!(second.header("etag"), tag);
     send_with(Method::PUT, "if-match", tag.clone()).await.problem(412, "precondition_failed");
-    send_with(Method::DELETE, "if-match", tag).await.problem(412, "precondition_failed");
+    app.write(Method::DELETE, "/groups/g").header("if-match", &tag).send().await.problem(412, "precondition_failed");
     for invalid in ["7", "W/\"7\"", "\"a\"", "\"1\", \"2\"", "\"0\""] {
         send_with(Method::PUT, "if-match", invalid.to_owned()).await.problem(400, "invalid_parameter");
     }

@@ -70,8 +70,7 @@ function useChoices({ source, group: given }: Props) {
       return `${group.name} already has ${name}@${version}.`
     // A preset that was chosen for another group must not replace the stages of this one.
     const plan = typeof group.plan === 'object' ? undefined : preset
-    if (isPart)
-      return putGroup(group, { parts: withVersion(group.parts, name, version), plan }, group.resource_version)
+    if (isPart) return putGroup(group, { parts: withVersion(group.parts, name, version), plan }, group.resource_version)
     return putGroup(group, { configuration: { name, version }, plan }, plan && group.resource_version)
   }
   const failures = failuresOf(stored?.failures, version)
