@@ -1,6 +1,7 @@
 //! Connects the handlers with the crate `changes`: supplies its context, and converts its errors to problems.
 
 use std::io;
+use std::sync::Arc;
 
 use ampora_api_types::checks::MissingComponent;
 use ampora_changes::{Bodies, ChangeContext, ChangeError};
@@ -8,6 +9,7 @@ use ampora_fleet::proposal::Origin;
 use ampora_fleet::records::Role;
 use ampora_ids::{BodyHash, ConfigHash, NodeId};
 use ampora_proto::config::File;
+use ampora_secrets::DecryptedSecrets;
 use ampora_text::pluralize;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -30,9 +32,17 @@ impl Api {
             may_have_written_versions: false,
             agents_enroll: self.settings.agents_enroll,
             lacks_secrets_key: self.backend.vault().missing_key(&fleet).is_some(),
-            secrets: self.backend.vault().contents(&fleet),
+            secrets: self.decrypted_secrets(),
             flow: self.backend.flow(),
         }
+    }
+
+    /// Returns the secrets that this node can read in the newest committed state.
+    ///
+    /// Handlers use this instead of `Vault::contents`, because many of them also hold the copy of a dry run. The vault
+    /// would take the values of such a copy for the committed ones, and keep them.
+    pub(crate) fn decrypted_secrets(&self) -> Arc<DecryptedSecrets> {
+        self.backend.vault().contents(&self.backend.view().fleet)
     }
 
     /// Like [`Self::change_context`], for a change whose result a caller with `role` gets to see.

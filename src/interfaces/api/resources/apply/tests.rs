@@ -152,3 +152,29 @@ async fn pruning_keeps_a_configuration_that_agents_still_need() {
     apply(&app, "", &body).await.ok(200);
     app.get("/configurations/edge").await.problem(404, "configuration_not_found");
 }
+
+/// Returns a request with a value for the secret `key` and with a notification, whose URL is encrypted too.
+fn secret_and_notification(value: &str) -> Value {
+    json!({"secrets": {"key": {"value": value}}, "notifications": {"chat": {"url": "https://chat.example/hook"}}})
+}
+
+#[tokio::test]
+async fn a_dry_run_of_a_secret_and_a_notification_needs_no_secrets_key() {
+    let app = TestApp::new();
+    let request = app.as_admin(Method::POST, "/apply?dry_run=true").json(&secret_and_notification("first-value"));
+    assert_eq!(field_of_changes(&request.send().await.ok(200), "name"), ["key", "chat"]);
+    assert_eq!(app.memory.view().fleet.keyring().key, None);
+}
+
+#[tokio::test]
+async fn a_secret_that_is_applied_with_a_notification_can_be_read() {
+    let app = TestApp::new();
+    for value in ["first-value", "second-value"] {
+        app.as_admin(Method::POST, "/apply").json(&secret_and_notification(value)).send().await.ok(200);
+
+        let fleet = app.memory.view().fleet;
+        let stored = fleet.secret(None, "key").unwrap();
+        let readable = app.memory.vault().contents(&fleet);
+        assert_eq!(readable.value(stored.value).map(|text| &**text), Some(value));
+    }
+}

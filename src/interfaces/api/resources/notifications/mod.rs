@@ -162,8 +162,8 @@ async fn test(
     Ok(Json(NotificationTest { delivered: sent.is_ok(), error: sent.err().map(|error| error.to_string()) }))
 }
 
-/// Validates a notification of `apply`, whose omitted fields have their defaults. Returns `None` if the cluster has no
-/// secrets key yet, which happens only in a dry run.
+/// Validates a notification of `apply`, whose omitted fields have their defaults. `fleet` is a copy with the earlier
+/// steps of the request. Returns `None` if the cluster has no secrets key yet, which happens only in a dry run.
 pub(crate) fn declare(
     api: &Api,
     fleet: &Fleet,
@@ -178,8 +178,13 @@ pub(crate) fn declare(
     if replaces.is_none() && edit.signing_key.as_ref().is_none_or(Option::is_none) {
         edit.signing_key = Some(Some(Credential::new_signing_secret().0));
     }
-    let settings = fleet.keyring().key.is_some().then(|| edit.into_settings(api, fleet, &name)).transpose()?;
-    Ok(settings.map(|settings| PutNotification { name, replaces, settings }))
+    // A dry run of secrets gives the copy a throwaway key if the cluster has none.
+    let has_real_key = fleet.keyring().key.is_some() && api.backend.view().fleet.keyring().key.is_some();
+    if !has_real_key {
+        return Ok(None);
+    }
+    let settings = edit.into_settings(api, fleet, &name)?;
+    Ok(Some(PutNotification { name, replaces, settings }))
 }
 
 /// The valid fields of a request. `None` keeps a setting.
@@ -208,7 +213,7 @@ impl Edit {
     }
 
     fn into_settings(self, api: &Api, fleet: &Fleet, name: &str) -> Result<NotificationSettings, Problem> {
-        let contents = api.backend.vault().contents(fleet);
+        let contents = api.decrypted_secrets();
         let keyring = fleet.keyring();
         let stored = fleet.notification(name).map(|stored| &stored.settings);
         let seal_or_keep = |given: Option<Credential>, stored: Option<&Sealed>, pointer: &str| {

@@ -82,7 +82,7 @@ pub(crate) async fn prepare_to_encrypt(api: &Api, write: &mut WriteRequest) -> R
     let view = ensure_secrets_key(api, write).await?;
     // The digest of the request enters the Raft log and backups, where it would confirm a guess of the value.
     if let Some(idempotency) = &mut write.origin.idempotency {
-        let keyed = api.backend.vault().contents(&view.fleet).digest(view.fleet.keyring(), &idempotency.digest);
+        let keyed = api.decrypted_secrets().digest(view.fleet.keyring(), &idempotency.digest);
         idempotency.digest = keyed.map_err(ChangeError::from)?;
     }
     Ok(view)
