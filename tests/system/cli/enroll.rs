@@ -90,7 +90,7 @@ fn a_cloned_host_that_keeps_being_refused_is_an_incident() {
         }
         node.get("/incidents")["items"].get(0).cloned()
     });
-    assert_eq!(incident["kind"], "refused", "{incident}");
+    assert_eq!(incident["kind"], "agents_refused", "{incident}");
     assert!(incident["text"].as_str().unwrap().contains("another live agent has the same credential"), "{incident}");
 }
 
