@@ -180,7 +180,7 @@ async fn failed_preconditions_prevent_changes() {
     for invalid in ["7", "W/\"7\"", "\"a\"", "\"1\", \"2\"", "\"0\""] {
         send_with(Method::PUT, "if-match", invalid.to_owned()).await.problem(400, "invalid_parameter");
     }
-    send_with(Method::DELETE, "if-match", second.header("etag").to_owned()).await;
+    app.write(Method::DELETE, "/groups/g").header("if-match", second.header("etag")).send().await;
     app.get("/groups/g").await.problem(404, "group_not_found");
     app.write(Method::DELETE, "/groups/g").send().await.problem(404, "group_not_found");
 }
