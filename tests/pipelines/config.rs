@@ -31,10 +31,12 @@ pub enum Pipeline {
     RemoteWriteWithLog,
     /// Logs go to Kafka. The collector is unhealthy without a broker.
     Kafka,
+    /// Like `Otlp`, with a second receiver for an audit log that only some hosts write.
+    WithAuditLog,
 }
 
 impl Pipeline {
-    /// All kinds.
+    /// The kinds whose simulated counters are compared with those of real collectors.
     pub const ALL: [Self; 10] = [
         Self::Otlp,
         Self::Scraping,
@@ -51,7 +53,7 @@ impl Pipeline {
     /// Returns the signal that its first receiver takes.
     pub fn signal(self) -> Signal {
         match self {
-            Self::Otlp | Self::LogFiles | Self::Split | Self::Kafka => Signal::Logs,
+            Self::Otlp | Self::LogFiles | Self::Split | Self::Kafka | Self::WithAuditLog => Signal::Logs,
             Self::Scraping | Self::RemoteWrite | Self::RemoteWriteWithLog => Signal::Metrics,
             Self::TailSampling | Self::SpanMetrics | Self::LoadBalancing => Signal::Traces,
         }
@@ -71,6 +73,8 @@ pub enum Edit {
     Nothing,
     /// The receiver gets another name.
     Rename,
+    /// An OTLP receiver accepts larger requests.
+    LargerRequests,
     /// A further pipeline keeps a tenth of a source that has ten times the traffic.
     NewSource,
     /// A filter keeps a tenth of the items.
@@ -130,6 +134,8 @@ pub(crate) struct Exporter {
 /// The ID of the connector, which is the exporter of one line and the source of the next.
 pub(crate) const CONNECTOR: &str = "span_metrics";
 
+pub(crate) const AUDIT_RECEIVER: &str = "file_log/audit";
+
 fn filter(id: &'static str, signal: Signal, dropped_digits: &str, kept_percent: u64) -> Step {
     let item = match signal {
         Signal::Traces => "span",
@@ -178,9 +184,10 @@ impl Config {
                 (["file_log", "file_log/app"], settings, if is_dry { 10 } else { 100 }, 0)
             }
             Signal::Traces | Signal::Logs => {
-                let is_moved = is_dry && self.pipeline != Pipeline::SpanMetrics;
+                let is_moved = is_dry && !matches!(self.pipeline, Pipeline::SpanMetrics | Pipeline::WithAuditLog);
                 let host = if is_moved { "127.0.0.2" } else { "127.0.0.1" };
-                let settings = format!("{{protocols: {{http: {{endpoint: '{host}:${{env:RECEIVER_PORT}}'}}}}}}");
+                let limit = if self.edit == Edit::LargerRequests { ", max_request_body_size: 67108864" } else { "" };
+                let settings = format!("{{protocols: {{http: {{endpoint: '{host}:${{env:RECEIVER_PORT}}'{limit}}}}}}}");
                 (["otlp", "otlp/app"], settings, if is_moved { 0 } else { 100 }, 0)
             }
         };
@@ -217,7 +224,8 @@ impl Config {
             | Pipeline::LogFiles
             | Pipeline::Split
             | Pipeline::TailSampling
-            | Pipeline::SpanMetrics => {
+            | Pipeline::SpanMetrics
+            | Pipeline::WithAuditLog => {
                 let tenant = if self.edit == Edit::Rejected { "unknown" } else { "known" };
                 return otlp_exporter(named(["otlp_http", "otlp_http/new"]), &at("BACKEND"), tenant);
             }
@@ -243,6 +251,11 @@ impl Config {
             let policy = "{name: zero, type: string_attribute, string_attribute: {key: digit, values: ['0']}}";
             let settings = format!("{{decision_wait: 1s, policies: [{policy}]}}");
             lines[0].steps.push(Step { id: "tail_sampling", settings, kept_percent: 10 });
+        } else if self.pipeline == Pipeline::WithAuditLog {
+            let (file, percent) = if self.edit == Edit::DrySource { ("moved", 0) } else { ("audit", 100) };
+            let settings = format!("{{include: ['{file}.log']}}");
+            let audit = Source { id: AUDIT_RECEIVER, settings, percent, own_items: 0 };
+            lines.push(line(signal, &audit, Vec::new(), further("otlp_http/audit")));
         }
         for line in &mut lines {
             line.steps.extend((self.edit == Edit::Filter).then(|| filter("filter", signal, "1-9", 10)));

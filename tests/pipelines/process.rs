@@ -2,13 +2,15 @@
 
 use ampora_flow::{Kind, Reading, Signal};
 
-use crate::config::{CONNECTOR, Config, Edit, Pipeline};
+use crate::config::{AUDIT_RECEIVER, CONNECTOR, Config, Edit, Pipeline};
 
 /// The seconds for which an exporter retries a request.
 const RETRY_SECONDS: u64 = 300;
 
 /// The requests that a queue holds.
 const QUEUE_CAPACITY: u32 = 1000;
+
+const ITEMS_PER_REQUEST: u64 = 50;
 
 /// The state of the backend of a pipeline's first exporter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,6 +19,10 @@ pub enum Outage {
     Unreachable,
     /// Requests fail at once.
     Rejecting,
+    /// The backend takes only this percentage of the traffic. The rest waits in the queue until that is full.
+    Throttling { percent: u64 },
+    /// The exporter sends at most this many items a second, and has no room to queue the others.
+    Overflowing { items_max: u64 },
 }
 
 /// The conditions of one second that do not depend on the configuration.
@@ -24,10 +30,14 @@ pub enum Outage {
 pub struct Weather {
     /// The items that the agent's applications make.
     pub items: u64,
+    /// The lines that are written to the audit log, which only [`Pipeline::WithAuditLog`] reads.
+    pub audit_items: u64,
     /// The outage of the backend, if there is one.
     pub outage: Option<Outage>,
     /// Whether most requests of the applications fail, so that a tail sampler keeps eight times as many.
     pub has_incident: bool,
+    /// Whether no item matches the filter of [`Edit::Filter`].
+    pub escapes_filter: bool,
 }
 
 /// A running collector.
@@ -39,6 +49,7 @@ pub struct Process {
     routes: Vec<Route>,
     /// The seconds for which the first exporter has not reached its backend.
     unreachable_seconds: u64,
+    arrived_items: u64,
 }
 
 /// A line, with the positions of its components among the readings.
@@ -47,6 +58,7 @@ struct Route {
     /// `None` for the connector, and for a receiver that an earlier line counts.
     receiver: Option<usize>,
     is_from_connector: bool,
+    reads_audit_log: bool,
     percent: u64,
     own_items: u64,
     /// Each processor with the percentage that it keeps, and the hundredths of an item that it has yet to pass on.
@@ -73,6 +85,7 @@ impl Process {
             Route {
                 receiver: receiver.and_then(|(index, is_new)| is_new.then_some(index)),
                 is_from_connector: source.id == CONNECTOR,
+                reads_audit_log: source.id == AUDIT_RECEIVER,
                 percent: source.percent,
                 own_items: source.own_items,
                 steps: steps.collect(),
@@ -81,7 +94,7 @@ impl Process {
             }
         });
         let routes = routes.collect();
-        Self { config, readings, routes, unreachable_seconds: 0 }
+        Self { config, readings, routes, unreachable_seconds: 0, arrived_items: 0 }
     }
 
     /// Runs for a second.
@@ -93,6 +106,7 @@ impl Process {
             Edit::Rejected => Some(Outage::Rejecting),
             Edit::Nothing
             | Edit::Rename
+            | Edit::LargerRequests
             | Edit::NewSource
             | Edit::Filter
             | Edit::OtherBackend
@@ -103,13 +117,18 @@ impl Process {
         self.unreachable_seconds = if outage.is_some() { self.unreachable_seconds + 1 } else { 0 };
         let (first_exporter, mut feeds_connector) = (self.routes[0].exporter, false);
         for route in &mut self.routes {
-            let offered = weather.items * route.percent / 100 + route.own_items;
+            let input = if route.reads_audit_log { weather.audit_items } else { weather.items };
+            let offered = input * route.percent / 100 + route.own_items;
             let is_blocked = if route.is_from_connector { !feeds_connector } else { edit == Edit::Refusing };
             let mut items = if is_blocked { 0 } else { offered };
             route.receiver.iter().for_each(|index| count(&mut self.readings[*index], items, offered - items));
             for (index, kept_percent, remainder) in &mut route.steps {
-                let is_sampler = *self.readings[*index].id == *"tail_sampling";
-                *remainder += items * *kept_percent * if is_sampler && weather.has_incident { 8 } else { 1 };
+                let percent = match &*self.readings[*index].id {
+                    "tail_sampling" if weather.has_incident => *kept_percent * 8,
+                    "filter" if edit == Edit::Filter && weather.escapes_filter => 100,
+                    _ => *kept_percent,
+                };
+                *remainder += items * percent;
                 let kept = (*remainder / 100).min(items);
                 *remainder -= kept * 100;
                 count(&mut self.readings[*index], kept, items - kept);
@@ -124,11 +143,34 @@ impl Process {
                 None => (route.queue, 0),
                 Some(Outage::Rejecting) => (0, route.queue),
                 Some(Outage::Unreachable) => (0, if self.unreachable_seconds > RETRY_SECONDS { items } else { 0 }),
+                Some(Outage::Throttling { percent }) => {
+                    let sent = items * percent / 100;
+                    (sent, (route.queue - sent).saturating_sub(u64::from(QUEUE_CAPACITY) * ITEMS_PER_REQUEST))
+                }
+                Some(Outage::Overflowing { items_max }) => {
+                    (route.queue.min(items_max), route.queue.saturating_sub(items_max))
+                }
             };
+            // An exporter that confirms nothing counts its items as sent, although its backend never gets them.
+            let is_misdirected = route.exporter == first_exporter && matches!(edit, Edit::DeadPort | Edit::Rejected);
+            if !is_misdirected {
+                self.arrived_items += sent;
+            }
             route.queue -= sent + failed;
             count(exporter, sent, failed);
-            exporter.queue_size = u32::try_from(route.queue.div_ceil(50)).unwrap_or(u32::MAX).min(QUEUE_CAPACITY);
+            let requests = route.queue.div_ceil(ITEMS_PER_REQUEST);
+            exporter.queue_size = u32::try_from(requests).unwrap_or(u32::MAX).min(QUEUE_CAPACITY);
         }
+    }
+
+    /// Returns the items that the backends have received from this process, whatever its counters say.
+    pub fn arrived_items(&self) -> u64 {
+        self.arrived_items
+    }
+
+    /// Returns the items in the exporters' queues, which a restart discards.
+    pub fn queued_items(&self) -> u64 {
+        self.routes.iter().map(|route| route.queue).sum()
     }
 
     /// Returns the counters. A component has none until its first item, unless it has a queue.

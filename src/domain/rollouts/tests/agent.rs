@@ -86,6 +86,8 @@ pub(super) enum Flaw {
     UnhealthyFrom(u64),
     /// The collector is killed 12 s after each start, and needs 5 s to return.
     CrashLoop,
+    /// Like `CrashLoop`, but the collector runs for this long each time.
+    ExitsAfter(u64),
     /// The agent never finishes applying the version.
     Hangs,
     /// The supervisor reports a timeout, and the collector becomes healthy at this time.
@@ -230,6 +232,11 @@ impl Agent {
         self.flaws.get(&self.files()?.version).copied()
     }
 
+    /// Returns `true` if a flaw keeps its collector from running at present.
+    pub(super) fn is_collector_down(&self, now: u64) -> bool {
+        self.flaw().is_some() && self.condition(now).health == Wellness::Down
+    }
+
     fn reports_health(&self) -> bool {
         !matches!(self.kind, Kind::WithoutHealth | Kind::WithoutStatus | Kind::Job)
     }
@@ -270,6 +277,9 @@ impl Agent {
             }
             (Some(age), Some(Flaw::UnhealthyFrom(at))) => (ConfigStatus::Applied, down_if(age >= at)),
             (Some(age), Some(Flaw::CrashLoop)) => (ConfigStatus::Applied, down_if((age - 1) % 17 >= 12)),
+            (Some(age), Some(Flaw::ExitsAfter(seconds))) => {
+                (ConfigStatus::Applied, down_if((age - 1) % (seconds + 5) >= seconds))
+            }
             // A supervisor calls files failed if its collector is unhealthy a few seconds after the start.
             _ if ill.is_some() && self.known.status != ConfigStatus::Applied => (ConfigStatus::Failed, running),
             (Some(1), _) if self.collector.is_some() => (ConfigStatus::Applying, running),

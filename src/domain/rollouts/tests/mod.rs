@@ -10,6 +10,7 @@ mod data_gate;
 mod evidence;
 mod fleets;
 mod gates;
+mod harm;
 mod model;
 mod operator;
 mod pace;

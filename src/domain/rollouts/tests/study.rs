@@ -20,7 +20,7 @@ use super::world::Dice;
 use super::*;
 
 /// Each kind of fleet, with its name and the mean life of its processes in seconds.
-const FLEETS: [(Platform, &str, u32); 7] = [
+pub(super) const FLEETS: [(Platform, &str, u32); 7] = [
     (Platform::Hosts, "permanent hosts", 6 * 3600),
     (Platform::DaemonSet, "a DaemonSet", 3600),
     (Platform::Deployment, "an autoscaled Deployment", 1200),
@@ -37,7 +37,7 @@ const ROLLOUTS: [u32; 2] = [15, 5];
 const SECONDS_MAX: u64 = 3_000;
 
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+pub(super) enum Fault {
     Data(Edited),
     Process(Flaw),
 }
@@ -67,7 +67,7 @@ struct Row {
     stopped: u32,
 }
 
-fn warmed_up((platform, _, lifetime): (Platform, &str, u32), seed: u64) -> World {
+pub(super) fn warmed_up((platform, _, lifetime): (Platform, &str, u32), seed: u64) -> World {
     let mut world = World::new();
     world.dice = Dice(SmallRng::seed_from_u64(seed));
     let size: usize = if seed % 25 == 24 { 500 } else { [3, 20][usize::from(seed % 2 == 1)] };
@@ -209,10 +209,16 @@ fn faults(world: &World) -> Vec<Fault> {
     edits.filter(|edit| Config { pipeline, edit: *edit }.exists()).map(Fault::Data).chain(flaws).collect()
 }
 
-fn faulty(origin: &World, seed: u64, row: &mut Row) {
+/// Starts the rollout of a random fault in a copy of `origin`.
+pub(super) fn with_random_fault(origin: &World, seed: u64) -> (World, Fault) {
     let mut world = branched(origin, seed, |_| ());
     let fault = *faults(&world).choose(&mut world.dice.0).unwrap();
     start(&mut world, fault);
+    (world, fault)
+}
+
+fn faulty(origin: &World, seed: u64, row: &mut Row) {
+    let (mut world, fault) = with_random_fault(origin, seed);
     let is_stopped = follow(&mut world, &Trouble::None).is_none() && world.rollout("prod").gate.is_some();
     if !is_stopped {
         println!("faulty {seed}: {fault:?} {}", describe(&world));

@@ -10,6 +10,7 @@ use ampora_flow::{Difference, Export, Track};
 use ampora_test_pipelines::{Config, Edit, Outage, Pipeline, Process, Weather};
 use ampora_time::{FleetTime, WallTime};
 use rand::Rng;
+use rand::rngs::SmallRng;
 
 use super::world::World;
 use crate::census::Census;
@@ -26,6 +27,10 @@ pub(super) struct Traffic {
     pub(super) pattern: Pattern,
     /// Whether the owners of the agents fail to answer the task.
     pub(super) are_owners_silent: bool,
+    /// Whether senders leave a collector that restarts and stay away, as gRPC clients behind a balancer do.
+    pub(super) has_long_connections: bool,
+    /// Whether the collectors keep a [`Ledger`].
+    pub(super) measures_loss: bool,
     samples: Vec<DataSample>,
     readings: Readings,
 }
@@ -39,6 +44,39 @@ pub(super) enum Pattern {
     Steady,
     /// The same mean in bursts, one every 15 s on average.
     Bursts,
+    /// This percentage of its own [`Demand`], which varies by a quarter.
+    ByDemand { percent: u64 },
+}
+
+/// What the applications of one agent send, in a group whose agents differ.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Demand {
+    pub(super) items_per_minute: u64,
+    pub(super) audit_items_per_second: u64,
+    /// Whether none of its items match the filter of [`Edit::Filter`].
+    pub(super) escapes_filter: bool,
+}
+
+/// What has become of an agent's items. Unlike the counters, this is the view of the backend.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Ledger {
+    /// The items that the unedited pipeline would have delivered to a working backend.
+    pub(super) expected: u64,
+    pub(super) arrived: u64,
+    /// The items that were in a queue when the collector restarted.
+    pub(super) discarded: u64,
+}
+
+/// One process of a collector.
+#[derive(Clone, Debug)]
+struct Launch {
+    process: Process,
+    /// The configuration with which it started.
+    config: Config,
+    /// The agent's number of offers at the start. The next offer restarts the collector.
+    offers: usize,
+    booted_at: u64,
+    exports_metrics: bool,
 }
 
 impl Default for Pattern {
@@ -55,8 +93,13 @@ pub(super) struct Collector {
     pub(super) rate: u64,
     /// An outage that this collector alone reports.
     pub(super) outage: Option<Outage>,
-    /// The process with its configuration, and the agent's number of offers and its boot time when it started.
-    running: Option<(Process, Config, (usize, u64))>,
+    /// Outages that it has only while it runs these versions.
+    pub(super) outages_by_version: BTreeMap<u8, Outage>,
+    pub(super) demand: Demand,
+    pub(super) ledger: Ledger,
+    /// A collector with the unedited pipeline that never restarts, which gives [`Ledger::expected`].
+    reference: Option<Process>,
+    running: Option<Launch>,
     started: WallTime,
     /// The start of the process that exported last, and the agent's offer at its first export.
     offer: Option<(WallTime, Option<Offer>)>,
@@ -75,12 +118,23 @@ impl Traffic {
 
 impl Collector {
     pub(super) fn new(now: WallTime, rate: u64) -> Self {
-        Self { track: Track::new(now), rate, outage: None, running: None, started: now, offer: None }
+        Self {
+            track: Track::new(now),
+            rate,
+            outage: None,
+            outages_by_version: BTreeMap::new(),
+            demand: Demand::default(),
+            ledger: Ledger::default(),
+            reference: None,
+            running: None,
+            started: now,
+            offer: None,
+        }
     }
 
     /// Returns the component that makes the collector unhealthy.
     pub(super) fn failing_component(&self) -> Option<&str> {
-        self.running.as_ref()?.0.failing_component()
+        self.running.as_ref()?.process.failing_component()
     }
 
     fn follow(&mut self, fleet: &Fleet, record: &AgentRecord) {
@@ -89,44 +143,112 @@ impl Collector {
 
     fn export(&mut self, fleet: &Fleet, record: &AgentRecord, now: WallTime) {
         self.follow(fleet, record);
-        let Some((process, config, _)) = &self.running else { return };
+        let Some(Launch { process, config, exports_metrics: true, .. }) = &self.running else { return };
         self.offer.take_if(|(started, _)| *started != self.started);
         self.offer.get_or_insert((self.started, fleet.given_offer(record)));
         self.track.set_wiring(&topology(*config).wiring);
         self.track
             .record(&Export { start: self.started, at: now, readings: process.readings(), ..Export::default() }, now);
     }
+
+    fn draw_items(&self, pattern: Pattern, dice: &mut SmallRng) -> u64 {
+        match pattern {
+            Pattern::Exactly(items) => items,
+            Pattern::Steady => self.rate * dice.random_range(75..=125) / 100,
+            Pattern::Bursts if dice.random_ratio(1, 15) => self.rate * dice.random_range(1..30),
+            Pattern::Bursts => 0,
+            Pattern::ByDemand { percent } => {
+                // Rounding at random keeps the mean of a trickle.
+                let divisor = 60 * 100 * 100;
+                let scaled = self.demand.items_per_minute * percent * dice.random_range(75..=125);
+                (scaled + dice.random_range(0..divisor)) / divisor
+            }
+        }
+    }
+
+    /// Runs for a second. If the collector `is_down`, it misses the items of that second.
+    fn work(&mut self, traffic: &Traffic, version: u8, is_down: bool, dice: &mut SmallRng) {
+        let weather = Weather {
+            items: self.draw_items(traffic.pattern, dice),
+            audit_items: self.demand.audit_items_per_second,
+            outage: traffic.outage.or(self.outage).or(self.outages_by_version.get(&version).copied()),
+            has_incident: traffic.has_incident,
+            escapes_filter: self.demand.escapes_filter,
+        };
+        if traffic.measures_loss {
+            let unedited = Config { pipeline: traffic.pipeline, edit: Edit::Nothing };
+            let reference = self.reference.get_or_insert_with(|| Process::start(unedited));
+            reference.run(Weather { outage: None, ..weather });
+            self.ledger.expected = reference.arrived_items();
+        }
+        if !is_down && let Some(Launch { process, .. }) = &mut self.running {
+            let arrived_before = process.arrived_items();
+            process.config = traffic.config(version);
+            process.run(weather);
+            if traffic.measures_loss {
+                self.ledger.arrived += process.arrived_items() - arrived_before;
+            }
+        }
+    }
 }
 
 impl World {
     /// Lets every collector work for a second, and takes the readings that are due. Returns `true` if there are any.
     pub(super) fn run_collectors(&mut self) -> bool {
-        let (now, traffic, fleet) = (self.wall_time_in(0), &self.traffic, &self.fleet);
-        for agent in self.agents.iter_mut().filter(|agent| agent.has_telemetry && agent.ended_at.is_none()) {
-            let (files, launch) = (agent.files(), (agent.offers.len(), agent.booted_at));
-            let Some((collector, files)) = agent.collector.as_mut().zip(files) else { continue };
-            let Some((process, ..)) = collector.running.as_mut().filter(|(.., earlier)| *earlier == launch) else {
-                collector.export(fleet, fleet.agent_record(agent.uid).unwrap(), now);
-                let config = traffic.config(files.version);
-                (collector.running, collector.started) = (Some((Process::start(config), config, launch)), now);
+        let now = self.wall_time_in(0);
+        let traffic = &self.traffic;
+        let fleet = &self.fleet;
+        let mut restarted = Vec::new();
+        for (index, agent) in self.agents.iter_mut().enumerate().filter(|(_, agent)| agent.ended_at.is_none()) {
+            let Some(files) = agent.files() else { continue };
+            let is_down = traffic.measures_loss && agent.is_collector_down(self.now);
+            let Some(collector) = &mut agent.collector else { continue };
+            let offers = agent.offers.len();
+            let booted_at = agent.booted_at;
+            let record = || fleet.agent_record(agent.uid).unwrap();
+            if collector.running.as_ref().is_some_and(|launch| (launch.offers, launch.booted_at) == (offers, booted_at))
+            {
+                collector.work(traffic, files.version, is_down, &mut self.dice.0);
+                if now.ms_since(collector.started).is_multiple_of(60_000) {
+                    collector.export(fleet, record(), now);
+                }
                 continue;
-            };
-            let items = match traffic.pattern {
-                Pattern::Exactly(items) => items,
-                Pattern::Steady => collector.rate * self.dice.0.random_range(75..=125) / 100,
-                Pattern::Bursts if self.dice.0.random_ratio(1, 15) => collector.rate * self.dice.0.random_range(1..30),
-                Pattern::Bursts => 0,
-            };
-            process.config = traffic.config(files.version);
-            process.run(Weather {
-                items,
-                outage: traffic.outage.or(collector.outage),
-                has_incident: traffic.has_incident,
-            });
-            if now.ms_since(collector.started).is_multiple_of(60_000) {
-                collector.export(fleet, fleet.agent_record(agent.uid).unwrap(), now);
             }
+            collector.export(fleet, record(), now);
+            if let Some(ended) = &collector.running {
+                collector.ledger.discarded += ended.process.queued_items();
+                restarted.push(index);
+            }
+            let config = traffic.config(files.version);
+            let exports_metrics = agent.has_telemetry;
+            collector.running =
+                Some(Launch { process: Process::start(config), config, offers, booted_at, exports_metrics });
+            collector.started = now;
         }
+        if self.traffic.has_long_connections {
+            self.move_senders(&restarted);
+        }
+        self.take_readings()
+    }
+
+    /// Divides the traffic of the collectors that restart among the others. If all restart, it stays where it is.
+    fn move_senders(&mut self, restarted: &[usize]) {
+        let others: Vec<_> = self.alive().into_iter().filter(|index| !restarted.contains(index)).collect();
+        if others.is_empty() {
+            return;
+        }
+        let moved: u64 =
+            restarted.iter().map(|index| std::mem::take(&mut self.collector(*index).demand.items_per_minute)).sum();
+        for index in &others {
+            self.collector(*index).demand.items_per_minute += moved / others.len() as u64;
+        }
+    }
+
+    pub(super) fn collector(&mut self, index: usize) -> &mut Collector {
+        self.agents[index].collector.as_mut().unwrap()
+    }
+
+    fn take_readings(&mut self) -> bool {
         let is_due = |sample: &&DataSample| {
             let last = self.traffic.readings.get(&sample.subject());
             last.is_none_or(|last| last.next_at(&sample.rollout) <= self.fleet_time())
