@@ -30,6 +30,7 @@ pub use crate::state::groups::move_overlays::EndedPart;
 pub use crate::state::incidents::IncidentStep;
 pub use crate::state::regions::change_region::RegionStep;
 pub use crate::state::rollouts::move_rollouts::{RolloutMove, Step};
+pub use crate::state::rollouts::reverts::LosingAgent;
 pub use crate::state::samples::{SampleStep, SampleUse};
 pub use crate::state::sources::{Claim, Declaration};
 use crate::state::{Context, Feature, Fleet};

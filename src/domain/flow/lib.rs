@@ -2,7 +2,7 @@
 //!
 //! Any node decodes a request into an [`Export`]. The node that holds the agent's session records it in the agent's
 //! [`Track`], which gives a [`Report`] for the agent's page, a [`Delta`] for the [`Sums`] of groups and destinations,
-//! and [`Evidence`] for the data gate, [`verdict`]. A [`Series`] keeps the rates of one group or destination for a
+//! and [`Evidence`] for the data gate's [`Comparison`]. A [`Series`] keeps the rates of one group or destination for a
 //! week, and a [`SourceWatch`] tells when a source has fallen silent.
 //!
 //! `docs/reference/data-gate.md` explains the gate.
@@ -32,7 +32,10 @@ pub use self::{
         decode_instance_id, decode_logs, decode_metrics,
     },
     export::{Export, Kind, MAX_COMPONENTS, MAX_NAME_BYTES, Reading},
-    gate::{Canary, Change, Difference, Evidence, Figures, Judgment, SignalFigures, Verdict, verdict},
+    gate::{
+        AfterRevert, AgentVerdict, Assessment, CROSS_CHECK_AGENTS, Canary, Change, Comparison, Difference, Evidence,
+        Figures, Judgment, MeasuredLoss, SignalFigures, Verdict, needs_comparison,
+    },
     hour::AgentPoint,
     loss::{Cause, Loss},
     report::{Delivery, Delta, ExporterRates, ProcessorRates, ReceiverRates, Report, State},
@@ -41,6 +44,6 @@ pub use self::{
     silence::{Activity, SourceWatch},
     sums::{GroupKey, GroupSums, MAX_DESTINATIONS, OTHER_DESTINATIONS, Sum, Sums},
     tap::{MAX_POINTS, TAP_POINTS_HEADER, TAPS_PATH, TapPoint, VOLUME_PATH},
-    track::Track,
+    track::{Track, AgentTraffic},
     wiring::{CounterSemantics, TAIL_SAMPLER},
 };

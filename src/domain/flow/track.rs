@@ -7,11 +7,12 @@
 use std::{num::NonZeroU64, sync::Arc};
 
 use ampora_time::WallTime;
+use serde::{Deserialize, Serialize};
 
 use crate::{
-    export::Export,
-    gate::{DEFAULT_INTERVAL_MS, Evidence, Past, overdue_ms},
-    hour::{AgentPoint, Hour},
+    export::{Export, Kind},
+    gate::{DEFAULT_INTERVAL_MS, Evidence, Minutes, Past, overdue_ms},
+    hour::{AgentPoint, Hour, MINUTE_MS},
     process::Process,
     report::{Delta, Report, State, Window},
     signal::{PerSignal, Signal},
@@ -24,6 +25,19 @@ const MAX_DELAY_MS: u64 = 30_000;
 const PINNED_PAST_MS: u64 = 60_000;
 /// The most cores that a collector can use.
 const MAX_CORES: f64 = 4096.0;
+/// A process with a shorter interval between its exports is also followed in whole minutes.
+const FREQUENT_INTERVAL_MS: u64 = 30_000;
+/// The shortest time that counts as such a minute.
+const MINUTE_MIN_MS: u64 = 55_000;
+
+/// The present traffic of an agent, by which a rollout chooses its canaries.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentTraffic {
+    /// The items of all signals that its receivers accept or refuse in a minute.
+    pub items_per_minute: u64,
+    /// Its receivers and exporters that have had traffic in the last minutes.
+    pub components: Vec<(Kind, Signal, Arc<str>)>,
+}
 
 /// The recent exports of one agent. It takes less than 3 kB for a collector with three pipelines.
 ///
@@ -35,6 +49,9 @@ pub struct Track {
     interval_ms: u64,
     latest: Option<Latest>,
     process: Process,
+    minutes: Option<Box<Minutes>>,
+    /// The time for which the current process has had traffic.
+    busy_ms: u64,
     wiring: Arc<CounterSemantics>,
     pinned_past: Option<Box<PinnedPast>>,
     /// The agent's own start time of the process before the current one; zero if there was none.
@@ -82,6 +99,8 @@ impl Track {
             interval_ms: DEFAULT_INTERVAL_MS,
             latest: None,
             process: Process::default(),
+            minutes: None,
+            busy_ms: 0,
             wiring: Arc::default(),
             pinned_past: None,
             previous_start: WallTime::ZERO,
@@ -134,7 +153,12 @@ impl Track {
             cpu_cores,
         });
         if !self.process.advance(&export.readings, elapsed_ms) {
+            self.minutes = None;
             return None;
+        }
+        self.follow_minutes(export);
+        if self.process.components.iter().any(|component| component.activity & 1 == 1) {
+            self.busy_ms = self.busy_ms.saturating_add(self.process.lengths_ms[0]);
         }
         self.interval_ms = self.process.usual_length_ms().unwrap_or(self.interval_ms);
         let delta = Window::latest(&self.process, &self.wiring).delta();
@@ -147,6 +171,27 @@ impl Track {
         };
         self.hour.record(&point, delta.elapsed_ms);
         Some(delta)
+    }
+
+    /// Adds the interval that has just been recorded to the minutes of a process that exports often.
+    fn follow_minutes(&mut self, export: &Export) {
+        let elapsed_ms = self.process.lengths_ms[0];
+        if let Some(minutes) = &mut self.minutes {
+            minutes.pending_ms += elapsed_ms;
+            if minutes.pending_ms >= MINUTE_MIN_MS {
+                let length_ms = std::mem::take(&mut minutes.pending_ms);
+                minutes.process.advance(&export.readings, Some(length_ms));
+            }
+        } else if elapsed_ms < FREQUENT_INTERVAL_MS {
+            let mut minutes = Minutes::default();
+            if elapsed_ms == export.at.ms_since(export.start) {
+                // The interval began with the process, whose counters were zero then.
+                minutes.pending_ms = elapsed_ms;
+            } else {
+                minutes.process.advance(&export.readings, None);
+            }
+            self.minutes = Some(Box::new(minutes));
+        }
     }
 
     /// Returns the time since the latest export of the same process; `None` if the export is not later.
@@ -168,6 +213,8 @@ impl Track {
 
     fn end_process(&mut self) {
         let process = std::mem::take(&mut self.process);
+        let minutes = self.minutes.take();
+        self.busy_ms = 0;
         self.pinned_past = None;
         let Some(latest) = self.latest else {
             return;
@@ -175,7 +222,8 @@ impl Track {
         self.previous_start = latest.start;
         // A process that hardly ran says less about the agent than the one before it.
         if self.is_proven && (self.earlier.is_none() || process.intervals() >= 2) {
-            self.earlier = Some(Earlier { began: latest.began, ended: latest.arrived, past: Past::of(&process) });
+            let past = Past::with_minutes(&process, minutes.as_deref());
+            self.earlier = Some(Earlier { began: latest.began, ended: latest.arrived, past });
         } else if let Some(earlier) = &mut self.earlier {
             earlier.ended = latest.arrived;
         }
@@ -184,6 +232,30 @@ impl Track {
     /// Returns the instant at which the process of the latest export began.
     pub fn process_began(&self) -> Option<WallTime> {
         self.latest.map(|latest| latest.began)
+    }
+
+    /// Returns the time for which the current process has had traffic, as far as this node has seen it.
+    pub fn busy_ms(&self) -> u64 {
+        self.busy_ms
+    }
+
+    /// Returns the traffic of the last minutes; `None` if no rate is known yet, or the track is stale.
+    pub fn traffic(&self, now: WallTime) -> Option<AgentTraffic> {
+        self.fresh(now)?;
+        let process = Minutes::baseline(self.minutes.as_deref(), &self.process);
+        let known = 0..process.intervals();
+        let elapsed_ms: u64 = process.lengths_ms[known.clone()].iter().sum();
+        let mut traffic = AgentTraffic::default();
+        for component in process.components.iter().filter(|component| component.kind != Kind::Processor) {
+            let (passed, dropped) = component.items(known.clone());
+            if component.kind == Kind::Receiver {
+                traffic.items_per_minute += (passed + dropped) * MINUTE_MS / elapsed_ms.max(1);
+            }
+            if passed + dropped > 0 {
+                traffic.components.push((component.kind, component.signal, Arc::clone(&component.id)));
+            }
+        }
+        Some(traffic)
     }
 
     /// Returns the instant from which the track is stale, unless another export arrives: three exports are missed.
@@ -266,6 +338,7 @@ impl Track {
             interval_ms: self.interval_ms,
             memory_bytes: latest.memory_bytes.map(NonZeroU64::get),
             past,
+            minutes: self.minutes.clone(),
             ..nothing
         }
     }
@@ -275,7 +348,7 @@ impl Track {
     fn pin_past(&mut self, now: WallTime) -> Past {
         let pinned = self.pinned_past.take();
         let kept = pinned.filter(|pinned| !pinned.past.is_brief && now.ms_since(pinned.last_asked) < PINNED_PAST_MS);
-        let past = kept.map_or_else(|| Past::of(&self.process), |pinned| pinned.past);
+        let past = kept.map_or_else(|| Past::with_minutes(&self.process, self.minutes.as_deref()), |pinned| pinned.past);
         self.pinned_past = Some(Box::new(PinnedPast { past: past.clone(), last_asked: now }));
         past
     }

@@ -10,12 +10,13 @@
 
 mod teams;
 
+use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, Attempt, ConfigStatus, ErrorClass, Gate, Group, RevisionSpecRef, Rollout, RolloutFailure, Transport,
+    AgentRecord, Attempt, ConfigStatus, ErrorClass, Gate, Group, RevisionSpecRef, Rollout, RolloutFailure, RolloutPlan, Transport,
     normalized_words,
 };
 use ampora_fleet::state::limits::{FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX, STAGE_NAMED_MAX};
@@ -25,21 +26,32 @@ use ampora_time::FleetTime;
 
 use self::teams::Teams;
 use crate::coverage::Coverage;
-use crate::data_gate::{DataReading, DataSample, Readings};
+use crate::data_gate::{DataReading, DataSample, Member, Readings};
 use crate::departures::Departures;
 use crate::illnesses::Illnesses;
+use crate::kinds::{Survey, kinds_of};
+use crate::reverts::Reverts;
 use crate::standing::{Standing, Tally, until};
 use crate::takers::Takers;
 
 /// The time for which a stage without a selector waits for a polling agent to fetch its offer, if another agent works.
 const POLL_WAIT_MS: u64 = 10_000;
 
-/// The censuses of all open rollouts.
+/// What the owners of the agents report outside the Raft log.
+#[derive(Clone, Debug, Default)]
+pub struct OwnerReports {
+    /// The agents from which an offer is withheld, because a restart would discard a stuck queue.
+    pub held: BTreeSet<InstanceUid>,
+    /// The agents that may lose data because of a new revision; see [`ampora_flow::needs_comparison`].
+    pub suspects: BTreeSet<InstanceUid>,
+}
+
+/// The censuses of all open rollouts, and of some that are watched.
 #[derive(Debug)]
 pub struct Censuses<'a> {
     fleet: &'a Fleet,
     now: FleetTime,
-    held: BTreeSet<InstanceUid>,
+    reports: OwnerReports,
     by_rollout: BTreeMap<RolloutId, (Census, Teams)>,
 }
 
@@ -80,6 +92,7 @@ pub struct Census {
     pub(crate) held: (u32, Vec<Arc<str>>),
     pub(crate) takers: Takers,
     pub(crate) failures: Vec<RolloutFailure>,
+    pub(crate) reverts: Reverts,
     pub(crate) returns: Returns,
     /// The earliest fleet time at which the standing of an agent changes by itself.
     pub(crate) changes_at: Option<FleetTime>,
@@ -87,7 +100,7 @@ pub struct Census {
     pub(crate) last_offer_at: Option<FleetTime>,
     /// The latest reading of the data gate.
     pub(crate) data_reading: Option<DataReading>,
-    data_sample: Option<DataSample>,
+    pub(crate) data_sample: Option<DataSample>,
     has_dedicated_token: bool,
 }
 
@@ -119,24 +132,28 @@ pub fn is_unchanged(fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord) -> bo
 }
 
 impl<'a> Censuses<'a> {
-    /// Starts a census at this fleet time. The nodes withhold their offers from the agents in `held`, because a restart
-    /// would discard a stuck queue.
-    pub fn new(fleet: &'a Fleet, now: FleetTime, held: BTreeSet<InstanceUid>) -> Self {
+    /// Starts a census at this fleet time, of all open rollouts and of the `watched` ones, which have succeeded.
+    pub fn new(fleet: &'a Fleet, now: FleetTime, reports: OwnerReports, watched: &BTreeSet<RolloutId>) -> Self {
         let accounts = LazyCell::new(|| fleet.accounts().collect::<Vec<_>>());
-        let by_rollout = fleet.open_rollouts().map(|open| {
+        let by_rollout = fleet.open_rollouts().chain(watched.iter().filter_map(|id| fleet.rollout(*id))).map(|open| {
             let is_dedicated = |it: &&Account<'_>| {
                 fleet.group(&open.group).is_some_and(|group| group.selector.matches_by_server_labels(it.labels))
             };
             let dedicated: BTreeSet<_> = accounts.iter().filter(is_dedicated).map(|it| it.team().cloned()).collect();
             (open.id, (Census::new(open, !dedicated.is_empty()), Teams::new(fleet, open, dedicated)))
         });
-        Self { fleet, now, held, by_rollout: by_rollout.collect() }
+        Self { fleet, now, reports, by_rollout: by_rollout.collect() }
+    }
+
+    /// Returns `true` if no rollout needs a census.
+    pub fn is_empty(&self) -> bool {
+        self.by_rollout.is_empty()
     }
 
     /// Counts an agent for the rollout of its group, and for the rollout that has sent it a release.
     pub fn add(&mut self, agent: &AgentRecord) {
         let (fleet, group) = (self.fleet, self.fleet.group_of(agent));
-        let open = group.and_then(|group| fleet.open_rollout(&group.name));
+        let open = group.and_then(|group| fleet.open_rollout(&group.name).or_else(|| fleet.watched_rollout(group, self.now)));
         let of_group = open.filter(|open| agent.can_join_rollout(&open.to)).map(|open| open.id);
         if let Some((census, _)) =
             open.filter(|_| of_group.is_none()).and_then(|open| self.by_rollout.get_mut(&open.id))
@@ -150,7 +167,7 @@ impl<'a> Censuses<'a> {
                 let of_team = teams.census_of(&whole.rollout, agent.team());
                 let is_stopped = of_team.as_ref().is_some_and(|census| census.stop().is_some());
                 for census in of_team.into_iter().chain((!is_stopped).then_some(whole)) {
-                    census.add(fleet, agent, member_of, (self.now, self.held.contains(&agent.uid)));
+                    census.add(fleet, agent, member_of, &self.reports, self.now);
                 }
             }
         }
@@ -189,6 +206,7 @@ impl Census {
             held: Default::default(),
             takers: Takers::default(),
             failures: Vec::new(),
+            reverts: Reverts::default(),
             returns: Returns::default(),
             changes_at: None,
             last_offer_at: None,
@@ -200,8 +218,10 @@ impl Census {
 
     fn finish(&mut self) {
         self.failures.sort_by_key(|failure| (failure.message.is_empty(), std::cmp::Reverse(failure.agents)));
+        let unrelated_drops = self.reverts.unrelated_drops(self.present());
         if let Some(sample) = &mut self.data_sample {
-            sample.has_turnover = self.departures.has_turnover();
+            sample.last_offer_at = self.last_offer_at;
+            sample.unrelated_drops = unrelated_drops;
         }
     }
 
@@ -211,13 +231,35 @@ impl Census {
             self.data_reading = readings.get(&sample.subject()).cloned();
             sample.follow(self.data_reading.as_ref());
         }
-        let own = self.data_sample().cloned();
+        let own = self.data_sample.as_ref().filter(|sample| sample.needs_reading()).cloned();
         own.into_iter().chain(self.teams.iter_mut().flat_map(|team| team.exchange_readings(readings))).collect()
     }
 
-    /// Returns the agents that the data gate compares; `None` if the gate has nothing to judge.
-    pub(crate) fn data_sample(&self) -> Option<&DataSample> {
-        self.data_sample.as_ref().filter(|sample| sample.has_subject())
+    /// Returns the traffic of the members, as far as it is known; `None` while the first stage waits for it.
+    pub(crate) fn survey(&self) -> Option<Cow<'_, Survey>> {
+        let samples = || self.teams.iter().chain([self]).filter_map(|census| census.data_sample.as_ref());
+        if samples().any(DataSample::awaits_survey) {
+            return None;
+        }
+        Some(match samples().filter_map(DataSample::survey).collect::<Vec<_>>()[..] {
+            [only] => Cow::Borrowed(only),
+            ref several => Cow::Owned(several.iter().flat_map(|survey| Survey::clone(survey)).collect()),
+        })
+    }
+
+    /// Returns `true` if an agent of any team was reverted, and needs to be looked at again.
+    pub(crate) fn has_open_reverts(&self) -> bool {
+        self.reverts.need_readings() || self.teams.iter().any(Self::has_open_reverts)
+    }
+
+    /// Returns the number of agents that are not gone.
+    pub(crate) fn present(&self) -> u32 {
+        self.reached().present() + self.waiting.present() + self.unchanged.present()
+    }
+
+    /// Returns `true` if the planner may be about to choose agents by their kinds.
+    fn needs_kinds(&self) -> bool {
+        self.rollout.plan == RolloutPlan::SlowStart && self.rollout.is_between_stages() && self.rollout.may_offer()
     }
 
     /// Counts an agent. `member_of` is the rollout's group if the agent is a member.
@@ -226,9 +268,11 @@ impl Census {
         fleet: &Fleet,
         agent: &AgentRecord,
         member_of: Option<&Group>,
-        (now, is_held): (FleetTime, bool),
+        reports: &OwnerReports,
+        now: FleetTime,
     ) {
         let rollout = Arc::clone(&self.rollout);
+        let is_held = reports.held.contains(&agent.uid);
         let attempt = agent.attempt().filter(|attempt| rollout.has_made(attempt));
         let stage = member_of.and_then(|_| rollout.stage_of(agent));
         let (standing, changes_at) = match Standing::of(fleet, &rollout, agent, attempt, now) {
@@ -241,9 +285,13 @@ impl Census {
         let offered_at = attempt.filter(|_| agent.first_seen <= rollout.started_at).map(|attempt| attempt.offered_at);
         self.last_offer_at = self.last_offer_at.max(offered_at);
         let is_guest = self.is_guest(fleet, agent);
+        if member_of.is_some() {
+            self.reverts.add(fleet, &rollout, agent, now);
+        }
         if let Some(sample) = self.data_sample.as_mut().filter(|_| member_of.is_some()) {
-            let has_passed = stage.is_some_and(|index| index + 1 < rollout.stages.len());
-            sample.add((agent, attempt), standing, is_guest, has_passed);
+            let is_in_stage = stage == rollout.stages.len().checked_sub(1);
+            let is_suspect = reports.suspects.contains(&agent.uid);
+            sample.add(fleet, Member { agent, attempt, standing, is_guest, is_in_stage, is_suspect });
         }
         let is_unchanged = member_of.is_some() && is_unchanged(fleet, &rollout, agent);
         let is_compared = !is_guest && !is_unchanged;
@@ -266,7 +314,7 @@ impl Census {
         if let Some(failure) = failure {
             count_message(&mut self.failures, agent.uid, &failure.message, failure.error_class);
         }
-        if let Some(attempt) = attempt.filter(|_| !rollout.is_active()) {
+        if let Some(attempt) = attempt.filter(|_| rollout.is_rolling_back()) {
             self.returns.add(fleet, &rollout, agent, attempt);
         }
         let current = rollout.stages.len().checked_sub(1);
@@ -294,6 +342,9 @@ impl Census {
     fn add_covered(&mut self, agent: &AgentRecord, index: usize, standing: Standing) {
         let stage = &self.rollout.stages[index];
         self.coverage.add_covered();
+        if self.needs_kinds() && stage.named.binary_search(&agent.uid).is_ok() {
+            self.coverage.reached_kinds.push((agent.uid, kinds_of(&self.rollout, agent)));
+        }
         if stage.named.binary_search(&agent.uid).is_err() {
             self.first_members[index] += u32::from(standing != Standing::Absent && agent.first_seen <= stage.opened_at);
         } else if index + 1 == self.stages.len() {
@@ -306,8 +357,13 @@ impl Census {
         let is_ready = fleet.session_valid(agent) && fleet.silence(agent).is_none() && is_free;
         let stages = self.rollout.staged_plan().map_or(&[][..], |plan| &plan.stages);
         self.coverage.add_uncovered(stages, self.rollout.to.hash, agent, is_ready);
-        let keeps_collector = self.rollout.changes_collector() && agent.package_platform().is_none();
-        self.coverage.rank_last(is_guest, fleet.rollback_target_of(agent).is_some(), keeps_collector);
+        let kinds = if self.needs_kinds() { kinds_of(&self.rollout, agent) } else { Vec::new() };
+        if let Some(added) = self.coverage.last_added() {
+            added.is_guest = is_guest;
+            added.has_rollback_target = fleet.rollback_target_of(agent).is_some();
+            added.keeps_collector = self.rollout.changes_collector() && agent.package_platform().is_none();
+            added.kinds = kinds;
+        }
     }
 
     /// Notes the ill health of an agent, or its stuck queue. Only an agent that `is_compared` can excuse others.

@@ -14,6 +14,8 @@ use ampora_fleet::state::limits::{STAGE_NAMED_MAX, STAGES_MAX};
 use ampora_fleet::state::placement;
 use ampora_ids::{ConfigHash, InstanceUid};
 
+use crate::kinds::Kind;
+
 /// A group member that accepts remote configuration and is not yet covered by any stage.
 #[derive(Clone, Debug)]
 pub struct UncoveredAgent {
@@ -25,11 +27,13 @@ pub struct UncoveredAgent {
     /// Whether it is a guest of the group; see [`crate::census`].
     pub(crate) is_guest: bool,
     /// Whether it could return to an earlier release.
-    has_rollback_target: bool,
+    pub(crate) has_rollback_target: bool,
     /// Whether it keeps its own collector while others get another, and so says nothing about that.
     pub(crate) keeps_collector: bool,
     team: Option<Arc<str>>,
-    placement: u64,
+    pub(crate) placement: u64,
+    /// The kinds that its record shows; empty unless the planner is about to choose agents by them.
+    pub(crate) kinds: Vec<Kind>,
     /// For each stage, whether its selector matches the agent.
     matches_stage: [bool; STAGES_MAX],
 }
@@ -44,13 +48,20 @@ pub struct Coverage {
     uncovered: Vec<UncoveredAgent>,
     /// Whether the members belong to several teams, each of which is judged by itself.
     pub(crate) has_several_teams: bool,
+    /// The covered members with their kinds; empty unless the planner is about to choose agents by them.
+    pub(crate) reached_kinds: Vec<(InstanceUid, Vec<Kind>)>,
 }
 
 impl UncoveredAgent {
     /// Orders the candidates for a stage. Agents without a rollback target or the new collector, guests and
     /// unhealthy agents come last.
+    pub(crate) fn suitability(&self) -> impl Ord + use<> {
+        (!self.is_healthy, self.is_guest, self.keeps_collector, !self.has_rollback_target)
+    }
+
+    /// Orders the candidates by their suitability, and then by chance.
     fn rank(&self) -> impl Ord + use<> {
-        (!self.is_healthy, self.is_guest, self.keeps_collector, !self.has_rollback_target, self.placement)
+        (self.suitability(), self.placement)
     }
 }
 
@@ -76,6 +87,7 @@ impl Coverage {
             keeps_collector: false,
             team: record.team().cloned(),
             placement: placement(record.uid, hash),
+            kinds: Vec::new(),
             matches_stage: std::array::from_fn(|index| {
                 let selector = stages.get(index).and_then(Stage::selector);
                 selector.is_some_and(|selector| selector.matches(record))
@@ -83,12 +95,14 @@ impl Coverage {
         });
     }
 
-    /// Notes the facts that rank the uncovered member which was added last.
-    pub(crate) fn rank_last(&mut self, is_guest: bool, has_rollback_target: bool, keeps_collector: bool) {
-        if let Some(last) = self.uncovered.last_mut() {
-            (last.is_guest, last.has_rollback_target) = (is_guest, has_rollback_target);
-            last.keeps_collector = keeps_collector;
-        }
+    /// Returns the uncovered member that was added last, so that the census can note the facts that rank it.
+    pub(crate) fn last_added(&mut self) -> Option<&mut UncoveredAgent> {
+        self.uncovered.last_mut()
+    }
+
+    /// Returns the uncovered members that are connected.
+    pub(crate) fn candidates(&self) -> Vec<&UncoveredAgent> {
+        self.uncovered.iter().filter(|agent| agent.is_connected).collect()
     }
 
     /// Opens the stage with this index. Returns its threshold (0 if it needs none) and the agents that it adds.
@@ -168,7 +182,7 @@ impl Coverage {
 }
 
 /// Returns the threshold that covers `percent` of all possible placements.
-fn share_of_range(percent: u32) -> u64 {
+pub(crate) fn share_of_range(percent: u32) -> u64 {
     u64::MAX.div_ceil(100).saturating_mul(percent.into())
 }
 
@@ -203,6 +217,7 @@ mod tests {
                 has_rollback_target: true,
                 team: None,
                 placement: at * percent,
+                kinds: Vec::new(),
                 matches_stage: [false; STAGES_MAX],
             });
             let (threshold, listed_agents) = tighten(10, 89 * percent + 1, &mut agents.collect::<Vec<_>>());

@@ -165,11 +165,6 @@ impl Departures {
         self.control.agents
     }
 
-    /// Returns `true` if the agents on the new release have been replaced twice over.
-    pub(crate) fn has_turnover(&self) -> bool {
-        self.new.departures > self.new.agents.max(1).saturating_mul(2)
-    }
-
     /// Returns `true` if nine of ten members end before they confirm any release, as short jobs do, and so have all
     /// that were offered this one.
     pub(crate) fn confirms_nothing(&self) -> bool {

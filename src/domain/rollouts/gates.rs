@@ -16,6 +16,8 @@ pub(crate) struct Reading {
     pub(crate) limits: PerGate,
     /// The limit for failed and unhealthy agents together.
     total_limit: u32,
+    /// The limit for failed agents, without the rule for small stages.
+    pub(crate) usual_failed: u32,
 }
 
 /// Which agents the gates count.
@@ -69,7 +71,7 @@ impl Reading {
             // One replaced pod blames nothing.
             if gate == Gate::Disconnected { limit.max(2) } else { limit }
         });
-        Self { counted, limits, total_limit: usual.failed.max(usual.unhealthy).max(usual.disconnected) }
+        Self { counted, limits, total_limit: usual.failed.max(usual.unhealthy).max(usual.disconnected), usual_failed: usual.failed }
     }
 
     /// Returns the gate of failures or of ill health, if it has reached its limit alone or together with the other.

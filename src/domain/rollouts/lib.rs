@@ -8,11 +8,14 @@ mod departures;
 mod gates;
 mod illnesses;
 pub mod impact;
+mod kinds;
 pub mod overlays;
 pub mod phase;
 pub mod planner;
+mod reverts;
 pub mod schedule;
 mod standing;
 mod takers;
 #[cfg(test)]
 mod tests;
+pub mod watch;

@@ -38,6 +38,8 @@ pub(crate) enum Standing {
     Failed,
     /// It counts toward the gate `unhealthy`.
     Unhealthy,
+    /// It has lost data, and is kept on its rollback target. `reverts` decides what that means for the revision.
+    Reverted,
     /// It was sent the release, has lost its connection, and has stayed away.
     Lost,
     /// It has a problem, but is a guest of the group, whose word is not trusted.
@@ -89,6 +91,7 @@ impl Standing {
             return (standing, None);
         };
         match (&attempt.failure, released) {
+            (Some(failure), _) if failure.gate == Gate::Data => (Reverted, None),
             (Some(failure), _) if failure.at < rollout.counted_since => (Excused, None),
             (Some(failure), _) => (if failure.gate == Gate::Unhealthy { Unhealthy } else { Failed }, None),
             (None, Some(_)) if reason == ReleaseReason::Revoked => (Left, None),

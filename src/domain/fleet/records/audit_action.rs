@@ -146,6 +146,7 @@ actions! {
         NodeUp = "node.up": "Node {target} is back",
         PartExpired = "part.expired": "The temporary part {target} ended",
         PartFailed = "part.failed": "The temporary part {target} failed and was removed",
+        RolloutAgentsReverted = "rollout.agents_reverted": "The rollout of {target} reverted agents that lost data",
         RolloutFailed = "rollout.failed": "The rollout of {target} was rolled back, but left agents stranded",
         RolloutGatePaused = "rollout.gate_paused": "A gate paused the rollout of {target}",
         RolloutRolledBack = "rollout.rolled_back": "The rollout of {target} was rolled back",

@@ -46,6 +46,7 @@ mod person;
 mod policy;
 mod recipe;
 mod region;
+mod revert;
 mod revision;
 mod revision_spec;
 mod role_binding;
@@ -117,6 +118,7 @@ pub use revision_spec::{
     BlockedRevision, BlockedRevisions, NO_REASON, RevisionSpec, RevisionSpecRef, UsedVersion, Variables,
     revision_spec_id,
 };
+pub use revert::{Revert, RevertOutcome};
 pub use role_binding::{Claim, RoleBinding};
 pub use rollout::{
     AcceptedLoss, Obstacle, OpenedStage, PauseCause, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan,

@@ -74,10 +74,9 @@ pub struct Rollout {
     /// Wall time at which the schedule allows offers again; `None` if it allows them now. A rollout with a schedule is
     /// held until the planner has evaluated it.
     pub held_until: Option<WallTime>,
-    /// The opened stages. The last one is the current stage. Slow start merges its closed batches into the first.
+    /// The opened stages. The last one is the current stage.
     pub stages: Vec<OpenedStage>,
-    /// The index of the current stage, counting merged ones too; -1 before the first. An operator names it in
-    /// `promote`.
+    /// The index of the current stage; -1 before the first. An operator names it in `promote`.
     pub current_stage: i8,
     /// Fleet time at which the revision became the group's settled one. A rollback clears it.
     pub settled_at: Option<FleetTime>,
@@ -90,6 +89,10 @@ pub struct Rollout {
     pub stopped_teams: Vec<StoppedTeam>,
     /// The cause of the pause; `None` in every other state.
     pub pause_cause: Option<PauseCause>,
+    /// The agents that export their own metrics often, in addition to those that the first stage names. Sorted, at most
+    /// [`crate::state::limits::FREQUENT_REPORTERS_MAX`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub frequent_reporters: Vec<InstanceUid>,
 }
 
 /// The cause of a pause. New variants must be added at the end.
@@ -187,11 +190,6 @@ impl Rollout {
         self.staged_plan().map(|plan| plan.on_gate).unwrap_or_default()
     }
 
-    /// Returns `true` if the data gate blocks the revision on this verdict, instead of pausing.
-    pub fn rolls_back_on(&self, check: &DataCheck) -> bool {
-        self.on_gate() == GateAction::RollBack && check.judgment.may_roll_back
-    }
-
     /// Returns `true` if the rollout has not ended.
     pub fn is_open(&self) -> bool {
         self.is_active() || self.is_rolling_back()
@@ -253,7 +251,7 @@ impl Rollout {
 /// How a revision is rolled out. New variants must be added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RolloutPlan {
-    /// In computed stages, called batches, which grow as agents work.
+    /// In computed stages: an agent of each kind, then a tenth, half and all of the group.
     SlowStart,
     /// Without stages: the revision settles at once.
     AllAtOnce,
@@ -405,6 +403,8 @@ pub enum Obstacle {
     DownloadFailed,
     /// The revision has a new collector, but no working agent runs that collector yet.
     CollectorUntried,
+    /// Agents that lost data were reverted, and it is not yet known whether the revision was the cause.
+    Reverted,
 }
 
 /// An error message of failed agents. Messages that differ only in details are counted together.

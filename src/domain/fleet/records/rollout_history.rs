@@ -6,7 +6,7 @@ use ampora_ids::{ConfigHash, RevisionSpecId, RolloutId};
 use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
-use super::{ClassifiedError, ErrorClass, ErrorFingerprint, Gate, Overlay, TelemetryOffer, Unrenderable};
+use super::{ClassifiedError, ErrorClass, ErrorFingerprint, Gate, Overlay, Revert, TelemetryOffer, Unrenderable};
 
 /// What the fleet has given an agent. It belongs to the agent, and so stays true when the agent changes groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +46,9 @@ pub struct RolloutHistory {
     /// Whether such a change of the description has moved the agent into another group. The revisions of that group may
     /// have gone to an impostor.
     pub has_strayed: bool,
+    /// The latest time that the agent was reverted because it lost data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revert: Option<Arc<Revert>>,
 }
 
 impl RolloutHistory {
@@ -60,7 +63,7 @@ impl RolloutHistory {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
     pub spec: RevisionSpecId,
-    /// The rollout that made the offer; `None` if the revision had long settled.
+    /// The rollout that made the offer; `None` if the revision had long settled, and is no longer watched.
     pub rollout: Option<RolloutId>,
     /// The last revision that the agent ran before.
     pub rollback_target: Option<RevisionSpecId>,
@@ -105,7 +108,7 @@ pub struct BadHealth {
 /// The failure of a revision on one agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// [`Gate::Failed`] or [`Gate::Unhealthy`].
+    /// [`Gate::Failed`], [`Gate::Unhealthy`], or [`Gate::Data`] for a [`Revert`].
     pub gate: Gate,
     /// The hash of the offer that failed.
     pub hash: ConfigHash,

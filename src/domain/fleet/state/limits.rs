@@ -188,6 +188,12 @@ pub const PROGRESS_BYTES_MAX: usize = 9 * 1024;
 /// The maximum number of agents that one step of a rollout marks as failed.
 pub const FAILED_STEP: usize = 256;
 
+/// The maximum number of agents that one step of a rollout reverts.
+pub const REVERTS_STEP_MAX: usize = 32;
+
+/// The maximum number of agents that a rollout lists in order to get their own metrics more often.
+pub const FREQUENT_REPORTERS_MAX: usize = 64;
+
 /// The maximum number of stages in a rollout plan.
 pub const STAGES_MAX: usize = 10;
 

@@ -41,9 +41,9 @@ impl<'a> Control<'a> {
 
     /// Returns the current share of exported items among the agents that deliver a signal.
     pub(super) fn usual_share(self, signal: Signal) -> Option<UsualShare> {
-        let delivering = self.reporting().filter(|agent| !Case::of_control(agent, signal).suffers());
+        let delivering = self.reporting().filter(|agent| !suffers(agent, signal));
         let shares = delivering.filter_map(|agent| {
-            let process = &agent.process;
+            let process = agent.baseline();
             let known = (0..process.intervals()).map(|interval| process.counts(signal, interval));
             let complete = known.filter(|it| it.accepted >= MIN_ITEMS && it.filtered > 0 && it.is_accounted_for());
             let recent = complete.map(|it| it.exported() as f64 / it.accepted as f64);
@@ -58,7 +58,7 @@ impl<'a> Control<'a> {
     /// Returns a past for canaries that have none: a new pod, or an agent whose owner has died. A component is steady
     /// in it if it is, or may turn out to be, on nine of ten agents. Its rates are those of a quiet agent.
     pub(super) fn usual_past(self) -> Option<Past> {
-        let processes = || self.reporting().map(|agent| &agent.process);
+        let processes = || self.reporting().map(Evidence::baseline);
         let mut past = Past::of(processes().max_by_key(|process| process.components.len())?);
         for component in &mut past.components {
             let steady = processes().filter(|process| {
@@ -85,11 +85,6 @@ impl<'a> Control<'a> {
         late > 0 && late * 2 >= reported().count()
     }
 
-    /// Returns `true` if no agent runs the old release, or none reports its metrics.
-    pub(super) fn is_absent(self) -> bool {
-        !self.0.iter().any(|agent| agent.is_fresh() || agent.is_awaited() || agent.past.is_some())
-    }
-
     /// Counts the agents that show a loss, among those that could. The loss has lasted for at least `lasted_ms`.
     pub(super) fn rate(self, loss: &Loss, lasted_ms: u64) -> Rate {
         match loss.cause.source() {
@@ -100,12 +95,15 @@ impl<'a> Control<'a> {
 
     fn rate_of_delivery(self, loss: &Loss, lasted_ms: u64) -> Rate {
         let signal = loss.signal;
-        let (mut suffering, mut lagging, mut delivering) = (0, 0, [0; 2]);
+        let mut suffering = 0;
+        let mut delivering = [0; 2];
         for evidence in self.reporting() {
-            let (process, case) = (&evidence.process, Case::of_control(evidence, signal));
-            let suffers = case.suffers();
+            let process = &evidence.process;
+            // A slow backend fills the queues of all agents, and those of the busiest overflow first.
+            let lags = [Cause::Backlog, Cause::Failing, Cause::Refusing].contains(&loss.cause)
+                && Case::of_control(evidence, evidence.baseline(), signal).may_have_backlog();
+            let suffers = lags || suffers(evidence, signal);
             suffering += u32::from(suffers);
-            lagging += u32::from(!suffers && loss.cause == Cause::Backlog && case.may_have_backlog());
             // If the old release has the same exporter, only that exporter speaks for its backend.
             let same = loss.component.as_ref().and_then(|id| process.find(Kind::Exporter, signal, id));
             let same = same.filter(|_| ![Cause::Refusing, Cause::Filtered].contains(&loss.cause));
@@ -119,12 +117,12 @@ impl<'a> Control<'a> {
         // Agents export at different moments. A delivery in the latest interval shows that no outage began with the
         // loss, and one in the interval before shows that none has just ended.
         let working = delivering[0].min(delivering[1]);
-        Rate::among(suffering, suffering + if lagging * 2 >= working { 0 } else { working })
+        Rate::among(suffering, suffering + working)
     }
 
     fn rate_at_source(self, loss: &Loss, kind: Kind) -> Rate {
         let sources = self.reporting().filter_map(|agent| {
-            let process = &agent.process;
+            let process = agent.baseline();
             let source = process.find(kind, loss.signal, loss.component.as_ref()?)?;
             let items = |interval: usize| u64::from(source.steps[interval].passed);
             let before = agent
@@ -146,4 +144,9 @@ impl<'a> Control<'a> {
             exposure: rate.exposure + 1,
         })
     }
+}
+
+/// Returns `true` if an agent on the old revision loses a signal, or did so in the last minutes.
+fn suffers(agent: &Evidence, signal: Signal) -> bool {
+    [&agent.process, agent.baseline()].into_iter().any(|process| Case::of_control(agent, process, signal).suffers())
 }

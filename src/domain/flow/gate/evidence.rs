@@ -45,6 +45,23 @@ pub struct Evidence {
     pub(crate) past: Option<Past>,
     /// The time for which the owner has had the agent, if it took over too late to be sure of the past.
     pub(crate) taken_over_ms: Option<u64>,
+    /// `None` unless the process exports much more often than once a minute.
+    pub(crate) minutes: Option<Box<Minutes>>,
+}
+
+/// The counts of a process that exports often, in intervals of about a minute.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Minutes {
+    pub(crate) process: Process,
+    /// The time from the end of the latest interval to the latest export.
+    pub(crate) pending_ms: u64,
+}
+
+impl Minutes {
+    /// Returns the intervals that best show the usual traffic of a process: its minutes, once it has some.
+    pub(crate) fn baseline<'a>(minutes: Option<&'a Self>, by_export: &'a Process) -> &'a Process {
+        minutes.map(|minutes| &minutes.process).filter(|process| process.intervals() > 1).unwrap_or(by_export)
+    }
 }
 
 impl Evidence {
@@ -61,7 +78,68 @@ impl Evidence {
             memory_bytes: None,
             past: None,
             taken_over_ms: (owned_since + overdue_ms(DEFAULT_INTERVAL_MS) > offered).then(|| now.ms_since(owned_since)),
+            minutes: None,
         }
+    }
+
+    /// Returns `true` if the agent's collector has started after the instant with which the evidence was taken.
+    pub fn has_restarted(&self) -> bool {
+        self.restarted
+    }
+
+    /// See [`Minutes::baseline`].
+    pub(super) fn baseline(&self) -> &Process {
+        Minutes::baseline(self.minutes.as_deref(), &self.process)
+    }
+
+    /// Returns the rates of a signal between the last two exports.
+    pub(super) fn per_minute(&self, signal: Signal) -> Counts {
+        if self.process.intervals() == 0 {
+            return Counts::default();
+        }
+        self.process.counts(signal, 0).map(|items| items * MINUTE_MS / self.process.lengths_ms[0].max(1))
+    }
+
+    /// Returns the rates of a signal before the offer, which are zero if the past is unknown.
+    pub(super) fn past_per_minute(&self, signal: Signal) -> Counts {
+        self.past.as_ref().map(|past| past.per_minute[signal]).unwrap_or_default()
+    }
+
+    pub(super) fn lacks_past(&self) -> bool {
+        self.past.as_ref().is_none_or(|past| past.is_brief)
+    }
+
+    /// Returns `true` unless the agent is known to have had too little traffic for a verdict.
+    pub(super) fn may_be_busy(&self) -> bool {
+        self.lacks_past() || Signal::ALL.into_iter().any(|signal| self.past_per_minute(signal).traffic() >= MIN_ITEMS)
+    }
+
+    pub(super) fn suffered_before(&self, signal: Signal) -> bool {
+        self.past.as_ref().is_some_and(|past| past.suffered[signal])
+    }
+
+    /// Returns the exporter at which items are lost, if the loss is one of delivery.
+    fn losing_exporter(&self, loss: &Loss) -> Option<&Component> {
+        let id = loss.component.as_ref().filter(|_| matches!(loss.cause, Cause::Failing | Cause::Stuck))?;
+        self.process.find(Kind::Exporter, loss.signal, id)
+    }
+
+    /// Returns `true` if the exporter of a loss has delivered in this process, and then sent none of its items for a
+    /// whole interval.
+    pub(super) fn is_interrupted(&self, loss: &Loss) -> bool {
+        self.losing_exporter(loss).is_some_and(|exporter| {
+            let mut steps = exporter.steps[..self.process.intervals()].iter();
+            exporter.passed > 0 && steps.any(|step| step.passed == 0 && (step.dropped > 0 || step.queue > 0))
+        })
+    }
+
+    /// Returns `true` if the exporter of a loss worked in the earliest known interval. A few seconds of an outage can
+    /// show in the two intervals after it.
+    pub(super) fn has_just_begun_to_fail(&self, loss: &Loss) -> bool {
+        let earliest = INTERVALS - 1;
+        self.losing_exporter(loss).is_some_and(|exporter| {
+            exporter.steps[earliest].passed > 0 && exporter.cause(earliest, SUFFERING_PERCENT).is_none()
+        })
     }
 
     pub(super) fn is_fresh(&self) -> bool {
@@ -80,8 +158,9 @@ impl Evidence {
         let in_all_intervals = match loss.cause {
             Cause::Failing | Cause::Refusing => process.loss(loss.signal, 2, SUFFERING_PERCENT).is_some(),
             Cause::Stuck => process.of(Kind::Exporter, loss.signal).any(is_silent),
+            Cause::Backlog => false,
             // No outage of a backend looks like these under irregular traffic.
-            Cause::Backlog | Cause::Filtered | Cause::Missing | Cause::Silent | Cause::Fallen | Cause::Unmade => {
+            Cause::Filtered | Cause::Missing | Cause::Silent | Cause::Fallen | Cause::Unmade => {
                 return u64::MAX;
             }
         };
@@ -122,6 +201,11 @@ pub(crate) struct PastComponent {
 }
 
 impl Past {
+    /// Like [`Self::of`], for a process that may also have minutes.
+    pub(crate) fn with_minutes(process: &Process, minutes: Option<&Minutes>) -> Self {
+        Self { suffered: suffered_at_end(process), ..Self::of(Minutes::baseline(minutes, process)) }
+    }
+
     pub(crate) fn of(process: &Process) -> Self {
         let known = 0..process.intervals();
         // The export at shutdown can end an interval that is too short for a rate.
@@ -159,9 +243,7 @@ impl Past {
                 steady: is_steady(component, process.seen_intervals),
             }
         });
-        let suffered = PerSignal::from_fn(|signal| {
-            known.clone().any(|interval| process.loss(signal, interval, SUFFERING_PERCENT).is_some())
-        });
+        let suffered = suffered_at_end(process);
         let per_minute = PerSignal::from_fn(|signal| per_minute_in(signal, recent[signal].clone()));
         Self { components: components.collect(), suffered, per_minute, is_brief: known.len() < INTERVALS }
     }
@@ -195,6 +277,14 @@ impl Past {
     pub(super) fn was_active(&self, signal: Signal) -> bool {
         self.components.iter().any(|component| component.signal == signal && component.active)
     }
+}
+
+/// Returns the signals that a process lost in its last two intervals. The very last one may be cut short by a shutdown.
+fn suffered_at_end(process: &Process) -> PerSignal<bool> {
+    let last_two = 0..process.intervals().min(2);
+    PerSignal::from_fn(|signal| {
+        last_two.clone().any(|interval| process.loss(signal, interval, SUFFERING_PERCENT).is_some())
+    })
 }
 
 /// Returns whether a component has counted items in every interval since its traffic began, as far as 32 intervals

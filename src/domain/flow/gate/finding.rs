@@ -40,6 +40,13 @@ pub(super) enum Finding {
     Quiet,
 }
 
+impl Finding {
+    /// Returns the loss, whether it is confirmed or suspected.
+    pub(super) fn loss(&self) -> Option<&Loss> {
+        if let Self::Loses(loss) | Self::Suspect(loss) = self { Some(loss) } else { None }
+    }
+}
+
 /// The reason why counters cannot show a loss.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Gap {
@@ -54,6 +61,8 @@ pub(super) enum Gap {
 /// One signal of one agent, and the expectations for it.
 pub(super) struct Case<'a> {
     pub(super) evidence: &'a Evidence,
+    /// The intervals that are judged: those between the agent's exports, or its whole minutes.
+    pub(super) process: &'a Process,
     pub(super) signal: Signal,
     /// The number of latest intervals in which the agent ran the release that is judged.
     pub(super) intervals: usize,
@@ -70,12 +79,12 @@ pub(super) struct Case<'a> {
 }
 
 impl<'a> Case<'a> {
-    pub(super) fn of_control(evidence: &'a Evidence, signal: Signal) -> Self {
-        let intervals = evidence.process.intervals();
+    pub(super) fn of_control(evidence: &'a Evidence, process: &'a Process, signal: Signal) -> Self {
         Self {
             evidence,
+            process,
             signal,
-            intervals,
+            intervals: process.intervals(),
             usual_share: None,
             usual_past: None,
             has_small_control: false,
@@ -84,17 +93,13 @@ impl<'a> Case<'a> {
         }
     }
 
-    pub(super) fn process(&self) -> &'a Process {
-        &self.evidence.process
-    }
-
     pub(super) fn past(&self) -> Option<&'a Past> {
         self.evidence.past.as_ref()
     }
 
     /// Judges an agent on the new release.
     pub(super) fn finding(&self) -> Finding {
-        let (process, signal) = (self.process(), self.signal);
+        let (process, signal) = (self.process, self.signal);
         let Some(Difference { old, new: wiring, .. }) = self.difference else { return self.by_counters() };
         let mut unknown = wiring.unknown[signal].iter().filter(|(kind, id)| process.find(*kind, signal, id).is_none());
         let added = unknown.clone().find(|component| !old.unknown[signal].contains(component));
@@ -123,7 +128,7 @@ impl<'a> Case<'a> {
         let is_backlog = |loss: &Loss| loss.cause == Cause::Backlog;
         // Without later traffic, nothing contradicts a loss.
         let last_busy = (0..self.intervals).find(|interval| self.had_traffic(*interval));
-        let lingering = last_busy.and_then(|interval| self.process().loss(self.signal, interval, LOSING_PERCENT));
+        let lingering = last_busy.and_then(|interval| self.process.loss(self.signal, interval, LOSING_PERCENT));
         match (latest, before, self.dry_source(0)) {
             // A short outage can leave a backlog in one interval and stop the exporter in the other.
             (Some(loss), Some(before), _) if is_backlog(&loss) == is_backlog(&before) => Finding::Loses(loss),
@@ -140,16 +145,17 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// Returns whether an agent on the old release fails, refuses or falls behind. Filtering is no loss.
+    /// Returns whether an agent on the old revision fails, refuses or falls behind. It is judged by the rules for a
+    /// canary, with a lower limit for failures. Filtering is no loss.
     pub(super) fn suffers(&self) -> bool {
         (0..self.intervals).any(|interval| {
-            let counted = self.process().loss(self.signal, interval, SUFFERING_PERCENT);
-            counted.is_some() || interval + 1 < self.intervals && self.backlog(interval).is_some()
+            self.process.loss(self.signal, interval, SUFFERING_PERCENT).is_some()
+                || self.loss(interval, SUFFERING_PERCENT).is_some_and(|loss| loss.cause == Cause::Backlog)
         })
     }
 
     pub(super) fn had_traffic(&self, interval: usize) -> bool {
-        interval < self.intervals && self.process().counts(self.signal, interval).traffic() >= MIN_ITEMS
+        interval < self.intervals && self.process.counts(self.signal, interval).traffic() >= MIN_ITEMS
     }
 
     /// Returns the loss in an interval. The interval before it must be known: its items have had time to leave.
@@ -157,7 +163,7 @@ impl<'a> Case<'a> {
         if interval + 1 >= self.intervals {
             return None;
         }
-        let counted = self.process().loss(self.signal, interval, percent);
+        let counted = self.process.loss(self.signal, interval, percent);
         let is_evidence =
             |loss: &Loss| loss.cause == Cause::Stuck || (interval..=interval + 1).any(|i| self.had_traffic(i));
         (counted.filter(is_evidence)).or_else(|| self.backlog(interval)).or_else(|| {
@@ -169,7 +175,7 @@ impl<'a> Case<'a> {
     /// Returns the items that should be sent for each accepted one. Giving up a copy is no loss.
     fn expected_share(&self) -> f64 {
         // Without any comparison, only a collector that sends nothing at all is known to lose.
-        let sends = || self.process().components.iter().any(|other| other.kind == Kind::Exporter && other.passed > 0);
+        let sends = || self.process.components.iter().any(|other| other.kind == Kind::Exporter && other.passed > 0);
         let own = self.past().and_then(|past| past.share(self.signal));
         let share = own.or_else(|| self.usual_share?.low).unwrap_or_else(|| if sends() { 0.0 } else { 1.0 });
         share.min(self.usual_share.map_or(1.0, |usual| usual.high)).min(1.0) * self.kept
@@ -177,7 +183,7 @@ impl<'a> Case<'a> {
 
     /// Returns the accepted items to which the past share applies. A new receiver counts only in place of an old one.
     fn input(&self, interval: usize) -> u64 {
-        let (process, signal) = (self.process(), self.signal);
+        let (process, signal) = (self.process, self.signal);
         let accepted = process.counts(signal, interval).accepted;
         let Some(past) = self.past().or(self.usual_past).filter(|past| past.share(signal).is_some()) else {
             return accepted;
@@ -191,14 +197,14 @@ impl<'a> Case<'a> {
 
     /// Returns the items of the receivers that the past lacks.
     pub(super) fn added_input(&self, past: &Past, interval: usize) -> u64 {
-        let receivers = self.process().of(Kind::Receiver, self.signal);
+        let receivers = self.process.of(Kind::Receiver, self.signal);
         let added = receivers.filter(|now| past.find(Kind::Receiver, self.signal, &now.id).is_none());
         added.map(|now| u64::from(now.steps[interval].passed)).sum()
     }
 
     /// Returns whether every exporter that remains, and all of them together, deliver about as much as before.
     fn delivers_as_before(&self, interval: usize) -> bool {
-        let (process, signal) = (self.process(), self.signal);
+        let (process, signal) = (self.process, self.signal);
         let Some(past) = self.past().or(self.usual_past) else { return false };
         let expected = |earlier| past.expected(earlier, process.lengths_ms[interval]) * self.kept * 0.75;
         let holds = |earlier| {
@@ -221,7 +227,7 @@ impl<'a> Case<'a> {
 
     /// Returns whether traffic was steady in the past, and is about the same in all known intervals.
     fn is_steady(&self) -> bool {
-        let accepted = || (0..self.intervals).map(|interval| self.process().counts(self.signal, interval).accepted);
+        let accepted = || (0..self.intervals).map(|interval| self.process.counts(self.signal, interval).accepted);
         accepted().min().zip(accepted().max()).is_some_and(|(least, most)| least >= most - most / 4)
             && self.past().is_some_and(|past| past.of_kind(Kind::Receiver, self.signal).any(|receiver| receiver.steady))
     }
@@ -231,14 +237,20 @@ impl<'a> Case<'a> {
         self.lagging_exporter(interval).filter(|_| self.is_steady()).map(|exporter| Loss::at(exporter, Cause::Backlog))
     }
 
-    /// Returns whether a queue has grown like a backlog, even if the traffic is not known to be steady.
+    /// Returns whether a queue has grown like a backlog, even if the traffic is not known to be steady, or the agent was
+    /// already as slow in its past.
     pub(super) fn may_have_backlog(&self) -> bool {
-        (1..self.intervals).any(|before| self.lagging_exporter(before - 1).is_some())
+        let keeps_growing = |exporter: &Component| {
+            let [latest, middle, earliest] = exporter.steps.map(|step| step.queue);
+            self.intervals == INTERVALS && latest > middle && middle > earliest
+        };
+        self.process.of(Kind::Exporter, self.signal).any(keeps_growing)
+            || (1..self.intervals).any(|before| self.lagging_exporter(before - 1).is_some())
     }
 
     fn lagging_exporter(&self, interval: usize) -> Option<&Component> {
         let accepted = self.input(interval);
-        self.process().of(Kind::Exporter, self.signal).find(|exporter| {
+        self.process.of(Kind::Exporter, self.signal).find(|exporter| {
             let (step, before) = (exporter.steps[interval], exporter.steps[interval + 1]);
             let share =
                 self.past_share_of(&exporter.id).map_or_else(|| self.expected_share(), |share| share * self.kept);
@@ -249,7 +261,7 @@ impl<'a> Case<'a> {
 
     /// Finds that all exporters together have handled less than half of the expected items.
     fn shortfall(&self, interval: usize) -> Option<Loss> {
-        let (process, share) = (self.process(), self.expected_share());
+        let (process, share) = (self.process, self.expected_share());
         let [later, earlier] = [interval, interval + 1].map(|i| process.counts(self.signal, i));
         let waiting = process.of(Kind::Exporter, self.signal).find(|exporter| exporter.steps[interval].queue > 0);
         // Processors count at once. If they explain the gap and no burst is queued, there is no delay to allow for.
@@ -278,8 +290,8 @@ impl<'a> Case<'a> {
         let exporters = self.past()?.of_kind(Kind::Exporter, self.signal);
         let total_share: f64 = exporters.filter_map(|exporter| self.past_share_of(&exporter.id)).sum();
         let total_share = total_share.min(self.usual_share.map_or(f64::MAX, |usual| usual.high));
-        let exported = self.process().counts(self.signal, interval).exported();
-        let starved = self.process().of(Kind::Exporter, self.signal).find(|exporter| {
+        let exported = self.process.counts(self.signal, interval).exported();
+        let starved = self.process.of(Kind::Exporter, self.signal).find(|exporter| {
             let (sent, failed) = exporter.items(interval..interval + 2);
             self.past_share_of(&exporter.id).is_some_and(|share| {
                 (COPY_SHARE..=total_share - 0.5).contains(&share)

@@ -18,13 +18,13 @@ use crate::{
 pub enum Verdict {
     /// More exports are needed.
     Pending,
-    /// The new release seems to lose data, but that is not confirmed, or the old one gives no comparison.
+    /// An agent on the new revision seems to lose data, but that is not confirmed.
     Suspect,
     /// The new release delivers, even if the old one does not.
     Ok,
-    /// The new release loses data, and the old one does not.
+    /// An agent on the new revision loses data, and nothing else explains that. Or most have stopped reporting.
     Losing,
-    /// Both releases suffer, so neither is blamed.
+    /// Data is lost in a way that looks like an outage, so the revision is not blamed.
     Backend,
     /// The agents on the new release have too little traffic for a verdict.
     TooLittleTraffic,
@@ -39,8 +39,6 @@ pub enum Verdict {
 pub struct Judgment {
     /// The verdict.
     pub verdict: Verdict,
-    /// Whether the evidence for [`Verdict::Losing`] justifies a rollback. Otherwise the rollout may only pause.
-    pub may_roll_back: bool,
     /// A few sentences for the operator, which name the signal and the place of a loss, and what to check.
     pub text: String,
     /// The loss that the text describes.

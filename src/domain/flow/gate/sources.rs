@@ -33,7 +33,7 @@ impl<'a> Case<'a> {
 
     /// Finds the largest of the changed receivers that get less than half of their items, unless others get them now.
     fn dry_receivers(&self, past: &'a Past, interval: usize) -> Option<(&'a PastComponent, Cause)> {
-        let (process, signal, difference) = (self.process(), self.signal, self.difference?);
+        let (process, signal, difference) = (self.process, self.signal, self.difference?);
         let expected = |earlier| past.expected(earlier, process.lengths_ms[interval]);
         let (mut lost, mut largest) = (0.0, None::<(&PastComponent, Cause)>);
         let factor = if self.usual_past.is_some() && self.has_small_control { STRANGERS_FACTOR } else { 2.0 };
@@ -62,14 +62,14 @@ impl<'a> Case<'a> {
     }
 
     fn has_no_new_receiver(&self, past: &Past) -> bool {
-        let mut busy = self.process().of(Kind::Receiver, self.signal).filter(|now| now.passed + now.dropped > 0);
+        let mut busy = self.process.of(Kind::Receiver, self.signal).filter(|now| now.passed + now.dropped > 0);
         busy.all(|now| past.find(Kind::Receiver, self.signal, &now.id).is_some())
     }
 
     /// Finds an exporter that got far more items than receivers accepted, and no longer does although the signal from
     /// which connectors made them still arrives.
     fn unmade(&self, past: &'a Past, interval: usize) -> Option<(&'a PastComponent, Cause)> {
-        let (process, signal) = (self.process(), self.signal);
+        let (process, signal) = (self.process, self.signal);
         let expected = |earlier| past.expected(earlier, process.lengths_ms[interval]);
         let largest = past.of_kind(Kind::Exporter, signal).max_by_key(|earlier| earlier.items)?;
         let accepted: f64 = past.of_kind(Kind::Receiver, signal).map(expected).sum();

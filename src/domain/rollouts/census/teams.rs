@@ -23,7 +23,7 @@ impl Teams {
     pub(super) fn new(fleet: &Fleet, rollout: &Rollout, dedicated: BTreeSet<Option<Arc<str>>>) -> Self {
         let admits_teams = fleet.group(&rollout.group).is_some_and(|group| !group.admitted_teams.is_empty());
         let are_apart = admits_teams || rollout.teams_left_out().next().is_some();
-        Self { censuses: (are_apart && rollout.is_active()).then(BTreeMap::new), dedicated }
+        Self { censuses: (are_apart && !rollout.is_rolling_back()).then(BTreeMap::new), dedicated }
     }
 
     /// Returns the census of a team, if the teams are told apart.

@@ -1,32 +1,43 @@
-//! The data gate's part in a rollout: when a verdict holds a stage back, stops the rollout, or enters the log.
+//! The data gate's part in a rollout: when a verdict holds a stage back, pauses the rollout, or enters the log.
 //!
-//! The census draws a [`DataSample`]. The task asks the owners of its agents for evidence, and hands the resulting
-//! [`DataReading`] to the planner with a later census. The rules of the verdict itself are in the crate `flow`.
+//! The census draws a [`DataSample`]. The task asks the owners of its agents for [`Measurements`], and hands the resulting
+//! [`DataReading`] to the planner with a later census. The rules of the verdict itself are in the crate `flow`, and
+//! `reverts` decides what happens to the agents that lose data.
 
+mod judge;
 mod sample;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_fleet::proposal::Step;
-use ampora_fleet::records::{DataCheck, Gate, Obstacle, Rollout, RolloutState};
-use ampora_flow::{Counts, Verdict};
-use ampora_ids::RolloutId;
+use ampora_fleet::proposal::{LosingAgent, Step};
+use ampora_fleet::records::{DataCheck, Gate, GateAction, Obstacle, Rollout};
+use ampora_flow::{AfterRevert, AgentVerdict, Verdict};
+use ampora_ids::{InstanceUid, RolloutId};
 use ampora_time::FleetTime;
 
+pub use self::judge::Measurements;
+pub(crate) use self::judge::change_of;
 pub use self::sample::DataSample;
+pub(crate) use self::sample::{Member, start_of_attempt};
 use crate::census::Census;
+use crate::kinds::Survey;
+use crate::reverts::RevertPlanner;
 
-/// The time for which a doubt may last before the rollout pauses, and for which the watch awaits a first verdict.
+/// The longest time for which the gate waits for a clear verdict on an agent. An exporter retries for as long.
 pub(crate) const PATIENCE_MS: u64 = 300_000;
 
-/// A doubt that arises this soon after a confirmation comes from the agent's first three exports.
-const FIRST_EXPORTS_MS: u64 = 200_000;
+/// The time between the exports of the agents that a rollout asks for frequent metrics.
+pub const FREQUENT_INTERVAL_MS: u64 = 10_000;
+
+/// The time for which a stage waits for each of its chosen agents, which is two exports at the usual interval.
+const STAGE_WAIT_MS: u64 = 130_000;
 
 /// The age at which the stored figures are replaced although the verdict is the same.
 const STORED_AGE_MS: u64 = 30_000;
 
-/// The shortest time between two readings of a rollout, which applies when offers have just begun.
+/// The shortest time between two readings of a rollout, which applies when offers have just begun, or an agent may lose
+/// data.
 const PERIOD_MIN_MS: u64 = 2_000;
 
 /// The longest time between two readings of a rollout.
@@ -44,38 +55,59 @@ pub type Readings = BTreeMap<Subject, DataReading>;
 /// The result of judging a sample. It lives in the memory of the task, and a new holder of the lease takes another.
 #[derive(Clone, Debug)]
 pub struct DataReading {
-    /// The resource version of the rollout from which the sample was drawn. Every step makes the reading void.
+    /// The resource version of the rollout from which the sample was drawn. A step of the rollout makes the reading void.
     resource_version: u64,
-    at: FleetTime,
-    /// `None` if an operator has accepted a loss, and no agent has been offered the release since.
+    pub(crate) at: FleetTime,
+    /// `None` if there is no agent to judge, as after an operator has accepted a loss.
     check: Option<Arc<DataCheck>>,
-    /// Whether the earlier stages had only idle agents, so that the current one is the first that can show a loss.
-    follows_idle_stages: bool,
+    /// The agents that lose data, and have a revision to return to.
+    pub(crate) revertible: Vec<Revertible>,
+    /// Whether at least as many agents lose data as deliver it.
+    is_loss_widespread: bool,
+    /// Whether the stage has waited for [`STAGE_WAIT_MS`].
+    has_waited: bool,
+    /// What the reverted agents show on the old revision.
+    pub(crate) after_reverts: BTreeMap<InstanceUid, AfterRevert>,
+    /// The verdicts on the agents that run the revision for the second time.
+    pub(crate) second_tries: BTreeMap<InstanceUid, AgentVerdict>,
+    memory: Memory,
+}
+
+/// An agent that loses data, and has a revision to return to.
+#[derive(Clone, Debug)]
+pub(crate) struct Revertible {
+    pub(crate) agent: LosingAgent,
+    /// Whether agents on the old revision deliver the data that it loses.
+    pub(crate) has_control: bool,
+}
+
+/// What each reading hands on to the next.
+#[derive(Clone, Debug, Default)]
+struct Memory {
+    /// The fleet time of the first reading. Agents get their time to report again after a change of the leader.
+    first_at: Option<FleetTime>,
+    doubt: Option<Doubt>,
+    survey: Option<Arc<Survey>>,
+}
+
+/// A verdict that neither clears an agent nor finds that it loses data.
+#[derive(Clone, Copy, Debug)]
+struct Doubt {
+    verdict: Verdict,
+    since: FleetTime,
 }
 
 impl DataReading {
     /// Returns the fleet time at which the rollout needs its next reading.
     pub fn next_at(&self, rollout: &Rollout) -> FleetTime {
-        let quiet_ms = if self.resource_version == rollout.resource_version {
-            self.at.ms_since(rollout.offering_since)
-        } else {
-            0
-        };
+        let verdict = self.check.as_ref().map(|check| check.judgment.verdict);
+        let is_urgent = self.resource_version != rollout.resource_version
+            || matches!(verdict, Some(Verdict::Suspect | Verdict::Losing))
+            || self.after_reverts.values().any(|shown| *shown == AfterRevert::Waiting)
+            || self.second_tries.values().any(|verdict| *verdict == AgentVerdict::Waiting);
+        let quiet_ms = if is_urgent { 0 } else { self.at.ms_since(rollout.offering_since) };
         self.at + (quiet_ms / 10).clamp(PERIOD_MIN_MS, PERIOD_MAX_MS)
     }
-}
-
-/// Returns the start of the gate's patience if the verdict is a doubt. `earlier` is that of the verdict before, and
-/// `confirmed_at` the latest confirmation.
-fn doubted_since(
-    rollout: &Rollout,
-    verdict: Verdict,
-    [earlier, confirmed_at]: [Option<FleetTime>; 2],
-    now: FleetTime,
-) -> Option<FleetTime> {
-    // A doubt that arises late in a soak gets the same time as an early one.
-    let since = earlier.or(confirmed_at.filter(|at| now.ms_since(*at) <= FIRST_EXPORTS_MS)).unwrap_or(now);
-    matches!(verdict, Verdict::Suspect | Verdict::Backend).then(|| since.max(rollout.counted_since))
 }
 
 /// The data gate of one rollout at one time.
@@ -85,21 +117,19 @@ pub(crate) struct DataGate<'a> {
     reading: Option<&'a DataReading>,
     /// Whether the gate has a part in the rollout, and an agent to judge.
     applies: bool,
-    /// The fleet time of the latest switch to a new collector.
-    upgraded_at: Option<FleetTime>,
-    now: FleetTime,
+    pub(crate) reverts: RevertPlanner<'a>,
 }
 
 impl<'a> DataGate<'a> {
     pub(crate) fn of(census: &'a Census, now: FleetTime) -> Self {
         let rollout = &*census.rollout;
-        let applies = census.data_sample().is_some();
-        let is_current = |it: &&DataReading| {
-            it.resource_version == rollout.resource_version && now.ms_since(it.at) < READING_AGE_MAX_MS
+        let applies = census.data_sample.as_ref().is_some_and(DataSample::has_agents);
+        let is_current = |reading: &&DataReading| {
+            reading.resource_version == rollout.resource_version && now.ms_since(reading.at) < READING_AGE_MAX_MS
         };
         let reading = census.data_reading.as_ref().filter(is_current).filter(|_| applies);
-        let upgraded_at = census.last_offer_at.filter(|_| rollout.changes_collector());
-        Self { rollout, reading, applies, upgraded_at, now }
+        let reverts = RevertPlanner { rollout, reverts: &census.reverts, reading, members: census.present(), now };
+        Self { rollout, reading, applies, reverts }
     }
 
     pub(crate) fn check(&self) -> Option<&'a Arc<DataCheck>> {
@@ -111,62 +141,64 @@ impl<'a> DataGate<'a> {
         self.applies && self.reading.is_none()
     }
 
-    /// Returns `true` if the stored verdict says that the release has met no traffic yet, although the group has some.
-    pub(crate) fn has_missed_traffic(&self) -> bool {
-        self.rollout.progress.data.as_ref().is_some_and(|check| {
-            check.judgment.verdict == Verdict::TooLittleTraffic
-                && check.judgment.old.signals.iter().any(|(_, figures)| figures.per_minute != Counts::default())
-        })
-    }
-
     /// Returns the verdict to store with the census. `step` is the step that the planner takes.
     pub(crate) fn to_store(&self, step: Option<&Step>) -> Option<Arc<DataCheck>> {
         let stored = self.rollout.progress.data.as_ref();
-        let replaces = |new: &DataCheck, stored: &DataCheck| match step {
-            Some(Step::Stop { gate: Gate::Data, .. }) => true,
-            // The evidence that has stopped the rollout stays.
-            _ if self.rollout.gate == Some(Gate::Data) && stored.judgment.verdict == Verdict::Losing => false,
-            Some(_) => true,
-            None => {
-                (new.judgment.verdict, new.doubted_since) != (stored.judgment.verdict, stored.doubted_since)
-                    || new.at_fleet.ms_since(stored.at_fleet) >= STORED_AGE_MS
+        let stops = matches!(step, Some(Step::Halt { gate: Gate::Data, .. }));
+        let replaces = |new: &DataCheck, stored: &DataCheck| {
+            let is_stored_loss = stored.judgment.verdict == Verdict::Losing;
+            // The evidence of a loss stays while its agents are reverted, and after it has stopped the rollout.
+            if is_stored_loss && self.rollout.gate == Some(Gate::Data) {
+                return false;
+            } else if is_stored_loss && (stops || self.reverts.are_undecided()) {
+                return step.is_some() && new.judgment.verdict == Verdict::Losing;
             }
+            step.is_some()
+                || (new.judgment.verdict, new.doubted_since) != (stored.judgment.verdict, stored.doubted_since)
+                || new.at_fleet.ms_since(stored.at_fleet) >= STORED_AGE_MS
         };
         self.check().filter(|new| stored.is_none_or(|stored| replaces(new, stored))).or(stored).cloned()
     }
 
-    /// Returns the step that stops the rollout, if the release loses data or a doubt has lasted too long.
-    pub(crate) fn stop(&self) -> Option<Step> {
-        let (check, rollout) = (self.check()?, self.rollout);
-        let is_due = match check.doubted_since {
-            Some(since) => rollout.state == RolloutState::Running && check.at_fleet >= since + PATIENCE_MS,
-            None => {
-                check.judgment.verdict == Verdict::Losing && (rollout.gate.is_none() || rollout.rolls_back_on(check))
-            }
-        };
-        is_due.then_some(Step::Stop { gate: Gate::Data, agents: check.judgment.new.losing })
+    /// Returns the step that pauses the rollout, if its agents lose data and reverts do not end that, or if they have
+    /// stopped reporting.
+    pub(crate) fn pause(&self) -> Option<Step> {
+        let reading = self.reading?;
+        let judgment = &reading.check.as_ref()?.judgment;
+        let asks_for_operator = self.rollout.on_gate() == GateAction::Pause || reading.is_loss_widespread;
+        let has_no_remedy = asks_for_operator && !self.reverts.will_revert() && !self.reverts.are_undecided();
+        let is_due = judgment.verdict == Verdict::Losing && (judgment.loss.is_none() || has_no_remedy);
+        (is_due && self.rollout.is_active() && self.rollout.gate.is_none()).then(|| Step::Halt {
+            gate: Gate::Data,
+            agents: judgment.new.losing,
+            reason: judgment.text.as_str().into(),
+            may_roll_back: false,
+        })
     }
 
-    /// Returns the reason why the current stage may not pass, or why the watch after the last one may not end.
+    /// Returns the reason why the current stage may not pass, or why the rollout may not end after the last one.
     pub(crate) fn obstacle(&self) -> Option<Obstacle> {
         let rollout = self.rollout;
         let requires_data = rollout.gates().requires_data && rollout.settled_at.is_none();
         let Some(reading) = self.reading else {
             // The last known obstacle stays on display until the next reading.
-            let is_known = |it: &Obstacle| matches!(it, Obstacle::DataInDoubt | Obstacle::NoData);
+            let is_known = |obstacle: &Obstacle| matches!(obstacle, Obstacle::DataInDoubt | Obstacle::NoData);
             return self.applies.then(|| rollout.progress.obstacle.filter(is_known).unwrap_or(Obstacle::NoVerdict));
         };
-        let awaits_verdict = match rollout.settled_at {
-            Some(at) => self.now < self.upgraded_at.unwrap_or(at).max(at).max(rollout.counted_since) + PATIENCE_MS,
-            None => rollout.stages.len() == 1 || reading.follows_idle_stages || requires_data,
-        };
-        match reading.check.as_ref()?.judgment.verdict {
-            Verdict::Ok => None,
-            Verdict::Pending => awaits_verdict.then_some(Obstacle::NoVerdict),
-            Verdict::Suspect | Verdict::Backend | Verdict::Losing => Some(Obstacle::DataInDoubt),
+        let check = reading.check.as_ref()?;
+        let is_doubt_overdue = check.doubted_since.is_some_and(|since| check.at_fleet >= since + PATIENCE_MS);
+        let is_in_doubt = match check.judgment.verdict {
+            Verdict::Ok => false,
+            Verdict::Pending => return Some(Obstacle::NoVerdict),
             Verdict::TooLittleTraffic | Verdict::NotReporting | Verdict::CannotBeJudged => {
-                requires_data.then_some(Obstacle::NoData)
+                return requires_data.then_some(Obstacle::NoData);
             }
-        }
+            // A few agents that have nowhere to return do not keep the revision from the others.
+            Verdict::Losing => self.reverts.will_revert() || reading.is_loss_widespread || !reading.has_waited,
+            Verdict::Suspect => !is_doubt_overdue || requires_data,
+            // Waiting protects nobody once all agents have the revision. The watch goes on.
+            Verdict::Backend => !is_doubt_overdue || rollout.settled_at.is_none(),
+        };
+        is_in_doubt.then_some(Obstacle::DataInDoubt)
     }
 }

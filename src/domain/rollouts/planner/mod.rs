@@ -1,11 +1,12 @@
 //! Plans the next step of a rollout, as a pure function of its census and the time.
 //!
-//! Every plan is a series of stages. An operator's plan lists them. Slow start computes them: its first stage has ten
-//! agents, or one in a small group, and each later stage adds as many agents as work so far. All at once has none.
+//! Every plan is a series of stages. An operator's plan lists them. Slow start computes them: an agent of each kind,
+//! then a tenth, half and all of the group. All at once has none.
 //!
 //! A stage passes only on evidence: its soak time counts while one of its agents works, and at the end the working
 //! agents must outnumber those that speak against the release.
 
+mod stages;
 mod stops;
 mod teams;
 
@@ -13,7 +14,7 @@ use ampora_comparison::Answer;
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::proposal::{RolloutMove, Step};
 use ampora_fleet::records::{
-    Gate, GateAction, Obstacle, OpenedStage, PerGate, Progress, Rollout, RolloutCounts, RolloutRules, RolloutState,
+    Gate, GateAction, Obstacle, OpenedStage, PauseCause, PerGate, Progress, Rollout, RolloutCounts, RolloutRules, RolloutState,
     Stage, StageProgress, StageState,
 };
 use ampora_ids::InstanceUid;
@@ -21,7 +22,6 @@ use ampora_time::{FleetTime, WallTime};
 
 use self::teams::Teams;
 use crate::census::Census;
-use crate::coverage::tighten;
 use crate::data_gate::DataGate;
 use crate::departures;
 use crate::gates::{Outlook, Reading};
@@ -31,11 +31,8 @@ use crate::schedule::Schedule;
 use crate::standing::Standing::{self, *};
 use crate::standing::Tally;
 
-/// The size of the first stage of slow start, unless the group is small.
-const FIRST_BATCH: u32 = 10;
-
-/// Slow start begins with a single agent in groups below this size.
-const SMALL_GROUP: u32 = 2 * FIRST_BATCH;
+/// If this many polling agents of a stage have not come for their offer, and no other has, most of them have ended.
+const DORMANT_AGENTS_MIN: u32 = 3;
 
 /// The longest wait before the schedule is checked again, because the wall clock may be adjusted in the meantime.
 const SCHEDULE_CHECK_MS: u64 = 10_000;
@@ -104,12 +101,12 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
     let (hold, schedule_check) = check_schedule(rollout, now);
     let next = if let Some(teams) = &teams {
         teams.urgent().or(hold).map_or_else(|| teams.advance(), Next::Take)
-    } else if rollout.is_active() {
-        let stop = planner.stop().or_else(|| planner.data_gate.stop());
-        let urgent = stop.or_else(|| (!planner.due.is_empty()).then(|| Step::MarkFailed(planner.due.clone())));
-        urgent.or(hold).map_or_else(|| planner.ask_operator(planner.advance()), Next::Take)
-    } else {
+    } else if rollout.is_rolling_back() {
         planner.finish_rollback(&mut progress.counts)
+    } else {
+        let urgent = planner.stops().next().or_else(|| planner.data_gate.reverts.step());
+        let urgent = urgent.or_else(|| (!planner.due.is_empty()).then(|| Step::MarkFailed(planner.due.clone())));
+        urgent.or(hold).map_or_else(|| planner.next(), Next::Take)
     };
     let (step, until) = match next {
         Next::Take(step) => (Some(step), None),
@@ -121,7 +118,12 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
         }
         Next::Idle => (None, None),
     };
-    progress.data = teams.as_ref().map_or(&planner, Teams::gravest).data_gate.to_store(step.as_ref());
+    // The verdict with which a rollout has succeeded stays, unless it has had to revert agents since.
+    if rollout.state != RolloutState::Succeeded || step.is_some() {
+        progress.data = teams.as_ref().map_or(&planner, Teams::gravest).data_gate.to_store(step.as_ref());
+    } else {
+        progress.data.clone_from(&rollout.progress.data);
+    }
     let checks =
         [until, schedule_check].into_iter().chain(planner.checks()).chain(teams.iter().flat_map(Teams::checks));
     let Rollout { id, resource_version, failures_seen, .. } = *rollout;
@@ -154,13 +156,17 @@ impl<'a> Planner<'a> {
         let data_gate = DataGate::of(census, now);
         let offers_end_at = census.last_offer_at.map(|at| at.max(planning_since) + rules.confirm_timeout_ms);
         let departures = census.departures.judge(rollout, now);
-        let (due, outage) = census.illnesses.judge(census.reached().present(), census.departures.control_agents());
+        let (mut due, outage) = census.illnesses.judge(census.reached().present(), census.departures.control_agents());
+        // After the success, only repeated exits count as bad health, and `apply` records those.
+        if !rollout.is_active() {
+            due.clear();
+        }
         Self { census, rollout, rules, data_gate, departures, outage, due, now, deadline, offers_end_at }
     }
 
     /// Returns the fleet times at which a step may become due.
-    fn checks(&self) -> [Option<FleetTime>; 5] {
-        [self.census.changes_at, Some(self.deadline), self.offers_end_at, self.patience_ends_at(), self.quiet_at()]
+    fn checks(&self) -> [Option<FleetTime>; 6] {
+        [self.census.changes_at, Some(self.deadline), self.offers_end_at, self.patience_ends_at(), self.quiet_at(), self.data_gate.reverts.check_at()]
     }
 
     fn reading(&self, stage: Option<usize>, outlook: Outlook) -> Reading {
@@ -201,8 +207,12 @@ impl<'a> Planner<'a> {
             obstacle: (self.rollout.is_active() && self.passes_by_time()).then_some(Obstacle::NoConfirmation),
             ..Progress::default()
         };
+        // The numbers of a success stay as they were, unless agents have failed or were reverted since.
+        if self.rollout.state == RolloutState::Succeeded && progress.failures == stored.failures {
+            return stored.clone();
+        }
         // The numbers show how far the rollout came, so they do not fall while its agents return.
-        if !self.rollout.is_active() {
+        if self.rollout.is_rolling_back() {
             progress.counts = highest(progress.counts, stored.counts);
             for (stage, stored) in progress.stages.iter_mut().zip(&stored.stages) {
                 *stage = StageProgress { counts: highest(stage.counts, stored.counts), ..*stored };
@@ -214,6 +224,22 @@ impl<'a> Planner<'a> {
             }
         }
         progress
+    }
+
+    /// Returns what the rollout does next if no gate stops it, and no agent needs a step.
+    fn next(&self) -> Next {
+        if !self.rollout.is_active() {
+            return Next::Idle;
+        } else if self.rollout.pause_cause == Some(PauseCause::StuckQueues) && self.census.held.0 == 0 {
+            return Next::Take(Step::Continue);
+        }
+        let next = match self.advance() {
+            // The soak time goes on for the agents that work.
+            next @ (Next::Take(Step::Soak | Step::Suspend) | Next::Until(_)) => next,
+            _ if self.data_gate.reverts.are_undecided() => Next::Blocked(Obstacle::Reverted),
+            next => next,
+        };
+        self.ask_operator(next)
     }
 
     fn advance(&self) -> Next {
@@ -234,48 +260,6 @@ impl<'a> Planner<'a> {
         self.census.coverage.is_empty()
             && self.census.unchanged[Works] > 0
             && from.as_ref().is_none_or(|it| (it.hash, it.flow) == (to.hash, to.flow))
-    }
-
-    fn open_stage(&self) -> Next {
-        let (census, index) = (self.census, self.rollout.stages.len());
-        let Some(plan) = self.rollout.staged_plan() else {
-            return self.open_batch();
-        };
-        let Some(stage) = plan.stages.get(index) else {
-            return Next::Take(Step::Settle);
-        };
-        // A percentage of an empty group would cover none of the agents that arrive later.
-        if census.coverage.is_empty() && census.unchanged.members() == 0 {
-            return Next::Blocked(Obstacle::NoAgent);
-        }
-        let (threshold, mut added) = census.coverage.clone().open(index, stage);
-        let size = added.iter().map(|agent| u32::from(agent.is_connected)).sum();
-        let (threshold, named) =
-            stage.percent().map(|percent| tighten(percent, threshold, &mut added)).unwrap_or_default();
-        Next::Take(Step::Open { threshold, named, size })
-    }
-
-    /// Computes the next stage of slow start.
-    fn open_batch(&self) -> Next {
-        let (census, ready) = (self.census, self.census.coverage.connected());
-        let mut covered = Tally::default();
-        census.stages.iter().for_each(|stage| covered += stage);
-        if ready == 0 || self.passes_by_time() && !census.stages.is_empty() {
-            let is_proven = !census.stages.is_empty() || census.unchanged[Works] > 0;
-            return if is_proven { Next::Take(Step::Settle) } else { Next::Blocked(Obstacle::NoAgent) };
-        }
-        // The first agents are named. A threshold would also cover any number of agents that connect later.
-        if census.stages.is_empty() {
-            let size = if ready < SMALL_GROUP { 1 } else { FIRST_BATCH };
-            return Next::Take(Step::Open { threshold: 0, named: census.coverage.pick(size, |_| true), size });
-        }
-        // Polling agents that have ended take no place, so the batch makes up for their share.
-        let awake = (covered.present() - covered[Dormant]).max(1);
-        // Idle canaries do not justify the jump to a full first batch, which is all of a small group.
-        let least = if self.data_gate.has_missed_traffic() { 0 } else { FIRST_BATCH.saturating_sub(awake) };
-        let size = u64::from(covered[Works].max(least)) * u64::from(awake + covered[Dormant]);
-        let size = u32::try_from(size / u64::from(awake)).unwrap_or(ready).clamp(1, ready);
-        Next::Take(Step::Open { threshold: census.coverage.threshold_for_connected(size), named: Vec::new(), size })
     }
 
     fn run_stage(&self, opened: &OpenedStage) -> Next {
@@ -362,12 +346,12 @@ impl<'a> Planner<'a> {
         let mut vacating = [Standing::GONE, &[Held]].concat();
         vacating.extend(Standing::LEAVING.iter().filter(|_| self.departures.are_ordinary));
         vacating.extend((self.now >= self.deadline).then_some(Expected));
-        vacating.extend([Excused, Guest].into_iter().filter(|_| self.witnesses(stage) == 0));
+        vacating.extend([Excused, Guest, Reverted].into_iter().filter(|_| self.witnesses(stage) == 0));
         let (named_max, remaining) =
             (u32::try_from(self.census.named_max).unwrap_or(1), stage.members() - stage.sum(&vacating));
         let staying = self.census.named.iter().filter(|(_, standing)| !vacating.contains(standing));
         // If none of many polling agents has come, most of them have ended.
-        let missing = if stage[Dormant] >= FIRST_BATCH && stage[Dormant] == remaining {
+        let missing = if stage[Dormant] >= DORMANT_AGENTS_MIN && stage[Dormant] == remaining {
             named_max.saturating_sub(staying.clone().map(|_| 1).sum())
         } else {
             opened.size.clamp(1, named_max).saturating_sub(remaining)

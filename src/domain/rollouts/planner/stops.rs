@@ -5,18 +5,68 @@ use std::sync::Arc;
 use ampora_api_types::sentences::enumerated;
 use ampora_comparison::Answer;
 use ampora_fleet::proposal::Step;
-use ampora_fleet::records::{Gate, GateAction, Obstacle, RolloutState};
+use ampora_fleet::records::{Gate, GateAction, Obstacle, Rollout, RolloutState};
+use ampora_text::counted;
 use ampora_time::FleetTime;
 
 use super::{Next, Planner};
 use crate::data_gate::PATIENCE_MS;
 use crate::gates::{Outlook, Reading};
 use crate::illnesses::Outage;
+use crate::reverts::agreeing_agents_min;
 use crate::standing::Standing::*;
 
 impl Planner<'_> {
+    /// Iterates over the steps with which the gates would stop or pause the rollout. One that has succeeded can only be
+    /// rolled back.
+    pub(super) fn stops(&self) -> impl Iterator<Item = Step> {
+        let stops = [self.stop(), self.stop_for_harm(), self.data_gate.pause(), self.pause_for_inconclusive_reverts()];
+        let may_follow_success =
+            |step: &Step| matches!(step, Step::Stop { .. } | Step::Halt { gate: Gate::Data, may_roll_back: true, .. });
+        stops.into_iter().flatten().filter(move |step| self.rollout.is_active() || may_follow_success(step))
+    }
+
+    /// Returns the step that blocks a revision which has made enough agents lose data. Their limit is that of failures.
+    /// Two are enough if no more agents work, but one is not, unless the group has at most two.
+    fn stop_for_harm(&self) -> Option<Step> {
+        let Rollout { from, to, gate, .. } = self.rollout;
+        let loss = &self.census.reverts.reproduction()?.loss.loss;
+        let harmed = self.census.reverts.harmed();
+        let limit = self.reading(None, Outlook::Now).usual_failed.min(self.census.reached()[Works]);
+        // Agents that arrive from another group cannot block the revision on which the members depend.
+        let may_roll_back = from.as_ref().is_none_or(|from| from.id != to.id);
+        let is_due = harmed >= limit.max(agreeing_agents_min(self.census.present())) && (may_roll_back || gate.is_none());
+        is_due.then(|| {
+            let agents = counted(harmed, "agent", "agents");
+            let advice = loss.advice(self.rollout.expected_drop[loss.signal]);
+            let reason = format!(
+                "The new revision loses {} on {agents}: {loss}. The loss ended on the old revision, and came back in a \
+                 second try. {advice}",
+                loss.signal
+            );
+            Step::Halt { gate: Gate::Data, agents: harmed, reason: reason.into(), may_roll_back }
+        })
+    }
+
+    /// Returns the step that pauses a rollout whose agents have used up their restarts. Going on would revert one agent
+    /// after the other.
+    fn pause_for_inconclusive_reverts(&self) -> Option<Step> {
+        let agents = self.census.reverts.inconclusive(self.rollout.counted_since);
+        let is_due = agents >= agreeing_agents_min(self.census.present())
+            && self.rollout.gate.is_none()
+            && !self.data_gate.reverts.are_undecided();
+        is_due.then(|| {
+            let reason = format!(
+                "{} lost data twice on the new revision, but the old one did not show whether the revision is the cause. \
+                 They stay on the old revision.",
+                counted(agents, "agent", "agents")
+            );
+            Step::Halt { gate: Gate::Data, agents, reason: reason.into(), may_roll_back: false }
+        })
+    }
+
     /// Returns the step that stops the rollout for failures, ill health or departures.
-    pub(super) fn stop(&self) -> Option<Step> {
+    fn stop(&self) -> Option<Step> {
         let (rollout, reading) = (self.rollout, self.reading(None, Outlook::Now));
         if rollout.on_gate() == GateAction::Pause && (rollout.gate.is_some() || rollout.settled_at.is_some()) {
             return None;
@@ -24,7 +74,7 @@ impl Planner<'_> {
         let stage = self.census.stages.last().unwrap_or(&self.census.unstaged);
         let failed = stage.sum(&[Failed, Unhealthy]);
         // One agent that claims to work cannot protect a release on which the others have failed.
-        let others = stage.present() - failed - stage.sum(&[Excused, Guest, Held]);
+        let others = stage.present() - failed - stage.sum(&[Excused, Guest, Held, Reverted]);
         let have_all_failed = failed > others && others <= 1;
         let is_hopeless = have_all_failed && self.now >= self.deadline && rollout.may_offer();
         let Some(gate) = reading.exceeded().or_else(|| is_hopeless.then(|| reading.prevailing())) else {

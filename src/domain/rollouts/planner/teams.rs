@@ -6,7 +6,7 @@
 
 use ampora_fleet::proposal::Step;
 use ampora_fleet::records::{
-    BlockedRevision, Gate, GateAction, NO_REASON, Obstacle, RolloutState, StageState, StoppedTeam,
+    BlockedRevision, Gate, GateAction, NO_REASON, Obstacle, PauseCause, RolloutState, StageState, StoppedTeam,
 };
 use ampora_fleet::state::limits::{FAILED_STEP, STOPPED_TEAMS_MAX};
 use ampora_flow::Verdict;
@@ -24,9 +24,6 @@ const WAIT_MS: u64 = 2 * PATIENCE_MS;
 /// After the end of a soak, canaries are replaced only in the first part of each period. Every step voids the readings
 /// of the data gate, so a team could otherwise keep the others from getting a verdict.
 const REPLACING_MS: (u64, u64) = (10_000, 60_000);
-
-/// The lowest threshold of slow start after its first batch. It covers six of 100 000 agents.
-const THRESHOLD_MIN: u64 = u64::MAX >> 14;
 
 /// The planners of the teams of one rollout.
 pub(super) struct Teams<'a> {
@@ -48,15 +45,14 @@ struct Team<'a> {
 impl<'a> Team<'a> {
     fn new(planner: Planner<'a>) -> Self {
         let is_stopped = planner.census.stop().is_some();
-        let next = if is_stopped { Next::Idle } else { planner.ask_operator(planner.advance()) };
+        let next = if is_stopped { Next::Idle } else { planner.next() };
         // The others may keep the soak time running, and an outage of this team must be named all the same.
         let is_suspended = matches!(next, Next::Take(Step::Suspend));
         let asked =
             if is_suspended { planner.ask_operator(Next::Blocked(Obstacle::NoWorkingAgent)) } else { next.clone() };
         let pause =
             if let Next::Take(it @ (Step::Halt { .. } | Step::AskToRestart(_))) = asked { Some(it) } else { None };
-        let mut objections = [planner.stop(), planner.data_gate.stop(), pause].into_iter().flatten();
-        let objection = objections.find(|step| !is_stopped || planner.rolls_back(step));
+        let objection = planner.stops().chain(pause).find(|step| !is_stopped || planner.rolls_back(step));
         Self { planner, next, objection }
     }
 
@@ -95,7 +91,6 @@ impl Planner<'_> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "no other step rolls back")]
     fn rolls_back(&self, step: &Step) -> bool {
         let is_proven = match step {
-            Step::Stop { gate: Gate::Data, .. } => self.data_gate.check().is_some_and(|it| it.judgment.may_roll_back),
             Step::Stop { .. } => true,
             Step::Halt { may_roll_back, .. } => *may_roll_back,
             _ => false,
@@ -108,10 +103,7 @@ impl Planner<'_> {
     fn explain(&self, step: &Step) -> (Option<Gate>, String) {
         match *step {
             Step::Stop { gate, agents: failures } => {
-                let message = match self.data_gate.check().filter(|_| gate == Gate::Data) {
-                    Some(check) => check.judgment.text.as_str(),
-                    None => self.census.failures.first().map_or(NO_REASON, |failure| &failure.message),
-                };
+                let message = self.census.failures.first().map_or(NO_REASON, |failure| &failure.message);
                 let (release, message) = (self.rollout.to.clone(), message.into());
                 let error_class = self.census.failures.first().map(|failure| failure.error_class).unwrap_or_default();
                 (
@@ -170,6 +162,9 @@ impl<'a> Teams<'a> {
             let is_for_all = self.speaks_for_all(team, is_returned);
             return Some(if is_for_all { step.clone() } else { team.stop(gate, &reason, is_returned) });
         }
+        if let Some(step) = self.teams.iter().find_map(|team| team.planner.data_gate.reverts.step()) {
+            return Some(step);
+        }
         let due = self.teams.iter().map(|team| &team.planner.due).filter(|due| !due.is_empty());
         let share = (FAILED_STEP / due.clone().count().max(1)).max(1);
         let due: Vec<_> = due.flat_map(|due| due.iter().take(share)).take(FAILED_STEP).copied().collect();
@@ -202,7 +197,11 @@ impl<'a> Teams<'a> {
     /// Returns the step forward on which the teams agree.
     pub(super) fn advance(&self) -> Next {
         let Planner { rollout, now, .. } = *self.whole;
-        if self.teams.iter().all(|team| team.planner.census.stop().is_some()) {
+        if !rollout.is_active() {
+            return Next::Idle;
+        } else if rollout.pause_cause == Some(PauseCause::StuckQueues) && self.whole.census.held.0 == 0 {
+            return Next::Take(Step::Continue);
+        } else if self.teams.iter().all(|team| team.planner.census.stop().is_some()) {
             return self.pause_without_teams();
         } else if rollout.settled_at.is_none() && rollout.is_between_stages() {
             return self.open_stage();
@@ -274,35 +273,21 @@ impl<'a> Teams<'a> {
 
     /// Opens the next stage if any team needs one, and settles the release otherwise.
     fn open_stage(&self) -> Next {
-        let Planner { census, rollout, .. } = *self.whole;
-        let threshold_of = |next: &Next| match next {
-            Next::Take(Step::Open { threshold, .. }) => Some(*threshold),
-            Next::Take(_) | Next::Until(_) | Next::Blocked(_) | Next::Idle => None,
+        let wants = |is_wanted: fn(&Step) -> bool| {
+            self.teams.iter().any(|team| matches!(&team.next, Next::Take(step) if is_wanted(step)))
         };
-        let last = rollout.stages.last().map(|stage| stage.threshold);
-        let lowest = self.teams.iter().filter_map(|team| threshold_of(&team.next)).min();
-        match (lowest, last) {
-            (None, _) if self.teams.iter().any(|team| matches!(team.next, Next::Take(Step::Settle))) => {
-                Next::Take(Step::Settle)
-            }
-            (None, _) if rollout.may_offer() => Next::Blocked(Obstacle::NoAgent),
-            (None, _) => Next::Idle,
-            (Some(_), _) if rollout.staged_plan().is_some() => self.whole.open_stage(),
-            (Some(_), None) => {
-                let named = census.coverage.one_of_each_team(0);
-                Next::Take(Step::Open { threshold: 0, size: named.iter().map(|_| 1).sum(), named })
-            }
-            (Some(_), Some(u64::MAX)) => Next::Take(Step::Settle),
-            // The most careful team sets the pace, but no team can keep the threshold from doubling.
-            (Some(lowest), Some(last)) => {
-                let lowest = threshold_of(&self.whole.open_batch()).map_or(lowest, |of_all| of_all.min(lowest));
-                let threshold = lowest.max(last.saturating_mul(2)).max(THRESHOLD_MIN);
-                Next::Take(Step::Open {
-                    threshold,
-                    named: Vec::new(),
-                    size: census.coverage.connected_below(threshold),
-                })
-            }
+        let rollout = self.whole.rollout;
+        let has_covered_all = rollout.stages.last().is_some_and(|stage| stage.threshold == u64::MAX);
+        if self.whole.census.survey().is_none() {
+            Next::Idle
+        } else if wants(|step| matches!(step, Step::Open { .. })) {
+            if has_covered_all && rollout.staged_plan().is_none() { Next::Take(Step::Settle) } else { self.whole.open_stage() }
+        } else if wants(|step| *step == Step::Settle) {
+            Next::Take(Step::Settle)
+        } else if rollout.may_offer() {
+            Next::Blocked(Obstacle::NoAgent)
+        } else {
+            Next::Idle
         }
     }
 }

@@ -22,6 +22,7 @@ pub(super) const RESTORED: &str = "rolled_back is true of every connected agent"
 pub(super) const COMPLETED: &str = "a good release completes";
 pub(super) const STEADY: &str = "an agent's files come to rest";
 pub(super) const EXPLAINED: &str = "the reason why an agent does not get its release is true";
+pub(super) const SPARED: &str = "a rollout reverts an agent at most twice";
 
 /// How often an agent's files may change without an edit, a step or a move: back to its rollback target, on to the
 /// settled release, and back again if that fails.
@@ -70,6 +71,8 @@ struct Account {
     home: Option<Arc<str>>,
     /// How often its files have changed since the last edit, step or move.
     switches: u32,
+    /// The rollout of each time that it was reverted.
+    reverted_by: Vec<RolloutId>,
 }
 
 fn files(release: &RevisionSpecRef) -> Files {
@@ -266,7 +269,9 @@ impl Referee {
         self.note(now, format_args!("rollout {} of {release:?} in {group}: {step:?}, {:?}", rollout.id, rollout.state));
         self.accounts.values_mut().for_each(|account| account.switches = 0);
         let is_member = |agent: &&Agent| group_of(fleet, agent).is_some_and(|it| it.name == *group);
-        if matches!(step, Step::Pass) || rollout.state == RolloutState::Succeeded {
+        if let Step::Revert(losing) = step {
+            losing.iter().for_each(|agent| self.reverted(rollout, agent.uid));
+        } else if *step == Step::Pass || *step == Step::End && rollout.state == RolloutState::Succeeded {
             let are_jobs = agents.iter().all(|agent| agent.kind == Kind::Job);
             if !are_jobs && !agents.iter().any(|agent| agent.works_with(release) && is_member(&agent)) {
                 self.fail(PROVEN, group);
@@ -307,6 +312,17 @@ impl Referee {
                     self.fail(RESTORED, &name(agent.uid));
                 }
             }
+        }
+    }
+
+    fn reverted(&mut self, rollout: &Rollout, uid: InstanceUid) {
+        let account = self.accounts.entry(uid).or_default();
+        account.may_return = true;
+        account.troubled_by.insert(files(&rollout.to));
+        account.announced.extend(rollout.from.iter().map(files));
+        account.reverted_by.push(rollout.id);
+        if account.reverted_by.iter().filter(|id| **id == rollout.id).count() > 2 {
+            self.fail(SPARED, &name(uid));
         }
     }
 

@@ -1,10 +1,10 @@
-//! The collectors behind fake agents, which export their own metrics once a minute, and the readings of the data gate.
+//! The collectors behind fake agents, which export their own metrics, and the readings of the data gate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock, Mutex};
 
 use ampora_collector::topology::Topology;
-use ampora_fleet::records::{AgentRecord, Offer};
+use ampora_fleet::records::{AgentRecord, Offer, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Difference, Export, Track};
 use ampora_test_pipelines::{Config, Edit, Outage, Pipeline, Process, Weather};
@@ -14,7 +14,8 @@ use rand::rngs::SmallRng;
 
 use super::world::World;
 use crate::census::Census;
-use crate::data_gate::{DataReading, DataSample, Readings};
+use crate::data_gate::{DataReading, DataSample, FREQUENT_INTERVAL_MS, Measurements, Readings};
+use crate::watch;
 
 /// The traffic of all collectors, and the memory of the task.
 #[derive(Clone, Debug, Default)]
@@ -77,6 +78,8 @@ struct Launch {
     offers: usize,
     booted_at: u64,
     exports_metrics: bool,
+    /// The time between its exports.
+    interval_ms: u64,
 }
 
 impl Default for Pattern {
@@ -97,6 +100,8 @@ pub(super) struct Collector {
     pub(super) outages_by_version: BTreeMap<u8, Outage>,
     pub(super) demand: Demand,
     pub(super) ledger: Ledger,
+    /// Whether its owner reports that it may lose data.
+    pub(super) is_suspect: bool,
     /// A collector with the unedited pipeline that never restarts, which gives [`Ledger::expected`].
     reference: Option<Process>,
     running: Option<Launch>,
@@ -114,6 +119,14 @@ impl Traffic {
     fn config(&self, version: u8) -> Config {
         Config { pipeline: self.pipeline, edit: self.edits.get(&version).copied().unwrap_or_default() }
     }
+
+    fn difference(&self, rollout: &Rollout) -> Difference {
+        let [old, new] = [rollout.from.as_ref().unwrap_or(&rollout.to), &rollout.to]
+            .map(|spec| topology(self.config(spec.hash.0[0])));
+        let mut difference = Difference::default();
+        old.add_difference(&new, &BTreeSet::new(), &mut difference);
+        difference
+    }
 }
 
 impl Collector {
@@ -125,6 +138,7 @@ impl Collector {
             outages_by_version: BTreeMap::new(),
             demand: Demand::default(),
             ledger: Ledger::default(),
+            is_suspect: false,
             reference: None,
             running: None,
             started: now,
@@ -199,7 +213,9 @@ impl World {
         let now = self.wall_time_in(0);
         let traffic = &self.traffic;
         let fleet = &self.fleet;
+        let fleet_time = self.fleet_time();
         let mut restarted = Vec::new();
+        let mut has_news = false;
         for (index, agent) in self.agents.iter_mut().enumerate().filter(|(_, agent)| agent.ended_at.is_none()) {
             let Some(files) = agent.files() else { continue };
             let is_down = traffic.measures_loss && agent.is_collector_down(self.now);
@@ -210,8 +226,13 @@ impl World {
             if collector.running.as_ref().is_some_and(|launch| (launch.offers, launch.booted_at) == (offers, booted_at))
             {
                 collector.work(traffic, files.version, is_down, &mut self.dice.0);
-                if now.ms_since(collector.started).is_multiple_of(60_000) {
+                let uptime_ms = now.ms_since(collector.started);
+                if collector.running.as_ref().is_some_and(|launch| uptime_ms.is_multiple_of(launch.interval_ms)) {
                     collector.export(fleet, record(), now);
+                    let is_suspect = watch::watched_attempt(fleet, record(), fleet_time).is_some_and(|watched| {
+                        watch::is_suspect(watched, &mut collector.track, traffic.difference(watched.0), fleet_time, now)
+                    });
+                    has_news |= std::mem::replace(&mut collector.is_suspect, is_suspect) != is_suspect;
                 }
                 continue;
             }
@@ -222,15 +243,19 @@ impl World {
             }
             let config = traffic.config(files.version);
             let exports_metrics = agent.has_telemetry;
-            collector.running =
-                Some(Launch { process: Process::start(config), config, offers, booted_at, exports_metrics });
+            let latest = fleet.group_of(record()).and_then(|group| fleet.rollout(group.rollout?));
+            let reports_often = latest.is_some_and(|rollout| rollout.asks_for_frequent_metrics(record()));
+            let interval_ms = if reports_often { FREQUENT_INTERVAL_MS } else { 60_000 };
+            let process = Process::start(config);
+            collector.running = Some(Launch { process, config, offers, booted_at, exports_metrics, interval_ms });
+            collector.is_suspect = false;
             collector.started = now;
         }
         if self.traffic.has_long_connections {
             self.move_senders(&restarted);
         }
-        let has_other_queues = self.traffic.measures_loss && self.note_stuck_queues();
-        self.take_readings() || has_other_queues
+        has_news |= self.traffic.measures_loss && self.note_stuck_queues();
+        self.take_readings() || has_news
     }
 
     /// Marks the agents whose stuck queue the open rollout would discard without repairing the exporter. Returns `true`
@@ -290,23 +315,28 @@ impl World {
             Some((uid, collector.track.evidence(wall_time - now.ms_since(offered), wall_time)))
         };
         let evidence = sample.agents().into_iter().filter_map(ask).collect();
-        let (rollout, mut difference) = (&sample.rollout, Difference::default());
-        let [old, new] = [rollout.from.as_ref().unwrap_or(&rollout.to), &rollout.to]
-            .map(|release| topology(self.traffic.config(release.hash.0[0])));
-        old.add_difference(&new, &BTreeSet::new(), &mut difference);
-        sample.judge(evidence, difference, (now, wall_time))
+        let answering = self.agents.iter().filter(|_| !self.traffic.are_owners_silent);
+        let surveyed = answering.filter(|agent| sample.surveyed_agents().contains(&agent.uid));
+        let survey = surveyed.filter_map(|agent| Some((agent.uid, agent.collector.as_ref()?.track.traffic(wall_time)?)));
+        let difference = self.traffic.difference(&sample.rollout);
+        sample.judge(Measurements { evidence, survey: survey.collect(), difference }, now, wall_time)
     }
 
     /// Takes the samples of the censuses, and gives them the latest readings.
     pub(super) fn exchange_readings(&mut self, censuses: &mut [Census]) {
         self.traffic.samples =
             censuses.iter_mut().flat_map(|it| it.exchange_readings(&self.traffic.readings)).collect();
+        let Traffic { samples, readings, .. } = &mut self.traffic;
+        readings.retain(|subject, _| samples.iter().any(|sample| sample.subject() == *subject));
     }
 
     /// Forgets the tracks and the readings, which live in the memory of the node.
     pub(super) fn forget_traffic(&mut self) {
         let now = self.wall_time_in(0);
         (self.traffic.samples, self.traffic.readings) = Default::default();
-        self.agents.iter_mut().filter_map(|agent| agent.collector.as_mut()).for_each(|it| it.track = Track::new(now));
+        for collector in self.agents.iter_mut().filter_map(|agent| agent.collector.as_mut()) {
+            collector.track = Track::new(now);
+            collector.is_suspect = false;
+        }
     }
 }

@@ -23,8 +23,9 @@ use super::agent::{Agent, Files, Flaw, Kind};
 use super::fleets::Churn;
 use super::referee::Referee;
 use super::traffic::{Collector, Traffic};
-use crate::census::Censuses;
+use crate::census::{Censuses, OwnerReports};
 use crate::planner::{Now, plan};
+use crate::watch::Watch;
 
 const NODE: NodeId = NodeId(1);
 
@@ -67,6 +68,7 @@ pub(super) struct World {
     flaws: BTreeMap<u8, Flaw>,
     planning_since: FleetTime,
     plan_at: Option<FleetTime>,
+    watch: Watch,
 }
 
 impl World {
@@ -138,6 +140,7 @@ impl World {
         let register = RegisterNode { node: NODE, name, version, opamp_address, admin_address };
         let Outcome::Registered { epoch } = self.commit(register) else { panic!("the node was rejected") };
         self.forget_traffic();
+        self.watch = Watch::default();
         self.referee.node_dies(&self.agents);
         (self.epoch, self.batches, self.planning_since) = (epoch, 0, self.fleet_time());
         (0..self.agents.len()).filter(|index| self.agents[*index].session.take().is_some()).collect()
@@ -330,18 +333,24 @@ impl World {
 
     /// Performs one round of the task `rollout`.
     fn move_rollouts(&mut self) {
-        if self.fleet.open_rollouts().next().is_none() {
+        let is_suspect = |agent: &&Agent| {
+            agent.session.is_some() && agent.collector.as_ref().is_some_and(|collector| collector.is_suspect)
+        };
+        let suspects = self.agents.iter().filter(is_suspect).map(|agent| agent.uid).collect();
+        let watched = self.watch.due(&self.fleet, &suspects, FleetTime::from_ms(self.now * 1_000));
+        if self.fleet.open_rollouts().next().is_none() && watched.is_empty() {
             return self.exchange_readings(&mut []);
         }
         let wall_time = (!self.is_wall_time_unknown).then(|| self.wall_time_in(0));
         let now = Now { fleet_time: self.fleet_time(), wall_time, planning_since: self.planning_since };
         let is_held = |uid| self.fleet.agent(uid).is_some_and(|it| self.fleet.rollout_sparing_queues(it).is_some());
         let held = self.agents.iter().filter(|agent| agent.is_stuck && is_held(agent.uid)).map(|agent| agent.uid);
-        let mut censuses = Censuses::new(&self.fleet, now.fleet_time, held.collect());
+        let mut censuses = Censuses::new(&self.fleet, now.fleet_time, OwnerReports { held: held.collect(), suspects }, &watched);
         self.fleet.agents(None).for_each(|agent| censuses.add(agent));
         let mut censuses: Vec<_> = censuses.finish().collect();
         self.exchange_readings(&mut censuses);
         let decisions: Vec<_> = censuses.iter().map(|it| plan(it, self.fleet.rollout_rules(), now)).collect();
+        censuses.iter().zip(&decisions).for_each(|(census, decision)| self.watch.note(census, decision));
         self.plan_at = decisions.iter().filter_map(|decision| decision.check_at).min();
         let moves: Vec<_> = decisions.into_iter().filter_map(|decision| decision.rollout_move).collect();
         if moves.is_empty() {

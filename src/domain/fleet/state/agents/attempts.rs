@@ -243,6 +243,8 @@ impl Fleet {
         let earlier_target = if has_spec { attempt.and_then(|attempt| attempt.rollback_target) } else { None };
         let rollback_target = rollback_target.or(earlier_target);
         let group = if basis == Basis::Kept { None } else { self.group_of(agent).map(|group| Arc::clone(&group.name)) };
+        let settled_in = if basis == Basis::Settled { self.group_of(agent) } else { None };
+        let watched = settled_in.and_then(|group| self.watched_rollout(group, now)).filter(|watched| watched.to.id == spec);
         let rollout_history = Arc::make_mut(&mut agent.rollout_history);
         rollout_history.spec = Some(spec);
         if group.is_some() {
@@ -255,7 +257,7 @@ impl Fleet {
         if is_new {
             rollout_history.attempt = Some(Attempt {
                 spec,
-                rollout,
+                rollout: rollout.or(watched.map(|watched| watched.id)),
                 rollback_target,
                 offered_at: now,
                 confirmed_at: None,
@@ -345,9 +347,10 @@ impl Fleet {
         (attempt != *stored).then_some(attempt)
     }
 
-    /// Returns the active rollout whose gates count the agent's attempt.
+    /// Returns the rollout whose gates count the bad health of the agent's attempt.
     pub(super) fn watching_rollout(&self, agent: &AgentRecord) -> Option<RolloutId> {
-        self.rollout_of(agent.attempt()?).filter(|rollout| rollout.is_active()).map(|rollout| rollout.id)
+        let rollout = self.rollout_of(agent.attempt()?)?;
+        (rollout.is_active() || self.watches_exits(rollout, self.meta().fleet_time)).then_some(rollout.id)
     }
 
     /// Stores a changed agent. A new failure or a new rollback target is also recorded in the rollout that counts the
@@ -431,6 +434,7 @@ impl Fleet {
             let rollout_history = Arc::make_mut(&mut agent.rollout_history);
             rollout_history.spec = rollback_target;
             rollout_history.attempt = None;
+            rollout_history.revert = None;
             self.put_agent_and_update_rollout(cx, &before, agent);
         }
     }

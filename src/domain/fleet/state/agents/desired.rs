@@ -306,10 +306,12 @@ impl Fleet {
             .filter(|attempt| agent.rollout_history.spec == Some(attempt.spec) && self.is_given_up(agent, attempt));
         let spec =
             self.revision_spec(given_up.map_or(agent.rollout_history.spec, |attempt| attempt.rollback_target)?)?;
-        let may_give = |candidate: &&RevisionSpecRef| {
-            self.check_may_give(agent, candidate).is_ok() && self.is_trusted_revision(agent, candidate)
-        };
-        Some(&spec.reference).filter(may_give)
+        Some(&spec.reference).filter(|spec| self.may_return_to(agent, spec))
+    }
+
+    /// Returns `true` if the agent may keep a revision that its group does not give it, or may return to that revision.
+    pub(in crate::state) fn may_return_to(&self, agent: &AgentRecord, spec: &RevisionSpecRef) -> bool {
+        self.check_may_give(agent, spec).is_ok() && self.is_trusted_revision(agent, spec)
     }
 
     /// Returns `false` if an impostor with the agent's uid may have obtained the revision in another group. An agent in

@@ -408,5 +408,6 @@ fn new_rollout(
         trace: cx.trace.copied(),
         stopped_teams: Vec::new(),
         pause_cause: None,
+        frequent_reporters: Vec::new(),
     }
 }

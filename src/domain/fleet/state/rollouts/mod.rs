@@ -5,7 +5,9 @@
 
 pub(crate) mod move_rollouts;
 pub(crate) mod put_rollout_rules;
+pub(crate) mod reverts;
 pub(super) mod teams;
+mod watch;
 
 use std::sync::Arc;
 
@@ -173,12 +175,13 @@ impl Fleet {
         cx: &mut Context<'_>,
         action: AuditAction,
         rollout: &Rollout,
-        detail: (&'static str, Json),
+        details: impl IntoIterator<Item = (&'static str, Json)>,
     ) {
         let target = format!("{} to {}", describe_change(rollout), rollout.group);
         let revision =
             self.revision_of(&rollout.group, rollout.to.id).map(|revision| ("revision_name", Json::text(revision)));
-        let after = Json::Object([detail, ("rollout", Json::text(rollout.id))].into_iter().chain(revision).collect());
+        let id = ("rollout", Json::text(rollout.id));
+        let after = Json::Object(details.into_iter().chain([id]).chain(revision).collect());
         let event = AuditedChange {
             team: rollout.to.team.clone(),
             subject: self.rollout_subject(rollout),

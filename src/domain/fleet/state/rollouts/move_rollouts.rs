@@ -9,19 +9,20 @@ use ampora_text::truncate_bytes;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::ROLLOUT_ACTOR;
+use super::reverts::LosingAgent;
+use super::{NO_EXPLANATION, ROLLOUT_ACTOR};
 use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
     AcceptedLoss, AuditAction, BlockedRevision, ErrorClass, Gate, GateAction, NO_REASON, OpenedStage, PauseCause,
-    Progress, Rollout, RolloutPlan, RolloutState, StageState, StoppedTeam,
+    Progress, RevertOutcome, Rollout, RolloutState, StageState, StoppedTeam,
 };
 use crate::state::Fleet;
 use crate::state::audit::{AuditedChange, Json};
 use crate::state::context::Context;
 use crate::state::limits::{
-    AUDIT_ROWS, DETAIL_BYTES_MAX, FAILED_STEP, NOTICE_ROWS, PROGRESS_BYTES_MAX, ROLLOUT_MOVES_MAX, STAGE_NAMED_MAX,
+    AUDIT_ROWS, DETAIL_BYTES_MAX, FAILED_STEP, FREQUENT_REPORTERS_MAX, NOTICE_ROWS, PROGRESS_BYTES_MAX, REVERTS_STEP_MAX, ROLLOUT_MOVES_MAX, STAGE_NAMED_MAX,
 };
 use crate::state::sizes::encoded_bytes;
 
@@ -63,6 +64,8 @@ pub enum Step {
         named: Vec<InstanceUid>,
         /// See [`OpenedStage::size`].
         size: u32,
+        /// See [`Rollout::frequent_reporters`]. Only the first stage sets them.
+        frequent_reporters: Vec<InstanceUid>,
     },
     /// Replaces the named agents of the current stage, because some have left.
     Replace(Vec<InstanceUid>),
@@ -76,7 +79,7 @@ pub enum Step {
     Settle,
     /// Records the failure of agents whose bad health has lasted too long, at most [`FAILED_STEP`].
     MarkFailed(Vec<InstanceUid>),
-    /// Pauses the rollout or blocks its revision, as its plan says. The data gate acts on the verdict in the census.
+    /// Pauses the rollout or blocks its revision, as its plan says.
     Stop {
         /// The gate that has reached its limit.
         gate: Gate,
@@ -99,6 +102,14 @@ pub enum Step {
     AskToRestart(Arc<str>),
     /// Ends the offers to one of the group's teams, while the rollout goes on for the others.
     StopTeam(StoppedTeam),
+    /// Ends the pause of [`Self::AskToRestart`], because no queue is stuck any more.
+    Continue,
+    /// Returns agents that lose data to their rollback target, at most [`REVERTS_STEP_MAX`].
+    Revert(Vec<LosingAgent>),
+    /// Records what reverted agents have shown on the old revision, at most [`FAILED_STEP`].
+    NoteOutcomes(Vec<(InstanceUid, RevertOutcome)>),
+    /// Lets reverted agents get the revision a second time, at most [`FAILED_STEP`].
+    OfferAgain(Vec<InstanceUid>),
 }
 
 impl Step {
@@ -107,11 +118,37 @@ impl Step {
         matches!(self, Self::Open { .. } | Self::Replace(_) | Self::Pass | Self::Settle | Self::End)
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "other steps name no agents")]
-    fn agents(&self) -> &[InstanceUid] {
+    /// Returns the number of agents whose records the step may change.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other steps change no agents")]
+    fn changed_agents(&self) -> usize {
         match self {
-            Self::Open { named: agents, .. } | Self::Replace(agents) | Self::MarkFailed(agents) => agents,
-            _ => &[],
+            Self::MarkFailed(agents) | Self::OfferAgain(agents) => agents.len(),
+            Self::Revert(agents) => agents.len(),
+            Self::NoteOutcomes(outcomes) => outcomes.len(),
+            _ => 0,
+        }
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other steps share one limit")]
+    fn is_too_large(&self) -> bool {
+        match self {
+            Self::Open { named, frequent_reporters, .. } => {
+                named.len() > STAGE_NAMED_MAX || frequent_reporters.len() > FREQUENT_REPORTERS_MAX
+            }
+            Self::Replace(named) => named.len() > STAGE_NAMED_MAX,
+            Self::Revert(agents) => agents.len() > REVERTS_STEP_MAX,
+            _ => self.changed_agents() > FAILED_STEP,
+        }
+    }
+
+    /// Returns `true` if the step can follow the success of a rollout, during its watch.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other steps need an open rollout")]
+    fn may_follow_success(&self) -> bool {
+        match self {
+            Self::Revert(_) | Self::NoteOutcomes(_) | Self::OfferAgain(_) | Self::Stop { .. } => true,
+            Self::Halt { may_roll_back, .. } => *may_roll_back,
+            Self::StopTeam(stop) => stop.is_returned,
+            _ => false,
         }
     }
 }
@@ -122,10 +159,8 @@ impl Command for MoveRollouts {
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let is_too_large = |rollout_move: &RolloutMove| {
-            let limit =
-                if matches!(rollout_move.step, Some(Step::MarkFailed(_))) { FAILED_STEP } else { STAGE_NAMED_MAX };
             encoded_bytes(&rollout_move.progress) > PROGRESS_BYTES_MAX
-                || rollout_move.step.iter().any(|step| step.agents().len() > limit)
+                || rollout_move.step.as_ref().is_some_and(Step::is_too_large)
         };
         if self.moves.len() > ROLLOUT_MOVES_MAX || self.moves.iter().any(is_too_large) {
             return Err(Rejection::TooLarge("moves of rollouts".into()));
@@ -133,8 +168,9 @@ impl Command for MoveRollouts {
         for rollout_move in &self.moves {
             let stored = fleet
                 .rollout(rollout_move.rollout)
-                .filter(|stored| stored.is_open() && stored.resource_version == rollout_move.resource_version);
-            let agent_rows = if let Some(Step::MarkFailed(agents)) = &rollout_move.step { agents.len() } else { 0 };
+                .filter(|stored| stored.resource_version == rollout_move.resource_version)
+                .filter(|stored| stored.is_open() || fleet.is_watched(stored, cx.fleet_time));
+            let agent_rows = rollout_move.step.as_ref().map_or(0, Step::changed_agents);
             let Some(stored) = stored.cloned() else { continue };
             if cx.rows_left() < ROWS_PER_STEP + agent_rows {
                 continue;
@@ -172,14 +208,19 @@ impl Fleet {
     #[expect(clippy::wildcard_enum_match_arm, reason = "a step that fits no rule is dropped")]
     fn take_step(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, step: &Step) {
         let may_widen = rollout.is_under_way() && rollout.may_offer();
+        let is_in_watch = rollout.state == RolloutState::Succeeded && step.may_follow_success();
         match *step {
             Step::End => return self.end_rollout(cx, rollout),
-            _ if !rollout.is_active() => return,
-            Step::Stop { gate, agents } if may_stop(&rollout, gate) => {
-                let (message, error_class) = explain_stop(&rollout.progress, gate);
-                let rolls_back = rolls_back(&rollout, gate);
-                let stop = GateStop { gate, failures: agents, message: &message, error_class, rolls_back };
-                return self.stop_at_gate(cx, rollout, stop);
+            _ if !rollout.is_active() && !is_in_watch => return,
+            Step::Stop { gate, agents } => {
+                let rolls_back = rollout.on_gate() == GateAction::RollBack;
+                if rolls_back || rollout.gate.is_none() {
+                    let most_frequent = rollout.progress.failures.first().cloned();
+                    let message = most_frequent.as_ref().map_or(NO_REASON, |failure| &failure.message);
+                    let error_class = most_frequent.as_ref().map(|failure| failure.error_class).unwrap_or_default();
+                    self.stop_at_gate(cx, rollout, GateStop { gate, failures: agents, message, error_class, rolls_back });
+                }
+                return;
             }
             Step::Halt { gate, agents, ref reason, may_roll_back } => {
                 let rolls_back = may_roll_back && rollout.on_gate() == GateAction::RollBack;
@@ -194,22 +235,35 @@ impl Fleet {
                 rollout.accepted_loss.get_or_insert(AcceptedLoss::StuckQueues);
                 return self.pause_for(cx, rollout, PauseCause::StuckQueues, truncate_bytes(reason, DETAIL_BYTES_MAX));
             }
+            Step::Continue if rollout.pause_cause == Some(PauseCause::StuckQueues) => {
+                rollout.accepted_loss.take_if(|accepted| *accepted == AcceptedLoss::StuckQueues);
+                rollout.offering_since = cx.fleet_time;
+                return self.set_rollout_state(cx, rollout, RolloutState::Running, NO_EXPLANATION);
+            }
+            Step::Revert(ref agents) => return self.revert_agents(cx, &rollout, agents),
+            Step::NoteOutcomes(ref outcomes) => {
+                return outcomes.iter().for_each(|(uid, outcome)| self.note_revert_outcome(cx, &rollout, *uid, *outcome));
+            }
+            Step::OfferAgain(ref agents) => return agents.iter().for_each(|uid| self.offer_again(cx, &rollout, *uid)),
             Step::StopTeam(ref stop) => return self.stop_team(cx, rollout, stop),
             Step::MarkFailed(ref agents) => return agents.iter().for_each(|uid| self.fail_if_due(cx, *uid)),
             Step::Hold(until) => {
                 rollout.held_until = until;
                 rollout.offering_since = cx.fleet_time;
             }
-            Step::Open { threshold, ref named, size } if may_widen && rollout.is_between_stages() => {
+            Step::Open { threshold, ref named, size, ref frequent_reporters } if may_widen && rollout.is_between_stages() => {
                 let planned = rollout.staged_plan().map(|plan| plan.stages.len());
                 if planned.is_some_and(|planned| rollout.stages.len() >= planned) {
                     return;
+                }
+                if rollout.stages.is_empty() {
+                    rollout.frequent_reporters = sorted(frequent_reporters);
                 }
                 let stage = OpenedStage { threshold, named: sorted(named), size, ..OpenedStage::default() };
                 open_stage(cx, &mut rollout, stage);
                 if let Some(planned) = planned {
                     let text = Json::Text(format!("stage {} of {planned}", rollout.stages.len()));
-                    self.record_rollout_event(cx, AuditAction::RolloutStageOpened, &rollout, ("reason", text));
+                    self.record_rollout_event(cx, AuditAction::RolloutStageOpened, &rollout, [("reason", text)]);
                 }
             }
             Step::Settle if may_settle(&rollout) => {
@@ -238,7 +292,7 @@ impl Fleet {
             _ => return,
         };
         let detail = if counts.stranded > 0 { ("stranded", counts.stranded) } else { ("confirmed", counts.confirmed) };
-        self.record_rollout_event(cx, action, &rollout, (detail.0, Json::from(detail.1)));
+        self.record_rollout_event(cx, action, &rollout, [(detail.0, Json::from(detail.1))]);
         // The notice of a success must not hide the teams that were left out.
         let reason = if state == RolloutState::Succeeded {
             rollout.teams_left_out().map(StoppedTeam::sentence).reduce(|all, next| format!("{all}; {next}"))
@@ -251,7 +305,7 @@ impl Fleet {
 
     fn pause_for(&mut self, cx: &mut Context<'_>, rollout: Rollout, cause: PauseCause, reason: &str) {
         let detail = ("reason", Json::Text(reason.to_owned()));
-        self.record_rollout_event(cx, AuditAction::RolloutGatePaused, &rollout, detail);
+        self.record_rollout_event(cx, AuditAction::RolloutGatePaused, &rollout, [detail]);
         self.set_paused(cx, rollout, cause, reason);
     }
 
@@ -296,34 +350,6 @@ impl Fleet {
     }
 }
 
-/// Returns `true` if a gate may stop the rollout. A pause for weak evidence can still turn into a rollback.
-fn may_stop(rollout: &Rollout, gate: Gate) -> bool {
-    let has_evidence = gate != Gate::Data || rollout.progress.data.as_ref().is_some_and(|check| check.indicates_loss());
-    has_evidence && (rollout.gate.is_none() || rolls_back(rollout, gate))
-}
-
-fn rolls_back(rollout: &Rollout, gate: Gate) -> bool {
-    match &rollout.progress.data {
-        Some(check) if gate == Gate::Data => rollout.rolls_back_on(check),
-        Some(_) | None => rollout.on_gate() == GateAction::RollBack,
-    }
-}
-
-/// Returns the evidence of a gate as text, and the class of that text.
-fn explain_stop(progress: &Progress, gate: Gate) -> (String, ErrorClass) {
-    let message = match (gate, &progress.data, progress.failures.first()) {
-        (Gate::Failed | Gate::Unhealthy, _, Some(most_frequent)) => {
-            return (most_frequent.message.to_string(), most_frequent.error_class);
-        }
-        (Gate::Data, Some(check), _) if check.doubted_since.is_some() => {
-            format!("The data gate could not clear the version in time. {}", check.judgment.text)
-        }
-        (Gate::Data, Some(check), _) => check.judgment.text.clone(),
-        _ => NO_REASON.to_owned(),
-    };
-    (message, ErrorClass::default())
-}
-
 /// Returns `true` if the revision may settle. No stage of an operator's plan is skipped, unless the revision replaces
 /// no other files: all members may have it already.
 fn may_settle(rollout: &Rollout) -> bool {
@@ -335,16 +361,6 @@ fn may_settle(rollout: &Rollout) -> bool {
 }
 
 fn open_stage(cx: &Context<'_>, rollout: &mut Rollout, stage: OpenedStage) {
-    // Slow start has any number of batches, so the closed ones are merged. Agents that no longer fit into `named` keep
-    // the revision, because it was already sent to them.
-    if rollout.plan == RolloutPlan::SlowStart
-        && let [first, second] = &mut rollout.stages[..]
-    {
-        first.named = sorted(first.named.iter().chain(&second.named).take(STAGE_NAMED_MAX));
-        first.threshold = second.threshold;
-        first.size = first.size.saturating_add(second.size);
-        rollout.stages.pop();
-    }
     let threshold = rollout.stages.last().map_or(0, |last| last.threshold).max(stage.threshold);
     rollout.stages.push(OpenedStage { threshold, opened_at: cx.wall_time, ..stage });
     rollout.current_stage = rollout.current_stage.saturating_add(1);

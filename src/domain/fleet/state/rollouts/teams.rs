@@ -63,7 +63,7 @@ impl Fleet {
             from.and_then(|from| rollout.stop_of(stop.team.as_ref(), from).map_or(Some(from), |earlier| earlier.kept));
         let stop = StoppedTeam { spec, reason, kept, ..stop.clone() };
         let detail = ("reason", Json::Text(stop.sentence()));
-        self.record_rollout_event(cx, AuditAction::RolloutTeamStopped, &rollout, detail);
+        self.record_rollout_event(cx, AuditAction::RolloutTeamStopped, &rollout, [detail]);
         rollout.stopped_teams.push(stop);
         // The data gate's verdict may be based on this team's agents, which no longer count.
         rollout.progress.data = None;

@@ -1,0 +1,46 @@
+//! The *watch*: the time after the success of a rollout in which the gates still judge its agents.
+//!
+//! Some faults show late, such as a wrong filter at night or a collector that runs out of memory after minutes. The
+//! rollout reports its success all the same, and costs nothing until an agent fails or seems to lose data.
+
+use std::sync::Arc;
+
+use ampora_time::FleetTime;
+
+use crate::records::{GateAction, Group, Rollout, RolloutState};
+use crate::state::Fleet;
+
+/// The longest time for which the data of agents is watched: a day, so that it includes the daily peak.
+const DATA_WATCH_MS: u64 = 24 * 3_600_000;
+
+/// The time for which the exits of collectors count against a revision that has succeeded.
+const EXIT_WATCH_MS: u64 = 3_600_000;
+
+impl Fleet {
+    /// Returns the latest rollout of a group if it has succeeded, and the gates still watch its agents.
+    pub fn watched_rollout(&self, group: &Group, now: FleetTime) -> Option<&Arc<Rollout>> {
+        let rollout = self.rollouts.get_own_or_teamless(&group.rollout?)?;
+        let is_watched = rollout.state == RolloutState::Succeeded
+            && now < rollout.changed_at_fleet + DATA_WATCH_MS
+            && rollout.on_gate() == GateAction::RollBack
+            && !rollout.is_group_rollback
+            && rollout.from.as_ref().is_some_and(|from| from.id != rollout.to.id)
+            && group.assigned.as_ref().is_some_and(|assigned| assigned.id == rollout.to.id);
+        is_watched.then_some(rollout)
+    }
+
+    /// Returns `true` if this is the [watched rollout](Self::watched_rollout) of its group.
+    pub fn is_watched(&self, rollout: &Rollout, now: FleetTime) -> bool {
+        let watched = self.groups.get(&rollout.group).and_then(|group| self.watched_rollout(group, now));
+        watched.is_some_and(|watched| watched.id == rollout.id)
+    }
+
+    /// Returns `true` if a rollout has succeeded, and a collector that keeps exiting still returns from its revision.
+    /// It never returns to the old value of a secret, which may have been withdrawn at its source by now.
+    pub(in crate::state) fn watches_exits(&self, rollout: &Rollout, now: FleetTime) -> bool {
+        rollout.state == RolloutState::Succeeded
+            && now < rollout.changed_at_fleet + EXIT_WATCH_MS
+            && self.is_watched(rollout, now)
+            && rollout.renewed_secrets().is_empty()
+    }
+}

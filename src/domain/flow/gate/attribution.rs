@@ -1,0 +1,194 @@
+//! Decides for each agent that loses data whether anything but the new revision explains that.
+
+use ampora_comparison::{Answer, Rate, Sign, compare};
+
+use super::{
+    AgentVerdict, CROSS_CHECK_AGENTS, Canary, Comparison,
+    control::Control,
+    evidence::Evidence,
+    finding::Finding,
+    observation::Observation,
+    revert::MeasuredLoss,
+};
+use crate::{loss::Loss, process::INTERVALS, signal::Signal};
+
+/// The intervals of about a minute for which a stage waits for traffic on an agent that was idle before.
+const IDLE_MINUTES: usize = 2;
+
+/// An agent has taken senders over from others if it gets this many times the items that it got before.
+const GAIN_FACTOR: f64 = 1.05;
+
+/// Returns the verdict on each canary.
+pub(super) fn judge_agents(comparison: &Comparison<'_>, observations: &[Observation]) -> Vec<AgentVerdict> {
+    let attribution = Attribution { comparison, observations, control: Control(comparison.control) };
+    attribution.canaries().map(|(canary, observation)| attribution.judge(canary, observation)).collect()
+}
+
+struct Attribution<'a> {
+    comparison: &'a Comparison<'a>,
+    observations: &'a [Observation],
+    control: Control<'a>,
+}
+
+impl AgentVerdict {
+    /// Orders the verdicts on the signals of one agent. The highest is the verdict on the agent.
+    fn precedence(&self) -> u8 {
+        match self {
+            Self::NoEvidence => 0,
+            Self::Delivers => 1,
+            Self::Waiting => 2,
+            Self::Excused(_) => 3,
+            Self::Suspect(_) => 4,
+            Self::Outage(_) => 5,
+            Self::Losing { .. } => 6,
+        }
+    }
+}
+
+impl Attribution<'_> {
+    fn canaries(&self) -> impl Iterator<Item = (&Canary, &Observation)> {
+        self.comparison.canaries.iter().zip(self.observations)
+    }
+
+    fn judge(&self, canary: &Canary, observation: &Observation) -> AgentVerdict {
+        let findings = match observation {
+            Observation::Exported(findings) => findings,
+            Observation::Awaited => return AgentVerdict::Waiting,
+            Observation::Stopped | Observation::Mute => return AgentVerdict::NoEvidence,
+        };
+        if findings.iter().all(|(_, finding)| *finding == Finding::Quiet) {
+            // Without a past, a dry source shows only after all intervals.
+            let minutes_needed = if canary.evidence.past.is_some() { IDLE_MINUTES } else { INTERVALS };
+            return if canary.minutes() < minutes_needed { AgentVerdict::Waiting } else { AgentVerdict::NoEvidence };
+        }
+        let verdicts = findings.iter().map(|(_, finding)| match finding {
+            Finding::Loses(loss) => self.judge_loss(&canary.evidence, loss, true),
+            Finding::Suspect(loss) => self.judge_loss(&canary.evidence, loss, false),
+            Finding::Delivers | Finding::Unjudged(_) => AgentVerdict::Delivers,
+            Finding::Waiting => AgentVerdict::Waiting,
+            Finding::Quiet => AgentVerdict::NoEvidence,
+        });
+        verdicts.max_by_key(AgentVerdict::precedence).unwrap_or(AgentVerdict::NoEvidence)
+    }
+
+    /// Applies the explanations of a loss in order. It `is_confirmed` if two successive intervals show it.
+    fn judge_loss(&self, evidence: &Evidence, loss: &Loss, is_confirmed: bool) -> AgentVerdict {
+        if loss.cause.may_be_intended() && self.is_declared(loss.signal) {
+            return AgentVerdict::Delivers;
+        }
+        let control = self.control.rate(loss, evidence.lasted_ms(loss));
+        let is_source = loss.cause.source().is_some();
+        let have_senders_stopped = is_source && u64::from(control.signs) * 2 > control.exposure;
+        if have_senders_stopped
+            || is_source && self.have_senders_moved(evidence, loss.signal)
+            || self.comparison.change.unrelated_drops.iter().any(|unrelated| unrelated.is_like(loss))
+        {
+            return AgentVerdict::NoEvidence;
+        }
+
+        let affected = self.rate_among_canaries(loss.signal);
+        let is_minority = u64::from(affected.signs) * 2 < affected.exposure;
+        let delivering_control = u32::try_from(control.exposure).unwrap_or(u32::MAX) - control.signs;
+        let has_outage_ended =
+            delivering_control > 0 && self.control.mostly(|agent| agent.suffered_before(loss.signal));
+        if !loss.cause.may_be_intended() && evidence.suffered_before(loss.signal) && !has_outage_ended {
+            return AgentVerdict::Excused(loss.clone());
+        }
+
+        let is_interrupted = evidence.is_interrupted(loss);
+        let is_outage = if delivering_control == 0 && (is_interrupted || self.are_others_interrupted(loss)) {
+            true
+        } else {
+            !is_source && self.is_shared_with_control(affected, control)
+        };
+        // An exporter that has delivered and then stops has most likely lost its backend, and a restart would discard
+        // its queue. It gets the time for which it retries.
+        let is_doubtful = !is_confirmed || is_interrupted || evidence.has_just_begun_to_fail(loss);
+        let is_overdue = self.comparison.is_doubt_overdue;
+        if is_overdue && is_minority && (is_outage || !is_confirmed) {
+            AgentVerdict::Excused(loss.clone())
+        } else if is_outage {
+            AgentVerdict::Outage(loss.clone())
+        } else if is_doubtful && !is_overdue {
+            AgentVerdict::Suspect(loss.clone())
+        } else {
+            AgentVerdict::Losing { loss: MeasuredLoss::of(evidence, loss), delivering_control }
+        }
+    }
+
+    /// Counts the canaries that lose a signal or seem to, among those with traffic.
+    fn rate_among_canaries(&self, signal: Signal) -> Rate {
+        let findings = || self.observations.iter().filter_map(|observation| observation.finding(signal));
+        let affected = findings().filter(|finding| finding.loss().is_some()).count();
+        let active = findings().filter(|finding| !matches!(finding, Finding::Waiting | Finding::Quiet)).count();
+        Rate { signs: u32::try_from(affected).unwrap_or(u32::MAX), exposure: active as u64 }
+    }
+
+    /// Returns the number of agents whose metrics must agree in order to explain the loss of another.
+    fn agreeing_agents_min(&self) -> usize {
+        let agents = self.comparison.canaries.len() + self.comparison.control.len();
+        if agents >= CROSS_CHECK_AGENTS { 2 } else { 1 }
+    }
+
+    fn is_shared_with_control(&self, canaries: Rate, control: Rate) -> bool {
+        control.signs as usize >= self.agreeing_agents_min() && compare(Sign::Fault, canaries, control) == Answer::Same
+    }
+
+    /// Returns `true` if the exporter has delivered on other canaries, and has stopped there too.
+    fn are_others_interrupted(&self, loss: &Loss) -> bool {
+        let is_interrupted = |(canary, observation): &(&Canary, &Observation)| {
+            observation.losses().any(|other| other.component == loss.component && canary.evidence.is_interrupted(other))
+        };
+        self.canaries().filter(is_interrupted).count() >= self.agreeing_agents_min()
+    }
+
+    /// Returns `true` if a drop is declared for the signal, and the group as a whole keeps to it. A cut of 30 % can remove
+    /// nearly all items of the few agents that flood the backend.
+    fn is_declared(&self, signal: Signal) -> bool {
+        let declared_percent = self.comparison.change.expected_drop[signal];
+        if declared_percent == 0 {
+            return false;
+        }
+        let exceeds = |observation: &Observation| {
+            observation.finding(signal).and_then(Finding::loss).is_some_and(|loss| loss.cause.may_be_intended())
+        };
+        let exceeding = || self.canaries().filter(|(_, observation)| exceeds(observation));
+        let drops_all = exceeding().all(|(canary, _)| canary.evidence.per_minute(signal).exported() == 0);
+        let is_majority = exceeding().count() as u64 * 2 > self.rate_among_canaries(signal).exposure;
+        if is_majority && (exceeding().count() > 1 || drops_all) {
+            return false;
+        }
+        let agents = || self.comparison.canaries.iter().map(|canary| &canary.evidence).chain(self.comparison.control);
+        let before: u64 = agents().map(|agent| agent.past_per_minute(signal).exported()).sum();
+        let lost = exceeding().map(|(canary, _)| {
+            let evidence = &canary.evidence;
+            evidence.past_per_minute(signal).exported().saturating_sub(evidence.per_minute(signal).exported())
+        });
+        // As for a single agent, half of what is declared to remain is enough.
+        let kept_percent = u64::from(100u8.saturating_sub(declared_percent));
+        !self.comparison.is_whole_group || (before - lost.sum::<u64>()) * 200 >= before * kept_percent
+    }
+
+    /// Returns `true` if most other agents have gained the items that an agent no longer receives. Senders with long
+    /// connections leave a gateway that restarts, and stay away.
+    fn have_senders_moved(&self, evidence: &Evidence, signal: Signal) -> bool {
+        let is_dry = |observation: &Observation| observation.losses().any(|loss| loss.cause.source().is_some());
+        let other_canaries = self.canaries().filter(|(_, observation)| !is_dry(observation));
+        let others = other_canaries.map(|(canary, _)| &canary.evidence).chain(self.control.reporting());
+        let mut agents = 0;
+        let mut gaining_agents = 0;
+        let mut gained_items = 0;
+        for other in others.filter(|other| other.past.is_some()) {
+            let before = other.past_per_minute(signal).accepted;
+            let now = other.per_minute(signal).accepted;
+            agents += usize::from(before > 0 || now > 0);
+            if now as f64 > before as f64 * GAIN_FACTOR {
+                gaining_agents += 1;
+                gained_items += now - before;
+            }
+        }
+        let before = evidence.past_per_minute(signal).accepted;
+        let lost_items = before.saturating_sub(evidence.per_minute(signal).accepted);
+        lost_items > 0 && gaining_agents * 2 > agents && gained_items * 2 >= lost_items
+    }
+}

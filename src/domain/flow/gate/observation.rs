@@ -1,0 +1,171 @@
+//! Finds out what the counters of one agent show, before any explanation of a loss is considered.
+
+use super::{
+    Canary, Change,
+    control::{Control, UsualShare},
+    evidence::{Evidence, Past, overdue_ms},
+    finding::{Case, Finding},
+};
+use crate::{
+    loss::{Cause, Loss},
+    process::{INTERVALS, Process},
+    signal::{PerSignal, Signal},
+};
+
+/// A control of fewer agents does not show how much agents differ in their traffic.
+const SMALL_CONTROL: usize = 10;
+
+/// The type of the processor that drops items at once. Others, such as a tail sampler, may only be holding them.
+const FILTER_PROCESSOR: &str = "filter";
+
+/// What is known about the data of one agent on the new revision.
+pub(super) enum Observation {
+    /// It has exported under the revision.
+    Exported(Box<PerSignal<Finding>>),
+    /// Its first export under the revision is still to come.
+    Awaited,
+    /// It reported before the offer or after it, and no longer does.
+    Stopped,
+    /// It did not report before, and has not since.
+    Mute,
+}
+
+impl Observation {
+    pub(super) fn finding(&self, signal: Signal) -> Option<&Finding> {
+        if let Self::Exported(findings) = self { Some(&findings[signal]) } else { None }
+    }
+
+    pub(super) fn findings(&self) -> impl Iterator<Item = &Finding> {
+        Signal::ALL.into_iter().filter_map(|signal| self.finding(signal))
+    }
+
+    /// Iterates over the losses that are confirmed or suspected.
+    pub(super) fn losses(&self) -> impl Iterator<Item = &Loss> {
+        self.findings().filter_map(Finding::loss)
+    }
+}
+
+/// What the gate expects of every agent under a change.
+pub(super) struct Expectations<'a> {
+    change: &'a Change,
+    control: Control<'a>,
+    usual_shares: PerSignal<Option<UsualShare>>,
+    /// The past for agents that have none of their own.
+    usual_past: Option<Past>,
+}
+
+impl<'a> Expectations<'a> {
+    /// `needs_past` says whether any agent that will be observed lacks a past.
+    pub(super) fn new(change: &'a Change, control: Control<'a>, needs_past: bool) -> Self {
+        Self {
+            change,
+            control,
+            usual_shares: PerSignal::from_fn(|signal| control.usual_share(signal)),
+            usual_past: if needs_past { control.usual_past() } else { None },
+        }
+    }
+
+    pub(super) fn observe(&self, canary: &Canary) -> Observation {
+        let evidence = &canary.evidence;
+        if canary.intervals() > 0 && evidence.is_fresh() {
+            return Observation::Exported(Box::new(PerSignal::from_fn(|signal| self.finding(canary, signal))));
+        }
+        let is_overdue = !evidence.is_fresh()
+            && canary.confirmed_ms_ago.is_some_and(|confirmed_ms| confirmed_ms >= overdue_ms(evidence.interval_ms));
+        if is_overdue && (evidence.past.is_some() || evidence.restarted) {
+            Observation::Stopped
+        } else if evidence.past.is_some() || evidence.is_fresh() || evidence.is_awaited() {
+            Observation::Awaited
+        } else if evidence.taken_over_ms.is_none() {
+            Observation::Mute
+        } else if is_overdue && self.control.mostly(Evidence::is_fresh) {
+            // The past was lost with an owner, so the control shows whether the agent is likely to have reported.
+            Observation::Stopped
+        } else if self.control.mostly(|agent| agent.is_fresh() || agent.is_awaited()) {
+            Observation::Awaited
+        } else {
+            Observation::Mute
+        }
+    }
+
+    /// Judges one signal. Frequent exports decide only about the losses that the collector counts itself. All others
+    /// are inferred from rates, which need whole minutes: a scraper or a tail sampler is silent for many seconds.
+    pub(super) fn finding(&self, canary: &Canary, signal: Signal) -> Finding {
+        let evidence = &canary.evidence;
+        let by_export = self.finding_in(&evidence.process, canary.intervals(), evidence, signal);
+        let Some(minutes) = &evidence.minutes else {
+            return by_export;
+        };
+        let by_minute = self.finding_in(&minutes.process, canary.minutes(), evidence, signal);
+        let may_hide_dry_source = self.change.difference.touches(signal);
+        match (&by_export, &by_minute) {
+            (Finding::Loses(loss), _) if is_counted(loss) => by_export,
+            (_, Finding::Loses(_)) => by_minute,
+            (Finding::Suspect(loss), _) if is_counted(loss) => by_export,
+            (_, Finding::Suspect(_)) => by_minute,
+            (Finding::Delivers | Finding::Unjudged(_), _) if !may_hide_dry_source => by_export,
+            (Finding::Quiet, _) => by_minute,
+            (_, Finding::Quiet) if canary.minutes() < INTERVALS => Finding::Waiting,
+            _ => by_minute,
+        }
+    }
+
+    fn finding_in(&self, process: &Process, intervals: usize, evidence: &Evidence, signal: Signal) -> Finding {
+        let difference = &self.change.difference;
+        let case = Case {
+            evidence,
+            process,
+            signal,
+            intervals,
+            usual_share: self.usual_shares[signal],
+            usual_past: self.usual_past.as_ref().filter(|_| evidence.lacks_past()),
+            has_small_control: self.control.reporting().count() < SMALL_CONTROL,
+            kept: f64::from(100u8.saturating_sub(self.change.expected_drop[signal])) / 100.0,
+            difference: Some(difference),
+        };
+        let finding = case.finding();
+        // Without a past, only the old revision can show whether the signal should have traffic.
+        let needs_control = finding == Finding::Quiet && difference.touches(signal) && evidence.lacks_past();
+        if needs_control && self.control.is_awaited() { Finding::Waiting } else { finding }
+    }
+}
+
+/// Returns `true` if a counter of the collector shows the loss itself.
+fn is_counted(loss: &Loss) -> bool {
+    match loss.cause {
+        Cause::Failing | Cause::Stuck | Cause::Refusing => true,
+        Cause::Filtered => loss.component.as_ref().and_then(|id| id.split('/').next()) == Some(FILTER_PROCESSOR),
+        Cause::Backlog | Cause::Missing | Cause::Silent | Cause::Fallen | Cause::Unmade => false,
+    }
+}
+
+impl Canary {
+    /// Returns the number of latest intervals between exports in which the agent ran the new revision.
+    pub(super) fn intervals(&self) -> usize {
+        self.evidence.age_ms.map_or(0, |age_ms| self.intervals_in(&self.evidence.process, age_ms))
+    }
+
+    /// Like [`Self::intervals`], for intervals of about a minute.
+    pub(super) fn minutes(&self) -> usize {
+        match (&self.evidence.minutes, self.evidence.age_ms) {
+            (Some(minutes), Some(age_ms)) => self.intervals_in(&minutes.process, age_ms + minutes.pending_ms),
+            _ => self.intervals(),
+        }
+    }
+
+    /// `age_ms` is the time since the end of the latest interval of `process`.
+    fn intervals_in(&self, process: &Process, mut age_ms: u64) -> usize {
+        let Some(confirmed_ms_ago) = self.confirmed_ms_ago else {
+            return 0;
+        };
+        if self.evidence.restarted {
+            return process.intervals();
+        }
+        // The old revision's last export follows the offer. A process that goes on exporting needed no restart.
+        let began_after_confirmation = |length_ms: &&u64| {
+            age_ms = age_ms.saturating_add(**length_ms);
+            age_ms < confirmed_ms_ago
+        };
+        process.lengths_ms[..process.intervals()].iter().take_while(began_after_confirmation).count()
+    }
+}

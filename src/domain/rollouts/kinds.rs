@@ -1,0 +1,116 @@
+//! Chooses canaries so that they cover the kinds of agent in a group, with the least traffic.
+//!
+//! A revision often harms only some agents: those in one zone, or those that read a certain file. A *kind* is one value
+//! of one [`Trait`], so each agent is of several kinds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use ampora_fleet::records::{AgentRecord, Rollout};
+use ampora_flow::AgentTraffic;
+use ampora_ids::InstanceUid;
+
+use crate::coverage::UncoveredAgent;
+use crate::reverts::quietness;
+
+/// The labels that tell an agent's collector, platform and zone.
+const COLLECTOR_KEYS: [&str; 2] = ["service.name", "service.version"];
+const PLATFORM_KEYS: [&str; 2] = ["os.type", "host.arch"];
+const ZONE_KEYS: [&str; 3] = ["cloud.region", "cloud.availability_zone", "topology.kubernetes.io/zone"];
+
+/// The traffic of a group's members before a rollout's first stage. Agents without current rates are left out.
+pub type Survey = BTreeMap<InstanceUid, AgentTraffic>;
+
+/// A way in which agents differ. If there are too many kinds, those of the earlier traits are covered first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Trait {
+    Team,
+    /// Whether it takes the collector of the revision.
+    Upgrade,
+    Parts,
+    /// A receiver or an exporter that has traffic.
+    Component,
+    Zone,
+    Platform,
+    Collector,
+}
+
+impl Trait {
+    const ALL: [Self; 7] =
+        [Self::Team, Self::Upgrade, Self::Parts, Self::Component, Self::Zone, Self::Platform, Self::Collector];
+
+    fn kind(self, value: impl Hash) -> Kind {
+        let mut hasher = DefaultHasher::new();
+        value.hash(&mut hasher);
+        Kind { of: self, value: hasher.finish() }
+    }
+}
+
+/// One value of a trait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Kind {
+    of: Trait,
+    /// A hash of the value.
+    value: u64,
+}
+
+/// Returns the kinds of an agent that its record shows.
+pub(crate) fn kinds_of(rollout: &Rollout, agent: &AgentRecord) -> Vec<Kind> {
+    let label = |key: &str| agent.label(key).flatten();
+    let parts: Vec<bool> = rollout.to.parts().iter().map(|part| part.applies_to(agent)).collect();
+    let takes_collector = rollout.changes_collector() && agent.package_platform().is_some();
+    let mut kinds = vec![
+        Trait::Team.kind(agent.team()),
+        Trait::Parts.kind(parts),
+        Trait::Zone.kind(ZONE_KEYS.map(label)),
+        Trait::Platform.kind(PLATFORM_KEYS.map(label)),
+        Trait::Collector.kind(COLLECTOR_KEYS.map(label)),
+    ];
+    kinds.extend(takes_collector.then(|| Trait::Upgrade.kind(agent.package_platform())));
+    kinds
+}
+
+/// Chooses agents for a stage.
+pub(crate) struct Chooser<'a> {
+    survey: &'a Survey,
+    covered: BTreeSet<Kind>,
+}
+
+impl<'a> Chooser<'a> {
+    /// `reached` has the members of the earlier stages, each with the kinds that its record shows.
+    pub(crate) fn new(survey: &'a Survey, reached: &[(InstanceUid, Vec<Kind>)]) -> Self {
+        let mut chooser = Self { survey, covered: BTreeSet::new() };
+        chooser.covered = reached.iter().flat_map(|(uid, kinds)| chooser.all_kinds(*uid, kinds)).collect();
+        chooser
+    }
+
+    fn all_kinds(&self, uid: InstanceUid, recorded: &[Kind]) -> Vec<Kind> {
+        let components = self.survey.get(&uid).into_iter().flat_map(|traffic| &traffic.components);
+        let components = components.map(|(kind, signal, id)| Trait::Component.kind((*kind as u8, *signal as u8, id)));
+        recorded.iter().copied().chain(components).collect()
+    }
+
+    /// Sorts candidates so that those come first on which a trial says the most and risks the least.
+    pub(crate) fn sort(&self, candidates: &mut [&UncoveredAgent]) {
+        let items_per_minute = |uid| self.survey.get(&uid).map_or(0, |traffic| traffic.items_per_minute);
+        candidates.sort_by_key(|agent| (agent.suitability(), quietness(items_per_minute(agent.uid)), agent.placement));
+    }
+
+    /// Returns at most `count_max` of the sorted candidates, each of which is the first of a kind that is not covered.
+    pub(crate) fn cover(mut self, candidates: &[&UncoveredAgent], count_max: usize) -> Vec<InstanceUid> {
+        let candidates: Vec<_> = candidates.iter().map(|agent| (agent, self.all_kinds(agent.uid, &agent.kinds))).collect();
+        let mut chosen = Vec::new();
+        for of in Trait::ALL {
+            for (agent, kinds) in &candidates {
+                // Every team needs a canary, even if it has only guests or unhealthy agents.
+                let gives_evidence = of == Trait::Team || agent.is_healthy && !agent.is_guest;
+                let is_new = kinds.iter().any(|kind| kind.of == of && !self.covered.contains(kind));
+                if gives_evidence && is_new && chosen.len() < count_max {
+                    chosen.push(agent.uid);
+                    self.covered.extend(kinds);
+                }
+            }
+        }
+        chosen
+    }
+}
