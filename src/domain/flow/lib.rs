@@ -44,6 +44,6 @@ pub use self::{
     silence::{Activity, SourceWatch},
     sums::{GroupKey, GroupSums, MAX_DESTINATIONS, OTHER_DESTINATIONS, Sum, Sums},
     tap::{MAX_POINTS, TAP_POINTS_HEADER, TAPS_PATH, TapPoint, VOLUME_PATH},
-    track::{Track, AgentTraffic},
+    track::{AgentTraffic, Track},
     wiring::{CounterSemantics, TAIL_SAMPLER},
 };

@@ -69,25 +69,27 @@ pub struct Loss {
 }
 
 impl Loss {
-/// Returns the place where an operator should look first. `declared` is the percentage that may be dropped.
-pub fn advice(&self, declared: u8) -> String {
-    let advice = match self.cause {
-        Cause::Failing => "Check the exporter's credentials, path and queue size.",
-        Cause::Stuck => "Check the exporter's endpoint and TLS settings.",
-        Cause::Refusing => "Check the memory limiter and the exporters' queue sizes.",
-        Cause::Backlog => "Check the exporter's batch size and number of consumers.",
-        _ if self.cause.may_be_intended() && declared > 0 => {
-            return format!("That is more than the expected drop of {declared} %.");
-        }
-        Cause::Filtered | Cause::Missing => "If that is intended, declare it as an expected drop.",
-        Cause::Silent => "Check the receiver's endpoint and its pipelines.",
-        Cause::Fallen => {
-            "Check the receiver's targets and parsers. If that is intended, declare it as an expected drop."
-        }
-        Cause::Unmade => "Check the connectors and their input. If that is intended, declare it as an expected drop.",
-    };
-    advice.to_owned()
-}
+    /// Returns the place where an operator should look first. `declared` is the percentage that may be dropped.
+    pub fn advice(&self, declared: u8) -> String {
+        let advice = match self.cause {
+            Cause::Failing => "Check the exporter's credentials, path and queue size.",
+            Cause::Stuck => "Check the exporter's endpoint and TLS settings.",
+            Cause::Refusing => "Check the memory limiter and the exporters' queue sizes.",
+            Cause::Backlog => "Check the exporter's batch size and number of consumers.",
+            _ if self.cause.may_be_intended() && declared > 0 => {
+                return format!("That is more than the expected drop of {declared} %.");
+            }
+            Cause::Filtered | Cause::Missing => "If that is intended, declare it as an expected drop.",
+            Cause::Silent => "Check the receiver's endpoint and its pipelines.",
+            Cause::Fallen => {
+                "Check the receiver's targets and parsers. If that is intended, declare it as an expected drop."
+            }
+            Cause::Unmade => {
+                "Check the connectors and their input. If that is intended, declare it as an expected drop."
+            }
+        };
+        advice.to_owned()
+    }
 
     /// Returns `true` if both losses have the same signal, cause and component.
     pub fn is_like(&self, other: &Self) -> bool {

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     export::{Kind, MAX_COMPONENTS, MAX_COUNT, Reading},
-    signal::{Counts, Signal},
+    hour::MINUTE_MS,
+    signal::{Counts, PerSignal, Signal},
 };
 
 /// The number of intervals that are kept. An *interval* is the time between two exports; index 0 is the latest.
@@ -21,6 +22,8 @@ pub(crate) struct Process {
     pub(crate) lengths_ms: [u64; INTERVALS],
     /// The number of intervals that were seen in a row.
     pub(crate) seen_intervals: u32,
+    /// The most items per minute that it has accepted in an interval in which it lost none and left none in a queue.
+    pub(crate) proven_per_minute: PerSignal<u32>,
 }
 
 /// One component, for one signal.
@@ -120,7 +123,19 @@ impl Process {
         self.lengths_ms.rotate_right(1);
         self.lengths_ms[0] = elapsed_ms.unwrap_or(0);
         self.seen_intervals = if plausible { self.seen_intervals.saturating_add(1) } else { 0 };
+        if plausible {
+            Signal::ALL.into_iter().for_each(|signal| self.note_proven_rate(signal));
+        }
         plausible
+    }
+
+    fn note_proven_rate(&mut self, signal: Signal) {
+        let counts = self.counts(signal, 0);
+        let has_queue = self.of(Kind::Exporter, signal).any(|exporter| exporter.steps[0].queue > 0);
+        if counts.sent > 0 && counts.failed + counts.refused == 0 && !has_queue {
+            let rate = u32::try_from(counts.accepted * MINUTE_MS / self.lengths_ms[0].max(1)).unwrap_or(u32::MAX);
+            self.proven_per_minute[signal] = self.proven_per_minute[signal].max(rate);
+        }
     }
 
     fn component(&mut self, reading: &Reading) -> Option<&mut Component> {

@@ -348,7 +348,8 @@ impl Track {
     fn pin_past(&mut self, now: WallTime) -> Past {
         let pinned = self.pinned_past.take();
         let kept = pinned.filter(|pinned| !pinned.past.is_brief && now.ms_since(pinned.last_asked) < PINNED_PAST_MS);
-        let past = kept.map_or_else(|| Past::with_minutes(&self.process, self.minutes.as_deref()), |pinned| pinned.past);
+        let past =
+            kept.map_or_else(|| Past::with_minutes(&self.process, self.minutes.as_deref()), |pinned| pinned.past);
         self.pinned_past = Some(Box::new(PinnedPast { past: past.clone(), last_asked: now }));
         past
     }

@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, Attempt, ConfigStatus, ErrorClass, Gate, Group, RevisionSpecRef, Rollout, RolloutFailure, RolloutPlan, Transport,
-    normalized_words,
+    AgentRecord, Attempt, ConfigStatus, ErrorClass, Gate, Group, RevisionSpecRef, Rollout, RolloutFailure, RolloutPlan,
+    Transport, normalized_words,
 };
 use ampora_fleet::state::limits::{FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX, STAGE_NAMED_MAX};
 use ampora_fleet::state::{Account, Basis, Fleet, Reason};
@@ -153,7 +153,8 @@ impl<'a> Censuses<'a> {
     /// Counts an agent for the rollout of its group, and for the rollout that has sent it a release.
     pub fn add(&mut self, agent: &AgentRecord) {
         let (fleet, group) = (self.fleet, self.fleet.group_of(agent));
-        let open = group.and_then(|group| fleet.open_rollout(&group.name).or_else(|| fleet.watched_rollout(group, self.now)));
+        let open =
+            group.and_then(|group| fleet.open_rollout(&group.name).or_else(|| fleet.watched_rollout(group, self.now)));
         let of_group = open.filter(|open| agent.can_join_rollout(&open.to)).map(|open| open.id);
         if let Some((census, _)) =
             open.filter(|_| of_group.is_none()).and_then(|open| self.by_rollout.get_mut(&open.id))

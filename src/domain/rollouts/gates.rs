@@ -71,7 +71,12 @@ impl Reading {
             // One replaced pod blames nothing.
             if gate == Gate::Disconnected { limit.max(2) } else { limit }
         });
-        Self { counted, limits, total_limit: usual.failed.max(usual.unhealthy).max(usual.disconnected), usual_failed: usual.failed }
+        Self {
+            counted,
+            limits,
+            total_limit: usual.failed.max(usual.unhealthy).max(usual.disconnected),
+            usual_failed: usual.failed,
+        }
     }
 
     /// Returns the gate of failures or of ill health, if it has reached its limit alone or together with the other.

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::RangeInclusive;
 
 use ampora_fleet::records::{AgentRecord, Rollout};
 use ampora_flow::AgentTraffic;
@@ -90,22 +91,39 @@ impl<'a> Chooser<'a> {
         recorded.iter().copied().chain(components).collect()
     }
 
-    /// Sorts candidates so that those come first on which a trial says the most and risks the least.
-    pub(crate) fn sort(&self, candidates: &mut [&UncoveredAgent]) {
-        let items_per_minute = |uid| self.survey.get(&uid).map_or(0, |traffic| traffic.items_per_minute);
-        candidates.sort_by_key(|agent| (agent.suitability(), quietness(items_per_minute(agent.uid)), agent.placement));
+    fn items_per_minute(&self, uid: InstanceUid) -> u64 {
+        self.survey.get(&uid).map_or(0, |traffic| traffic.items_per_minute)
     }
 
-    /// Returns at most `count_max` of the sorted candidates, each of which is the first of a kind that is not covered.
-    pub(crate) fn cover(mut self, candidates: &[&UncoveredAgent], count_max: usize) -> Vec<InstanceUid> {
-        let candidates: Vec<_> = candidates.iter().map(|agent| (agent, self.all_kinds(agent.uid, &agent.kinds))).collect();
+    /// Sorts candidates so that those come first on which a trial says the most and risks the least.
+    pub(crate) fn sort(&self, candidates: &mut [&UncoveredAgent]) {
+        candidates
+            .sort_by_key(|agent| (agent.suitability(), quietness(self.items_per_minute(agent.uid)), agent.placement));
+    }
+
+    /// Returns some of the sorted candidates, each of which is the first of a kind that is not covered. Beyond the start
+    /// of `count`, a candidate is passed over if the chosen ones would get more than `percent_max` of the traffic.
+    pub(crate) fn cover(
+        mut self,
+        candidates: &[&UncoveredAgent],
+        count: RangeInclusive<usize>,
+        percent_max: u64,
+    ) -> Vec<InstanceUid> {
+        let items_max = self.survey.values().map(|traffic| traffic.items_per_minute).sum::<u64>() / 100 * percent_max;
+        let mut chosen_items = 0;
+        let candidates: Vec<_> =
+            candidates.iter().map(|agent| (agent, self.all_kinds(agent.uid, &agent.kinds))).collect();
         let mut chosen = Vec::new();
         for of in Trait::ALL {
             for (agent, kinds) in &candidates {
                 // Every team needs a canary, even if it has only guests or unhealthy agents.
                 let gives_evidence = of == Trait::Team || agent.is_healthy && !agent.is_guest;
                 let is_new = kinds.iter().any(|kind| kind.of == of && !self.covered.contains(kind));
-                if gives_evidence && is_new && chosen.len() < count_max {
+                let items = self.items_per_minute(agent.uid);
+                let is_affordable =
+                    of <= Trait::Upgrade || chosen.len() < *count.start() || chosen_items + items <= items_max;
+                if gives_evidence && is_new && is_affordable && chosen.len() < *count.end() {
+                    chosen_items += items;
                     chosen.push(agent.uid);
                     self.covered.extend(kinds);
                 }

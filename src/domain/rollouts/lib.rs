@@ -8,7 +8,7 @@ mod departures;
 mod gates;
 mod illnesses;
 pub mod impact;
-mod kinds;
+pub mod kinds;
 pub mod overlays;
 pub mod phase;
 pub mod planner;

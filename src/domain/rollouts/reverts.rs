@@ -109,7 +109,9 @@ impl Reverts {
     pub(crate) fn inconclusive(&self, since: FleetTime) -> u32 {
         let is_reproduced = self.reproduction().is_some();
         let is_inconclusive = |agent: &&RevertedAgent| {
-            agent.revert.first_outcome.is_some() && agent.revert.at >= since && !(is_reproduced && agent.has_recovered())
+            agent.revert.first_outcome.is_some()
+                && agent.revert.at >= since
+                && !(is_reproduced && agent.has_recovered())
         };
         count(self.agents.iter().filter(is_inconclusive))
     }
@@ -237,12 +239,14 @@ impl<'a> RevertPlanner<'a> {
             }
         };
         let awaited = self.agents().filter(|agent| agent.awaits_outcome());
-        let outcomes: Vec<_> = awaited.filter_map(|agent| Some((agent.uid, outcome(agent)?))).take(FAILED_STEP).collect();
+        let outcomes: Vec<_> =
+            awaited.filter_map(|agent| Some((agent.uid, outcome(agent)?))).take(FAILED_STEP).collect();
         (!outcomes.is_empty()).then_some(Step::NoteOutcomes(outcomes))
     }
 
     fn offer_again(self) -> Option<Step> {
-        if !self.rollout.may_offer() && self.rollout.state != RolloutState::Succeeded {
+        // Agents that still lose data may need the reverted ones as their control.
+        if self.will_revert() || !self.rollout.may_offer() && self.rollout.state != RolloutState::Succeeded {
             return None;
         }
         // While an outage lasts, the agent is the control, and a restart would discard its queue.
@@ -251,7 +255,8 @@ impl<'a> RevertPlanner<'a> {
                 || matches!(self.after_revert(agent), AfterRevert::Recovered | AfterRevert::Worse)
         };
         let persisted = self.agents().filter(|agent| agent.has_persisted() && agent.can_be_offered_again());
-        let mut agents: Vec<_> = persisted.filter(is_cleared).chain(self.next_second_tries()).map(|agent| agent.uid).collect();
+        let mut agents: Vec<_> =
+            persisted.filter(is_cleared).chain(self.next_second_tries()).map(|agent| agent.uid).collect();
         agents.truncate(self.restarts_max().min(FAILED_STEP));
         (!agents.is_empty()).then_some(Step::OfferAgain(agents))
     }
@@ -265,7 +270,8 @@ impl<'a> RevertPlanner<'a> {
     /// Returns the agents whose second try is due: all that were reverted before a second try which has passed, or else
     /// the quietest.
     fn next_second_tries(self) -> Vec<&'a RevertedAgent> {
-        let is_second_revert_open = |agent: &RevertedAgent| agent.awaits_outcome() && agent.revert.first_outcome.is_some();
+        let is_second_revert_open =
+            |agent: &RevertedAgent| agent.awaits_outcome() && agent.revert.first_outcome.is_some();
         if self.agents().any(|agent| self.is_on_second_try(agent) || is_second_revert_open(agent)) {
             return Vec::new();
         }
@@ -275,12 +281,15 @@ impl<'a> RevertPlanner<'a> {
         if !cleared.is_empty() {
             return cleared;
         }
-        Vec::from_iter(self.waiting_for_second_try().min_by_key(|agent| quietness(agent.revert.loss.received_per_minute)))
+        Vec::from_iter(
+            self.waiting_for_second_try().min_by_key(|agent| quietness(agent.revert.loss.received_per_minute)),
+        )
     }
 
     /// Returns `true` if an agent has got the revision again after its loss had ended, and has no verdict yet.
     fn is_on_second_try(self, agent: &RevertedAgent) -> bool {
-        let Some(offered_at) = agent.revert.offered_again_at.filter(|_| !agent.has_persisted() && !agent.has_departed) else {
+        let Some(offered_at) = agent.revert.offered_again_at.filter(|_| !agent.has_persisted() && !agent.has_departed)
+        else {
             return false;
         };
         let reading = self.reading.filter(|reading| reading.at > offered_at);

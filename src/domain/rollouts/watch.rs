@@ -52,7 +52,11 @@ impl Watch {
 
 /// Returns the attempt of an agent whose data a rollout watches, with that rollout. The agent's owner calls this, and then
 /// [`is_suspect`], for each export.
-pub fn watched_attempt<'a>(fleet: &'a Fleet, agent: &'a AgentRecord, now: FleetTime) -> Option<(&'a Rollout, &'a Attempt)> {
+pub fn watched_attempt<'a>(
+    fleet: &'a Fleet,
+    agent: &'a AgentRecord,
+    now: FleetTime,
+) -> Option<(&'a Rollout, &'a Attempt)> {
     let attempt = agent.attempt().filter(|attempt| attempt.failure.is_none())?;
     let rollout = fleet.rollout_of(attempt).filter(|rollout| rollout.is_active() || fleet.is_watched(rollout, now))?;
     Some((rollout, attempt))
@@ -71,11 +75,6 @@ pub fn is_suspect(
     if track.busy_ms() > WATCHED_TRAFFIC_MS || track.process_began().is_none_or(|began| began < offered) {
         return false;
     }
-    let canary = Canary {
-        evidence: track.evidence(offered, wall_time),
-        confirmed_ms_ago: attempt.confirmed_at.map(|at| now.ms_since(at)),
-        is_in_stage: false,
-        reports_often: false,
-    };
+    let canary = Canary::new(track.evidence(offered, wall_time), attempt.confirmed_at.map(|at| now.ms_since(at)));
     needs_comparison(&canary, &change_of(rollout, difference))
 }

@@ -113,12 +113,12 @@ pub use person::{Person, PersonName};
 pub use policy::{Policy, PolicyMode};
 pub use recipe::{LabelUse, LayerSource, Overlay, Part, Recipe, TemporaryPart, Unrenderable, UnrenderableCause};
 pub use region::{Grant, Invitation, Region, Regions, Roster};
+pub use revert::{Revert, RevertOutcome};
 pub use revision::{Explanation, Revision, RevisionName};
 pub use revision_spec::{
     BlockedRevision, BlockedRevisions, NO_REASON, RevisionSpec, RevisionSpecRef, UsedVersion, Variables,
     revision_spec_id,
 };
-pub use revert::{Revert, RevertOutcome};
 pub use role_binding::{Claim, RoleBinding};
 pub use rollout::{
     AcceptedLoss, Obstacle, OpenedStage, PauseCause, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan,

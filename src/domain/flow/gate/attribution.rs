@@ -3,12 +3,8 @@
 use ampora_comparison::{Answer, Rate, Sign, compare};
 
 use super::{
-    AgentVerdict, CROSS_CHECK_AGENTS, Canary, Comparison,
-    control::Control,
-    evidence::Evidence,
-    finding::Finding,
-    observation::Observation,
-    revert::MeasuredLoss,
+    AgentVerdict, CROSS_CHECK_AGENTS, Canary, Comparison, control::Control, evidence::Evidence, finding::Finding,
+    observation::Observation, revert::MeasuredLoss,
 };
 use crate::{loss::Loss, process::INTERVALS, signal::Signal};
 
@@ -101,9 +97,9 @@ impl Attribution<'_> {
         } else {
             !is_source && self.is_shared_with_control(affected, control)
         };
-        // An exporter that has delivered and then stops has most likely lost its backend, and a restart would discard
+        // An exporter that has worked and then stops or slows down has most likely lost its backend, and a restart would discard
         // its queue. It gets the time for which it retries.
-        let is_doubtful = !is_confirmed || is_interrupted || evidence.has_just_begun_to_fail(loss);
+        let is_doubtful = !is_confirmed || is_interrupted;
         let is_overdue = self.comparison.is_doubt_overdue;
         if is_overdue && is_minority && (is_outage || !is_confirmed) {
             AgentVerdict::Excused(loss.clone())
@@ -178,11 +174,12 @@ impl Attribution<'_> {
         let mut agents = 0;
         let mut gaining_agents = 0;
         let mut gained_items = 0;
-        for other in others.filter(|other| other.past.is_some()) {
-            let before = other.past_per_minute(signal).accepted;
+        for other in others {
             let now = other.per_minute(signal).accepted;
-            agents += usize::from(before > 0 || now > 0);
-            if now as f64 > before as f64 * GAIN_FACTOR {
+            agents += usize::from(now > 0);
+            if let Some(before) = other.accepted_before_gain(signal)
+                && now as f64 > before as f64 * GAIN_FACTOR
+            {
                 gaining_agents += 1;
                 gained_items += now - before;
             }

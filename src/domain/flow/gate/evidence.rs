@@ -120,26 +120,32 @@ impl Evidence {
 
     /// Returns the exporter at which items are lost, if the loss is one of delivery.
     fn losing_exporter(&self, loss: &Loss) -> Option<&Component> {
-        let id = loss.component.as_ref().filter(|_| matches!(loss.cause, Cause::Failing | Cause::Stuck))?;
+        let id =
+            loss.component.as_ref().filter(|_| matches!(loss.cause, Cause::Failing | Cause::Stuck | Cause::Backlog))?;
         self.process.find(Kind::Exporter, loss.signal, id)
     }
 
-    /// Returns `true` if the exporter of a loss has delivered in this process, and then sent none of its items for a
-    /// whole interval.
+    /// Returns `true` if the exporter of a loss has worked in this process, so that its backend is the likelier cause:
+    /// it has kept up with the present traffic, or it has delivered and then sent nothing for a whole interval.
     pub(super) fn is_interrupted(&self, loss: &Loss) -> bool {
-        self.losing_exporter(loss).is_some_and(|exporter| {
+        self.losing_exporter(loss).filter(|exporter| exporter.passed > 0).is_some_and(|exporter| {
+            let proven = u64::from(self.process.proven_per_minute[loss.signal]);
+            let has_kept_up = proven > 0 && proven * 4 >= self.per_minute(loss.signal).offered() * 3;
             let mut steps = exporter.steps[..self.process.intervals()].iter();
-            exporter.passed > 0 && steps.any(|step| step.passed == 0 && (step.dropped > 0 || step.queue > 0))
+            has_kept_up || steps.any(|step| step.passed == 0 && (step.dropped > 0 || step.queue > 0))
         })
     }
 
-    /// Returns `true` if the exporter of a loss worked in the earliest known interval. A few seconds of an outage can
-    /// show in the two intervals after it.
-    pub(super) fn has_just_begun_to_fail(&self, loss: &Loss) -> bool {
-        let earliest = INTERVALS - 1;
-        self.losing_exporter(loss).is_some_and(|exporter| {
-            exporter.steps[earliest].passed > 0 && exporter.cause(earliest, SUFFERING_PERCENT).is_none()
-        })
+    /// Returns the items per minute that the agent accepted before other agents could hand senders over to it; `None` if
+    /// that rate was too irregular to show a gain. It is zero if the agent's own senders have left at its restart.
+    pub(super) fn accepted_before_gain(&self, signal: Signal) -> Option<u64> {
+        let process = self.baseline();
+        let activity = process.of(Kind::Receiver, signal).fold(0, |all, receiver| all | receiver.activity);
+        let busy_intervals = u32::BITS - activity.leading_zeros();
+        if self.restarted && busy_intervals + 1 < process.seen_intervals.min(u32::BITS) {
+            return Some(0);
+        }
+        self.past.as_ref().filter(|past| past.is_even[signal]).map(|past| past.per_minute[signal].accepted)
     }
 
     pub(super) fn is_fresh(&self) -> bool {
@@ -151,27 +157,46 @@ impl Evidence {
         lengths_ms.iter().chain(&self.age_ms).any(|gap_ms| gap_ms / 3 > self.interval_ms / 2)
     }
 
-    /// Returns the least time for which a confirmed loss has lasted. It may have begun just before an export.
+    /// Returns the time within which an agent of the control must have delivered in order to rule an outage out. That is
+    /// the least time for which a confirmed loss has lasted.
     pub(super) fn lasted_ms(&self, loss: &Loss) -> u64 {
-        let process = &self.process;
-        let is_silent = |exporter: &Component| exporter.steps[2].passed == 0 && exporter.steps[2].queue > 0;
-        let in_all_intervals = match loss.cause {
-            Cause::Failing | Cause::Refusing => process.loss(loss.signal, 2, SUFFERING_PERCENT).is_some(),
-            Cause::Stuck => process.of(Kind::Exporter, loss.signal).any(is_silent),
-            Cause::Backlog => false,
-            // No outage of a backend looks like these under irregular traffic.
-            Cause::Filtered | Cause::Missing | Cause::Silent | Cause::Fallen | Cause::Unmade => {
-                return u64::MAX;
-            }
+        let age_ms = self.age_ms.unwrap_or(0);
+        let by_export = lasted_in(&self.process, loss).saturating_add(age_ms);
+        let Some(minutes) = &self.minutes else {
+            return by_export;
         };
-        let lengths_ms = &process.lengths_ms[..=usize::from(in_all_intervals)];
-        lengths_ms.iter().chain(&self.age_ms).fold(0, |sum, ms| sum.saturating_add(*ms))
+        // An outage would have to begin with the restart. Waiting a minute for the control costs more than that risk.
+        if self.losing_exporter(loss).is_some_and(|exporter| exporter.passed == 0) {
+            return u64::MAX;
+        }
+        let shows_in = |interval| {
+            loss.cause == Cause::Backlog || minutes.process.loss(loss.signal, interval, SUFFERING_PERCENT).is_some()
+        };
+        if minutes.process.intervals() > 1 && shows_in(0) && shows_in(1) {
+            lasted_in(&minutes.process, loss).saturating_add(minutes.pending_ms).saturating_add(age_ms)
+        } else {
+            by_export
+        }
     }
 
     /// Returns whether a new owner may still be waiting for the agent's next export.
     pub(super) fn is_awaited(&self) -> bool {
         self.age_ms.is_none() && self.taken_over_ms.is_some_and(|ms| ms < overdue_ms(self.interval_ms))
     }
+}
+
+/// Returns the least time from the start of a loss that two intervals show to the end of the later one. The loss may have
+/// begun just before an export.
+fn lasted_in(process: &Process, loss: &Loss) -> u64 {
+    let is_silent = |exporter: &Component| exporter.steps[2].passed == 0 && exporter.steps[2].queue > 0;
+    let in_all_intervals = match loss.cause {
+        Cause::Failing | Cause::Refusing => process.loss(loss.signal, 2, SUFFERING_PERCENT).is_some(),
+        Cause::Stuck => process.of(Kind::Exporter, loss.signal).any(is_silent),
+        Cause::Backlog => false,
+        // No outage of a backend looks like these under irregular traffic.
+        Cause::Filtered | Cause::Missing | Cause::Silent | Cause::Fallen | Cause::Unmade => return u64::MAX,
+    };
+    process.lengths_ms[..=usize::from(in_all_intervals)].iter().fold(0, |sum, ms| sum.saturating_add(*ms))
 }
 
 /// The summary of a process that ran before the offer.
@@ -182,6 +207,8 @@ pub(crate) struct Past {
     pub(super) suffered: PerSignal<bool>,
     /// The items per minute in the time that the components count.
     pub(super) per_minute: PerSignal<Counts>,
+    /// Whether the signal had about the same traffic in each of the last intervals.
+    is_even: PerSignal<bool>,
     /// Whether the owner saw too few intervals to tell steady traffic from a burst.
     pub(crate) is_brief: bool,
 }
@@ -245,7 +272,7 @@ impl Past {
         });
         let suffered = suffered_at_end(process);
         let per_minute = PerSignal::from_fn(|signal| per_minute_in(signal, recent[signal].clone()));
-        Self { components: components.collect(), suffered, per_minute, is_brief: known.len() < INTERVALS }
+        Self { components: components.collect(), suffered, per_minute, is_even, is_brief: known.len() < INTERVALS }
     }
 
     pub(super) fn find(&self, kind: Kind, signal: Signal, id: &str) -> Option<&PastComponent> {

@@ -3,7 +3,7 @@
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use super::{
-    Verdict,
+    AgentVerdict, Assessment, Verdict,
     simulation::{Backend, DEADLINE, END, OFFER, Release, Rollout, Traffic},
 };
 
@@ -74,15 +74,18 @@ fn slow_for_all(seed: u64) -> (usize, Rollout) {
     (situation, rollout)
 }
 
-/// Returns a table of harmless rollouts, and the seeds of those that were blamed at any time of their soak.
+/// Returns a table of harmless rollouts, and the seeds of those that were blamed at any time of their soak: the
+/// gate found that an agent loses data which the old revision delivers.
 fn false_alarms(rollouts: u64, draw: fn(u64) -> (usize, Rollout)) -> (String, Vec<u64>) {
     let (mut rows, mut blamed_seeds) = ([[0; 3]; SITUATIONS.len()], Vec::new());
     for seed in 0..rollouts {
         let (situation, rollout) = draw(seed);
         let (mut blamed, mut decided, mut paused) = (false, false, false);
-        for (now, judgment) in rollout.judgments(seed) {
+        for (now, Assessment { judgment, agents }) in rollout.assessments(seed) {
+            let is_blamed =
+                |agent: &AgentVerdict| matches!(agent, AgentVerdict::Losing { delivering_control: 1.., .. });
             let waits = matches!(judgment.verdict, Verdict::Suspect | Verdict::Backend);
-            if judgment.verdict == Verdict::Losing && !blamed {
+            if agents.iter().any(is_blamed) && !blamed {
                 println!("seed {seed}, situation {situation}, {:?}, at {now}: {}", rollout.traffic, judgment.text);
                 blamed = true;
             }

@@ -244,7 +244,8 @@ impl<'a> Case<'a> {
             let [latest, middle, earliest] = exporter.steps.map(|step| step.queue);
             self.intervals == INTERVALS && latest > middle && middle > earliest
         };
-        self.process.of(Kind::Exporter, self.signal).any(keeps_growing)
+        let counts = self.process.sum(self.signal, |component| component.items(0..self.intervals));
+        !counts.is_accounted_for() && self.process.of(Kind::Exporter, self.signal).any(keeps_growing)
             || (1..self.intervals).any(|before| self.lagging_exporter(before - 1).is_some())
     }
 

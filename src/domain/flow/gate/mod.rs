@@ -57,6 +57,15 @@ pub struct Canary {
     pub is_in_stage: bool,
     /// Whether the agent was asked to export its metrics more often than once a minute.
     pub reports_often: bool,
+    /// Whether the agent runs the revision again after a revert.
+    pub is_second_try: bool,
+}
+
+impl Canary {
+    /// Returns an agent in its first try, for which no stage waits.
+    pub fn new(evidence: Evidence, confirmed_ms_ago: Option<u64>) -> Self {
+        Self { evidence, confirmed_ms_ago, is_in_stage: false, reports_often: false, is_second_try: false }
+    }
 }
 
 /// The properties of a change that alter what the gate expects.

@@ -92,11 +92,11 @@ impl<'a> Expectations<'a> {
     /// are inferred from rates, which need whole minutes: a scraper or a tail sampler is silent for many seconds.
     pub(super) fn finding(&self, canary: &Canary, signal: Signal) -> Finding {
         let evidence = &canary.evidence;
-        let by_export = self.finding_in(&evidence.process, canary.intervals(), evidence, signal);
+        let by_export = self.finding_in(&evidence.process, canary.intervals(), canary, signal);
         let Some(minutes) = &evidence.minutes else {
             return by_export;
         };
-        let by_minute = self.finding_in(&minutes.process, canary.minutes(), evidence, signal);
+        let by_minute = self.finding_in(&minutes.process, canary.minutes(), canary, signal);
         let may_hide_dry_source = self.change.difference.touches(signal);
         match (&by_export, &by_minute) {
             (Finding::Loses(loss), _) if is_counted(loss) => by_export,
@@ -110,7 +110,10 @@ impl<'a> Expectations<'a> {
         }
     }
 
-    fn finding_in(&self, process: &Process, intervals: usize, evidence: &Evidence, signal: Signal) -> Finding {
+    fn finding_in(&self, process: &Process, intervals: usize, canary: &Canary, signal: Signal) -> Finding {
+        let evidence = &canary.evidence;
+        // The time between two tries is a brief past, but it has just shown what the agent gets on the old revision.
+        let lacks_past = if canary.is_second_try { evidence.past.is_none() } else { evidence.lacks_past() };
         let difference = &self.change.difference;
         let case = Case {
             evidence,
@@ -118,14 +121,14 @@ impl<'a> Expectations<'a> {
             signal,
             intervals,
             usual_share: self.usual_shares[signal],
-            usual_past: self.usual_past.as_ref().filter(|_| evidence.lacks_past()),
+            usual_past: self.usual_past.as_ref().filter(|_| lacks_past),
             has_small_control: self.control.reporting().count() < SMALL_CONTROL,
             kept: f64::from(100u8.saturating_sub(self.change.expected_drop[signal])) / 100.0,
             difference: Some(difference),
         };
         let finding = case.finding();
         // Without a past, only the old revision can show whether the signal should have traffic.
-        let needs_control = finding == Finding::Quiet && difference.touches(signal) && evidence.lacks_past();
+        let needs_control = finding == Finding::Quiet && difference.touches(signal) && lacks_past;
         if needs_control && self.control.is_awaited() { Finding::Waiting } else { finding }
     }
 }

@@ -57,12 +57,12 @@ impl MeasuredLoss {
         }
         let signal = self.loss.signal;
         // A dry source is looked for only if that was the loss, because it takes minutes to rule out.
-        let mut difference = if self.loss.cause.source().is_some() { change.difference.clone() } else { Difference::default() };
+        let mut difference =
+            if self.loss.cause.source().is_some() { change.difference.clone() } else { Difference::default() };
         difference.old = change.difference.old.clone();
         difference.new = change.difference.old.clone();
         let change_back = Change { difference, ..Change::default() };
-        let agent =
-            Canary { evidence: evidence.clone(), confirmed_ms_ago: Some(0), is_in_stage: false, reports_often: false };
+        let agent = Canary::new(evidence.clone(), Some(0));
         let now = Self::of(evidence, &self.loss);
         match Expectations::new(&change_back, Control(control), evidence.lacks_past()).finding(&agent, signal) {
             Finding::Loses(_) if now.sent_share() + WORSE_SHARE < self.sent_share() => AfterRevert::Worse,
@@ -79,8 +79,8 @@ impl MeasuredLoss {
     }
 
     /// Returns `true` if a reverted agent gets at least half of the items that it got when it lost them. Otherwise its
-    /// recovery says nothing about the other agents.
+    /// recovery says nothing about the other agents. A total loss does not depend on the load.
     pub fn is_load_comparable(&self, evidence: &Evidence) -> bool {
-        evidence.per_minute(self.loss.signal).offered() * 2 >= self.received_per_minute
+        self.sent_per_minute == 0 || evidence.per_minute(self.loss.signal).offered() * 2 >= self.received_per_minute
     }
 }

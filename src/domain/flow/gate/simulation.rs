@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
-use super::{Canary, Change, Judgment, Verdict, verdict};
+use super::{Assessment, Canary, Change, Comparison, Evidence, Judgment, Verdict};
 use crate::{
     Export, Kind, Reading, Track,
     testing::{reading, second},
@@ -15,7 +15,7 @@ use crate::{
 const TICK: u64 = 10;
 /// The time at which the canaries are offered the release. They restart and confirm within two ticks.
 pub(super) const OFFER: u64 = 2100;
-/// A rollout pauses if the verdict is still `suspect` or `backend` at this time.
+/// The gate loses patience if the verdict is still `suspect` or `backend` at this time.
 pub(super) const DEADLINE: u64 = OFFER + 2 * TICK + 300;
 pub(super) const END: u64 = OFFER + 480;
 /// The items that an exporter can send in a tick. A large burst takes half a minute.
@@ -111,9 +111,28 @@ impl Default for Rollout {
     }
 }
 
+/// Returns a canary of the current stage, which exports once a minute.
+pub(super) fn canary(evidence: Evidence, confirmed_ms_ago: Option<u64>) -> Canary {
+    Canary { is_in_stage: true, ..Canary::new(evidence, confirmed_ms_ago) }
+}
+
+/// Judges a whole group, at a time at which the gate's patience has not run out.
+fn assess(canaries: &[Canary], control: &[Evidence], change: &Change) -> Assessment {
+    Comparison { canaries, control, change, is_whole_group: true, has_waited: false, is_doubt_overdue: false }.assess()
+}
+
+pub(super) fn verdict(canaries: &[Canary], control: &[Evidence], change: &Change) -> Judgment {
+    assess(canaries, control, change).judgment
+}
+
 impl Rollout {
     /// Returns the judgments from the offer on, with their times, one for every second tick.
     pub(super) fn judgments(&self, seed: u64) -> impl Iterator<Item = (u64, Judgment)> {
+        self.assessments(seed).map(|(now, assessment)| (now, assessment.judgment))
+    }
+
+    /// Like [`Self::judgments`], with the verdicts on the canaries.
+    pub(super) fn assessments(&self, seed: u64) -> impl Iterator<Item = (u64, Assessment)> {
         let mut rng = SmallRng::seed_from_u64(seed);
         let mut agents: Vec<Agent<'_>> =
             (0..self.canaries + self.others).map(|n| Agent::new(self, n, &mut rng)).collect();
@@ -137,15 +156,13 @@ impl Rollout {
         self.judgments(seed).find(decides).unwrap_or_else(|| panic!("seed {seed} stays pending: {self:?}"))
     }
 
-    fn judge(&self, agents: &mut [Agent<'_>], now: u64) -> Judgment {
+    fn judge(&self, agents: &mut [Agent<'_>], now: u64) -> Assessment {
         let evidence = |agent: &mut Agent<'_>| agent.track.evidence(second(OFFER), second(now));
         let (new, old) = agents.split_at_mut(self.canaries);
-        let new = new.iter_mut().map(|agent| Canary {
-            has_passed: false,
-            evidence: evidence(agent),
-            confirmed_ms_ago: now.checked_sub(agent.restart).map(|seconds| seconds * 1000),
-        });
-        verdict(&new.collect::<Vec<_>>(), &old.iter_mut().map(evidence).collect::<Vec<_>>(), &self.change)
+        let new = new
+            .iter_mut()
+            .map(|agent| canary(evidence(agent), now.checked_sub(agent.restart).map(|seconds| seconds * 1000)));
+        assess(&new.collect::<Vec<_>>(), &old.iter_mut().map(evidence).collect::<Vec<_>>(), &self.change)
     }
 }
 

@@ -9,13 +9,14 @@ use super::{
     judgment::{Figures, Judgment, Verdict},
     observation::Observation,
 };
-use crate::{
-    loss::Loss,
-    signal::Signal,
-};
+use crate::{loss::Loss, signal::Signal};
 
 /// Returns the verdict on the revision. `observations` and `agents` have one item for each canary.
-pub(super) fn summarize(comparison: &Comparison<'_>, observations: &[Observation], agents: &[AgentVerdict]) -> Judgment {
+pub(super) fn summarize(
+    comparison: &Comparison<'_>,
+    observations: &[Observation],
+    agents: &[AgentVerdict],
+) -> Judgment {
     let summary = Summary { comparison, observations, agents };
     let Conclusion { verdict, text, loss } = summary.conclude();
     let difference = &comparison.change.difference;
@@ -90,8 +91,8 @@ impl<'a> Summary<'a> {
     }
 
     /// Says on how many of the agents with traffic a signal is lost, and where.
-    fn place(&self, loss: &Loss, losses: &[&Loss]) -> String {
-        let affected = losses.iter().filter(|other| other.signal == loss.signal).count();
+    fn place(&self, loss: &Loss) -> String {
+        let affected = self.findings(loss.signal).filter_map(Finding::loss).count();
         let active = self.findings(loss.signal).filter(|finding| !matches!(finding, Finding::Waiting | Finding::Quiet));
         format!("on {affected} of {}, {loss}", agents(active.count()))
     }
@@ -108,7 +109,7 @@ impl<'a> Summary<'a> {
             delivering => format!("The old revision works on {}.", agents(delivering as usize)),
         };
         let advice = loss.advice(self.comparison.change.expected_drop[loss.signal]);
-        let text = format!("The new revision loses {}: {}. {comparison} {advice}", loss.signal, self.place(loss, &losses));
+        let text = format!("The new revision loses {}: {}. {comparison} {advice}", loss.signal, self.place(loss));
         Some(Conclusion { verdict: Verdict::Losing, text, loss: Some(loss.clone()) })
     }
 
@@ -120,8 +121,7 @@ impl<'a> Summary<'a> {
     fn on_suspicion(&self) -> Option<Conclusion> {
         let losses = self.losses(|agent| if let AgentVerdict::Suspect(loss) = agent { Some(loss) } else { None });
         let loss = commonest(&losses)?;
-        let text =
-            format!("The new revision may lose {}: {}. More exports are needed.", loss.signal, self.place(loss, &losses));
+        let text = format!("The new revision may lose {}: {}. More exports are needed.", loss.signal, self.place(loss));
         Some(Conclusion { verdict: Verdict::Suspect, text, loss: Some(loss.clone()) })
     }
 
@@ -163,7 +163,10 @@ impl<'a> Summary<'a> {
 
     fn without_objection(&self) -> Conclusion {
         if self.agents.is_empty() || self.awaits_data() {
-            return Conclusion::without_loss(Verdict::Pending, "The gate waits for the own metrics of the new revision.");
+            return Conclusion::without_loss(
+                Verdict::Pending,
+                "The gate waits for the own metrics of the new revision.",
+            );
         }
         let excused = self.losses(|agent| if let AgentVerdict::Excused(loss) = agent { Some(loss) } else { None });
         let delivering = self.agents.iter().filter(|agent| **agent == AgentVerdict::Delivers).count();
@@ -181,7 +184,8 @@ impl<'a> Summary<'a> {
     }
 
     fn on_delivery(&self, delivering: usize, excused: usize) -> Conclusion {
-        let has_traffic = |finding: &Finding| !matches!(finding, Finding::Unjudged(_) | Finding::Waiting | Finding::Quiet);
+        let has_traffic =
+            |finding: &Finding| !matches!(finding, Finding::Unjudged(_) | Finding::Waiting | Finding::Quiet);
         let is_delivered = |signal: &Signal| self.findings(*signal).any(has_traffic);
         let signals: Vec<&str> = Signal::ALL.into_iter().filter(is_delivered).map(Signal::name).collect();
         if let Some(text) = self.gap(signals.is_empty()) {

@@ -3,11 +3,11 @@
 use ampora_time::WallTime;
 
 use super::{
-    simulation::{Backend, END, OFFER, Release, Rollout, Traffic, faults},
+    simulation::{Backend, END, OFFER, Release, Rollout, Traffic, canary, faults, verdict},
     *,
 };
 use crate::{
-    Export, Track,
+    Cause, Export, Track,
     testing::{encoded_bytes, healthy, real, second},
 };
 
@@ -18,9 +18,9 @@ fn fault(name: &str) -> Rollout {
     faults().into_iter().find(|(found, _)| found.contains(name)).unwrap().1
 }
 
-/// Returns the deciding verdict and whether it may roll back. Both must be the same for several seeds.
-fn outcome(rollout: &Rollout) -> (Verdict, bool) {
-    let outcomes = (0..5).map(|seed| rollout.decision(seed).1).map(|found| (found.verdict, found.may_roll_back));
+/// Returns the deciding verdict, which must be the same for several seeds.
+fn outcome(rollout: &Rollout) -> Verdict {
+    let outcomes = (0..5).map(|seed| rollout.decision(seed).1.verdict);
     outcomes.reduce(|first, next| if first == next { first } else { panic!("{first:?} and {next:?}") }).unwrap()
 }
 
@@ -42,11 +42,10 @@ fn each_fault_is_caught_within_three_exports_and_its_place_is_named() {
             let (at, judgment) = rollout.decision(seed);
             let text =
                 format!("The new revision loses logs: on 2 of 2 agents, {place}. The old revision works on 2 agents.");
-            let advised = format!("{text} {}", super::advice(judgment.loss.as_ref().unwrap().cause, 0));
+            let advised = format!("{text} {}", judgment.loss.as_ref().unwrap().advice(0));
             assert!(judgment.verdict == Verdict::Losing && judgment.text.starts_with(&advised), "{name}: {judgment:?}");
-            assert_eq!(judgment.text.ends_with("too weak for an automatic rollback."), !judgment.may_roll_back);
             assert!(at <= THIRD_EXPORT, "{name}");
-            assert_eq!(judgment.may_roll_back, rollout.new.receives, "silence only pauses: {name}");
+            let (_, judgment) = rollout.judgments(seed).find(|(at, _)| *at == THIRD_EXPORT).unwrap();
             assert_eq!((judgment.new.losing, judgment.old.losing, judgment.old.reporting), (2, 0, 2));
         }
     }
@@ -67,17 +66,17 @@ fn a_healthy_version_passes_with_its_second_export() {
 #[test]
 fn a_loss_on_both_versions_blames_neither_and_a_repair_passes() {
     let down = Rollout { outage: (OFFER..END, Backend::Unreachable), ..Rollout::default() };
-    assert_eq!(outcome(&down), (Verdict::Backend, false));
+    assert_eq!(outcome(&down), Verdict::Backend);
     let broken = fault("401").new;
-    assert_eq!(outcome(&Rollout { old: broken.clone(), ..Rollout::default() }), (Verdict::Ok, false));
-    assert_eq!(outcome(&Rollout { old: broken, others: 0, ..fault("401") }), (Verdict::Backend, false));
+    assert_eq!(outcome(&Rollout { old: broken.clone(), ..Rollout::default() }), Verdict::Ok);
+    assert_eq!(outcome(&Rollout { old: broken, others: 0, ..fault("401") }), Verdict::Backend);
 }
 
 #[test]
-fn weak_evidence_only_pauses() {
-    assert_eq!(outcome(&Rollout { canaries: 1, ..fault("401") }), (Verdict::Losing, false));
-    assert_eq!(outcome(&Rollout { others: 0, ..fault("401") }), (Verdict::Losing, false));
-    assert_eq!(outcome(&Rollout { others: 0, ..fault("moved") }), (Verdict::Losing, false));
+fn a_loss_is_found_on_a_single_agent_and_without_a_control() {
+    assert_eq!(outcome(&Rollout { canaries: 1, ..fault("401") }), Verdict::Losing);
+    assert_eq!(outcome(&Rollout { others: 0, ..fault("401") }), Verdict::Losing);
+    assert_eq!(outcome(&Rollout { others: 0, ..fault("moved") }), Verdict::Losing);
 }
 
 #[test]
@@ -91,16 +90,12 @@ fn an_earlier_lull_does_not_hide_a_loss() {
 }
 
 #[test]
-fn one_lying_agent_never_rolls_back() {
+fn agents_that_deliver_do_not_hide_one_that_loses() {
     for (name, faulty) in faults() {
-        // A backlog beside an agent that delivers stays suspect, which pauses the rollout at its deadline.
-        let of_two = if name.starts_with("backend takes half") { Verdict::Suspect } else { Verdict::Losing };
-        for (canaries, expected) in [(2, of_two), (3, Verdict::Ok)] {
-            let (first_canary, new) = (Some(faulty.new.clone()), faulty.old.clone());
-            let rollout = Rollout { canaries, first_canary, new, ..faulty.clone() };
-            assert!(rollout.judgments(0).all(|(_, judgment)| !judgment.may_roll_back), "{name}");
-            assert_eq!(rollout.decision(0).1.verdict, expected, "{name}");
-        }
+        let (first_canary, new) = (Some(faulty.new.clone()), faulty.old.clone());
+        let rollout = Rollout { canaries: 5, first_canary, new, ..faulty };
+        let (_, judgment) = rollout.judgments(0).find(|(at, _)| *at >= THIRD_EXPORT).unwrap();
+        assert_eq!((judgment.verdict, judgment.new.losing), (Verdict::Losing, 1), "{name}");
     }
 }
 
@@ -108,7 +103,7 @@ fn one_lying_agent_never_rolls_back() {
 fn only_a_declared_drop_is_excused() {
     let dropping = |mut rollout: Rollout, declared| {
         rollout.change.expected_drop.logs = declared;
-        outcome(&rollout).0
+        outcome(&rollout)
     };
     let keeping = |kept_percent| Rollout { new: Release { kept_percent, ..Release::default() }, ..Rollout::default() };
     assert_eq!([dropping(keeping(40), 0), dropping(keeping(0), 90)], [Verdict::Losing; 2]);
@@ -129,23 +124,28 @@ fn an_exporter_may_hand_its_items_over_but_not_starve() {
         ..Release::default()
     };
     let changing = |old, new| Rollout { old: routed(old), new: routed(new), ..Rollout::default() };
-    assert_eq!(outcome(&changing(&[(0, 100), (0, 0)], &[(0, 0), (0, 100)])).0, Verdict::Ok);
-    assert_eq!(outcome(&changing(&[(0, 100), (0, 100)], &[(0, 100)])).0, Verdict::Ok);
+    assert_eq!(outcome(&changing(&[(0, 100), (0, 0)], &[(0, 0), (0, 100)])), Verdict::Ok);
+    assert_eq!(outcome(&changing(&[(0, 100), (0, 100)], &[(0, 100)])), Verdict::Ok);
     let (_, starved) = changing(&[(0, 100), (0, 100)], &[(0, 100), (0, 0)]).decision(0);
-    assert!(starved.may_roll_back && starved.text.contains("`otlp/1` sends far fewer logs"), "{}", starved.text);
+    assert!(
+        starved.verdict == Verdict::Losing && starved.text.contains("`otlp/1` sends far fewer logs"),
+        "{}",
+        starved.text
+    );
 }
 
 #[test]
 fn silence_counts_only_if_the_change_could_cause_it() {
-    assert_eq!(outcome(&Rollout { change: Change::default(), ..fault("moved") }).0, Verdict::TooLittleTraffic);
-    assert_eq!(outcome(&Rollout { traffic: Traffic::Until(OFFER), ..fault("moved") }).0, Verdict::TooLittleTraffic);
+    assert_eq!(outcome(&Rollout { change: Change::default(), ..fault("moved") }), Verdict::TooLittleTraffic);
+    assert_eq!(outcome(&Rollout { traffic: Traffic::Until(OFFER), ..fault("moved") }), Verdict::TooLittleTraffic);
 }
 
 #[test]
-fn agents_that_were_idle_or_mute_are_not_waited_for() {
+fn idle_agents_are_awaited_for_two_exports_and_mute_ones_not_at_all() {
+    let (at, judgment) = Rollout { traffic: Traffic::Until(0), ..Rollout::default() }.decision(0);
+    assert!(judgment.verdict == Verdict::TooLittleTraffic && (OFFER + 120..=OFFER + 140).contains(&at), "{at}");
     let at_once =
         |rollout: Rollout| Some(rollout.decision(0)).filter(|(at, _)| *at == OFFER).map(|(_, found)| found.verdict);
-    assert_eq!(at_once(Rollout { traffic: Traffic::Until(0), ..Rollout::default() }), Some(Verdict::TooLittleTraffic));
     let mute = Release { reports: false, ..Release::default() };
     assert_eq!(at_once(Rollout { old: mute, ..Rollout::default() }), Some(Verdict::NotReporting));
     assert_eq!(verdict(&[], &[], &Change::default()).verdict, Verdict::Pending);
@@ -154,9 +154,9 @@ fn agents_that_were_idle_or_mute_are_not_waited_for() {
 #[test]
 fn agents_that_stop_reporting_pause_unless_flow_is_switched_off() {
     let mut rollout = Rollout { new: Release { reports: false, ..Release::default() }, ..Rollout::default() };
-    assert_eq!(outcome(&rollout), (Verdict::Losing, false));
+    assert_eq!(outcome(&rollout), Verdict::Losing);
     rollout.change.flow_off = true;
-    assert_eq!(outcome(&rollout), (Verdict::NotReporting, false));
+    assert_eq!(outcome(&rollout), Verdict::NotReporting);
 }
 
 #[test]
@@ -188,11 +188,11 @@ fn the_old_version_stands_in_for_a_past_that_was_lost_with_the_owner_of_all_cana
         for (name, seed) in ["moved", "removed"].into_iter().flat_map(|name| (0..5).map(move |seed| (name, seed))) {
             let (_, judgment) = Rollout { canaries: 1, node_killed: Some(killed), ..fault(name) }.decision(seed);
             let is_stopped = [Verdict::Losing, Verdict::Suspect].contains(&judgment.verdict);
-            assert!(is_stopped && !judgment.may_roll_back, "{name} at {killed}: {judgment:?}");
+            assert!(is_stopped, "{name} at {killed}: {judgment:?}");
         }
     }
     let (traffic, node_killed) = (Traffic::Until(OFFER), Some(OFFER + 30));
-    assert_eq!(outcome(&Rollout { canaries: 1, traffic, node_killed, ..fault("moved") }).0, Verdict::TooLittleTraffic);
+    assert_eq!(outcome(&Rollout { canaries: 1, traffic, node_killed, ..fault("moved") }), Verdict::TooLittleTraffic);
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn a_killed_node_does_not_hide_that_the_new_version_never_exports() {
             let (_, judgment) = rollout.decision(seed);
             assert!(judgment.text.starts_with("Own metrics have stopped"), "at {killed}: {judgment:?}");
         }
-        assert_eq!(outcome(&Rollout { old: mute.clone(), ..rollout }), (Verdict::NotReporting, false));
+        assert_eq!(outcome(&Rollout { old: mute.clone(), ..rollout }), Verdict::NotReporting);
     }
 }
 
@@ -214,11 +214,7 @@ fn a_killed_node_does_not_hide_that_the_new_version_never_exports() {
 fn moved_canary(samples: &[Export], now: u64) -> Canary {
     let mut track = Track::new(second(950));
     samples.iter().for_each(|sample| drop(track.record(sample, sample.at)));
-    Canary {
-        has_passed: false,
-        evidence: track.evidence(second(1000), second(now)),
-        confirmed_ms_ago: Some((now - 1005) * 1000),
-    }
+    canary(track.evidence(second(1000), second(now)), Some((now - 1005) * 1000))
 }
 
 #[test]
@@ -237,7 +233,7 @@ fn the_silence_of_a_canary_without_a_past_is_judged_by_the_old_version_once_its_
     let mut track = Track::new(second(0));
     (60..1190).step_by(60).for_each(|at| drop(track.record(&healthy(0, at, at * 10), second(at))));
     let old = track.evidence(second(1000), now);
-    let with_past = Canary { has_passed: false, evidence: old.clone(), confirmed_ms_ago: None };
+    let with_past = canary(old.clone(), None);
     assert_eq!(verdict(&[silent.clone(), silent, with_past], &[old], &change).verdict, Verdict::Losing);
 }
 
@@ -246,11 +242,7 @@ fn the_exports_of_the_old_version_say_nothing_about_the_new_one() {
     let mut track = Track::new(second(0));
     let mut judge = |at, now| {
         track.record(&healthy(0, at, at * 10), second(at));
-        let canary = Canary {
-            has_passed: false,
-            evidence: track.evidence(second(130), second(now)),
-            confirmed_ms_ago: Some((now - 132) * 1000),
-        };
+        let canary = canary(track.evidence(second(130), second(now)), Some((now - 132) * 1000));
         verdict(&[canary], &[], &Change::default()).verdict
     };
     // The process turns out to need no restart.
@@ -267,11 +259,7 @@ fn real_exports_are_judged() {
             now = sample.at;
             track.record(&sample, now);
         }
-        let canary = Canary {
-            has_passed: false,
-            evidence: track.evidence(WallTime::ZERO, now),
-            confirmed_ms_ago: Some(120_000),
-        };
+        let canary = canary(track.evidence(WallTime::ZERO, now), Some(120_000));
         let judgment = verdict(&[canary], &[], &Change::default());
         (judgment.verdict, judgment.loss.map(|loss| loss.cause))
     };
@@ -285,7 +273,7 @@ fn real_exports_are_judged() {
 
 #[test]
 fn items_that_vanish_in_an_unknown_component_cannot_be_judged() {
-    let canary = |_| {
+    let swallowing = |_| {
         let mut track = Track::new(second(0));
         for (start, at, accepted, sent) in
             [(0, 60, 600, 600), (0, 120, 1200, 1200), (130, 190, 600, 0), (130, 250, 1200, 0), (130, 310, 1800, 0)]
@@ -294,13 +282,9 @@ fn items_that_vanish_in_an_unknown_component_cannot_be_judged() {
             sample.readings[1].passed = sent;
             track.record(&sample, second(at));
         }
-        Canary {
-            evidence: track.evidence(second(125), second(311)),
-            confirmed_ms_ago: Some(175_000),
-            has_passed: false,
-        }
+        canary(track.evidence(second(125), second(311)), Some(175_000))
     };
-    let (canaries, mut change) = ([0, 1].map(canary), Change::default());
+    let (canaries, mut change) = ([0, 1].map(swallowing), Change::default());
     assert_eq!(verdict(&canaries, &[], &change).verdict, Verdict::Losing);
     change.difference.new.unknown.logs.insert((crate::Kind::Processor, "vendor".into()));
     let judgment = verdict(&canaries, &[], &change);

@@ -7,7 +7,8 @@ use ampora_fleet::proposal::LosingAgent;
 use ampora_fleet::records::{DataCheck, Rollout};
 use ampora_fleet::state::limits::FAILURE_EXAMPLES_MAX;
 use ampora_flow::{
-    AfterRevert, AgentVerdict, Assessment, Canary, Change, Comparison, Difference, Evidence, Judgment, PerSignal, Verdict,
+    AfterRevert, AgentVerdict, Assessment, Canary, Change, Comparison, Difference, Evidence, Judgment, PerSignal,
+    Verdict,
 };
 use ampora_ids::InstanceUid;
 use ampora_time::{FleetTime, WallTime};
@@ -50,6 +51,7 @@ impl DataSample {
             confirmed_ms_ago: agent.confirmed_at.map(|at| now.ms_since(at)),
             is_in_stage: agent.is_in_stage,
             reports_often: agent.reports_often,
+            is_second_try: agent.is_second_try,
         });
         let canaries: Vec<_> = canaries.collect();
         let mut control: Vec<_> = self.control.iter().map(&mut take).collect();
@@ -112,7 +114,7 @@ impl DataSample {
             check: (!is_moot).then(|| Arc::new(check)),
             revertible: revertible.collect(),
             is_loss_widespread: losing().count() >= delivering,
-            has_waited: comparison.has_waited,
+            waited_ms,
             after_reverts,
             second_tries: second_tries.map(|(agent, verdict)| (agent.uid, verdict.clone())).collect(),
             memory: Memory { first_at: Some(first_at), doubt, survey },

@@ -33,6 +33,10 @@ pub const FREQUENT_INTERVAL_MS: u64 = 10_000;
 /// The time for which a stage waits for each of its chosen agents, which is two exports at the usual interval.
 const STAGE_WAIT_MS: u64 = 130_000;
 
+/// The shortest time for which the first stage is judged. Frequent metrics clear an agent sooner than a collector that
+/// runs out of memory fails.
+const FIRST_STAGE_MIN_MS: u64 = 60_000;
+
 /// The age at which the stored figures are replaced although the verdict is the same.
 const STORED_AGE_MS: u64 = 30_000;
 
@@ -64,8 +68,8 @@ pub struct DataReading {
     pub(crate) revertible: Vec<Revertible>,
     /// Whether at least as many agents lose data as deliver it.
     is_loss_widespread: bool,
-    /// Whether the stage has waited for [`STAGE_WAIT_MS`].
-    has_waited: bool,
+    /// The time for which the stage has waited since its latest offer.
+    waited_ms: u64,
     /// What the reverted agents show on the old revision.
     pub(crate) after_reverts: BTreeMap<InstanceUid, AfterRevert>,
     /// The verdicts on the agents that run the revision for the second time.
@@ -188,13 +192,18 @@ impl<'a> DataGate<'a> {
         let check = reading.check.as_ref()?;
         let is_doubt_overdue = check.doubted_since.is_some_and(|since| check.at_fleet >= since + PATIENCE_MS);
         let is_in_doubt = match check.judgment.verdict {
+            Verdict::Ok if rollout.stages.len() == 1 && reading.waited_ms < FIRST_STAGE_MIN_MS => {
+                return Some(Obstacle::NoVerdict);
+            }
             Verdict::Ok => false,
             Verdict::Pending => return Some(Obstacle::NoVerdict),
             Verdict::TooLittleTraffic | Verdict::NotReporting | Verdict::CannotBeJudged => {
                 return requires_data.then_some(Obstacle::NoData);
             }
             // A few agents that have nowhere to return do not keep the revision from the others.
-            Verdict::Losing => self.reverts.will_revert() || reading.is_loss_widespread || !reading.has_waited,
+            Verdict::Losing => {
+                self.reverts.will_revert() || reading.is_loss_widespread || reading.waited_ms < STAGE_WAIT_MS
+            }
             Verdict::Suspect => !is_doubt_overdue || requires_data,
             // Waiting protects nobody once all agents have the revision. The watch goes on.
             Verdict::Backend => !is_doubt_overdue || rollout.settled_at.is_none(),

@@ -14,8 +14,8 @@ use ampora_comparison::Answer;
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::proposal::{RolloutMove, Step};
 use ampora_fleet::records::{
-    Gate, GateAction, Obstacle, OpenedStage, PauseCause, PerGate, Progress, Rollout, RolloutCounts, RolloutRules, RolloutState,
-    Stage, StageProgress, StageState,
+    Gate, GateAction, Obstacle, OpenedStage, PauseCause, PerGate, Progress, Rollout, RolloutCounts, RolloutPlan,
+    RolloutRules, RolloutState, Stage, StageProgress, StageState,
 };
 use ampora_ids::InstanceUid;
 use ampora_time::{FleetTime, WallTime};
@@ -166,7 +166,14 @@ impl<'a> Planner<'a> {
 
     /// Returns the fleet times at which a step may become due.
     fn checks(&self) -> [Option<FleetTime>; 6] {
-        [self.census.changes_at, Some(self.deadline), self.offers_end_at, self.patience_ends_at(), self.quiet_at(), self.data_gate.reverts.check_at()]
+        [
+            self.census.changes_at,
+            Some(self.deadline),
+            self.offers_end_at,
+            self.patience_ends_at(),
+            self.quiet_at(),
+            self.data_gate.reverts.check_at(),
+        ]
     }
 
     fn reading(&self, stage: Option<usize>, outlook: Outlook) -> Reading {
@@ -374,6 +381,9 @@ impl<'a> Planner<'a> {
     /// Ends a rollout whose release has settled, once the gates have watched it until this time.
     fn watch(&self, until: FleetTime) -> Next {
         let reached = self.census.reached();
+        // The stages of slow start have waited for their data, which counts toward the time since their last offer.
+        let has_waited = self.rollout.plan == RolloutPlan::SlowStart && self.data_gate.check().is_some();
+        let until = self.offers_end_at.filter(|_| has_waited && !self.passes_by_time()).unwrap_or(until);
         // Downloads may take longer than the watch, which then begins with the last switch.
         let until = self.offers_end_at.filter(|_| self.rollout.changes_collector()).map_or(until, |at| at.max(until));
         match reached[Works] + self.census.unchanged[Works] + u32::from(self.passes_by_time()) {

@@ -19,6 +19,9 @@ const BUSIEST_REPORTERS: usize = 32;
 /// agents on, one cannot pass the stage alone. From three on, one cannot stop it by reporting a failure.
 const FIRST_STAGE_SIZES: [(u32, usize); 3] = [(20, 3), (4, 2), (0, 1)];
 
+/// The share of a group's traffic at which the first stage stops adding kinds. The others lead the next stage.
+const FIRST_STAGE_TRAFFIC_PERCENT: u64 = 20;
+
 /// The agents that a stage adds.
 struct NewStage {
     threshold: u64,
@@ -94,7 +97,7 @@ impl Planner<'_> {
         let mut candidates = self.census.coverage.candidates();
         let chooser = Chooser::new(survey, &[]);
         chooser.sort(&mut candidates);
-        let mut named = chooser.cover(&candidates, count_max);
+        let mut named = chooser.cover(&candidates, count_min..=count_max, FIRST_STAGE_TRAFFIC_PERCENT);
         fill_up(&mut named, count_min, candidates.iter().map(|agent| agent.uid));
         NewStage::of_named(named)
     }
@@ -114,7 +117,7 @@ impl Planner<'_> {
         let mut candidates = coverage.candidates();
         let chooser = Chooser::new(survey, &coverage.reached_kinds);
         chooser.sort(&mut candidates);
-        let mut named = chooser.cover(&candidates, count as usize);
+        let mut named = chooser.cover(&candidates, 0..=count as usize, 100);
         // The others are taken by chance, so that busy agents get the revision while there is still a control.
         fill_up(&mut named, count as usize, coverage.pick(count, |_| true));
         NewStage::of_named(named)

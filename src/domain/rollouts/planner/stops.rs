@@ -30,22 +30,26 @@ impl Planner<'_> {
     /// Two are enough if no more agents work, but one is not, unless the group has at most two.
     fn stop_for_harm(&self) -> Option<Step> {
         let Rollout { from, to, gate, .. } = self.rollout;
-        let loss = &self.census.reverts.reproduction()?.loss.loss;
         let harmed = self.census.reverts.harmed();
         let limit = self.reading(None, Outlook::Now).usual_failed.min(self.census.reached()[Works]);
         // Agents that arrive from another group cannot block the revision on which the members depend.
         let may_roll_back = from.as_ref().is_none_or(|from| from.id != to.id);
-        let is_due = harmed >= limit.max(agreeing_agents_min(self.census.present())) && (may_roll_back || gate.is_none());
-        is_due.then(|| {
-            let agents = counted(harmed, "agent", "agents");
-            let advice = loss.advice(self.rollout.expected_drop[loss.signal]);
-            let reason = format!(
-                "The new revision loses {} on {agents}: {loss}. The loss ended on the old revision, and came back in a \
-                 second try. {advice}",
-                loss.signal
-            );
-            Step::Halt { gate: Gate::Data, agents: harmed, reason: reason.into(), may_roll_back }
-        })
+        let is_due =
+            harmed >= limit.max(agreeing_agents_min(self.census.present())) && (may_roll_back || gate.is_none());
+        if is_due { self.halt_for_harm(may_roll_back) } else { None }
+    }
+
+    /// Returns the step that stops the rollout for a loss that a second try has reproduced, if there is one.
+    fn halt_for_harm(&self, may_roll_back: bool) -> Option<Step> {
+        let loss = &self.census.reverts.reproduction()?.loss.loss;
+        let agents = self.census.reverts.harmed();
+        let reason = format!(
+            "The new revision loses {} on {}: {loss}. The loss ended on the old revision, and came back in a second try. {}",
+            loss.signal,
+            counted(agents, "agent", "agents"),
+            loss.advice(self.rollout.expected_drop[loss.signal]),
+        );
+        Some(Step::Halt { gate: Gate::Data, agents, reason: reason.into(), may_roll_back })
     }
 
     /// Returns the step that pauses a rollout whose agents have used up their restarts. Going on would revert one agent
@@ -131,6 +135,14 @@ impl Planner<'_> {
         let moves_on = ends || matches!(next, Next::Take(Step::Soak | Step::Pass));
         if let Some(obstacle) = takers.obstacle(ends).filter(|_| moves_on) {
             return Next::Blocked(obstacle);
+        }
+        // The only canary of a stage with a selector cannot block the revision, and no other can take its place.
+        if lacks_agents
+            && is_running
+            && stage[Reverted] > 0
+            && let Some(step) = self.halt_for_harm(false)
+        {
+            return Next::Take(step);
         }
         if takers.failed > 0 && lacks_agents && stage.present() == stage[Held] {
             return Next::Blocked(Obstacle::DownloadFailed);

@@ -281,7 +281,11 @@ impl<'a> Teams<'a> {
         if self.whole.census.survey().is_none() {
             Next::Idle
         } else if wants(|step| matches!(step, Step::Open { .. })) {
-            if has_covered_all && rollout.staged_plan().is_none() { Next::Take(Step::Settle) } else { self.whole.open_stage() }
+            if has_covered_all && rollout.staged_plan().is_none() {
+                Next::Take(Step::Settle)
+            } else {
+                self.whole.open_stage()
+            }
         } else if wants(|step| *step == Step::Settle) {
             Next::Take(Step::Settle)
         } else if rollout.may_offer() {

@@ -85,7 +85,7 @@ fn a_blocked_version_with_another_value_uses_slow_start() {
     let mut world = with_blocked_version();
     let offers = world.offers();
     world.settle(put("prod").gateway(2));
-    assert_eq!(world.offers(), offers + 2, "one agent is sent the version and its rollback target");
+    assert_eq!(world.offers(), offers + 4, "two agents are sent the version and their rollback target");
 }
 
 #[test]
@@ -109,14 +109,14 @@ fn a_retry_offers_again_by_slow_start_even_on_the_agents_that_failed() {
     let mut world = with_blocked_version();
     let mut unrepaired = world.clone();
     unrepaired.settle(retry("prod"));
-    assert_eq!((unrepaired.rollout("prod").failures_seen, unrepaired.running(1)), (1, 6));
+    assert_eq!((unrepaired.rollout("prod").failures_seen, unrepaired.running(1)), (2, 6));
     let resource_version = world.fleet.group("prod").unwrap().resource_version;
     world.agents.iter_mut().for_each(|agent| agent.flaws.clear());
     let impact = world.edit(retry("prod"));
     assert_eq!((impact.changed, impact.at_once), (6, 0));
     assert!(world.fleet.group("prod").unwrap().resource_version > resource_version);
     world.run(1);
-    assert_eq!(world.running(3), 1);
+    assert_eq!(world.running(3), 2);
     world.finish();
     assert_eq!((world.rollout("prod").state, world.running(3)), (RolloutState::Succeeded, 6));
     assert_eq!(world.rollout("prod").failures_seen, 0);
@@ -204,7 +204,7 @@ fn agents_that_an_edit_moves_follow_the_plan_of_their_new_group() {
     let impact = world.edit(put("test").selector("*").priority(1));
     assert_eq!((impact.changed, impact.at_once, impact.moved.into_values().sum()), (6, 0, 6));
     world.run(1);
-    assert_eq!((world.running(2), world.running(1)), (4, 5));
+    assert_eq!((world.running(2), world.running(1)), (5, 4));
     world.finish();
     assert_eq!(world.running(2), 9);
 

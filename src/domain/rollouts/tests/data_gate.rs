@@ -10,7 +10,7 @@ use super::traffic::Pattern;
 use super::*;
 
 /// Returns a world whose group `prod` has run version 1 with flow for ten minutes.
-fn reporting(canaries: usize, others: usize) -> World {
+pub(super) fn reporting(canaries: usize, others: usize) -> World {
     reporting_with(Pipeline::Otlp, canaries, others)
 }
 
@@ -46,19 +46,31 @@ pub(super) fn until_stopped(world: &mut World) -> u64 {
     world.run_until(900, "a gate stops the rollout", |world| world.rollout("prod").gate.is_some())
 }
 
+/// Runs until agents have got version 2, and all of them have left it again. Returns the seconds that have passed.
+pub(super) fn until_reverted(world: &mut World) -> u64 {
+    world.run_until(900, "no agent runs the revision any more", |world| world.reached(2) > 0 && world.running(2) == 0)
+}
+
+fn pausing(plan: StagedPlan) -> StagedPlan {
+    StagedPlan { on_gate: GateAction::Pause, ..plan }
+}
+
 pub(super) const SUCCEEDED: (RolloutState, Option<Gate>, Option<Verdict>) =
     (RolloutState::Succeeded, None, Some(Verdict::Ok));
 pub(super) const ROLLED_BACK: (RolloutState, Option<Gate>, Option<Verdict>) =
     (RolloutState::RolledBack, Some(Gate::Data), Some(Verdict::Losing));
-pub(super) const PAUSED: (RolloutState, Option<Gate>, Option<Verdict>) =
+const PAUSED: (RolloutState, Option<Gate>, Option<Verdict>) =
     (RolloutState::Paused, Some(Gate::Data), Some(Verdict::Losing));
 
 #[test]
-fn only_the_first_stage_and_the_watch_wait_for_a_verdict() {
+fn every_stage_waits_for_its_data() {
     let mut world = rolling(None, plan([canaries(0), percent(75, 0), percent(100, 0)]));
-    world.run(100);
-    assert_eq!((world.running(2), world.rollout("prod").progress.obstacle), (2, Some(Obstacle::NoVerdict)));
-    assert!(world.run_until(60, "all agents have it", |world| world.running(2) == 4) > 15);
+    for (agents, seconds) in [(2, 60..70), (3, 20..30)] {
+        world.run(10);
+        assert_eq!((world.running(2), world.rollout("prod").progress.obstacle), (agents, Some(Obstacle::NoVerdict)));
+        let waited = 10 + world.run_until(60, "the next stage opens", |world| world.running(2) > agents);
+        assert!(seconds.contains(&waited), "{waited}");
+    }
     world.finish();
     assert_eq!(status(&world), SUCCEEDED);
 }
@@ -76,71 +88,70 @@ fn a_promotion_skips_the_wait() {
 fn a_loss_is_blocked_in_the_first_stage_with_its_evidence() {
     for (leak, place) in [(Leak::Rejected, "exporter `otlp_http`"), (Leak::Filter, "processor `filter`")] {
         let mut world = rolling(Some(leak), canaries_first(0));
-        assert!(until_stopped(&mut world) <= 200);
+        assert!(until_reverted(&mut world) <= 35);
         world.finish();
         assert_eq!((status(&world), world.reached(2), world.running(1)), (ROLLED_BACK, 2, 4));
         let (rollout, reason) = (world.rollout("prod"), world.fleet.blocked_revisions("prod")[0].reason());
         assert!(*rollout.reason == reason && reason.contains("loses logs") && reason.contains(place), "{reason}");
         let check = rollout.progress.data.as_ref().unwrap();
-        assert_eq!((check.examples.len(), check.judgment.old.reporting), (2, 2));
-        assert!((2_300..=2_400).contains(&check.judgment.new.before.unwrap().logs.sent), "{check:?}");
+        // The evidence is that of the second try, in which the other canary is part of the control.
+        assert_eq!((check.examples.len(), check.judgment.old.reporting), (1, 3));
+        assert!((1_100..=1_200).contains(&check.judgment.new.before.unwrap().logs.sent), "{check:?}");
     }
 }
 
 #[test]
-fn weak_evidence_and_on_gate_pause_only_pause() {
-    let mut one_agent = reporting(0, 4);
-    one_agent.traffic.edits.insert(2, Leak::Rejected);
-    let mut no_old_agent = one_agent.clone();
-    one_agent.edit(put("prod").version(2));
-    no_old_agent.edit(put("prod").version(2).plan_preset(PlanPreset::AllAtOnce));
-    let silence = rolling(Some(Leak::DrySource), canaries_first(0));
-    let planned = rolling(Some(Leak::Rejected), StagedPlan { on_gate: GateAction::Pause, ..canaries_first(0) });
-    for (mut world, reached) in [(one_agent, 1), (no_old_agent, 4), (silence, 2), (planned, 2)] {
+fn with_on_gate_pause_no_agent_is_reverted() {
+    for leak in [Leak::Rejected, Leak::DrySource] {
+        let mut world = rolling(Some(leak), pausing(canaries_first(0)));
         assert!(until_stopped(&mut world) <= 200);
         let evidence = world.rollout("prod").progress.data.clone();
         world.run(400);
-        assert_eq!((status(&world), world.reached(2)), (PAUSED, reached));
+        assert_eq!((status(&world), world.reached(2), world.running(2)), (PAUSED, 2, 2));
         assert_eq!(world.rollout("prod").progress.data, evidence);
     }
 }
 
 #[test]
 fn a_resumed_rollout_is_stopped_only_by_agents_that_it_reaches_afterwards() {
-    let stages = plan([canaries(0), percent(50, 600), percent(100, 0)]);
+    let stages = pausing(plan([canaries(0), percent(50, 600), percent(100, 0)]));
     let mut world = reporting(1, 7);
     world.traffic.edits.insert(2, Leak::Rejected);
     world.edit(put("prod").version(2).start(stages));
     until_stopped(&mut world);
     world.steer("prod", RolloutCommand::Resume).unwrap();
-    world.run(100);
+    world.run(15);
     assert_eq!((world.rollout("prod").gate, world.running(2)), (None, 4));
-    world.finish();
-    assert_eq!((status(&world), world.reached(2)), (ROLLED_BACK, 4));
+    until_stopped(&mut world);
+    assert_eq!((status(&world), world.reached(2)), (PAUSED, 4));
 }
 
 #[test]
 fn a_pause_of_the_data_gate_does_not_keep_other_gates_from_rolling_back() {
-    let mut world = rolling(Some(Leak::DrySource), canaries_first(0));
+    // The agents have no earlier revision, so the gate cannot revert them.
+    let mut world = World::new();
+    world.has_collectors = true;
+    world.join(2, Kind::Supervisor, "env=prod");
+    world.traffic.edits.insert(2, Leak::Rejected);
+    world.edit(put("prod").selector("env=prod").flow().version(2));
     until_stopped(&mut world);
+    assert_eq!(status(&world), PAUSED);
     world.set_sick(0..2, true);
     world.run_until(60, "the blocked revision", |world| !world.fleet.blocked_revisions("prod").is_empty());
     assert_eq!(world.rollout("prod").gate, Some(Gate::Unhealthy));
 }
 
 #[test]
-fn a_backend_that_is_down_for_all_pauses_after_five_minutes_and_again_five_minutes_after_a_resume() {
+fn a_backend_that_is_down_for_all_holds_the_stage_until_it_is_back() {
     let mut world = rolling(None, canaries_first(0));
+    world.run(30);
     world.traffic.outage = Some(Outage::Rejecting);
-    for _ in 0..2 {
-        assert!((300..=315).contains(&until_stopped(&mut world)));
-        assert_eq!(status(&world), (RolloutState::Paused, Some(Gate::Data), Some(Verdict::Backend)));
-        assert!(world.rollout("prod").reason.contains("Both versions lose logs") && world.reached(2) == 2);
-        world.steer("prod", RolloutCommand::Resume).unwrap();
-    }
+    let offers = world.offers();
+    world.run(1_800);
+    assert_eq!((status(&world), world.offers()), ((RolloutState::Running, None, Some(Verdict::Backend)), offers));
     world.traffic.outage = None;
     world.finish();
-    assert_eq!(status(&world), SUCCEEDED);
+    assert_eq!((status(&world), world.offers()), (SUCCEEDED, offers + 2));
 }
 
 #[test]
@@ -165,14 +176,15 @@ fn a_loss_that_begins_after_the_first_verdict_is_stopped() {
 }
 
 #[test]
-fn without_traffic_a_stage_passes_at_once_unless_the_plan_requires_data() {
+fn without_traffic_a_stage_passes_after_two_minutes_unless_the_plan_requires_data() {
     let mut world = reporting(2, 2);
     world.traffic.pattern = Pattern::Exactly(0);
     world.run(600);
     let mut strict = world.clone();
     world.edit(put("prod").version(2).start(canaries_first(0)));
-    world.run(15);
-    assert_eq!((world.running(2), status(&world).2), (4, Some(Verdict::TooLittleTraffic)));
+    assert!((120..140).contains(&world.run_until(200, "all agents have it", |world| world.running(2) == 4)));
+    world.finish();
+    assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::TooLittleTraffic)));
 
     let gates = Gates { requires_data: true, ..Gates::default() };
     strict.edit(put("prod").version(2).start(StagedPlan { gates, ..canaries_first(0) }));
@@ -192,8 +204,8 @@ fn an_idle_canary_does_not_let_a_loss_reach_the_whole_group() {
         world.agents[trial.runners(2)[0]].collector.as_mut().unwrap().rate = 0;
         world.run(600);
         world.edit(put("prod").version(2).start(stages));
-        until_stopped(&mut world);
-        assert_eq!((status(&world), world.reached(2)), (PAUSED, 2));
+        world.finish();
+        assert!(status(&world) == ROLLED_BACK && world.reached(2) <= 3, "{:?} {}", status(&world), world.reached(2));
     }
 }
 
@@ -251,8 +263,7 @@ fn a_declared_drop_becomes_the_past_as_soon_as_it_has_settled_and_a_rollback_may
     let expected_drop = Some(ExpectedDrop { logs: 90, ..ExpectedDrop::default() });
     let start = put("prod").version(2).standing_plan(canaries_first(0));
     world.change(Change { expected_drop, ..Edit::from(start).into() }).unwrap();
-    world.run_until(300, "all agents have it", |world| world.running(2) == 4);
-    world.run(5);
+    world.run_until(300, "it settles", |world| world.rollout("prod").settled_at.is_some());
     for edit in [put("prod").version(4).into(), put("prod").version(6).into(), roll_back("prod", None)] {
         world.edit(edit);
         world.finish();
@@ -263,7 +274,7 @@ fn a_declared_drop_becomes_the_past_as_soon_as_it_has_settled_and_a_rollback_may
 
 #[test]
 fn switching_flow_off_does_not_release_the_files_that_the_gate_has_stopped() {
-    let mut world = rolling(Some(Leak::DrySource), canaries_first(0));
+    let mut world = rolling(Some(Leak::DrySource), pausing(canaries_first(0)));
     until_stopped(&mut world);
     let off = Edit::PutGroup(PutGroup { flow: Some(false), ..put("prod").0 });
     assert_eq!(world.try_edit(off.clone()).err(), Some(Rejection::BlindsDataGate(world.rollout("prod").id)));
@@ -310,11 +321,15 @@ fn a_killed_node_blames_nothing_and_hides_no_loss() {
 }
 
 #[test]
-fn owners_that_do_not_answer_give_no_verdict() {
+fn owners_that_do_not_answer_revert_no_agent_and_the_rollout_says_that_it_cannot_judge() {
     let mut world = rolling(None, canaries_first(0));
     world.traffic.are_owners_silent = true;
-    world.run(600);
+    let offers = world.offers();
+    world.run(290);
     assert_eq!((status(&world), world.running(2)), ((RolloutState::Running, None, Some(Verdict::Pending)), 2));
+    world.finish();
+    assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::CannotBeJudged)));
+    assert_eq!(world.offers(), offers + 4);
 }
 
 #[test]

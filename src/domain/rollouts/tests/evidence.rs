@@ -288,7 +288,7 @@ fn a_version_that_no_agent_confirms_does_not_settle() {
     world.edit(put("prod").version(2));
     world.run(600);
     let progress = &world.rollout("prod").progress;
-    assert_eq!((world.reached(2), progress.counts.silent, progress.obstacle), (10, 10, Some(Obstacle::NoWorkingAgent)));
+    assert_eq!((world.reached(2), progress.counts.silent, progress.obstacle), (3, 3, Some(Obstacle::NoWorkingAgent)));
 }
 
 #[test]

@@ -17,10 +17,12 @@ mod pace;
 mod pipelines;
 mod platforms;
 mod referee;
+mod reverts;
 mod rollback_target;
 mod study;
 mod teams;
 mod traffic;
+mod watch;
 mod world;
 
 use ampora_fleet::outcome::Rejection;

@@ -1,4 +1,4 @@
-//! The pace of a rollout: the batches of slow start, stages, pauses, start times and change windows.
+//! The pace of a rollout: the stages of slow start and of plans, pauses, start times and change windows.
 
 use ampora_fleet::records::{ChangeWindow, Stage, StageState};
 
@@ -18,11 +18,37 @@ fn steps(mut world: World, plan: Option<StagedPlan>) -> Vec<usize> {
 }
 
 #[test]
-fn slow_start_begins_with_ten_agents_or_one_and_then_doubles() {
-    let expected: [&[usize]; 6] = [&[1], &[1, 2], &[1, 6], &[1, 10, 19], &[10, 20], &[10, 20, 40, 80, 100]];
+fn slow_start_takes_a_few_agents_and_then_a_tenth_half_and_all() {
+    let expected: [&[usize]; 7] =
+        [&[1], &[1, 2], &[1, 2, 3], &[2, 5, 10], &[3, 10, 20], &[3, 10, 50, 100], &[3, 40, 200, 400]];
     for sizes in expected {
         assert_eq!(steps(prod(0, sizes[sizes.len() - 1]), None), sizes);
     }
+}
+
+#[test]
+fn no_stage_of_slow_start_restarts_more_than_half_of_a_group() {
+    for size in 2..=24 {
+        let mut world = World::new();
+        for zone in 0..size {
+            world.join(1, Kind::Supervisor, &format!("env=prod,cloud.availability_zone={}", zone % 9));
+        }
+        world.settle(put("prod").selector("env=prod").version(1));
+        let reached = [vec![0], steps(world, None)].concat();
+        assert!(reached.windows(2).all(|pair| pair[1] - pair[0] <= size / 2), "{reached:?}");
+    }
+}
+
+#[test]
+fn the_first_stages_cover_each_zone_and_platform() {
+    let mut world = prod(0, 37);
+    let rare = ["cloud.availability_zone=b", "os.type=windows", "service.version=0.149.0"];
+    let rare = rare.map(|label| world.join(1, Kind::Supervisor, &format!("env=prod,{label}")).start);
+    world.run(5);
+    world.edit(put("prod").version(2));
+    world.run(1);
+    let canaries = world.runners(2);
+    assert!(canaries.len() <= 4 && rare.iter().all(|index| canaries.contains(index)), "{canaries:?}");
 }
 
 #[test]
@@ -43,13 +69,13 @@ fn the_gates_watch_a_release_for_as_long_as_its_offers_go_out() {
 }
 
 #[test]
-fn silent_agents_delay_a_batch_and_do_not_grow_it() {
+fn silent_agents_delay_a_stage() {
     let mut world = prod(0, 40);
     world.edit(put("prod").version(2));
     world.run(1);
-    world.spoil_on(world.runners(2).into_iter().take(5), 2, Flaw::Hangs);
-    let seconds = world.run_until(70, "the second batch opens", |world| world.reached(2) > 10);
-    assert_eq!((seconds, world.reached(2)), (62, 15));
+    world.spoil_on(world.runners(2).into_iter().take(1), 2, Flaw::Hangs);
+    let seconds = world.run_until(70, "the second stage opens", |world| world.reached(2) > 3);
+    assert_eq!((seconds, world.reached(2)), (62, 20));
 }
 
 #[test]
@@ -71,7 +97,7 @@ fn agents_that_are_away_are_not_awaited_and_get_the_release_when_they_return() {
     let mut world = prod(0, 30);
     world.disconnect(0..20, ReleaseReason::Lost);
     world.fall_silent(20..25);
-    assert_eq!(steps(world.clone(), None), [1, 5]);
+    assert_eq!(steps(world.clone(), None), [2, 3, 5]);
     world.settle(put("prod").version(2));
     world.connect(0..25);
     world.run(1);

@@ -5,7 +5,7 @@ use ampora_fleet::records::{ExpectedDrop, Gates};
 use ampora_flow::Verdict;
 use ampora_test_pipelines::{Edit as Edited, Outage, Pipeline};
 
-use super::data_gate::{PAUSED, ROLLED_BACK, SUCCEEDED, reporting_with, status, until_stopped};
+use super::data_gate::{ROLLED_BACK, SUCCEEDED, reporting_with, status, until_reverted, until_stopped};
 use super::traffic::Pattern;
 use super::*;
 
@@ -27,7 +27,7 @@ fn text(world: &World) -> &str {
 }
 
 #[test]
-fn a_source_that_dries_up_pauses_unless_the_drop_is_declared() {
+fn a_source_that_dries_up_is_rolled_back_unless_the_drop_is_declared() {
     for (pipeline, source) in [
         (Pipeline::Scraping, "receiver `prometheus`"),
         (Pipeline::LogFiles, "receiver `file_log`"),
@@ -36,8 +36,9 @@ fn a_source_that_dries_up_pauses_unless_the_drop_is_declared() {
         let mut world = editing(pipeline, Edited::DrySource);
         let mut declared = world.clone();
         start(&mut world);
-        assert!(until_stopped(&mut world) <= 200);
-        assert_eq!((status(&world), world.reached(2)), (PAUSED, 2), "{pipeline:?}");
+        assert!(until_reverted(&mut world) <= 200);
+        world.finish();
+        assert_eq!((status(&world), world.reached(2)), (ROLLED_BACK, 2), "{pipeline:?}");
         assert!(text(&world).contains(source), "{}", text(&world));
 
         let expected_drop = Some(ExpectedDrop { metrics: 100, logs: 90, ..ExpectedDrop::default() });
@@ -103,9 +104,8 @@ fn an_outage_of_kafka_is_not_blamed_whenever_it_begins() {
         start(&mut world);
         world.run(20);
         world.traffic.outage = Some(Outage::Unreachable);
-        until_stopped(&mut world);
-        assert_eq!((world.rollout("prod").state, world.reached(2)), (RolloutState::Paused, 2), "{lead_seconds:?}");
-        assert!(world.rollout("prod").reason.contains("blamed"), "{}", world.rollout("prod").reason);
+        world.run(600);
+        assert!(world.rollout("prod").is_under_way() && world.reached(2) == 2, "{lead_seconds:?}");
 
         let mut withdrawn = world.clone();
         withdrawn.steer("prod", RolloutCommand::RollBack).unwrap();
@@ -135,7 +135,8 @@ fn an_outage_of_kafka_after_the_last_stage_only_pauses() {
 fn a_wrong_broker_is_blamed() {
     let mut world = editing(Pipeline::Kafka, Edited::DeadPort);
     start(&mut world);
-    assert!(until_stopped(&mut world) <= 35);
+    assert!(until_reverted(&mut world) <= 35);
+    world.finish();
     assert_eq!(world.fleet.blocked_revisions("prod").len(), 1);
 }
 

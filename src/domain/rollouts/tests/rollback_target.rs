@@ -45,7 +45,7 @@ fn the_rollback_target_cannot_be_deleted_while_the_gates_watch() {
 #[test]
 fn the_agents_of_a_new_group_return_to_what_their_former_group_gave_them() {
     let split = |plan_preset| put("canary").selector("canary=yes").priority(1).version(2).plan_preset(plan_preset);
-    for (plan_preset, reached) in [(PlanPreset::AllAtOnce, 4), (PlanPreset::SlowStart, 1)] {
+    for (plan_preset, reached) in [(PlanPreset::AllAtOnce, 4), (PlanPreset::SlowStart, 2)] {
         let (mut gated, mut rolled_back) = (prod(4, 4), prod(4, 4));
         gated.spoil(2, Flaw::Rejected);
         gated.edit(split(plan_preset));
@@ -140,7 +140,7 @@ fn assert_nothing_to_roll_back(mut world: World, version: u8) {
 
 #[test]
 fn a_group_rollback_ends_an_open_rollout_as_a_rollout_rollback_does() {
-    for (plan_preset, reached) in [(PlanPreset::SlowStart, 1), (PlanPreset::AllAtOnce, 6)] {
+    for (plan_preset, reached) in [(PlanPreset::SlowStart, 2), (PlanPreset::AllAtOnce, 6)] {
         let mut world = prod(0, 6);
         world.settle(put("prod").version(2));
         world.edit(put("prod").version(3).plan_preset(plan_preset));
@@ -242,7 +242,7 @@ fn after_a_restore_agents_keep_a_newer_version_until_an_operator_starts_a_rollou
     let impact = world.edit(put("prod").version(1).start(None));
     assert_eq!((impact.changed, impact.ahead_of_backup), (8, 8));
     world.run(1);
-    assert_eq!(world.running(2), 7);
+    assert_eq!(world.running(2), 6);
     world.finish();
     assert_eq!(world.running(1), 9);
 }
@@ -262,10 +262,10 @@ fn a_rollback_after_a_restore_returns_the_agents_that_the_rollout_has_reached_si
 
 #[test]
 fn slow_start_begins_with_an_agent_that_has_a_rollback_target() {
-    for has_confirmed in 0..4 {
+    for has_confirmed in 0..3 {
         let mut world = World::new();
-        world.join(4, Kind::Supervisor, "env=prod");
-        world.spoil_on((0..4).filter(|agent| *agent != has_confirmed), 1, Flaw::Hangs);
+        world.join(3, Kind::Supervisor, "env=prod");
+        world.spoil_on((0..3).filter(|agent| *agent != has_confirmed), 1, Flaw::Hangs);
         world.edit(put("prod").selector("env=prod").version(1).plan_preset(PlanPreset::AllAtOnce));
         world.run(5);
         world.edit(put("prod").version(2).plan_preset(PlanPreset::SlowStart));
@@ -281,7 +281,7 @@ fn a_huge_rollback_waits_longer_for_its_agents() {
     world.steer("prod", RolloutCommand::RollBack).unwrap();
     let began = world.rollout("prod").changed_at_fleet;
     for (agents, limit_ms) in [(10, 300_000), (200_000, 600_000)] {
-        let mut census = Censuses::new(&world.fleet, began, [].into()).finish().next().unwrap();
+        let mut census = Censuses::new(&world.fleet, began, Default::default(), &[].into()).finish().next().unwrap();
         (0..agents).for_each(|_| census.unstaged.add(Standing::Works, None, true));
         census.returns.pending = 1;
         let step_after = |ms: u64| {

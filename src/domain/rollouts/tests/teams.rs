@@ -136,9 +136,8 @@ fn an_outage_or_stuck_queues_of_one_team_only_end_its_offers() {
 fn data_that_one_team_loses_stops_only_that_team() {
     let mut world = reporting(&[10, 12]);
     world.edit(staged());
-    world.run(1);
-    for index in world.runners(2).into_iter().filter(|index| *index >= 10) {
-        world.agents[index].collector.as_mut().unwrap().outage = Some(Outage::Rejecting);
+    for index in 10..22 {
+        world.collector(index).outages_by_version.insert(2, Outage::Rejecting);
     }
     assert_unharmed(&mut world, "data");
     assert!(matches!(stopped(&world)[..], [("t1", Some(Gate::Data), _)]), "{:?}", stopped(&world));

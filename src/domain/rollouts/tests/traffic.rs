@@ -317,7 +317,8 @@ impl World {
         let evidence = sample.agents().into_iter().filter_map(ask).collect();
         let answering = self.agents.iter().filter(|_| !self.traffic.are_owners_silent);
         let surveyed = answering.filter(|agent| sample.surveyed_agents().contains(&agent.uid));
-        let survey = surveyed.filter_map(|agent| Some((agent.uid, agent.collector.as_ref()?.track.traffic(wall_time)?)));
+        let survey =
+            surveyed.filter_map(|agent| Some((agent.uid, agent.collector.as_ref()?.track.traffic(wall_time)?)));
         let difference = self.traffic.difference(&sample.rollout);
         sample.judge(Measurements { evidence, survey: survey.collect(), difference }, now, wall_time)
     }

@@ -345,7 +345,8 @@ impl World {
         let now = Now { fleet_time: self.fleet_time(), wall_time, planning_since: self.planning_since };
         let is_held = |uid| self.fleet.agent(uid).is_some_and(|it| self.fleet.rollout_sparing_queues(it).is_some());
         let held = self.agents.iter().filter(|agent| agent.is_stuck && is_held(agent.uid)).map(|agent| agent.uid);
-        let mut censuses = Censuses::new(&self.fleet, now.fleet_time, OwnerReports { held: held.collect(), suspects }, &watched);
+        let mut censuses =
+            Censuses::new(&self.fleet, now.fleet_time, OwnerReports { held: held.collect(), suspects }, &watched);
         self.fleet.agents(None).for_each(|agent| censuses.add(agent));
         let mut censuses: Vec<_> = censuses.finish().collect();
         self.exchange_readings(&mut censuses);
@@ -356,6 +357,16 @@ impl World {
         if moves.is_empty() {
             return;
         }
+        if std::env::var_os("TRACE").is_some() {
+            for m in &moves {
+                if let Some(d) = &m.progress.data {
+                    println!(
+                        "{:>5}      {:?} {:?} {}",
+                        self.now, m.progress.obstacle, d.judgment.verdict, d.judgment.text
+                    );
+                }
+            }
+        } // TEMP
         self.commit(MoveRollouts { moves: moves.clone() }).check().unwrap();
         for it in moves {
             if let Some((step, rollout)) = it.step.zip(self.fleet.rollout(it.rollout)) {

@@ -22,7 +22,8 @@ use crate::state::Fleet;
 use crate::state::audit::{AuditedChange, Json};
 use crate::state::context::Context;
 use crate::state::limits::{
-    AUDIT_ROWS, DETAIL_BYTES_MAX, FAILED_STEP, FREQUENT_REPORTERS_MAX, NOTICE_ROWS, PROGRESS_BYTES_MAX, REVERTS_STEP_MAX, ROLLOUT_MOVES_MAX, STAGE_NAMED_MAX,
+    AUDIT_ROWS, DETAIL_BYTES_MAX, FAILED_STEP, FREQUENT_REPORTERS_MAX, NOTICE_ROWS, PROGRESS_BYTES_MAX,
+    REVERTS_STEP_MAX, ROLLOUT_MOVES_MAX, STAGE_NAMED_MAX,
 };
 use crate::state::sizes::encoded_bytes;
 
@@ -218,7 +219,11 @@ impl Fleet {
                     let most_frequent = rollout.progress.failures.first().cloned();
                     let message = most_frequent.as_ref().map_or(NO_REASON, |failure| &failure.message);
                     let error_class = most_frequent.as_ref().map(|failure| failure.error_class).unwrap_or_default();
-                    self.stop_at_gate(cx, rollout, GateStop { gate, failures: agents, message, error_class, rolls_back });
+                    self.stop_at_gate(
+                        cx,
+                        rollout,
+                        GateStop { gate, failures: agents, message, error_class, rolls_back },
+                    );
                 }
                 return;
             }
@@ -242,7 +247,9 @@ impl Fleet {
             }
             Step::Revert(ref agents) => return self.revert_agents(cx, &rollout, agents),
             Step::NoteOutcomes(ref outcomes) => {
-                return outcomes.iter().for_each(|(uid, outcome)| self.note_revert_outcome(cx, &rollout, *uid, *outcome));
+                return outcomes
+                    .iter()
+                    .for_each(|(uid, outcome)| self.note_revert_outcome(cx, &rollout, *uid, *outcome));
             }
             Step::OfferAgain(ref agents) => return agents.iter().for_each(|uid| self.offer_again(cx, &rollout, *uid)),
             Step::StopTeam(ref stop) => return self.stop_team(cx, rollout, stop),
@@ -251,7 +258,9 @@ impl Fleet {
                 rollout.held_until = until;
                 rollout.offering_since = cx.fleet_time;
             }
-            Step::Open { threshold, ref named, size, ref frequent_reporters } if may_widen && rollout.is_between_stages() => {
+            Step::Open { threshold, ref named, size, ref frequent_reporters }
+                if may_widen && rollout.is_between_stages() =>
+            {
                 let planned = rollout.staged_plan().map(|plan| plan.stages.len());
                 if planned.is_some_and(|planned| rollout.stages.len() >= planned) {
                     return;
