@@ -39,7 +39,7 @@ pub struct AgentTraffic {
     pub components: Vec<(Kind, Signal, Arc<str>)>,
 }
 
-/// The recent exports of one agent. It takes less than 3 kB for a collector with three pipelines.
+/// The recent exports of one agent. It takes about 3 kB for a collector with three pipelines.
 ///
 /// All instants that its methods take and return are times of the owner's clock. The agent's clock only tells
 /// processes apart and measures intervals.

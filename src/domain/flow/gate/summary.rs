@@ -173,7 +173,7 @@ impl<'a> Summary<'a> {
         if delivering > 0 {
             self.on_delivery(delivering, excused.len())
         } else if let Some(loss) = commonest(&excused) {
-            Conclusion::outage(loss)
+            self.on_excused_loss(loss)
         } else if self.observations.iter().any(|agent| matches!(agent, Observation::Exported(_))) {
             let text = "The data cannot be judged: the new revision has too little traffic.";
             Conclusion::without_loss(Verdict::TooLittleTraffic, text)
@@ -181,6 +181,17 @@ impl<'a> Summary<'a> {
             let text = "The data cannot be judged: no agent on the new revision has reported its own metrics yet.";
             Conclusion::without_loss(Verdict::NotReporting, text)
         }
+    }
+
+    /// Concludes about canaries that all lost data before the offer. The stage waits only if most other agents lose it
+    /// too, or one faulty host could hold every rollout.
+    fn on_excused_loss(&self, loss: &Loss) -> Conclusion {
+        let control = Control(self.comparison.control);
+        if !control.mostly(|agent| agent.is_fresh() && !agent.suffered_before(loss.signal)) {
+            return Conclusion::outage(loss);
+        }
+        let text = format!("The data cannot be judged: the agents on the new revision lost data before it too: {loss}.");
+        Conclusion::without_loss(Verdict::CannotBeJudged, text)
     }
 
     fn on_delivery(&self, delivering: usize, excused: usize) -> Conclusion {
