@@ -47,7 +47,8 @@ fn digest() -> Message {
     statuses.extend(causes.map(|cause| json!([UID, {"Silent": cause}])));
     statuses
         .extend([FlowStatus::CannotBeJudged, FlowStatus::Stuck, FlowStatus::Held].map(|status| json!([UID, status])));
-    let mut digest: Digest = serde_json::from_value(json!({"figures": figures(), "statuses": statuses})).unwrap();
+    let mut digest: Digest =
+        serde_json::from_value(json!({"figures": figures(), "statuses": statuses, "suspects": [UID]})).unwrap();
     let place = FlowKey { destination: Some("d".into()), signal: Signal::Logs, group: Some("g".into()) };
     digest.figures.losses.insert(place.clone(), SharedLoss { agents: 2, since: WallTime::from_ms(3) });
     digest.figures.queues.insert(place, (0.5, UID));
@@ -71,6 +72,7 @@ fn messages() -> Value {
         "question.log": {"Question": {"Log": {"uid": UID, "after": 2}}},
         "evidence": {"Evidence": [[UID, 2]]},
         "series": {"Series": {"Edge": ["g", "d"]}},
+        "traffic": {"Traffic": [UID]},
     })
 }
 
@@ -105,10 +107,15 @@ fn evidence() -> Value {
     });
     let past = json!({
         "components": [{"kind": "Receiver", "signal": "logs", "id": "r", "items": 3, "active": true, "steady": false}],
-        "suffered": per_signal(|n| json!(n == 1)), "per_minute": per_signal(outcomes), "is_brief": true,
+        "suffered": per_signal(|n| json!(n == 1)), "per_minute": per_signal(outcomes),
+        "is_even": per_signal(|n| json!(n == 2)), "is_brief": true,
+    });
+    let process = json!({
+        "components": [component], "lengths_ms": [1, 2, 3], "seen_intervals": 4,
+        "proven_per_minute": per_signal(Value::from),
     });
     json!({
-        "process": {"components": [component], "lengths_ms": [1, 2, 3], "seen_intervals": 4}, "restarted": true,
+        "process": process, "restarted": true, "minutes": {"process": process, "pending_ms": 7},
         "uptime_ms": 2, "age_ms": 3, "interval_ms": 4, "memory_bytes": 5, "past": past, "taken_over_ms": 6,
     })
 }
@@ -124,6 +131,7 @@ fn replies() -> Value {
         "answer.log": {"Answer": {"Log": {"lines": [[2, line("warn")]], "dropped": 3}}},
         "evidence": {"Evidence": [[UID, evidence()]]},
         "series": {"Series": [["Fleet", series]]},
+        "traffic": {"Traffic": [[UID, {"items_per_minute": 2, "components": [["Receiver", "logs", "r"]]}]]},
     });
     for cause in ["Failing", "Stuck", "Refusing", "Backlog", "Filtered", "Missing", "Silent", "Fallen", "Unmade"] {
         replies[format!("answer.agent.{}", cause.to_lowercase())] = agent_answer("losing", Some(cause));

@@ -1,7 +1,7 @@
 //! Sends this node's *digest*, a summary of the flow of its agents, to all other nodes, and merges the digests of all
 //! nodes into the figures of the whole cluster (`ClusterFlow`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -126,6 +126,11 @@ fn publish(flow: &Flow, fleet: &Fleet, has_flow: bool) {
         flow.is_unsaved.store(true, Ordering::Relaxed);
     }
     let statuses = old.statuses.replaced_by(statuses);
+    let suspects: BTreeSet<_> = digests.values().flat_map(|digest| digest.suspects.iter().copied()).collect();
+    let have_suspects_changed = suspects != old.suspects;
     let archive = Arc::clone(&old.archive);
-    *flow.cluster.write() = Arc::new(ClusterFlow { figures, statuses, missing, observations, archive });
+    *flow.cluster.write() = Arc::new(ClusterFlow { figures, statuses, suspects, missing, observations, archive });
+    if have_suspects_changed {
+        flow.node.changes.check_rollouts();
+    }
 }

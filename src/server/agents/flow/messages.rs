@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use ampora_base::tasks::heavy;
 use ampora_cluster::peer::{PeerAnswer, PeerCall};
-use ampora_flow::{Evidence, Export, LogLine, Series, TapPoint};
+use ampora_flow::{AgentTraffic, Evidence, Export, LogLine, Series, TapPoint};
 use ampora_ids::{InstanceUid, NodeId};
 use ampora_index::flow::{Answer, Digest, Observations, Question, Subject};
+use ampora_rollouts::kinds::Survey;
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use ampora_time::FleetTime;
 use bytes::Bytes;
@@ -21,6 +22,12 @@ use super::{Flow, archive, intake, samples, tracks};
 
 /// The time that another node has to reply.
 const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The maximum number of agents in a [`Message::Evidence`]. The largest evidence of this many fits into a reply.
+const EVIDENCE_AGENTS_MAX: usize = 64;
+
+/// The maximum number of agents in a [`Message::Traffic`]. The largest traffic of this many fits into a reply.
+const TRAFFIC_AGENTS_MAX: usize = 512;
 
 /// A message to another node. New variants belong at the end.
 #[derive(Debug, Serialize, Deserialize)]
@@ -41,6 +48,8 @@ pub enum Message {
     Observations(Arc<Observations>),
     /// A batch from a tap, as an encoded OTLP request, for the sample with this id. The receiver holds that sample.
     Tapped(Arc<str>, TapPoint, Bytes),
+    /// Asks for the [`Reply::Traffic`] of agents.
+    Traffic(Vec<InstanceUid>),
 }
 
 /// The reply to a [`Message`]. New variants belong at the end.
@@ -54,6 +63,8 @@ pub enum Reply {
     Evidence(Vec<(InstanceUid, Evidence)>),
     /// A page of the archive.
     Series(Vec<(Subject, Series)>),
+    /// The traffic of each agent whose rates are known.
+    Traffic(Vec<(InstanceUid, AgentTraffic)>),
 }
 
 /// Sends a message to another node. Returns `None` if it does not reply in time.
@@ -91,6 +102,7 @@ async fn handle(flow: &Arc<Flow>, from: NodeId, message: Message) -> Option<Repl
             return Some(Reply::Evidence(agents.into_iter().map(with_evidence).collect()));
         }
         Message::Series(after) => return Some(Reply::Series(archive::page(flow, after.as_ref()))),
+        Message::Traffic(uids) => return Some(Reply::Traffic(tracks::traffic(flow, &uids))),
     }
     Some(Reply::Taken)
 }
@@ -132,12 +144,46 @@ pub async fn ask(flow: &Arc<Flow>, owner: NodeId, question: Question) -> Option<
 pub async fn evidence(flow: &Arc<Flow>, agents: &[(InstanceUid, FleetTime)]) -> BTreeMap<InstanceUid, Evidence> {
     let now = flow.node.clock.wall_time();
     let mut found: BTreeMap<_, _> = agents.iter().map(|(uid, _)| (*uid, Evidence::none(now, now, now))).collect();
-    let owners = intake::by_owner(&flow.node, agents.iter().copied()).into_iter();
-    let calls = owners.filter_map(|(node, agents)| Some(call(flow, node?, Message::Evidence(agents))));
+    let mut calls = Vec::new();
+    for (owner, agents) in intake::by_owner(&flow.node, agents.iter().copied()) {
+        let Some(owner) = owner else { continue };
+        for chunk in agents.chunks(EVIDENCE_AGENTS_MAX) {
+            calls.push(call(flow, owner, Message::Evidence(chunk.to_vec())));
+        }
+    }
     for reply in join_all(calls).await {
         if let Some(Reply::Evidence(evidence)) = reply {
             found.extend(evidence);
         }
+    }
+    found
+}
+
+/// Collects the traffic of agents from their owners. An agent is left out if it has no owner or no current rates, or if
+/// its owner has not answered for it within three seconds.
+pub async fn survey(flow: &Arc<Flow>, uids: &[InstanceUid]) -> Survey {
+    let mut calls = Vec::new();
+    for (owner, agents) in intake::by_owner(&flow.node, uids.iter().map(|uid| (*uid, ()))) {
+        let Some(owner) = owner else { continue };
+        calls.push(survey_owner(flow, owner, agents.into_iter().map(|(uid, ())| uid).collect()));
+    }
+    join_all(calls).await.into_iter().flatten().collect()
+}
+
+/// Asks one node for the traffic of its agents, with one message at a time. All messages share one timeout.
+async fn survey_owner(flow: &Arc<Flow>, owner: NodeId, uids: Vec<InstanceUid>) -> Vec<(InstanceUid, AgentTraffic)> {
+    let mut found = Vec::new();
+    let asking = async {
+        for chunk in uids.chunks(TRAFFIC_AGENTS_MAX) {
+            if let Some(Reply::Traffic(traffic)) = call(flow, owner, Message::Traffic(chunk.to_vec())).await {
+                found.extend(traffic);
+            }
+            // A call to this node itself never yields.
+            tokio::task::yield_now().await;
+        }
+    };
+    if tokio::time::timeout(TIMEOUT, asking).await.is_err() {
+        tracing::debug!(peer.id = owner.0, "the survey of traffic is incomplete");
     }
     found
 }

@@ -14,12 +14,13 @@ mod outlets;
 mod queues;
 mod samples;
 mod state;
+mod suspects;
 mod taps;
 mod tracks;
 mod volume;
 
 pub(crate) use self::intake::receive_export;
-pub use self::messages::{Message, Reply, ask, evidence, serve};
+pub use self::messages::{Message, Reply, ask, evidence, serve, survey};
 pub use self::outlets::difference;
 pub use self::state::{Flow, drive};
 pub(crate) use self::taps::is_tap_open;

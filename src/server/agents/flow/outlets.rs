@@ -90,27 +90,68 @@ pub async fn difference(
     let secrets = rollout.renewed_secrets();
     let mut seen = BTreeSet::new();
     for (agent, earlier) in earlier.iter().filter_map(|(uid, earlier)| Some((fleet.agent(*uid)?, *earlier))) {
-        // A new pod has run nothing before, so it is compared with the revision that the rollout replaces.
-        let earlier = earlier.or(rollout.from.as_ref().map(|from| from.id)).unwrap_or(rollout.to.id);
-        let [old, new] = [earlier, rollout.to.id].map(|id| fleet.revision_spec(id));
-        let combinations = [old, new].map(|spec| spec.map(|spec| agent.combination_of(&spec.reference)));
-        let collectors = [old, new].map(|spec| spec.and_then(|spec| agent.package_in(&spec.reference)));
-        if seen.insert(combinations) {
-            let old = load_spec(flow, old, agent).await;
-            let new = load_spec(flow, new, agent).await;
-            let was_incomplete = difference.is_incomplete;
-            old.topology.add_difference(&new.topology, &secrets, &mut difference);
-            // Identical files have the same receivers, even if a reference keeps the comparison from seeing them.
-            if combinations[0] == combinations[1] && secrets.is_empty() {
-                difference.is_incomplete = was_incomplete;
-            }
-            // A different collector package may change the behavior of every receiver.
-            if collectors[0] != collectors[1] {
-                difference.is_incomplete = PerSignal::from_fn(|_| true);
-            }
+        let pair = RevisionPair::of(&fleet, rollout, agent, earlier);
+        if seen.insert(pair.combinations()) {
+            let old = load_spec(flow, pair.old, agent).await;
+            let new = load_spec(flow, pair.new, agent).await;
+            pair.add_difference(&old, &new, &secrets, &mut difference);
         }
     }
     difference
+}
+
+/// Like [`difference`] for one agent, but reads no files. If they are not cached, requests them and returns `None`.
+pub(super) fn cached_difference(
+    flow: &Flow,
+    fleet: &Fleet,
+    rollout: &Rollout,
+    agent: &AgentRecord,
+    earlier: Option<RevisionSpecId>,
+) -> Option<Difference> {
+    let pair = RevisionPair::of(fleet, rollout, agent, earlier);
+    let [old, new] = [pair.old, pair.new].map(|spec| match spec {
+        Some(spec) => flow.outlets.get_or_request(&spec.reference, agent),
+        None => Some(Arc::default()),
+    });
+    let (old, new) = old.zip(new)?;
+    let mut difference = Difference::default();
+    pair.add_difference(&old, &new, &rollout.renewed_secrets(), &mut difference);
+    Some(difference)
+}
+
+/// The revisions of one agent before and after a rollout. Either is `None` if the fleet no longer has it.
+struct RevisionPair<'a> {
+    agent: &'a AgentRecord,
+    old: Option<&'a Arc<RevisionSpec>>,
+    new: Option<&'a Arc<RevisionSpec>>,
+}
+
+impl<'a> RevisionPair<'a> {
+    fn of(fleet: &'a Fleet, rollout: &Rollout, agent: &'a AgentRecord, earlier: Option<RevisionSpecId>) -> Self {
+        // A new pod has run nothing before, so it is compared with the revision that the rollout replaces.
+        let earlier = earlier.or(rollout.from.as_ref().map(|from| from.id)).unwrap_or(rollout.to.id);
+        Self { agent, old: fleet.revision_spec(earlier), new: fleet.revision_spec(rollout.to.id) }
+    }
+
+    fn combinations(&self) -> [Option<ConfigHash>; 2] {
+        [self.old, self.new].map(|spec| spec.map(|spec| self.agent.combination_of(&spec.reference)))
+    }
+
+    /// Adds the difference between the outlets of the two revisions. `secrets` are those that get a new value.
+    fn add_difference(&self, old: &Outlets, new: &Outlets, secrets: &BTreeSet<&Arc<str>>, difference: &mut Difference) {
+        let was_incomplete = difference.is_incomplete;
+        old.topology.add_difference(&new.topology, secrets, difference);
+        // Identical files have the same receivers, even if a reference keeps the comparison from seeing them.
+        let combinations = self.combinations();
+        if combinations[0] == combinations[1] && secrets.is_empty() {
+            difference.is_incomplete = was_incomplete;
+        }
+        // A different collector package may change the behavior of every receiver.
+        let collectors = [self.old, self.new].map(|spec| spec.and_then(|spec| self.agent.package_in(&spec.reference)));
+        if collectors[0] != collectors[1] {
+            difference.is_incomplete = PerSignal::from_fn(|_| true);
+        }
+    }
 }
 
 async fn load_spec(flow: &Flow, spec: Option<&Arc<RevisionSpec>>, agent: &AgentRecord) -> Arc<Outlets> {

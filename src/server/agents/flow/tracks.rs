@@ -11,7 +11,9 @@ use ampora_collector::destinations::Outlets;
 use ampora_collector::own_metrics::Obstacle;
 use ampora_fleet::records::{AgentRecord, Offer, SessionRecord};
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Counts, Evidence, Export, GroupKey, Kind, PerSignal, Signal, State, TAIL_SAMPLER, Track};
+use ampora_flow::{
+    AgentTraffic, Counts, Evidence, Export, GroupKey, Kind, PerSignal, Signal, State, TAIL_SAMPLER, Track,
+};
 use ampora_ids::{BodyHash, InstanceUid};
 use ampora_index::flow::{AgentFigures, Digest, Figures, FlowStatus, HourSums, Observations, SourceRate};
 use ampora_time::{FleetTime, WallTime};
@@ -19,6 +21,7 @@ use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
 
 use super::names::{ChosenNames, WantedNames};
+use super::suspects::{Suspects, WatchedAttempt};
 use super::{Flow, intake, outlets, queues};
 use crate::node::LocalNode;
 use crate::sessions::StuckQueue;
@@ -62,6 +65,8 @@ struct Watched {
     /// The arrival of the last export.
     heard_at: Option<WallTime>,
     losing_since: Option<WallTime>,
+    /// The fleet time of the offer under which the last export made the agent a [suspect](super::suspects).
+    suspected_offer: Option<FleetTime>,
     /// The agent's group at its last export.
     group: GroupKey,
     process: Option<Process>,
@@ -99,6 +104,7 @@ impl Tracks {
                 offered_at: None,
                 heard_at: None,
                 losing_since: None,
+                suspected_offer: None,
                 group: None,
                 process: None,
                 reported: None,
@@ -125,6 +131,34 @@ impl Watched {
         let process = self.process.as_ref().filter(|process| process.is_answered)?;
         let runs_offer = agent.attempt()?.offered_at >= since && process.offer == fleet.given_offer(agent);
         if runs_offer { self.track.process_began() } else { None }
+    }
+
+    /// Returns the earliest sign of an offer that the fleet recorded at `since`: its sending, or the restart after it.
+    fn offer_seen_at(&self, fleet: &Fleet, uid: InstanceUid, since: FleetTime) -> Option<WallTime> {
+        let sent = self.offered_at.filter(|(_, at)| *at + OFFER_LAG_MS > since).map(|(at, _)| at);
+        let restarted = fleet.agent_record(uid).and_then(|agent| self.restarted_at(fleet, agent, since));
+        sent.into_iter().chain(restarted).min()
+    }
+
+    /// Decides whether the export that was just recorded makes the agent a suspect.
+    fn update_suspicion(
+        &mut self,
+        fleet: &Fleet,
+        uid: InstanceUid,
+        attempt: Option<WatchedAttempt<'_>>,
+        now: WallTime,
+    ) {
+        self.suspected_offer = None;
+        let Some(attempt) = attempt else { return };
+        let offered_at = attempt.offered_at();
+        let offer_seen_at = self.offer_seen_at(fleet, uid, offered_at);
+        if attempt.is_suspect(&mut self.track, offer_seen_at, now) {
+            self.suspected_offer = Some(offered_at);
+        }
+    }
+
+    fn is_heard(&self, now: WallTime) -> bool {
+        self.track.stale_at().is_some_and(|stale_at| now < stale_at)
     }
 
     /// Records a sample, and returns the items since the previous one. `current` describes the sample's process, if
@@ -160,10 +194,9 @@ impl Watched {
         if let Some(state) = self.track.state(now) {
             return state.into();
         }
-        let is_heard = self.track.stale_at().is_some_and(|stale_at| now < stale_at);
         let was_heard = self.heard_at.is_some_and(|heard_at| heard_at > self.asked_at() + SHUTDOWN_MS);
         FlowStatus::Silent(match outlets().and_then(|outlets| outlets.obstacle) {
-            _ if is_heard => NotReportingCause::Starting,
+            _ if self.is_heard(now) => NotReportingCause::Starting,
             Some(Obstacle::LevelNone | Obstacle::EmptyKey) => NotReportingCause::MetricsOff,
             Some(Obstacle::CustomReadersOnly) => NotReportingCause::OwnReaders,
             None if was_heard => NotReportingCause::Stopped,
@@ -235,6 +268,7 @@ pub(crate) fn note_offer(flow: &Flow, uid: InstanceUid, offers_telemetry: bool) 
         tracks.update(uid, at, |watched| {
             watched.offered_at = Some((at, fleet_time));
             watched.was_asked_before &= !is_first;
+            watched.suspected_offer = None;
         });
     }
 }
@@ -252,6 +286,7 @@ fn owned_record<'a>(node: &LocalNode, fleet: &'a Fleet, uid: InstanceUid) -> Opt
 pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
     let fleet = flow.node.consensus.view().fleet.clone();
     let now = flow.node.clock.wall_time();
+    let fleet_time = flow.node.consensus.fleet_time();
     let mut items = BTreeMap::<GroupKey, PerSignal<Counts>>::new();
     for (uid, sample) in samples {
         let Some(record) = owned_record(&flow.node, &fleet, uid) else {
@@ -269,10 +304,13 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
         let offer = fleet.given_offer(record);
         let is_answered = offer.is_some_and(|offer| record.config.reported() == Some(offer.hash));
         let process = Process { start: sample.start, offer, is_answered, outlets };
+        let attempt = WatchedAttempt::of(flow, &fleet, record, fleet_time);
         let counts = flow.tracks.update(uid, now, |watched| {
             watched.group.clone_from(&group);
             watched.update_proven(&fleet, record);
-            watched.record(sample, process, now)
+            let counts = watched.record(sample, process, now);
+            watched.update_suspicion(&fleet, uid, attempt, now);
+            counts
         });
         count_exports(ExportOutcome::Used, 1);
         let counts = counts.unwrap_or_default();
@@ -324,6 +362,8 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_flow: bool) -> (Digest, Obse
     let mut digest = Digest::default();
     let mut observations = Observations::default();
     let mut queues = BTreeMap::new();
+    let mut suspects = Suspects::default();
+    let fleet_time = flow.node.consensus.fleet_time();
     for shard in &tracks.0 {
         shard.lock().retain(|uid, watched| {
             let is_watched = |record: &&Arc<AgentRecord>| record.sent_telemetry() || !record.reports_own_metrics();
@@ -343,6 +383,11 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_flow: bool) -> (Digest, Obse
             let status = stuck.unwrap_or(status);
             digest.statuses.push((*uid, status));
             queues.extend(queue.map(|queue| (*uid, queue)));
+            if let Some(offered_at) = watched.suspected_offer
+                && watched.is_heard(now)
+            {
+                suspects.add_if_watched(fleet, record, offered_at, fleet_time);
+            }
             // Another team may take the name of a deleted group, and must not see these figures under it.
             let is_foreign = |name: &str| fleet.group(name).is_none_or(|group| !group.admits(record.team()));
             if watched.group.as_deref().is_some_and(is_foreign) {
@@ -354,6 +399,7 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_flow: bool) -> (Digest, Obse
         });
     }
     queues::tell_sessions(flow, &queues);
+    digest.suspects = suspects.choose();
     if digest.figures.is_at_destination_limit() {
         digest.figures = sum_with_shared_names(tracks, fleet, digest.statuses.iter().map(|(uid, _)| *uid), now);
     }
@@ -417,6 +463,13 @@ pub(super) async fn agent_figures(flow: &Flow, uid: InstanceUid) -> Option<Agent
     })
 }
 
+/// Returns the traffic of those of some agents whose rates are known.
+pub(super) fn traffic(flow: &Flow, uids: &[InstanceUid]) -> Vec<(InstanceUid, AgentTraffic)> {
+    let now = flow.node.clock.wall_time();
+    let traffic_of = |uid| flow.tracks.read(uid, |watched| watched.track.traffic(now)).flatten();
+    uids.iter().filter_map(|uid| Some((*uid, traffic_of(*uid)?))).collect()
+}
+
 /// Returns the data gate's evidence for an agent. The baseline is the time before an offer that the fleet recorded at
 /// `since`.
 pub(super) fn evidence(flow: &Flow, uid: InstanceUid, since: FleetTime) -> Evidence {
@@ -429,21 +482,20 @@ pub(super) fn evidence(flow: &Flow, uid: InstanceUid, since: FleetTime) -> Evide
         if watched.heard_at.is_none() {
             return unheard(watched.was_asked_before.then_some(watched.since));
         }
-        let restarted = fleet.agent_record(uid).and_then(|agent| {
+        if let Some(agent) = fleet.agent_record(uid) {
             watched.update_proven(&fleet, agent);
-            watched.restarted_at(&fleet, agent, since)
-        });
+        }
         // Fleet time stands still while there is no leader, so `recorded` can be too late. The process that runs the
         // new revision must not become part of the baseline, so use the earliest sign of the offer.
-        let sent = watched.offered_at.filter(|(_, at)| *at + OFFER_LAG_MS > since).map(|(at, _)| at);
-        watched.track.evidence(sent.into_iter().chain(restarted).fold(recorded, WallTime::min), now)
+        let offered = watched.offer_seen_at(&fleet, uid, since).map_or(recorded, |seen_at| seen_at.min(recorded));
+        watched.track.evidence(offered, now)
     });
     known.unwrap_or_else(|| unheard(is_asked(&fleet, uid).then_some(now)))
 }
 
 #[cfg(test)]
 mod tests {
-    use ampora_flow::{Canary, Change, Verdict, verdict};
+    use ampora_flow::{Canary, Change, Comparison, Verdict};
 
     use super::*;
     use crate::testing::{TestNodes, run};
@@ -457,12 +509,16 @@ mod tests {
             note_offer(&server.flow, arrived, false);
             note_offer(&server.flow, first_asked, true);
             let verdict_of = |uid| {
-                let canary = Canary {
-                    has_passed: false,
-                    evidence: evidence(&server.flow, uid, server.node.consensus.fleet_time()),
-                    confirmed_ms_ago: Some(0),
+                let evidence = evidence(&server.flow, uid, server.node.consensus.fleet_time());
+                let comparison = Comparison {
+                    canaries: &[Canary { is_in_stage: true, ..Canary::new(evidence, Some(0)) }],
+                    control: &[],
+                    change: &Change::default(),
+                    is_whole_group: true,
+                    has_waited: false,
+                    is_doubt_overdue: false,
                 };
-                verdict(&[canary], &[], &Change::default()).verdict
+                comparison.assess().judgment.verdict
             };
             assert_eq!([arrived, first_asked].map(verdict_of), [Verdict::Pending, Verdict::NotReporting]);
         });

@@ -174,6 +174,11 @@ impl Changes {
         self.deliveries.notify_one();
     }
 
+    /// Schedules a check of the rollouts, for news that is not in the Raft log.
+    pub fn check_rollouts(&self) {
+        self.rollout.notify_one();
+    }
+
     /// Schedules a check of the dispatches.
     pub fn check_dispatches(&self) {
         self.state.lock().dispatches_changed = true;

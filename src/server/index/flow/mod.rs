@@ -12,6 +12,7 @@ mod status;
 mod tiers;
 pub mod volume;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_ids::{InstanceUid, NodeId};
@@ -32,6 +33,9 @@ pub struct Digest {
     pub figures: Figures,
     /// The status of each of them.
     pub statuses: Vec<(InstanceUid, FlowStatus)>,
+    /// A limited number of those that may lose data because of a new revision.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub suspects: Vec<InstanceUid>,
 }
 
 /// The digests of all nodes, merged.
@@ -41,6 +45,8 @@ pub struct ClusterFlow {
     pub figures: Figures,
     /// The statuses that owners have reported.
     pub statuses: FlowStatuses,
+    /// The agents that may lose data because of a new revision, as far as their owners have named them.
+    pub suspects: BTreeSet<InstanceUid>,
     /// The live nodes from which no recent digest has arrived.
     pub missing: Vec<NodeId>,
     /// The rates of incoming data and the refused agents that the nodes have seen; `None` while those of a live node
