@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_agents::flow::{Flow, difference, evidence};
-use ampora_rollouts::data_gate::{DataReading, DataSample, Readings, Subject};
+use ampora_agents::flow::{Flow, difference, evidence, survey};
+use ampora_rollouts::data_gate::{DataReading, DataSample, Measurements, Readings, Subject};
 use futures_util::future::join_all;
 use tokio::sync::watch;
 
@@ -50,8 +50,11 @@ pub(super) async fn keep_current(
 }
 
 async fn take(flow: &Arc<Flow>, sample: &DataSample) -> (Subject, DataReading) {
-    let difference = difference(flow, &sample.rollout, &sample.earlier_releases()).await;
+    let difference = difference(flow, &sample.rollout, &sample.earlier_revisions()).await;
+    let survey = survey(flow, sample.surveyed_agents()).await;
     // Take the time before asking the nodes, so that no metrics export counts as more recent than it is.
-    let now = (flow.node.consensus.fleet_time(), flow.node.clock.wall_time());
-    (sample.subject(), sample.judge(evidence(flow, &sample.agents()).await, difference, now))
+    let now = flow.node.consensus.fleet_time();
+    let wall_time = flow.node.clock.wall_time();
+    let evidence = evidence(flow, &sample.agents()).await;
+    (sample.subject(), sample.judge(Measurements { evidence, survey, difference }, now, wall_time))
 }

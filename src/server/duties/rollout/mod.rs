@@ -1,5 +1,6 @@
 //! The `rollout` task: counts the agents of each open rollout by their state (the *census*), and proposes the steps
-//! that the planner derives from the counts.
+//! that the planner derives from the counts. A rollout that has succeeded gets a census only if one of its agents has
+//! failed or may lose data.
 //!
 //! It also gives agents their temporary parts and taps (their *overlay*), and takes them away.
 //!
@@ -11,7 +12,6 @@ mod data_readings;
 mod temporary_parts;
 mod transitions;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,11 +19,11 @@ use ampora_agents::flow::Flow;
 use ampora_fleet::proposal::{MoveRollouts, RolloutMove};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::ROLLOUT_MOVES_MAX;
-use ampora_ids::InstanceUid;
-use ampora_rollouts::census::{Census, Censuses};
+use ampora_rollouts::census::{Census, Censuses, OwnerReports};
 use ampora_rollouts::data_gate::{DataSample, Readings};
 use ampora_rollouts::overlays::{self, OverlayPlanner};
 use ampora_rollouts::planner::{Now, plan};
+use ampora_rollouts::watch::Watch;
 use ampora_time::FleetTime;
 use tokio::sync::watch;
 
@@ -52,6 +52,7 @@ struct RolloutTask {
     started_at: FleetTime,
     /// The earliest fleet time at which a move that only records progress is proposed.
     progress_due_at: FleetTime,
+    watch: Watch,
 }
 
 /// Runs the task while the lease is held.
@@ -62,7 +63,7 @@ pub async fn perform(lease: LeaseGuard, flow: Arc<Flow>) {
     tokio::join!(rounds, data_readings::keep_current(&flow, samples_seen, readings));
 }
 
-/// Plans whenever the fleet changes, a deadline passes, or the data gate has a new reading.
+/// Plans whenever the fleet or the suspects of the owners change, a deadline passes, or the data gate has a new reading.
 async fn run_rounds(
     lease: LeaseGuard,
     flow: &Flow,
@@ -70,7 +71,12 @@ async fn run_rounds(
     mut readings: watch::Receiver<Readings>,
 ) {
     let node = lease.node().clone();
-    let mut task = RolloutTask { lease, started_at: node.consensus.fleet_time(), progress_due_at: FleetTime::ZERO };
+    let mut task = RolloutTask {
+        lease,
+        started_at: node.consensus.fleet_time(),
+        progress_due_at: FleetTime::ZERO,
+        watch: Watch::default(),
+    };
     let mut blocked_log = BlockedRevisionTracker::default();
     let mut overlay_planner = OverlayPlanner::default();
     let mut transitions = Transitions::new(&node.consensus.view().fleet);
@@ -80,7 +86,9 @@ async fn run_rounds(
         blocked_log.log_new(&view.fleet, node.clock.wall_time());
         let now = node.consensus.fleet_time();
         let began_at = node.clock.boot_time();
-        let mut censuses = take_census(&view.fleet, now, flow.cluster_flow().statuses.held()).await;
+        let reports = owner_reports(flow);
+        let watched = task.watch.due(&view.fleet, &reports.suspects, now);
+        let mut censuses = take_census(&view.fleet, Censuses::new(&view.fleet, now, reports, &watched)).await;
         readings.mark_unchanged();
         samples.send_replace(
             censuses.iter_mut().flat_map(|census| census.exchange_readings(&readings.borrow())).collect(),
@@ -114,10 +122,14 @@ async fn run_rounds(
     }
 }
 
-async fn take_census(fleet: &Fleet, now: FleetTime, held: BTreeSet<InstanceUid>) -> Vec<Census> {
-    let mut censuses = Censuses::new(fleet, now, held);
+fn owner_reports(flow: &Flow) -> OwnerReports {
+    let cluster_flow = flow.cluster_flow();
+    OwnerReports { held: cluster_flow.statuses.held(), suspects: cluster_flow.suspects.clone() }
+}
+
+async fn take_census(fleet: &Fleet, mut censuses: Censuses<'_>) -> Vec<Census> {
     let mut after = None;
-    let mut has_more = fleet.open_rollouts().next().is_some();
+    let mut has_more = !censuses.is_empty();
     while has_more {
         let chunk: Vec<_> = fleet.agents(after).take(RECORDS_PER_YIELD).collect();
         chunk.iter().for_each(|agent| censuses.add(agent));
@@ -138,6 +150,7 @@ impl RolloutTask {
         let mut checks = Vec::new();
         for census in censuses {
             let decision = plan(&census, fleet.rollout_rules(), time);
+            self.watch.note(&census, &decision);
             moves.extend(decision.rollout_move);
             checks.extend(decision.check_at);
         }

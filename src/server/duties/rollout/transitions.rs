@@ -31,7 +31,11 @@ impl Transitions {
 
     /// Adds the changes since the last observation to the metrics.
     pub(super) fn update_metrics(&mut self, fleet: &Fleet) {
-        let before = std::mem::replace(self, Self::new(fleet));
+        let mut before = std::mem::replace(self, Self::new(fleet));
+        // Only a rollout that had succeeded can open again, when a gate rolls it back during its watch.
+        for id in self.open.keys().filter(|id| Some(**id) <= before.newest) {
+            before.open.entry(*id).or_insert((RolloutState::Succeeded, None));
+        }
         let started = fleet.rollouts(None).take_while(|record| Some(record.id) > before.newest);
         let previously_open = before.open.keys().filter_map(|id| fleet.rollout(*id));
         for record in started.chain(previously_open) {
