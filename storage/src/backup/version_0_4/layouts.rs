@@ -12,6 +12,7 @@ use ampora_fleet::records::{
     Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageState, Preconditions, Profile, Proof, Rollout,
     RolloutFailure, RolloutHistory, Unrenderable, UnrenderableCause,
 };
+use ampora_flow::Judgment;
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
 use serde::de::{DeserializeOwned, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -58,6 +59,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         Group => group,
         Health => health,
         Incident => incidents::incident,
+        Judgment => judgment,
         Overlay => overlay,
         AgentPackages => agent_packages,
         Preconditions => preconditions,
@@ -233,6 +235,13 @@ fn rollout_failure(input: &mut Input<'_>) -> Result<RolloutFailure, CodecError> 
     Ok(RolloutFailure { message, agents: input.read()?, examples: input.read()?, error_class })
 }
 
+/// A verdict said whether its evidence justified a rollback.
+fn judgment(input: &mut Input<'_>) -> Result<Judgment, CodecError> {
+    let verdict = input.read()?;
+    let _may_roll_back: bool = input.read()?;
+    Ok(Judgment { verdict, text: input.read()?, loss: input.read()?, new: input.read()?, old: input.read()? })
+}
+
 fn bad_health(input: &mut Input<'_>) -> Result<BadHealth, CodecError> {
     let flag = GrowthFlag::read(input)?;
     Ok(BadHealth {
@@ -265,6 +274,7 @@ fn rollout_history(input: &mut Input<'_>) -> Result<RolloutHistory, CodecError> 
         departures: flag.added(input)?,
         was_protected: flag.added(input)?,
         has_strayed: flag.added(input)?,
+        revert: None,
     })
 }
 
@@ -362,6 +372,7 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
         stopped_teams: flag.added(input)?,
         // A backup with an open rollout is refused.
         pause_cause: None,
+        frequent_reporters: Vec::new(),
     })
 }
 
