@@ -2,10 +2,10 @@
 
 use ampora_fleet::proposal::*;
 use ampora_fleet::records::*;
-use ampora_time::WallTime;
+use ampora_time::{FleetTime, WallTime};
 
 use super::super::rows::rollouts::{
-    ROLLOUT, explanation, plan, progress, rendered, spec, stopped_team, temporary_part, variables,
+    ROLLOUT, explanation, measured_loss, plan, progress, rendered, spec, stopped_team, temporary_part, variables,
 };
 use super::{hash, selector, synopsis, uid};
 
@@ -94,7 +94,7 @@ pub(crate) fn staged_edits() -> StageEdits {
 pub(super) fn proposals() -> Vec<Proposal> {
     let steps = [
         Step::Hold(Some(WallTime::from_ms(5))),
-        Step::Open { threshold: u64::MAX - 1, named: vec![uid(1)], size: 70_000 },
+        Step::Open { threshold: u64::MAX - 1, named: vec![uid(1)], size: 70_000, frequent_reporters: vec![uid(2)] },
         Step::Replace(vec![uid(1), uid(2)]),
         Step::Soak,
         Step::Suspend,
@@ -106,6 +106,14 @@ pub(super) fn proposals() -> Vec<Proposal> {
         Step::Halt { gate: Gate::Disconnected, agents: 300, reason: "evicted".into(), may_roll_back: true },
         Step::AskToRestart("stuck".into()),
         Step::StopTeam(stopped_team()),
+        Step::Continue,
+        Step::Revert(vec![LosingAgent { uid: uid(1), offered_at: FleetTime::from_ms(4), loss: measured_loss() }]),
+        Step::NoteOutcomes(vec![
+            (uid(1), RevertOutcome::Recovered),
+            (uid(2), RevertOutcome::Persisted),
+            (uid(3), RevertOutcome::Unknown),
+        ]),
+        Step::OfferAgain(vec![uid(2)]),
     ];
     let idle = RolloutMove {
         rollout: ROLLOUT,

@@ -7,7 +7,7 @@ use ampora_fleet::proposal::Rendered;
 use ampora_fleet::records::*;
 use ampora_fleet::rows::Row;
 use ampora_fleet::selector::Selector;
-use ampora_flow::{Cause, Counts, Figures, Judgment, Loss, PerSignal, Signal, SignalFigures, Verdict};
+use ampora_flow::{Cause, Counts, Figures, Judgment, Loss, MeasuredLoss, PerSignal, Signal, SignalFigures, Verdict};
 use ampora_ids::{RevisionSpecId, RolloutId, TraceContext};
 use ampora_time::{FleetTime, WallTime};
 
@@ -163,10 +163,19 @@ fn data_check(n: usize) -> Option<Arc<DataCheck>> {
     let signals = PerSignal { logs: SignalFigures { per_minute, queue_percent: 6 }, ..PerSignal::default() };
     let before = Some(PerSignal { traces: per_minute, ..PerSignal::default() });
     let new = Figures { agents: 9, reporting: 8, losing: 7, memory_bytes: 300, signals, before };
-    let judgment =
-        Judgment { verdict, may_roll_back: true, text: "no".into(), loss: Some(loss), new, old: Figures::default() };
+    let judgment = Judgment { verdict, text: "no".into(), loss: Some(loss), new, old: Figures::default() };
     let (at, at_fleet, doubted_since) = (WallTime::from_ms(1), FleetTime::from_ms(2), Some(FleetTime::from_ms(3)));
     Some(Arc::new(DataCheck { judgment, examples: vec![uid(1)], at, at_fleet, doubted_since }))
+}
+
+pub(crate) fn measured_loss() -> MeasuredLoss {
+    let loss = Loss {
+        signal: Signal::Logs,
+        cause: Cause::Stuck,
+        component: Some("otlp".into()),
+        destination: Some("a:1".into()),
+    };
+    MeasuredLoss { loss, received_per_minute: 70_000, sent_per_minute: 300 }
 }
 
 pub(super) fn rollout_history() -> Arc<RolloutHistory> {
@@ -223,6 +232,15 @@ pub(super) fn rollout_history() -> Arc<RolloutHistory> {
         departures: [12, 11].map(FleetTime::from_ms).into(),
         was_protected: true,
         has_strayed: true,
+        revert: Some(Arc::new(Revert {
+            rollout: ROLLOUT,
+            offered_at: FleetTime::from_ms(13),
+            at: FleetTime::from_ms(14),
+            loss: measured_loss(),
+            outcome: Some(RevertOutcome::Persisted),
+            offered_again_at: Some(FleetTime::from_ms(15)),
+            first_outcome: Some(RevertOutcome::Recovered),
+        })),
     })
 }
 
@@ -257,6 +275,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         Obstacle::Downloading,
         Obstacle::DownloadFailed,
         Obstacle::CollectorUntried,
+        Obstacle::Reverted,
     ];
     let plans = [RolloutPlan::Staged(plan(GateAction::Pause)), RolloutPlan::SlowStart, RolloutPlan::AllAtOnce];
     obstacles.into_iter().enumerate().map(move |(n, obstacle)| Rollout {
@@ -297,6 +316,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         trace: (n == 0).then_some(TraceContext { trace_id: [15; 16], span_id: [16; 8] }),
         pause_cause: PAUSE_CAUSES.get(n).copied(),
         stopped_teams: if n == 0 { vec![stopped_team()] } else { Vec::new() },
+        frequent_reporters: if n == 0 { vec![uid(2)] } else { Vec::new() },
     })
 }
 

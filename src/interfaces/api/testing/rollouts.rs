@@ -3,7 +3,7 @@
 use ampora_fleet::proposal::{MoveRollouts, RolloutMove, Step};
 use ampora_fleet::records::{AgentUpdate, ConfigStatus};
 use ampora_ids::InstanceUid;
-use ampora_rollouts::census::Censuses;
+use ampora_rollouts::census::{Censuses, OwnerReports};
 use ampora_rollouts::overlays::OverlayPlanner;
 use ampora_rollouts::planner::{Now, plan};
 
@@ -19,7 +19,7 @@ impl TestApp {
     /// Like [`Self::plan_rollouts`], for a planner that has worked since this time.
     pub(crate) fn plan_rollouts_since(&self, planning_since: ampora_time::FleetTime) {
         let (fleet, now) = (self.memory.view().fleet, self.memory.now());
-        let mut censuses = Censuses::new(&fleet, now.fleet_time, [].into());
+        let mut censuses = Censuses::new(&fleet, now.fleet_time, OwnerReports::default(), &[].into());
         fleet.agents(None).for_each(|agent| censuses.add(agent));
         let now = Now { fleet_time: now.fleet_time, wall_time: Some(now.wall_time), planning_since };
         let moves = censuses.finish().filter_map(|census| plan(&census, fleet.rollout_rules(), now).rollout_move);
@@ -45,9 +45,12 @@ impl TestApp {
         self.apply(MoveRollouts { moves: vec![step] }.into());
     }
 
-    /// Opens a stage or batch that covers all members of a group.
+    /// Opens a stage that covers all members of a group.
     pub(crate) fn open_to_all(&self, group: &str, size: u32) {
-        self.take_step(group, Step::Open { threshold: u64::MAX, named: Vec::new(), size });
+        self.take_step(
+            group,
+            Step::Open { threshold: u64::MAX, named: Vec::new(), size, frequent_reporters: Vec::new() },
+        );
     }
 
     /// Adds a file to the package `NAME@VERSION`, without its content.

@@ -29,7 +29,7 @@ use crate::records::{
 use crate::rows::Row;
 
 /// The step that opens a stage for all agents, unless the stage has a selector.
-const OPEN: Step = Step::Open { threshold: u64::MAX, named: Vec::new(), size: 4 };
+const OPEN: Step = Step::Open { threshold: u64::MAX, named: Vec::new(), size: 4, frequent_reporters: Vec::new() };
 
 /// The step with which the gate for failures stops a rollout.
 const STOP: Step = Step::Stop { gate: Gate::Failed, agents: 3 };

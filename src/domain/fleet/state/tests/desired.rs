@@ -98,7 +98,12 @@ fn raising_the_threshold_moves_more_agents_to_the_next_version() {
     let mut previous = agents_on_next(&log);
     assert_eq!(previous, [0_u64; 0]);
     for quarters in 1..=4_u64 {
-        assert!(log.step(Step::Open { threshold: quarters * (u64::MAX / 4), named: Vec::new(), size: 100 }));
+        assert!(log.step(Step::Open {
+            threshold: quarters * (u64::MAX / 4),
+            named: Vec::new(),
+            size: 100,
+            frequent_reporters: Vec::new()
+        }));
         let current = agents_on_next(&log);
         assert!(previous.iter().all(|n| current.contains(n)), "no agent returns to the old version");
         let expected = usize::try_from(agents * quarters / 4).unwrap();

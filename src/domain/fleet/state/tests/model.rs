@@ -18,7 +18,7 @@ use crate::proposal::{
     ByOperator, EndedPart, ExpandDispatch, ExpectedResourceVersion, ForgetAgent, IncidentStep, MoveDispatch,
     ProposerKind, SetMemberRole, TransferLeader, TrimAudit, UnderLease,
 };
-use crate::records::{AgentRecord, Delivery};
+use crate::records::{AgentRecord, Delivery, Gate, Rollout};
 use crate::rows::{Row, RowKey};
 use crate::state::limits::ROWS_MAX;
 use crate::state::sizes::record_bytes;
@@ -101,11 +101,11 @@ fn check_collectors(fleet: &Fleet) {
 fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
     match entry.proposal.inner() {
         Proposal::MoveRollouts(_) => {
-            let events = before.open_rollouts().filter(|old| {
+            let events = before.rollouts(None).filter(|old| {
                 let new = after.rollout(old.id).unwrap();
                 let has_opened_stage = new.staged_plan().is_some() && new.stages.len() > old.stages.len();
                 let has_stopped = new.gate != old.gate || new.stopped_teams != old.stopped_teams;
-                new.state != old.state || has_stopped || has_opened_stage
+                new.state != old.state || has_stopped || has_opened_stage || has_reverted(before, after, new)
             });
             events.count()
         }
@@ -126,6 +126,18 @@ fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
         }
         _ => 0,
     }
+}
+
+/// Returns `true` if the rollout has reverted an agent between the two fleets.
+fn has_reverted(before: &Fleet, after: &Fleet, rollout: &Rollout) -> bool {
+    let is_reverted = |agent: &AgentRecord| {
+        agent.attempt().and_then(|attempt| attempt.failure.as_ref()).is_some_and(|failure| failure.gate == Gate::Data)
+    };
+    before
+        .agents
+        .values()
+        .filter(|old| !is_reverted(old))
+        .any(|old| after.agents.get(&old.uid).is_some_and(|new| is_reverted(new) && rollout.revert_of(new).is_some()))
 }
 
 /// Checks `audit_contiguous`: an operator's entry leaves an audit record if and only if it changes or reads something.

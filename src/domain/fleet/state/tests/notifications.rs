@@ -68,7 +68,7 @@ fn every_turn_of_a_rollout_is_announced_once() {
     let start = Some(Start { plan: Some(canary_plan(GateAction::RollBack)) });
     let assign = Assign::version("edge", Some(2));
     log.change(Edit::PutGroup(PutGroup { name: "g".into(), assign, start, ..PutGroup::default() })).unwrap();
-    let open = Step::Open { threshold: u64::MAX, named: Vec::new(), size: 2 };
+    let open = Step::Open { threshold: u64::MAX, named: Vec::new(), size: 2, frequent_reporters: Vec::new() };
     assert!([open, Step::Soak, Step::Pass].into_iter().all(|step| log.step(step)));
     for command in [RolloutCommand::Pause, RolloutCommand::Pause, RolloutCommand::Resume] {
         log.steer(command).unwrap();

@@ -175,7 +175,10 @@ async fn a_stage_without_a_member_that_takes_the_collector_gets_one() {
     both["configuration"] = json!({"name": "edge"});
     both["plan"] = json!({"stages": [{"percent": 5, "soak_seconds": 86_400}, {"percent": 100}]});
     site.app.set_group("prod", both).await;
-    site.app.take_step("prod", Step::Open { threshold: 0, named: vec![site.agents[1]], size: 1 });
+    site.app.take_step(
+        "prod",
+        Step::Open { threshold: 0, named: vec![site.agents[1]], size: 1, frequent_reporters: Vec::new() },
+    );
     site.wait();
     assert_eq!(site.app.desired_version(site.agents[0]).as_deref(), Some("edge@2"));
     assert_eq!(

@@ -2,10 +2,15 @@
 
 use super::*;
 use crate::records::StageState;
-use crate::state::limits::{FAILED_STEP, ROLLOUT_MOVES_MAX, STAGE_NAMED_MAX};
+use crate::state::limits::{FAILED_STEP, FREQUENT_REPORTERS_MAX, ROLLOUT_MOVES_MAX, STAGE_NAMED_MAX};
 
 fn open_for(agents: &[u64]) -> Step {
-    Step::Open { threshold: 0, named: agents.iter().copied().map(uid).collect(), size: 2 }
+    Step::Open {
+        threshold: 0,
+        named: agents.iter().copied().map(uid).collect(),
+        size: 2,
+        frequent_reporters: Vec::new(),
+    }
 }
 
 /// Asserts that no step can extend the rollout beyond the first stage.
@@ -31,7 +36,7 @@ fn a_step_is_ignored_if_the_rollout_has_changed_since_it_was_planned() {
 }
 
 #[test]
-fn batches_cover_their_named_agents_and_never_shrink() {
+fn stages_cover_their_named_agents_and_never_shrink() {
     let mut log = Log::settled();
     log.assign(2, PlanPreset::SlowStart);
     log.step(open_for(&[3, 1]));
@@ -41,20 +46,27 @@ fn batches_cover_their_named_agents_and_never_shrink() {
     for (step, expected) in
         [(open_for(&[3]), [2, 2, 2, 1]), (open_for(&[]), [2, 2, 2, 1]), (OPEN, [2; 4]), (open_for(&[]), [2; 4])]
     {
-        assert!(!log.step(step.clone()), "the batch is still open");
+        assert!(!log.step(step.clone()), "the stage is still open");
         log.steer(PROMOTE).unwrap();
         assert!(!log.step(Step::Replace(Vec::new())) && log.step(step));
         assert_eq!(log.desired(), expected);
     }
-    assert_eq!(log.newest().stages.len(), 2, "closed batches are merged");
+    assert_eq!(log.newest().stages.len(), 5);
 }
 
 #[test]
 fn moves_are_limited() {
     let mut log = Log::offering();
-    let steps = [open_for(&[1; STAGE_NAMED_MAX + 1]), Step::MarkFailed(vec![uid(1); FAILED_STEP + 1])];
-    let [named, failed] = steps.map(|step| vec![log.plan_step(step)]);
-    for moves in [named, failed, vec![log.plan_step(Step::Soak); ROLLOUT_MOVES_MAX + 1]] {
+    let frequent_reporters = vec![uid(1); FREQUENT_REPORTERS_MAX + 1];
+    let steps = [
+        open_for(&[1; STAGE_NAMED_MAX + 1]),
+        Step::Open { threshold: 0, named: Vec::new(), size: 0, frequent_reporters },
+        Step::MarkFailed(vec![uid(1); FAILED_STEP + 1]),
+        Step::OfferAgain(vec![uid(1); FAILED_STEP + 1]),
+    ];
+    let too_large = steps.map(|step| vec![log.plan_step(step)]);
+    let too_many = vec![log.plan_step(Step::Soak); ROLLOUT_MOVES_MAX + 1];
+    for moves in too_large.into_iter().chain([too_many]) {
         assert!(matches!(log.outcome(MoveRollouts { moves }.into()), Outcome::Rejected(Rejection::TooLarge(_))));
     }
 }

@@ -272,7 +272,7 @@ fn a_group_inherits_no_blocked_revision_from_a_group_of_another_team() {
     let mut log = Log::with_teams();
     log.as_team("web", Edit::PutGroup(PutGroup { plan_preset: Some(PlanPreset::SlowStart), ..own_group("web", 3) }))
         .unwrap();
-    let open = Step::Open { threshold: u64::MAX, named: Vec::new(), size: 1 };
+    let open = Step::Open { threshold: u64::MAX, named: Vec::new(), size: 1, frequent_reporters: Vec::new() };
     assert!(log.step(open) && log.step(Step::Stop { gate: Gate::Failed, agents: 1 }) && log.step(Step::End));
     log.as_team("web", delete_group("web")).unwrap();
     assert_eq!(log.fleet.blocked_revisions("web").len(), 1);

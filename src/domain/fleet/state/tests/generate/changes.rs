@@ -2,16 +2,17 @@
 //!
 //! The large strategies are boxed, because their nested values would overflow the stack of a test.
 
+use ampora_flow::{Cause, Loss, MeasuredLoss, Signal};
 use ampora_ids::ChangeRequestId;
 
 use super::*;
 use crate::proposal::{
-    Answer, Arrival, Change, DecideRequest, DeleteConfiguration, EndedPart, MoveOverlays, MoveRollouts,
+    Answer, Arrival, Change, DecideRequest, DeleteConfiguration, EndedPart, LosingAgent, MoveOverlays, MoveRollouts,
     PutRolloutRules, Rendered, RequestChange, RolloutCommand, RolloutMove, StageEdits, Start, Step,
 };
 use crate::records::{
     Approval, ChangeSummary, ExpectedDrop, Gate, GateAction, LabelUse, LayerSource, Part, PersonName, Progress,
-    RolloutRules, StagedPlan, StoppedTeam, TemporaryPart, Variables,
+    RevertOutcome, RolloutRules, StagedPlan, StoppedTeam, TemporaryPart, Variables,
 };
 use crate::state::tests::changes::canary_plan;
 
@@ -219,12 +220,33 @@ pub(in crate::state::tests) fn reports() -> impl Strategy<Value = Proposal> {
     vec(one, 1..4).prop_map(|ops| batch(NODE, Epoch(1), 0, ops)).boxed()
 }
 
+/// Generates the steps that revert the agents 0 to 2, note the outcomes, and offer them the revision again.
+fn revert_step() -> impl Strategy<Value = Step> {
+    let member = || (0..3_u64).prop_map(uid);
+    let losing = (member(), number(), option::of(text())).prop_map(|(uid, offered_at, component)| {
+        let loss = Loss { signal: Signal::Logs, cause: Cause::Failing, component, destination: None };
+        let loss = MeasuredLoss { loss, received_per_minute: 600, sent_per_minute: 0 };
+        LosingAgent { uid, offered_at: ampora_time::FleetTime::from_ms(offered_at), loss }
+    });
+    let outcome =
+        prop::sample::select(vec![RevertOutcome::Recovered, RevertOutcome::Persisted, RevertOutcome::Unknown]);
+    prop_oneof![
+        2 => vec(losing, 0..4).prop_map(Step::Revert),
+        1 => vec((member(), outcome), 0..4).prop_map(Step::NoteOutcomes),
+        1 => vec(member(), 0..4).prop_map(Step::OfferAgain),
+    ]
+    .boxed()
+}
+
 /// Generates the proposals with which nodes drive rollouts and temporary parts.
 pub(in crate::state::tests) fn rollouts() -> impl Strategy<Value = Proposal> {
     let agents = || vec(agent(), 0..4);
     let step = prop_oneof![
         1 => option::of(number().prop_map(WallTime::from_ms)).prop_map(Step::Hold),
-        3 => (any::<u64>(), agents(), any::<u32>()).prop_map(|(threshold, named, size)| Step::Open { threshold, named, size }),
+        3 => (any::<u64>(), agents(), any::<u32>(), agents()).prop_map(|(threshold, named, size, frequent_reporters)| {
+            Step::Open { threshold, named, size, frequent_reporters }
+        }),
+        4 => revert_step(),
         1 => agents().prop_map(Step::Replace),
         1 => agents().prop_map(Step::MarkFailed),
         2 => (prop::sample::select(&Gate::ALL[..]), any::<u32>()).prop_map(|(gate, agents)| Step::Stop { gate, agents }),
@@ -235,7 +257,7 @@ pub(in crate::state::tests) fn rollouts() -> impl Strategy<Value = Proposal> {
             let (spec, at) = (ampora_ids::RevisionSpecId([0; 16]), ampora_time::FleetTime::from_ms(at.into()));
             Step::StopTeam(StoppedTeam { team, spec, gate: None, reason, is_returned, at, kept: None })
         }),
-        8 => prop::sample::select(vec![Step::Soak, Step::Suspend, Step::Pass, Step::Settle, Step::End]),
+        9 => prop::sample::select(vec![Step::Soak, Step::Suspend, Step::Pass, Step::Settle, Step::End, Step::Continue]),
     ];
     let one_move =
         (number(), number(), 0..2_u32, option::weighted(0.9, step)).prop_map(|(id, resource_version, count, step)| {

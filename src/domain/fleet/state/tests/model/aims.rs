@@ -1,7 +1,7 @@
 //! Rewrites randomly generated proposals so that they refer to objects that exist in the fleet and are not rejected.
 
 use super::*;
-use crate::proposal::Change;
+use crate::proposal::{Change, Step};
 use crate::records::Part;
 
 /// Sets the proposal's epoch to the node's current one, and each mark's fence to that of the agent's session.
@@ -66,12 +66,22 @@ fn aim_report(uid: InstanceUid, update: &mut AgentUpdate, fleet: &Fleet) {
     }
 }
 
-/// Makes a change or a move refer to an open rollout and a stored configuration, and an answer to the newest request.
+/// Makes a change refer to an open rollout and a stored configuration, a move to an open or watched rollout, and an
+/// answer to the newest request.
 pub(super) fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
     let mut open = fleet.open_rollouts();
     if let Proposal::MoveRollouts(proposal) = proposal {
-        for (it, open) in proposal.moves.iter_mut().zip(open) {
-            (it.rollout, it.resource_version, it.failures_seen) = (open.id, open.resource_version, open.failures_seen);
+        let watched = fleet.groups(None).filter_map(|group| fleet.watched_rollout(group, fleet.meta().fleet_time));
+        for (planned, rollout) in proposal.moves.iter_mut().zip(open.chain(watched)) {
+            planned.rollout = rollout.id;
+            planned.resource_version = rollout.resource_version;
+            planned.failures_seen = rollout.failures_seen;
+            if let Some(Step::Revert(agents)) = &mut planned.step {
+                for losing in agents {
+                    let attempt = fleet.agent_record(losing.uid).and_then(|agent| agent.attempt());
+                    losing.offered_at = attempt.map_or(losing.offered_at, |attempt| attempt.offered_at);
+                }
+            }
         }
     } else if let Proposal::DecideRequest(decision) = proposal {
         decision.id = fleet.change_requests(None).next().map_or(decision.id, |newest| newest.id);

@@ -84,7 +84,10 @@ async fn a_summary_has_the_names_of_its_group_although_another_has_the_same_file
 async fn rows_of_agents_tell_two_revisions_of_one_version_apart() {
     let node = Watched::new().await;
     node.app.set_group("prod", json!({"flow": "off", "plan": "slow-start"})).await;
-    node.app.take_step("prod", Step::Open { threshold: 0, named: vec![node.agents[0]], size: 1 });
+    node.app.take_step(
+        "prod",
+        Step::Open { threshold: 0, named: vec![node.agents[0]], size: 1, frequent_reporters: Vec::new() },
+    );
     let configs = node.column("/agents?fields=row&limit=2", "config").await;
     assert_eq!(Vec::from_iter(configs.iter().map(|it| it["revision_number"].clone())), [2, 1]);
 }
