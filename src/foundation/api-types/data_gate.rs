@@ -32,9 +32,9 @@ named_enum! {
         Suspect = "suspect",
         /// The new revision delivers its data.
         Ok = "ok",
-        /// The new revision loses data, and the old one does not.
+        /// An agent on the new revision loses data, and nothing else explains that.
         Losing = "losing",
-        /// Both revisions lose data, so neither is blamed.
+        /// Data is lost in a way that looks like an outage, so the revision is not blamed.
         Backend = "backend",
         /// The agents receive too little data for a verdict.
         TooLittleTraffic = "too_little_traffic",

@@ -37,7 +37,7 @@ endpoints! {
 named_enum! {
     /// A built-in plan.
     PlanPreset {
-        /// Ten agents first, doubling as they confirm.
+        /// An agent of each kind first, then a tenth, half and all of the group.
         SlowStart = "slow-start",
         /// All agents at once.
         AllAtOnce = "all-at-once",
@@ -319,7 +319,7 @@ pub struct Group {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warnings: Option<Vec<String>>,
-    /// The progress of a slow start, which offers a revision to growing batches of agents.
+    /// The progress of a slow start, which offers a revision in growing stages.
     pub slow_start: Option<SlowStartBatch>,
     /// Only with the query parameter `region`: the name of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -392,7 +392,7 @@ pub struct RunningRevision {
     pub version: u32,
 }
 
-/// The current batch of a slow start.
+/// The progress of a slow start, up to its current stage.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct SlowStartBatch {
     /// The number of agents that may receive the revision so far.

@@ -50,7 +50,7 @@ named_enum! {
         Paused = "paused",
         /// Agents are returning to the previous revision.
         RollingBack = "rolling_back",
-        /// The group runs the revision.
+        /// The group runs the revision. For a day, a gate can still roll it back.
         Succeeded = "succeeded",
         /// Every connected agent runs what it ran before.
         RolledBack = "rolled_back",
@@ -142,8 +142,9 @@ pub struct Rollout {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub effect: Option<Effect>,
+    /// Null while the rollout is open, also when a gate rolls it back after its success.
     pub ended_at: Option<String>,
-    /// The errors that agents reported, most frequent first.
+    /// The errors that agents reported, and the losses for which agents were reverted, most frequent first.
     pub failures: Vec<RolloutFailure>,
     /// The group's previous revision.
     pub from: Option<RevisionRef>,
@@ -190,8 +191,8 @@ pub struct Rollout {
 }
 
 named_enum! {
-    /// `slow-start` begins with ten agents and doubles that number as they confirm. `all-at-once` reaches all agents
-    /// immediately. `staged` follows `stages`.
+    /// `slow-start` begins with an agent of each kind, and goes on to a tenth, half and all of the group. `all-at-once`
+    /// reaches all agents immediately. `staged` follows `stages`.
     RolloutPlan {
         SlowStart = "slow-start",
         AllAtOnce = "all-at-once",
@@ -232,7 +233,7 @@ pub struct RolloutCounts {
     pub agents: u32,
     /// Agents that confirmed the revision.
     pub up_to_date: u32,
-    /// Agents that reported a failure.
+    /// Agents that reported a failure, or were reverted because they lost data.
     pub failed: u32,
     /// Agents that were sent the revision but did not report a result in time.
     pub silent: u32,
@@ -254,7 +255,7 @@ pub struct StoppedTeam {
     pub team: Option<Arc<str>>,
 }
 
-/// An error that agents reported. Numbers, addresses and identifiers in it may vary by agent.
+/// An error that agents reported, or their loss of data. Numbers, addresses and identifiers in it may vary by agent.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RolloutFailure {
     pub agents: u32,

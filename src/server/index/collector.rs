@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_api_types::packages::{AgentCollector, CollectorState};
-use ampora_fleet::records::{AgentRecord, ClassifiedError, CollectorFile, PackageState, RevisionSpecRef};
+use ampora_fleet::records::{AgentRecord, ClassifiedError, CollectorFile, Gate, PackageState, RevisionSpecRef};
 use ampora_fleet::state::{Desired, Reason};
 use ampora_packaging::Fault;
 
@@ -70,10 +70,10 @@ fn progress(
     }
 }
 
-/// Returns the error with which a revision has failed on the agent.
+/// Returns the error with which a revision has failed on the agent. A revert is none, because the collector did run.
 fn failure<'a>(agent: &'a AgentRecord, spec: Option<&RevisionSpecRef>) -> Option<ClassifiedError<'a>> {
     let attempt = agent.attempt().filter(|attempt| spec.is_some_and(|spec| spec.id == attempt.spec))?;
-    Some(attempt.failure.as_ref()?.error())
+    Some(attempt.failure.as_ref().filter(|failure| failure.gate != Gate::Data)?.error())
 }
 
 /// Says what an operator can do about an error.

@@ -1,7 +1,9 @@
 //! The state of an agent and of its configuration, as pure functions of the replicated fleet and the time.
 
 use ampora_api_types::agents::{AgentState, Condition, ConfigCondition};
-use ampora_fleet::records::{AgentRecord, Attempt, ClassifiedError, ReleaseReason, RevisionSpecRef, SessionRecord};
+use ampora_fleet::records::{
+    AgentRecord, Attempt, ClassifiedError, Gate, ReleaseReason, Revert, RevisionSpecRef, SessionRecord,
+};
 use ampora_fleet::state::{Desired, Fleet, Reason};
 use ampora_ids::NodeId;
 use ampora_time::{FleetTime, WallTime};
@@ -173,6 +175,12 @@ pub fn config_error<'a>(
     let download_error = || record.download_error(version?);
     let reported = ClassifiedError { text: &record.config.error, class: record.config.error_class };
     failure.map(|failure| failure.error()).or_else(download_error).unwrap_or(reported)
+}
+
+/// Returns the revert that has ended the agent's latest attempt, if that attempt failed by losing data.
+pub fn revert_of_attempt(record: &AgentRecord) -> Option<&Revert> {
+    let failure = record.attempt()?.failure.as_ref()?;
+    if failure.gate == Gate::Data { record.rollout_history.revert.as_deref() } else { None }
 }
 
 /// Returns `true` if the agent keeps the revision of a withdrawn rollout, because there is nothing else to offer it and

@@ -30,8 +30,8 @@ closed_enum! {
 closed_enum! {
     /// Whether an agent runs the configuration of its group, or why it does not. The worst comes first.
     ConfigCondition {
-        /// The revision of the group failed on the agent, which is then offered its rollback target. Or the rollback
-        /// failed, or the agent has failed to store the collector.
+        /// The revision of the group failed or lost data on the agent, which is then offered its rollback target. Or the
+        /// rollback failed, or the agent has failed to store the collector.
         Failed = "failed",
         /// The agent is not offered the revision of its group, because that failed on too many agents.
         RevisionBlocked = "revision_blocked",
@@ -114,6 +114,8 @@ named_enum! {
         InvalidFiles = "invalid_files",
         /// The collector has exited or was not healthy in time, and only its log on the host says why.
         SeeCollectorLog = "see_collector_log",
+        /// The agent was reverted because it lost data on the revision of its group. The error says where.
+        Reverted = "reverted",
     }
 }
 

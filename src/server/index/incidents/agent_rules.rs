@@ -14,6 +14,7 @@ use ampora_time::WallTime;
 use super::wording::{describe_affected, quoted, sentences};
 use super::{ActiveAlert, AlertContext, agent_count, rollouts, sorted_groups};
 use crate::index::{IndexedAgent, error_filter, message_pattern};
+use crate::state::revert_of_attempt;
 
 /// The maximum number of these alerts in one team. Further agents get one alert for each rule, whatever their errors.
 const TEAM_ALERTS_MAX: usize = 20;
@@ -127,6 +128,13 @@ impl AgentAlertRule {
     }
 }
 
+/// Returns `true` if an agent was reverted for lost data, and has not failed to apply any configuration.
+fn is_only_reverted(agent: &IndexedAgent) -> bool {
+    let has_failed_to_return =
+        agent.assignment.desired.as_ref().is_some_and(|spec| agent.record.has_failed_to_apply(spec));
+    agent.assignment.has_failed && revert_of_attempt(&agent.record).is_some() && !has_failed_to_return
+}
+
 /// The rule and the error pattern that the agents of one alert share.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Trouble {
@@ -143,7 +151,9 @@ pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
     for &agent in &context.survey.troubled {
         let Some(position) = RULES.iter().position(|rule| (rule.applies)(agent)) else { continue };
         let rule = &RULES[position];
-        if rule.is_explained(&context.index.fleet, agent) {
+        if rule.is_explained(&context.index.fleet, agent)
+            || rule.code == AlertCode::ConfigFailed && is_only_reverted(agent)
+        {
             continue;
         }
         let error = if rule.is_reported() { agent.error() } else { None };

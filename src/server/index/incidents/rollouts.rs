@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::sentences::{agents, number};
-use ampora_fleet::records::{Alert, AlertCode, BlockedRevision, Cause, Group, RevisionSpecRef, Rollout, RolloutState};
+use ampora_fleet::records::{
+    Alert, AlertCode, BlockedRevision, Cause, GateAction, Group, RevisionSpecRef, Rollout, RolloutState,
+};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Verdict;
 use ampora_time::WallTime;
@@ -130,9 +132,11 @@ fn paused_alert(context: &AlertContext<'_>, rollout: &Rollout) -> Option<Alert> 
         since: rollout.changed_at,
         ..of_spec(group, &rollout.to, AlertCode::RolloutPaused)
     };
-    // The agents that have the revision keep it during a pause, and so go on losing data.
+    // Unless they were reverted, the agents that have the revision keep it during a pause, and so go on losing data.
     let Some(judgment) = rollout.progress.data.as_ref().map(|check| &check.judgment) else { return Some(paused) };
-    if judgment.verdict != Verdict::Losing {
+    let are_reverted =
+        rollout.on_gate() == GateAction::RollBack && !is_losing && counts.failed >= judgment.new.losing.max(1);
+    if judgment.verdict != Verdict::Losing || are_reverted {
         return Some(paused);
     }
     let Some(loss) = &judgment.loss else { return Some(paused) };

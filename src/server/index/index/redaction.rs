@@ -51,6 +51,14 @@ pub(super) fn redact_record(record: &AgentRecord, previous: Option<&AgentRecord>
     {
         failure.message = arc_str(&failure.message);
     }
+    if record.rollout_history.revert.is_some()
+        && let Some(revert) = &mut Arc::make_mut(rollout_history).revert
+    {
+        let loss = &mut Arc::make_mut(revert).loss.loss;
+        for name in loss.component.iter_mut().chain(&mut loss.destination) {
+            *name = arc_str(name);
+        }
+    }
     (redacted != *record).then(|| Arc::new(redacted))
 }
 

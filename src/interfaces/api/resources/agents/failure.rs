@@ -7,7 +7,7 @@ use ampora_fleet::records::{AgentRecord, ErrorClass, ErrorFact, Gate, Health, Un
 use ampora_fleet::state::{Desired, Reason, SIGNAL_TEXT};
 use ampora_ids::InstanceUid;
 use ampora_index::collector::remedy;
-use ampora_index::state::{config_error, runs_expired_part, withheld};
+use ampora_index::state::{config_error, revert_of_attempt, runs_expired_part, withheld};
 use ampora_packaging::Fault;
 
 /// The hint for errors that do not include the collector's log.
@@ -35,7 +35,11 @@ fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String 
     let attempt = if desired.has_failed() { record.attempt() } else { None };
     let class = config_error_class(record, desired);
     let is_unexplained = record.config.error.is_empty() && !needs_collector_log(class);
+    let revert = if desired.has_failed() { revert_of_attempt(record) } else { None };
     let cause = match attempt.and_then(|attempt| attempt.failure.as_ref()) {
+        Some(_) if let Some(revert) = revert => {
+            format!("reverted because it lost data: {}", ampora_redact::text(&revert.loss.loss.to_string()))
+        }
         Some(failure) if failure.gate == Gate::Unhealthy => {
             "the agent was unhealthy for too long or too often with this configuration".to_owned()
         }
@@ -52,7 +56,11 @@ fn failure_hint(record: &AgentRecord, desired: &Desired, error: &str) -> String 
         }
         None => String::new(),
     };
-    format!("{cause}{rollback_target} (assign a corrected version, or try again with `ampora agents push {uid}`)")
+    let may_get_second_try = revert.is_some_and(|revert| revert.first_outcome.is_none());
+    let second_try = if may_get_second_try { "the rollout may try once more by itself; otherwise " } else { "" };
+    format!(
+        "{cause}{rollback_target} ({second_try}assign a corrected version, or try again with `ampora agents push {uid}`)"
+    )
 }
 
 fn config_error_class(record: &AgentRecord, desired: &Desired) -> ErrorClass {
@@ -86,6 +94,9 @@ fn needs_collector_log(class: ErrorClass) -> bool {
 
 /// Returns the code for the error of a configuration that failed on an agent.
 pub(super) fn failure_code(record: &AgentRecord, desired: &Desired) -> Option<ConfigErrorCode> {
+    if desired.has_failed() && revert_of_attempt(record).is_some() {
+        return Some(ConfigErrorCode::Reverted);
+    }
     let failure = record.attempt().and_then(|attempt| attempt.failure.as_ref());
     let was_unhealthy = desired.has_failed() && failure.is_some_and(|failure| failure.gate == Gate::Unhealthy);
     (!was_unhealthy && needs_collector_log(config_error_class(record, desired)))

@@ -75,7 +75,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         admitted_teams: group.admitted_teams.clone(),
         variables: group.variables.clone(),
         warnings: None,
-        slow_start: latest.and_then(|latest| current_batch(latest)),
+        slow_start: latest.and_then(|latest| slow_start_body(latest)),
         region: None,
     };
     redacted_for(body, role)
@@ -109,16 +109,16 @@ fn running_revision(revision: RevisionRef, agents: usize) -> RunningRevision {
     RunningRevision { agents, hash, name, parts, revision_number, version }
 }
 
-/// Returns the current batch, if a slow start is in progress.
-fn current_batch(rollout: &Rollout) -> Option<SlowStartBatch> {
+/// Returns the progress of a slow start that is under way.
+fn slow_start_body(rollout: &Rollout) -> Option<SlowStartBatch> {
     if rollout.plan != RolloutPlan::SlowStart || !rollout.is_under_way() {
         return None;
     }
-    let batch = rollout.stages.last()?;
+    let current = rollout.stages.last()?;
     Some(SlowStartBatch {
-        agents: rollout.stages.iter().map(|batch| batch.size).fold(0, u32::saturating_add),
+        agents: rollout.stages.iter().map(|stage| stage.size).fold(0, u32::saturating_add),
         failed: rollout.progress.counts.failed_or_unhealthy() as usize,
-        opened_at: rfc3339(batch.opened_at),
+        opened_at: rfc3339(current.opened_at),
     })
 }
 

@@ -246,6 +246,9 @@ fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
         Obstacle::CollectorUntried => {
             "no agent runs the new collector yet, because those that the rollout has reached keep their own or are away"
         }
+        Obstacle::Reverted => {
+            "agents were reverted because they lost data, and it is not yet known whether the revision is the cause"
+        }
         Obstacle::NoConfirmation => {
             "the version cannot be judged, because the members end before they confirm any version"
         }

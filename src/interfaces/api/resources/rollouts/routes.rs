@@ -51,7 +51,7 @@ fn routes() -> Vec<Route> {
             .errors(&[Code::SecretRevoked]),
         describe_command(Route::write(PROMOTE_ROLLOUT, OPERATOR, promote))
             .description(
-                "Ends the current stage, or batch of slow start. The next one opens at once, or when the change \
+                "Ends the current stage, also one of slow start. The next one opens at once, or when the change \
                  window opens. Before the first stage, removes `start_at`.",
             )
             .errors(&[Code::GateExceeded, Code::RolloutPaused, Code::RolloutSettled]),

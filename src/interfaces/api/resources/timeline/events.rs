@@ -50,9 +50,23 @@ fn kind_of(action: AuditAction) -> EventKind {
     match action {
         SessionCreate | SessionDelete | SessionLink | SessionRefuse | SampleRead | SampleSave | SampleSaveRaw
         | AgentReadRaw | ConfigurationReadRaw | BackupDownload => EventKind::Access,
-        RolloutCancel | RolloutPause | RolloutPromote | RolloutReplace | RolloutResume | RolloutRollback
-        | RolloutTakeOver | RolloutFailed | RolloutGatePaused | RolloutRolledBack | RolloutStageOpened
-        | RolloutSucceeded | RolloutTeamStopped | GroupBlock | PartExpired | PartFailed => EventKind::Rollout,
+        RolloutCancel
+        | RolloutPause
+        | RolloutPromote
+        | RolloutReplace
+        | RolloutResume
+        | RolloutRollback
+        | RolloutTakeOver
+        | RolloutFailed
+        | RolloutGatePaused
+        | RolloutRolledBack
+        | RolloutStageOpened
+        | RolloutSucceeded
+        | RolloutTeamStopped
+        | RolloutAgentsReverted
+        | GroupBlock
+        | PartExpired
+        | PartFailed => EventKind::Rollout,
         AgentForget | AgentLabel | AgentResetCredential | AgentRevoke | AgentStreamLogs | DispatchCancel
         | DispatchCreate => EventKind::Agent,
         NodeDemote | NodeJoin | NodePromote | NodeRemove | NodeDown | NodeUp | LeaderTransfer | ClusterRecover
@@ -69,9 +83,13 @@ fn severity_of(action: AuditAction) -> Option<EventSeverity> {
     use AuditAction::*;
     match action {
         NodeDown | RolloutFailed => Some(EventSeverity::Error),
-        ChangePolicies | GroupBlock | PartFailed | RolloutGatePaused | RolloutRolledBack | RolloutTeamStopped => {
-            Some(EventSeverity::Warning)
-        }
+        ChangePolicies
+        | GroupBlock
+        | PartFailed
+        | RolloutAgentsReverted
+        | RolloutGatePaused
+        | RolloutRolledBack
+        | RolloutTeamStopped => Some(EventSeverity::Warning),
         RolloutStageOpened => Some(EventSeverity::Progress),
         _ => None,
     }
@@ -94,6 +112,7 @@ fn about_revision(action: AuditAction, record: &AuditRecord, reason: Option<&str
         AuditAction::GroupBlock => "A gate has blocked",
         AuditAction::RolloutGatePaused => "A gate has paused",
         AuditAction::RolloutTeamStopped => "A gate has kept a team from",
+        AuditAction::RolloutAgentsReverted => "A gate has reverted agents from",
         AuditAction::RolloutSucceeded => "The rollout has succeeded with",
         AuditAction::RolloutRolledBack => "All agents have gone back from",
         AuditAction::RolloutFailed => "Some agents could not go back from",

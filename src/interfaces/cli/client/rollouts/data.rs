@@ -3,6 +3,7 @@
 
 use ampora_api_types::data_gate::{DataCheck, DataSide, DataVerdict, ExpectedDrop};
 use ampora_api_types::flow::Signal;
+use ampora_api_types::rollout_plans::GateAction;
 use ampora_api_types::rollouts::{Gate, Rollout, RolloutState};
 use uuid::Uuid;
 
@@ -49,7 +50,13 @@ pub(super) fn hints(rollout: &Rollout) -> Vec<String> {
         let signal = data.signal?;
         Some(format!("if the drop is intended: `ampora {command} {group} --expect-drop {signal}=PERCENT`"))
     };
+    let are_reverted = rollout.on_gate != Some(GateAction::Pause) && rollout.counts.failed >= data.new.losing.max(1);
     match (&rollout.state, &data.verdict) {
+        (RolloutState::Paused, DataVerdict::Losing) if are_reverted => {
+            let back =
+                format!("agents that lost data were reverted: `ampora rollouts rollback {id}` returns all others");
+            [back].into_iter().chain(expect_drop_hint("groups put")).collect()
+        }
         (RolloutState::Paused, DataVerdict::Losing) if data.old.active == 0 && !data.may_be_intended => {
             vec![format!("check the backend first: `ampora rollouts rollback {id}` discards the queues in memory")]
         }

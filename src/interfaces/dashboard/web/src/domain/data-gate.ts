@@ -15,7 +15,7 @@ const VERDICTS: Record<DataCheck['verdict'], Judgement> = {
   suspect: { label: 'Data may be lost', tone: 'warn' },
   ok: { label: 'Data arrives', tone: 'ok' },
   losing: { label: 'Data is lost', tone: 'bad' },
-  backend: { label: 'Both revisions lose data', tone: 'warn' },
+  backend: { label: 'An outage seems to lose data', tone: 'warn' },
   cannot_be_judged: { label: 'Data cannot be judged', tone: 'off' },
   too_little_traffic: { label: 'Too little data to judge', tone: 'off' },
   not_reporting: { label: 'Data is not reported', tone: 'off' },

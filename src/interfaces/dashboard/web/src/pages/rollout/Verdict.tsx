@@ -16,6 +16,8 @@ import classes from './RolloutPage.module.css'
 function consequenceOf(rollout: Rollout, { verdict, old, may_be_intended }: DataCheck) {
   const { state, gates, to } = rollout
   if (!isOpen({ state }) || state === 'rolling_back') return undefined
+  if (verdict === 'losing' && state !== 'paused' && rollout.on_gate !== 'pause')
+    return 'An agent that loses data is reverted, if it has a revision to return to.'
   if (verdict === 'backend' || (verdict === 'losing' && !old.active && !may_be_intended))
     return 'A rollback would restart the collectors and drop the data that they have queued.'
   if (verdict === 'losing') return `The agents on ${revisionName(to)} keep it until you roll back.`
