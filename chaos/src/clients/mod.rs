@@ -19,7 +19,7 @@ use crate::invariants::Oracle;
 use crate::rng::Rng;
 use crate::trace::Trace;
 
-/// Number of agents. It exceeds the ten agents that a slow-start rollout reaches first.
+/// Number of agents. It exceeds the agents that the first stage of slow start may reach.
 pub const AGENTS: usize = 24;
 
 /// State that all clients share.

@@ -1,9 +1,9 @@
-//! The invariant `bad_change_contained`: with slow start (a rollout in growing batches), a version that fails on every
-//! agent reaches at most the first batch.
+//! The invariant `bad_change_contained`: with slow start (a rollout in growing stages), a version that fails on every
+//! agent reaches at most the first stage.
 //!
 //! The check counts the configurations that agents actually receive, not those that the replicated state records. The
-//! first batch has ten agents. The rollout continues only when agents confirm the version, and no agent confirms a
-//! version that fails everywhere.
+//! first stage has three agents, and replaces those that leave. The rollout continues only when agents confirm the
+//! version, and no agent confirms a version that fails everywhere.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ use ampora_ids::InstanceUid;
 use super::Instruction;
 use crate::trace::Trace;
 
-/// Size of the first batch of slow start.
-const FIRST_BATCH: usize = 10;
+/// The most agents that the first stage of slow start may reach, with its replacements.
+const FIRST_STAGE_MAX: usize = 10;
 
 /// Failing versions, and the agents that received them.
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ impl Check {
             return;
         }
         let reached = self.reached.iter().filter(|(bad, _)| bad == hash).count();
-        if reached > FIRST_BATCH {
+        if reached > FIRST_STAGE_MAX {
             trace.violation(
                 "bad_change_contained",
                 format_args!("{reached} agents received a version that fails everywhere"),

@@ -51,9 +51,9 @@ pub(crate) const ROWS: &[Row] = &[
     row!(311, "derived", "Configurations are sent to many agents at a limited rate.", c_311_slow_start),
 ];
 
-/// Slow start first offers the configuration to ten agents, and doubles that number once they have confirmed it.
+/// Slow start first offers the configuration to three agents, and to about half and then all as they confirm it.
 fn c_311_slow_start() {
-    // On a shared server, each batch would wait for the changes and rollouts of all other tests.
+    // On a shared server, each stage would wait for the changes and rollouts of all other tests.
     let server = Server::start(&[]);
     let label = messages::name();
     let mut agents: Vec<_> =
@@ -72,8 +72,8 @@ fn c_311_slow_start() {
     });
     server.put_group_with(&label, &group);
     let mut offered = BTreeSet::new();
-    for window in [10, 20, 25] {
-        eventually("the next batch", || {
+    for window in [3, 13, 25] {
+        eventually("the next stage", || {
             for (number, agent) in agents.iter_mut().enumerate() {
                 let messages = agent.drain();
                 if messages.iter().any(|message| message.remote_config.is_some()) {
