@@ -133,11 +133,8 @@ fn has_reverted(before: &Fleet, after: &Fleet, rollout: &Rollout) -> bool {
     let is_reverted = |agent: &AgentRecord| {
         agent.attempt().and_then(|attempt| attempt.failure.as_ref()).is_some_and(|failure| failure.gate == Gate::Data)
     };
-    before
-        .agents
-        .values()
-        .filter(|old| !is_reverted(old))
-        .any(|old| after.agents.get(&old.uid).is_some_and(|new| is_reverted(new) && rollout.revert_of(new).is_some()))
+    let mut reverted = after.agent_records(None).filter(|new| is_reverted(new) && rollout.revert_of(new).is_some());
+    reverted.any(|new| before.agent_record(new.uid).is_some_and(|old| !is_reverted(old)))
 }
 
 /// Checks `audit_contiguous`: an operator's entry leaves an audit record if and only if it changes or reads something.
