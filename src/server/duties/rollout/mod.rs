@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_agents::flow::Flow;
-use ampora_fleet::proposal::{MoveRollouts, RolloutMove};
+use ampora_fleet::proposal::{MoveRollouts, RolloutMove, Step};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::ROLLOUT_MOVES_MAX;
 use ampora_rollouts::census::{Census, Censuses, OwnerReports};
@@ -142,6 +142,20 @@ async fn take_census(fleet: &Fleet, mut censuses: Censuses<'_>) -> Vec<Census> {
     censuses.finish().collect()
 }
 
+/// Redacts the names in the losses of a revert, as the errors of agents are before they enter the Raft log. The audit
+/// quotes them, and cannot be redacted afterwards.
+fn with_redacted_losses(mut rollout_move: RolloutMove) -> RolloutMove {
+    if let Some(Step::Revert(agents)) = &mut rollout_move.step {
+        for agent in agents {
+            let loss = &mut agent.loss.loss;
+            for name in loss.component.iter_mut().chain(&mut loss.destination) {
+                *name = ampora_redact::arc_str(name);
+            }
+        }
+    }
+    rollout_move
+}
+
 impl RolloutTask {
     /// Plans all rollouts and proposes their moves. Returns the fleet time of the next check.
     async fn move_rollouts(&mut self, fleet: &Fleet, censuses: Vec<Census>, now: FleetTime) -> Option<FleetTime> {
@@ -151,7 +165,7 @@ impl RolloutTask {
         for census in censuses {
             let decision = plan(&census, fleet.rollout_rules(), time);
             self.watch.note(&census, &decision);
-            moves.extend(decision.rollout_move);
+            moves.extend(decision.rollout_move.map(with_redacted_losses));
             checks.extend(decision.check_at);
         }
         if moves.iter().any(|rollout_move| rollout_move.step.is_none()) {
