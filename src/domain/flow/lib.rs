@@ -34,7 +34,7 @@ pub use self::{
     export::{Export, Kind, MAX_COMPONENTS, MAX_NAME_BYTES, Reading},
     gate::{
         AfterRevert, AgentVerdict, Assessment, CROSS_CHECK_AGENTS, Canary, Change, Comparison, Difference, Evidence,
-        Figures, Judgment, MeasuredLoss, SignalFigures, Verdict, needs_comparison,
+        FREQUENT_INTERVAL_MS, Figures, Judgment, MeasuredLoss, SignalFigures, Verdict, needs_comparison,
     },
     hour::AgentPoint,
     loss::{Cause, Loss},

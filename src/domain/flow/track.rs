@@ -26,7 +26,7 @@ const PINNED_PAST_MS: u64 = 60_000;
 /// The most cores that a collector can use.
 const MAX_CORES: f64 = 4096.0;
 /// A process with a shorter interval between its exports is also followed in whole minutes.
-const FREQUENT_INTERVAL_MS: u64 = 30_000;
+const SHORT_INTERVAL_MS: u64 = 30_000;
 /// The shortest time that counts as such a minute.
 const MINUTE_MIN_MS: u64 = 55_000;
 
@@ -160,7 +160,10 @@ impl Track {
         if self.process.components.iter().any(|component| component.activity & 1 == 1) {
             self.busy_ms = self.busy_ms.saturating_add(self.process.lengths_ms[0]);
         }
-        self.interval_ms = self.process.usual_length_ms().unwrap_or(self.interval_ms);
+        self.interval_ms = self.process.usual_length_ms().unwrap_or_else(|| {
+            // A new process may export less often than the one before.
+            self.interval_ms.max(self.process.lengths_ms[0].min(DEFAULT_INTERVAL_MS))
+        });
         let delta = Window::latest(&self.process, &self.wiring).delta();
         let point = AgentPoint {
             at: now,
@@ -182,7 +185,7 @@ impl Track {
                 let length_ms = std::mem::take(&mut minutes.pending_ms);
                 minutes.process.advance(&export.readings, Some(length_ms));
             }
-        } else if elapsed_ms < FREQUENT_INTERVAL_MS {
+        } else if elapsed_ms < SHORT_INTERVAL_MS {
             let mut minutes = Minutes::default();
             if elapsed_ms == export.at.ms_since(export.start) {
                 // The interval began with the process, whose counters were zero then.

@@ -39,6 +39,11 @@ impl<'a> Control<'a> {
         self.0.iter().filter(|agent| holds(agent)).count() * 2 > self.0.len()
     }
 
+    /// Returns whether more than half of the agents report, and show no loss of a signal.
+    pub(super) fn mostly_works(self, signal: Signal) -> bool {
+        self.mostly(|agent| agent.is_fresh() && !suffers(agent, signal))
+    }
+
     /// Returns the current share of exported items among the agents that deliver a signal.
     pub(super) fn usual_share(self, signal: Signal) -> Option<UsualShare> {
         let delivering = self.reporting().filter(|agent| !suffers(agent, signal));
@@ -96,6 +101,7 @@ impl<'a> Control<'a> {
     fn rate_of_delivery(self, loss: &Loss, lasted_ms: u64) -> Rate {
         let signal = loss.signal;
         let mut suffering = 0;
+        let mut lagging = 0;
         let mut delivering = [0; 2];
         for evidence in self.reporting() {
             let process = &evidence.process;
@@ -104,6 +110,7 @@ impl<'a> Control<'a> {
                 && Case::of_control(evidence, evidence.baseline(), signal).may_have_backlog();
             let suffers = lags || suffers(evidence, signal);
             suffering += u32::from(suffers);
+            lagging += u32::from(lags);
             // If the old release has the same exporter, only that exporter speaks for its backend.
             let same = loss.component.as_ref().and_then(|id| process.find(Kind::Exporter, signal, id));
             let same = same.filter(|_| ![Cause::Refusing, Cause::Filtered].contains(&loss.cause));
@@ -117,7 +124,8 @@ impl<'a> Control<'a> {
         // Agents export at different moments. A delivery in the latest interval shows that no outage began with the
         // loss, and one in the interval before shows that none has just ended.
         let working = delivering[0].min(delivering[1]);
-        Rate::among(suffering, suffering + working)
+        // A backlog takes minutes to show, so the other agents may be about to have it too.
+        Rate::among(suffering, suffering + if lagging * 2 >= working { 0 } else { working })
     }
 
     fn rate_at_source(self, loss: &Loss, kind: Kind) -> Rate {

@@ -15,6 +15,8 @@ use crate::{
 
 /// The time between exports, unless the operator has changed it.
 pub(crate) const DEFAULT_INTERVAL_MS: u64 = 60_000;
+/// The time between the exports of the agents that a rollout asks for frequent metrics.
+pub const FREQUENT_INTERVAL_MS: u64 = 10_000;
 /// Fewer items in an interval are no evidence.
 pub(super) const MIN_ITEMS: u64 = 10;
 /// An agent was idle if it counted nothing in these intervals, the last eight.
@@ -192,7 +194,7 @@ fn lasted_in(process: &Process, loss: &Loss) -> u64 {
     let in_all_intervals = match loss.cause {
         Cause::Failing | Cause::Refusing => process.loss(loss.signal, 2, SUFFERING_PERCENT).is_some(),
         Cause::Stuck => process.of(Kind::Exporter, loss.signal).any(is_silent),
-        Cause::Backlog => false,
+        Cause::Backlog => true,
         // No outage of a backend looks like these under irregular traffic.
         Cause::Filtered | Cause::Missing | Cause::Silent | Cause::Fallen | Cause::Unmade => return u64::MAX,
     };

@@ -33,7 +33,7 @@ use self::{
     observation::{Expectations, Observation},
 };
 pub use self::{
-    evidence::Evidence,
+    evidence::{Evidence, FREQUENT_INTERVAL_MS},
     judgment::{Figures, Judgment, SignalFigures, Verdict},
     revert::{AfterRevert, MeasuredLoss},
 };

@@ -3,7 +3,7 @@
 use super::{
     Canary, Change,
     control::{Control, UsualShare},
-    evidence::{Evidence, Past, overdue_ms},
+    evidence::{DEFAULT_INTERVAL_MS, Evidence, FREQUENT_INTERVAL_MS, Past, overdue_ms},
     finding::{Case, Finding},
 };
 use crate::{
@@ -70,8 +70,12 @@ impl<'a> Expectations<'a> {
         if canary.intervals() > 0 && evidence.is_fresh() {
             return Observation::Exported(Box::new(PerSignal::from_fn(|signal| self.finding(canary, signal))));
         }
+        // An agent that has reported often may have the usual interval with the new revision.
+        let is_interval_known = evidence.restarted || evidence.interval_ms < FREQUENT_INTERVAL_MS / 2;
+        let interval_ms =
+            if is_interval_known { evidence.interval_ms } else { evidence.interval_ms.max(DEFAULT_INTERVAL_MS) };
         let is_overdue = !evidence.is_fresh()
-            && canary.confirmed_ms_ago.is_some_and(|confirmed_ms| confirmed_ms >= overdue_ms(evidence.interval_ms));
+            && canary.confirmed_ms_ago.is_some_and(|confirmed_ms| confirmed_ms >= overdue_ms(interval_ms));
         if is_overdue && (evidence.past.is_some() || evidence.restarted) {
             Observation::Stopped
         } else if evidence.past.is_some() || evidence.is_fresh() || evidence.is_awaited() {

@@ -186,11 +186,11 @@ impl<'a> Summary<'a> {
     /// Concludes about canaries that all lost data before the offer. The stage waits only if most other agents lose it
     /// too, or one faulty host could hold every rollout.
     fn on_excused_loss(&self, loss: &Loss) -> Conclusion {
-        let control = Control(self.comparison.control);
-        if !control.mostly(|agent| agent.is_fresh() && !agent.suffered_before(loss.signal)) {
+        if !Control(self.comparison.control).mostly_works(loss.signal) {
             return Conclusion::outage(loss);
         }
-        let text = format!("The data cannot be judged: the agents on the new revision lost data before it too: {loss}.");
+        let text =
+            format!("The data cannot be judged: the agents on the new revision lost data before it too: {loss}.");
         Conclusion::without_loss(Verdict::CannotBeJudged, text)
     }
 

@@ -27,9 +27,6 @@ use crate::reverts::RevertPlanner;
 /// The longest time for which the gate waits for a clear verdict on an agent. An exporter retries for as long.
 pub(crate) const PATIENCE_MS: u64 = 300_000;
 
-/// The time between the exports of the agents that a rollout asks for frequent metrics.
-pub const FREQUENT_INTERVAL_MS: u64 = 10_000;
-
 /// The time for which a stage waits for each of its chosen agents, which is two exports at the usual interval.
 const STAGE_WAIT_MS: u64 = 130_000;
 

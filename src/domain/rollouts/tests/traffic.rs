@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 use ampora_collector::topology::Topology;
 use ampora_fleet::records::{AgentRecord, Offer, Rollout};
 use ampora_fleet::state::Fleet;
-use ampora_flow::{Difference, Export, Track};
+use ampora_flow::{Difference, Export, FREQUENT_INTERVAL_MS, Track};
 use ampora_test_pipelines::{Config, Edit, Outage, Pipeline, Process, Weather};
 use ampora_time::{FleetTime, WallTime};
 use rand::Rng;
@@ -14,7 +14,7 @@ use rand::rngs::SmallRng;
 
 use super::world::World;
 use crate::census::Census;
-use crate::data_gate::{DataReading, DataSample, FREQUENT_INTERVAL_MS, Measurements, Readings};
+use crate::data_gate::{DataReading, DataSample, Measurements, Readings};
 use crate::watch;
 
 /// The traffic of all collectors, and the memory of the task.

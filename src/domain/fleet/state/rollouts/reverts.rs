@@ -92,7 +92,8 @@ impl Fleet {
             gate: Gate::Data,
             hash: before.hash_of(&rollout.to),
             at: cx.fleet_time,
-            message: truncate_bytes(&format!("reverted because it lost data: {}", losing.loss.loss), DETAIL_BYTES_MAX).into(),
+            message: truncate_bytes(&format!("reverted because it lost data: {}", losing.loss.loss), DETAIL_BYTES_MAX)
+                .into(),
             error_class: ErrorClass::default(),
         }));
         history.revert = Some(Arc::new(Revert {
