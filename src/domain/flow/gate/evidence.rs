@@ -138,6 +138,17 @@ impl Evidence {
         })
     }
 
+    /// Returns `true` if a receiver that was dry got at least half of its past items before the latest export.
+    pub(super) fn has_source_returned(&self, loss: &Loss) -> bool {
+        let has_returned = || {
+            let id = loss.component.as_ref().filter(|_| loss.cause.source() == Some(Kind::Receiver))?;
+            let past = self.past.as_ref()?;
+            let expected = past.expected(past.find(Kind::Receiver, loss.signal, id)?, self.process.lengths_ms[0]);
+            Some(f64::from(self.process.find(Kind::Receiver, loss.signal, id)?.steps[0].passed) * 2.0 >= expected)
+        };
+        has_returned().unwrap_or(false)
+    }
+
     /// Returns the items per minute that the agent accepted before other agents could hand senders over to it; `None` if
     /// that rate was too irregular to show a gain. It is zero if the agent's own senders have left at its restart.
     pub(super) fn accepted_before_gain(&self, signal: Signal) -> Option<u64> {

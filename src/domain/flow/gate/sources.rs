@@ -44,8 +44,9 @@ impl<'a> Case<'a> {
                 now.map_or(0, |now| u64::from(now.steps[interval].passed) + u64::from(now.steps[interval].dropped))
             };
             let remaining = (items(interval) + self.added_input(past, interval)) as f64;
-            let is_silent = now.is_none() && self.has_no_new_receiver(past);
-            let has_fallen = process.seen_intervals <= YOUNG_INTERVALS
+            let is_young = process.seen_intervals <= YOUNG_INTERVALS;
+            let is_silent = is_young && now.is_none() && self.has_no_new_receiver(past);
+            let has_fallen = is_young
                 && remaining * factor < expected(earlier)
                 && expected(earlier) >= MIN_ITEMS as f64
                 && process.is_even(0..interval + 1, |it| items(it) + self.added_input(past, it));
