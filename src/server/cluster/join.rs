@@ -97,7 +97,8 @@ pub struct JoiningNode {
 /// Requests to join the cluster, trying `first_address` before the addresses in the token.
 ///
 /// Temporary failures are retried until `retry_for` has elapsed. If the token is unknown, the request is retried once,
-/// because the token may not have replicated to all members yet.
+/// because the token may not have replicated to all members yet. After a temporary failure, an unknown token counts as
+/// temporary too: a member that is starting accepts connections before it has read the tokens.
 ///
 /// # Errors
 /// Fails if no member is reachable or the cluster refuses.
@@ -110,21 +111,37 @@ pub async fn request_join(
     let token_key = token.derive_holder_key()?;
     let started = SystemClock.micros();
     let mut backoff = BACKOFF_INITIAL;
-    let mut attempts = 0;
+    let mut failures = Failures::default();
     loop {
         let response = try_members(token, &token_key, first_address, joining_node).await;
-        attempts += 1;
         let Err(error @ (JoinError::Unreachable { .. } | JoinError::UnknownToken { .. })) = response else {
             return response;
         };
-        let is_temporary = matches!(error, JoinError::Unreachable { is_temporary: true, .. });
-        let must_give_up = !is_temporary || SystemClock.elapsed(started) >= retry_for;
-        if attempts > 1 && must_give_up {
+        if failures.is_final(&error, SystemClock.elapsed(started) < retry_for) {
             return Err(error);
         }
         tracing::warn!(%error, again_in_seconds = backoff.as_secs(), "could not join the cluster yet");
         tokio::time::sleep(backoff).await;
         backoff = backoff.saturating_mul(2).min(BACKOFF_MAX);
+    }
+}
+
+/// The failures of a request to join so far.
+#[derive(Default)]
+struct Failures {
+    count: u32,
+    /// Whether one of them was temporary, as when the members are down.
+    had_temporary: bool,
+}
+
+impl Failures {
+    /// Counts a failure, and returns `true` if the request must not be tried again.
+    fn is_final(&mut self, error: &JoinError, has_time_left: bool) -> bool {
+        let is_temporary = matches!(error, JoinError::Unreachable { is_temporary: true, .. })
+            || self.had_temporary && matches!(error, JoinError::UnknownToken { .. });
+        self.count += 1;
+        self.had_temporary |= is_temporary;
+        self.count > 1 && !(is_temporary && has_time_left)
     }
 }
 
@@ -230,5 +247,30 @@ pub(super) fn join_request(joining_node: &JoiningNode) -> JoinRequest {
         version: env!("CARGO_PKG_VERSION").into(),
         level: Feature::newest_level(),
         wanted: joining_node.requested_id,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn unknown_token() -> JoinError {
+        JoinError::UnknownToken { text: String::new() }
+    }
+
+    #[test]
+    fn an_unknown_token_is_tried_twice() {
+        let mut failures = Failures::default();
+        assert!(!failures.is_final(&unknown_token(), true));
+        assert!(failures.is_final(&unknown_token(), true));
+    }
+
+    #[test]
+    fn a_member_that_was_down_gets_time_to_read_its_tokens() {
+        let mut failures = Failures::default();
+        assert!(!failures.is_final(&JoinError::Unreachable { text: String::new(), is_temporary: true }, true));
+        assert!(!failures.is_final(&unknown_token(), true));
+        assert!(!failures.is_final(&unknown_token(), true));
+        assert!(failures.is_final(&unknown_token(), false));
     }
 }
