@@ -193,7 +193,8 @@ impl Collector {
 }
 
 impl World {
-    /// Lets every collector work for a second, and takes the readings that are due. Returns `true` if there are any.
+    /// Lets every collector work for a second, and takes the readings that are due. Returns `true` if the planner has
+    /// news.
     pub(super) fn run_collectors(&mut self) -> bool {
         let now = self.wall_time_in(0);
         let traffic = &self.traffic;
@@ -228,7 +229,26 @@ impl World {
         if self.traffic.has_long_connections {
             self.move_senders(&restarted);
         }
-        self.take_readings()
+        let has_other_queues = self.traffic.measures_loss && self.note_stuck_queues();
+        self.take_readings() || has_other_queues
+    }
+
+    /// Marks the agents whose stuck queue the open rollout would discard without repairing the exporter. Returns `true`
+    /// if they are others than before.
+    fn note_stuck_queues(&mut self) -> bool {
+        let now = self.wall_time_in(0);
+        let Some(open) = self.fleet.open_rollouts().next() else { return false };
+        let new_config = self.traffic.config(open.to.hash.0[0]);
+        let mut has_changed = false;
+        for agent in &mut self.agents {
+            let Some(Collector { track, running: Some(launch), .. }) = &agent.collector else { continue };
+            let is_stuck = track.stuck_exporters(now).any(|exporter| {
+                !topology(launch.config).alters_exporter(&topology(new_config), &BTreeSet::new(), exporter)
+            });
+            has_changed |= agent.is_stuck != is_stuck;
+            agent.is_stuck = is_stuck;
+        }
+        has_changed
     }
 
     /// Divides the traffic of the collectors that restart among the others. If all restart, it stays where it is.

@@ -14,8 +14,8 @@ use crate::tests::{Flaw, put};
 const LOSS_SECONDS: u64 = 600;
 
 /// After this time, no agent should be harmed any more. The seconds until `END_SECONDS` show whether one is.
-const CHECK_SECONDS: u64 = 750;
-const END_SECONDS: u64 = 900;
+const CHECK_SECONDS: u64 = 1_800;
+const END_SECONDS: u64 = 2_000;
 
 /// An agent that lacks fewer items in that time has only rounded them differently.
 const LOST_ITEMS_MIN: u64 = 10;
