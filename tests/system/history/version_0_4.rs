@@ -100,9 +100,11 @@ fn agents_keep_their_credentials_and_are_offered_the_same_files_under_the_same_h
     for agent in &mut agents {
         let name = agent.name.clone();
         // Any offer would restart a collector.
-        eventually(&format!("{name} is connected"), || {
+        eventually(&format!("{name} is connected, and its report has reached the log"), || {
             assert_eq!(agent.poll(&node).unwrap().remote_config, None, "{name}");
-            node.agent(&agent.uid).owner_node.is_some()
+            let stored = node.agent(&agent.uid);
+            // After a restore, nothing is desired for an agent until it has said what it runs.
+            stored.owner_node.is_some() && stored.config.desired_hash.is_some()
         });
         assert_eq!(agent.poll(&node).unwrap().remote_config, None, "{name}");
         // These have refused the blocked revision, and have gone back.
