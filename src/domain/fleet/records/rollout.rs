@@ -441,6 +441,12 @@ impl RolloutRules {
     pub fn unhealthy_limit_ms(self) -> u64 {
         self.confirm_timeout_ms.min(30_000)
     }
+
+    /// How long the data of the first stage of slow start is judged at least: a minute, or a shorter timeout. Frequent
+    /// metrics clear an agent sooner than a collector that runs out of memory fails.
+    pub fn first_stage_min_ms(self) -> u64 {
+        self.confirm_timeout_ms.min(60_000)
+    }
 }
 
 impl Default for RolloutRules {

@@ -104,7 +104,9 @@ impl<'a> Expectations<'a> {
         let may_hide_dry_source = self.change.difference.touches(signal);
         match (&by_export, &by_minute) {
             (Finding::Loses(loss), _) if is_counted(loss) => by_export,
-            (_, Finding::Loses(loss) | Finding::Suspect(loss)) if evidence.has_source_returned(loss) => Finding::Waiting,
+            (_, Finding::Loses(loss) | Finding::Suspect(loss)) if evidence.has_source_returned(loss) => {
+                Finding::Waiting
+            }
             (_, Finding::Loses(_)) => by_minute,
             (Finding::Suspect(loss), _) if is_counted(loss) => by_export,
             (_, Finding::Suspect(_)) => by_minute,

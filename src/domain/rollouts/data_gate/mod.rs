@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_fleet::proposal::{LosingAgent, Step};
-use ampora_fleet::records::{DataCheck, Gate, GateAction, Obstacle, Rollout};
+use ampora_fleet::records::{DataCheck, Gate, GateAction, Obstacle, Rollout, RolloutPlan, RolloutRules};
 use ampora_flow::{AfterRevert, AgentVerdict, Verdict};
 use ampora_ids::{InstanceUid, RolloutId};
 use ampora_time::FleetTime;
@@ -29,10 +29,6 @@ pub(crate) const PATIENCE_MS: u64 = 300_000;
 
 /// The time for which a stage waits for each of its chosen agents, which is two exports at the usual interval.
 const STAGE_WAIT_MS: u64 = 130_000;
-
-/// The shortest time for which the first stage is judged. Frequent metrics clear an agent sooner than a collector that
-/// runs out of memory fails.
-const FIRST_STAGE_MIN_MS: u64 = 60_000;
 
 /// The age at which the stored figures are replaced although the verdict is the same.
 const STORED_AGE_MS: u64 = 30_000;
@@ -178,8 +174,9 @@ impl<'a> DataGate<'a> {
     }
 
     /// Returns the reason why the current stage may not pass, or why the rollout may not end after the last one.
-    pub(crate) fn obstacle(&self) -> Option<Obstacle> {
+    pub(crate) fn obstacle(&self, rules: RolloutRules) -> Option<Obstacle> {
         let rollout = self.rollout;
+        let is_first_default_stage = rollout.plan == RolloutPlan::SlowStart && rollout.stages.len() == 1;
         let requires_data = rollout.gates().requires_data && rollout.settled_at.is_none();
         let Some(reading) = self.reading else {
             // The last known obstacle stays on display until the next reading.
@@ -189,7 +186,7 @@ impl<'a> DataGate<'a> {
         let check = reading.check.as_ref()?;
         let is_doubt_overdue = check.doubted_since.is_some_and(|since| check.at_fleet >= since + PATIENCE_MS);
         let is_in_doubt = match check.judgment.verdict {
-            Verdict::Ok if rollout.stages.len() == 1 && reading.waited_ms < FIRST_STAGE_MIN_MS => {
+            Verdict::Ok if is_first_default_stage && reading.waited_ms < rules.first_stage_min_ms() => {
                 return Some(Obstacle::NoVerdict);
             }
             Verdict::Ok => false,

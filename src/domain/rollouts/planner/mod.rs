@@ -410,7 +410,7 @@ impl<'a> Planner<'a> {
         } else if can_stop && self.are_departures_spreading() || self.quiet_at().is_some_and(|at| self.now < at) {
             Next::Blocked(Obstacle::Departures)
         } else {
-            self.data_gate.obstacle().map_or(Next::Take(step), Next::Blocked)
+            self.data_gate.obstacle(self.rules).map_or(Next::Take(step), Next::Blocked)
         }
     }
 
