@@ -159,6 +159,11 @@ impl<'a> RevertPlanner<'a> {
             || self.waiting_for_second_try().next().is_some()
     }
 
+    /// Returns `true` if members that do not have the revision yet must go on waiting for it.
+    pub(crate) fn withhold_revision(self) -> bool {
+        self.are_undecided() || self.will_revert()
+    }
+
     /// Returns `true` if an agent loses data, and will be reverted unless the loss turns out to have another cause.
     pub(crate) fn will_revert(self) -> bool {
         self.losing().any(|losing| self.may_go_at_once(losing) || self.may_go_first(losing))

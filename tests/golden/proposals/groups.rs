@@ -114,6 +114,7 @@ pub(super) fn proposals() -> Vec<Proposal> {
             (uid(3), RevertOutcome::Unknown),
         ]),
         Step::OfferAgain(vec![uid(2)]),
+        Step::ResumeOffers(Some("shop".into())),
     ];
     let idle = RolloutMove {
         rollout: ROLLOUT,

@@ -317,6 +317,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         pause_cause: PAUSE_CAUSES.get(n).copied(),
         stopped_teams: if n == 0 { vec![stopped_team()] } else { Vec::new() },
         frequent_reporters: if n == 0 { vec![uid(2)] } else { Vec::new() },
+        withheld_from: if n == 0 { vec![None, Some("shop".into())] } else { Vec::new() },
     })
 }
 

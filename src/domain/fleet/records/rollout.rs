@@ -93,6 +93,10 @@ pub struct Rollout {
     /// [`crate::state::limits::FREQUENT_REPORTERS_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub frequent_reporters: Vec<InstanceUid>,
+    /// The teams in which it is open whether the revision has made an agent lose data. Their members that do not have it
+    /// yet, such as new pods, get the previous one. At most [`crate::state::limits::STOPPED_TEAMS_MAX`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub withheld_from: Vec<Option<Arc<str>>>,
 }
 
 /// The cause of a pause. New variants must be added at the end.

@@ -10,6 +10,8 @@ mod stages;
 mod stops;
 mod teams;
 
+use std::sync::Arc;
+
 use ampora_comparison::Answer;
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::proposal::{RolloutMove, Step};
@@ -99,6 +101,12 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
     let teams = Teams::of(&planner, now);
     let mut progress = planner.progress();
     let (hold, schedule_check) = check_schedule(rollout, now);
+    let withholds = |team: &Option<Arc<str>>| match &teams {
+        Some(teams) => teams.withhold_revision(team.as_ref()),
+        None => planner.data_gate.reverts.withhold_revision(),
+    };
+    let hold =
+        hold.or_else(|| rollout.withheld_from.iter().find(|team| !withholds(team)).cloned().map(Step::ResumeOffers));
     let next = if let Some(teams) = &teams {
         teams.urgent().or(hold).map_or_else(|| teams.advance(), Next::Take)
     } else if rollout.is_rolling_back() {

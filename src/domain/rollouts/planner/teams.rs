@@ -4,6 +4,8 @@
 //! step that would stop or pause the rollout only stops the team, until several teams agree. A step forward needs all
 //! teams that have agents in the stage, and a team that keeps the others waiting is stopped.
 
+use std::sync::Arc;
+
 use ampora_fleet::proposal::Step;
 use ampora_fleet::records::{
     BlockedRevision, Gate, GateAction, NO_REASON, Obstacle, PauseCause, RolloutState, StageState, StoppedTeam,
@@ -149,6 +151,12 @@ impl<'a> Teams<'a> {
         };
         let judged = self.teams.iter().filter(|team| gravity(team).is_some());
         self.objector().or_else(|| judged.max_by_key(gravity)).map_or(self.whole, |team| &team.planner)
+    }
+
+    /// Returns `true` if the members of a team that do not have the revision yet must go on waiting for it.
+    pub(super) fn withhold_revision(&self, name: Option<&Arc<str>>) -> bool {
+        let team = self.teams.iter().find(|team| team.planner.census.team.as_ref() == name);
+        team.is_some_and(|team| team.planner.data_gate.reverts.withhold_revision())
     }
 
     fn objector(&self) -> Option<&Team<'a>> {

@@ -65,14 +65,22 @@ const PAUSED: (RolloutState, Option<Gate>, Option<Verdict>) =
 #[test]
 fn every_stage_waits_for_its_data() {
     let mut world = rolling(None, plan([canaries(0), percent(75, 0), percent(100, 0)]));
-    for (agents, seconds) in [(2, 60..70), (3, 20..30)] {
+    for agents in [2, 3] {
         world.run(10);
         assert_eq!((world.running(2), world.rollout("prod").progress.obstacle), (agents, Some(Obstacle::NoVerdict)));
         let waited = 10 + world.run_until(60, "the next stage opens", |world| world.running(2) > agents);
-        assert!(seconds.contains(&waited), "{waited}");
+        assert!((20..30).contains(&waited), "{waited}");
     }
     world.finish();
     assert_eq!(status(&world), SUCCEEDED);
+}
+
+#[test]
+fn the_first_stage_of_slow_start_lasts_a_minute() {
+    let mut world = reporting(0, 4);
+    world.edit(put("prod").version(2));
+    let waited = world.run_until(90, "the second stage opens", |world| world.running(2) > 2);
+    assert!((60..70).contains(&waited), "{waited}");
 }
 
 #[test]
@@ -143,7 +151,7 @@ fn a_pause_of_the_data_gate_does_not_keep_other_gates_from_rolling_back() {
 
 #[test]
 fn a_backend_that_is_down_for_all_holds_the_stage_until_it_is_back() {
-    let mut world = rolling(None, canaries_first(0));
+    let mut world = rolling(None, canaries_first(60));
     world.run(30);
     world.traffic.outage = Some(Outage::Rejecting);
     let offers = world.offers();

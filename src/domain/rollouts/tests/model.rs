@@ -2,8 +2,10 @@
 //! complete the rollout of a good release.
 #![expect(clippy::wildcard_enum_match_arm, reason = "an action is either a change, or handled by `perform`")]
 
+use ampora_fleet::outcome::Rejection;
 use ampora_fleet::proposal::{Change, DeleteConfiguration, PutGroup};
 use ampora_fleet::records::Stage;
+use ampora_test_pipelines::{Edit as Edited, Outage};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use proptest::{collection, option, sample};
@@ -13,6 +15,7 @@ use super::operator::Put;
 use super::referee::COMPLETED;
 use super::world::VERSIONS;
 use super::*;
+use crate::impact::Impact;
 
 const GROUPS: &[&str] = &["a", "b", "c"];
 const SELECTORS: &[&str] = &["env=a", "env=b", "env=a,canary=yes", "canary=yes", "*"];
@@ -20,6 +23,9 @@ const LABELS: &[&str] = &["env=a", "env=a", "env=a,canary=yes", "env=b", "env=b,
 
 /// The version for the end, which is not used before.
 const GOOD: u8 = VERSIONS;
+
+/// The version whose data the backend rejects.
+const LOSES_DATA: u8 = 3;
 
 #[derive(Clone, Copy, Debug)]
 enum Plan {
@@ -46,12 +52,28 @@ enum Action {
     Assign(&'static str, u8),
     Unassign(&'static str),
     Hurry(&'static str, u8),
-    Start { group: &'static str, version: u8, plan: Plan, replaces: bool },
+    Start {
+        group: &'static str,
+        version: u8,
+        plan: Plan,
+        replaces: bool,
+    },
     SetVariable(&'static str, u8),
     Select(&'static str, &'static str),
-    Apply { groups: Vec<Declaration>, prunes: bool },
-    Rename { from: &'static str, to: &'static str, version: Option<u8> },
-    Split { from: &'static str, to: &'static str, version: u8 },
+    Apply {
+        groups: Vec<Declaration>,
+        prunes: bool,
+    },
+    Rename {
+        from: &'static str,
+        to: &'static str,
+        version: Option<u8>,
+    },
+    Split {
+        from: &'static str,
+        to: &'static str,
+        version: u8,
+    },
     Delete(&'static str),
     DeleteVersion(u8),
     RollBackGroup(&'static str, Option<u8>),
@@ -68,6 +90,9 @@ enum Action {
     Sicken(usize, bool),
     Relabel(usize, &'static str),
     Lag(usize, u64),
+    /// The backend fails for all agents, or works again.
+    Outage(Option<Outage>),
+    LocalOutage(usize, Option<Outage>),
 }
 
 #[derive(Clone, Debug)]
@@ -76,6 +101,8 @@ struct Case {
     /// Each action with the seconds that pass after it.
     actions: Vec<(Action, u64)>,
     last_plan: Plan,
+    /// Whether the agents have collectors, and all groups have flow.
+    has_flow: bool,
 }
 
 fn kind() -> impl Strategy<Value = Kind> {
@@ -128,12 +155,27 @@ fn agent_action() -> impl Strategy<Value = Action> {
     ]
 }
 
+fn backend_action() -> impl Strategy<Value = Action> {
+    let outage = || option::of(sample::select(&[Outage::Rejecting, Outage::Unreachable][..]));
+    prop_oneof![
+        outage().prop_map(Action::Outage),
+        (0..12_usize, outage()).prop_map(|(agent, outage)| Action::LocalOutage(agent, outage)),
+    ]
+}
+
 fn case() -> impl Strategy<Value = Case> {
-    let action = prop_oneof![2 => operator_action(), 1 => agent_action()];
+    case_of(prop_oneof![2 => operator_action(), 1 => agent_action()], false)
+}
+
+fn case_with_flow() -> impl Strategy<Value = Case> {
+    case_of(prop_oneof![12 => operator_action(), 6 => agent_action(), 1 => backend_action()], true)
+}
+
+fn case_of(action: impl Strategy<Value = Action>, has_flow: bool) -> impl Strategy<Value = Case> {
     let pause = sample::select(&[0, 1, 2, 5, 10, 40, 70][..]);
     let last_plan = sample::select(&[Plan::SlowStart, Plan::AllAtOnce, Plan::Percentages][..]);
     (collection::vec((kind(), sample::select(LABELS)), 1..9), collection::vec((action, pause), 0..30), last_plan)
-        .prop_map(|(agents, actions, last_plan)| Case { agents, actions, last_plan })
+        .prop_map(move |(agents, actions, last_plan)| Case { agents, actions, last_plan, has_flow })
 }
 
 impl Plan {
@@ -202,6 +244,18 @@ fn change_for(world: &World, action: &Action) -> Option<Change> {
     Some(change)
 }
 
+/// Makes a change. If the agents have collectors, every group that it puts gets flow.
+fn make(world: &mut World, mut change: Change) -> Result<Impact, Rejection> {
+    for edit in &mut change.edits {
+        if let Edit::PutGroup(put) = edit
+            && world.has_collectors
+        {
+            put.flow = Some(true);
+        }
+    }
+    world.change(change)
+}
+
 /// Returns the agents that have not left for good.
 fn living(world: &World) -> Vec<usize> {
     let lives = |index: &usize| world.agents[*index].kind != Kind::Pod || world.agents[*index].leaves_at.is_some();
@@ -230,7 +284,9 @@ fn perform(world: &mut World, backup: &mut World, action: &Action) {
         Action::Sicken(agent, is_sick) => world.set_sick([pick(agent)], is_sick),
         Action::Relabel(agent, labels) if world.agents[pick(agent)].is_present() => world.relabel(pick(agent), labels),
         Action::Lag(agent, seconds) => world.agents[pick(agent)].lag = seconds,
-        _ => drop(change_for(world, action).map(|change| world.change(change))),
+        Action::Outage(outage) => world.traffic.outage = outage,
+        Action::LocalOutage(agent, outage) => world.collector(pick(agent)).outage = outage,
+        _ => drop(change_for(world, action).map(|change| make(world, change))),
     }
 }
 
@@ -244,8 +300,10 @@ fn complete(world: &mut World, plan: Plan) {
     groups.dedup();
     let edits = groups.iter().map(|name| plan.stand(put(name).version(GOOD)).into()).collect();
     let replaces = world.fleet.open_rollouts().map(|open| open.id).collect();
-    world.change(Change { edits, replaces, ..Change::default() }).unwrap();
-    world.run_until(300, COMPLETED, |world| {
+    make(world, Change { edits, replaces, ..Change::default() }).unwrap();
+    // Each of up to four stages may wait 130 s for its data.
+    let seconds_max = 300 + if world.has_collectors { 4 * 130 } else { 0 };
+    world.run_until(seconds_max, COMPLETED, |world| {
         let has_it = |index: usize| world.agents[index].files().is_some_and(|files| files.version == GOOD);
         groups.iter().all(|name| world.rollout(name).state == RolloutState::Succeeded)
             && living(world).into_iter().all(|index| has_it(index) || group_of(world, index).is_none())
@@ -254,6 +312,11 @@ fn complete(world: &mut World, plan: Plan) {
 
 fn play(case: &Case) {
     let mut world = World::new();
+    world.has_collectors = case.has_flow;
+    world.traffic.edits.insert(LOSES_DATA, Edited::Rejected);
+    if !case.actions.iter().any(|(action, _)| matches!(action, Action::Outage(_) | Action::LocalOutage(..))) {
+        world.referee.harmless_versions = (1..=GOOD).filter(|version| *version != LOSES_DATA).collect();
+    }
     world.spoil(4, Flaw::Rejected);
     world.spoil(5, Flaw::CrashLoop);
     for (kind, labels) in &case.agents {
@@ -263,7 +326,8 @@ fn play(case: &Case) {
     world.spoil_on(all.clone().step_by(2), 6, Flaw::UnhealthyFrom(8));
     world.spoil_on(all.clone().step_by(3), 7, Flaw::Rejected);
     world.spoil_on(all.skip(1).step_by(3), 7, Flaw::Hangs);
-    world.apply([put("a").selector("env=a").version(1).into(), put("b").selector("env=b").version(2).into()]);
+    let edits = vec![put("a").selector("env=a").version(1).into(), put("b").selector("env=b").version(2).into()];
+    make(&mut world, Change { edits, ..Change::default() }).unwrap();
     world.run(20);
     let mut backup = world.clone();
     for (action, seconds) in &case.actions {
@@ -272,6 +336,10 @@ fn play(case: &Case) {
     }
     world.referee.note(world.now, "the troubles end");
     world.set_sick(living(&world), false);
+    world.traffic.outage = None;
+    for collector in world.agents.iter_mut().filter_map(|agent| agent.collector.as_mut()) {
+        collector.outage = None;
+    }
     world.connect(living(&world));
     world.run(10);
     // A restore leaves agents with whatever they run.
@@ -294,6 +362,11 @@ proptest! {
 
     #[test]
     fn random_changes_keep_every_promise(case in case()) {
+        play(&case);
+    }
+
+    #[test]
+    fn random_changes_with_flow_keep_every_promise(case in case_with_flow()) {
         play(&case);
     }
 }

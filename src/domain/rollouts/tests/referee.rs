@@ -23,6 +23,7 @@ pub(super) const COMPLETED: &str = "a good release completes";
 pub(super) const STEADY: &str = "an agent's files come to rest";
 pub(super) const EXPLAINED: &str = "the reason why an agent does not get its release is true";
 pub(super) const SPARED: &str = "a rollout reverts an agent at most twice";
+pub(super) const NEEDED: &str = "no agent is reverted from a harmless version while its backend works";
 
 /// How often an agent's files may change without an edit, a step or a move: back to its rollback target, on to the
 /// settled release, and back again if that fails.
@@ -39,6 +40,8 @@ pub(super) struct Referee {
     moved: BTreeMap<InstanceUid, Option<Files>>,
     /// The files that a gate has ever rolled back.
     stopped: BTreeSet<Files>,
+    /// The versions on which no agent loses data, if the test knows them.
+    pub(super) harmless_versions: BTreeSet<u8>,
     events: Vec<String>,
 }
 
@@ -114,6 +117,9 @@ impl Referee {
         account.home = group_of(fleet, agent).map(|group| Arc::clone(&group.name)).or(account.home.take());
         let paused = group_of(fleet, agent).and_then(|it| fleet.open_rollout(&it.name)).filter(|it| it.gate.is_some());
         account.announced.extend(paused.and_then(|it| it.from.as_ref()).map(files));
+        let doubted = group_of(fleet, agent).and_then(|group| self.rollout_with_reverts(fleet, group));
+        let account = self.accounts.entry(agent.uid).or_default();
+        account.announced.extend(doubted.and_then(|rollout| rollout.from.as_ref()).map(files));
         let (group, record) = (group_of(fleet, agent), fleet.agent(agent.uid));
         if let Some((group, record)) = group.zip(record)
             && let Some(stop) = fleet.teams_left_out(group).find(|stop| stop.team.as_ref() == record.team())
@@ -318,7 +324,16 @@ impl Referee {
         }
     }
 
+    /// Returns the latest rollout of a group, if it has reverted an agent.
+    fn rollout_with_reverts<'a>(&self, fleet: &'a Fleet, group: &Group) -> Option<&'a Rollout> {
+        let id = group.rollout.filter(|id| self.accounts.values().any(|account| account.reverted_by.contains(id)))?;
+        fleet.rollout(id).map(Arc::as_ref)
+    }
+
     fn reverted(&mut self, rollout: &Rollout, uid: InstanceUid) {
+        if self.harmless_versions.contains(&files(&rollout.to).version) {
+            self.fail(NEEDED, &name(uid));
+        }
         let account = self.accounts.entry(uid).or_default();
         account.may_return = true;
         account.troubled_by.insert(files(&rollout.to));
@@ -349,7 +364,10 @@ impl Referee {
                 Some(Reason::Unassigned) => assigned.is_none(),
                 Some(Reason::Failed) => is_troubled,
                 Some(Reason::RevisionBlocked) => is_stopped && under_way.is_none() || account.has_stopped_team,
-                Some(Reason::Waiting) => under_way.is_some_and(|it| !is_up_to_date || !is_reached(it)),
+                Some(Reason::Waiting) => {
+                    let doubted = || group.and_then(|group| self.rollout_with_reverts(fleet, group));
+                    under_way.map(Arc::as_ref).or_else(doubted).is_some_and(|it| !is_up_to_date || !is_reached(it))
+                }
                 Some(Reason::Held) => {
                     assigned.is_some() && !is_barred && under_way.is_none_or(|it| it.state == RolloutState::Paused)
                 }

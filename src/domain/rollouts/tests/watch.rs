@@ -86,6 +86,20 @@ fn a_new_agent_that_is_harmed_returns_to_the_previous_revision_of_its_group() {
 }
 
 #[test]
+fn a_new_agent_gets_the_previous_revision_while_reverts_are_undecided() {
+    for (is_harmful, expected) in [(true, &[1][..]), (false, &[1, 2])] {
+        let mut world = at_night(if is_harmful { Edited::DropAll } else { Edited::Nothing }, None);
+        world.collector(0).outages_by_version.insert(2, Outage::Rejecting);
+        dawn(&mut world);
+        world.run_until(300, "an agent is reverted", |world| world.running(1) > 0);
+        let pod = world.join(1, Kind::Supervisor, "env=prod").start;
+        world.run(900);
+        let offers: Vec<_> = world.agents[pod].offers.iter().map(|(_, files)| files.version).collect();
+        assert_eq!(offers, expected);
+    }
+}
+
+#[test]
 fn collectors_that_keep_exiting_after_the_success_roll_the_revision_back() {
     for size in [2, 30] {
         let mut world = prod(0, size);

@@ -373,6 +373,7 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
         // A backup with an open rollout is refused.
         pause_cause: None,
         frequent_reporters: Vec::new(),
+        withheld_from: Vec::new(),
     })
 }
 

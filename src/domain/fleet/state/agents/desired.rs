@@ -145,9 +145,9 @@ impl Fleet {
             Some(Err(_)) | None => self.settled_spec(group, open.map(Arc::as_ref), agent),
         };
 
-        // A gate has paused the settled revision, so members that do not have it yet get the last finished one.
-        let during_pause = if given.is_ok() { open.and_then(|open| self.spec_during_pause(open, agent)) } else { None };
-        if let Some(from) = during_pause.filter(|from| self.stop_for(group, agent, from.id).is_none()) {
+        // While a gate doubts the revision, members that do not have it yet get the last finished one.
+        let previous = if given.is_ok() { self.spec_during_doubt(group, agent) } else { None };
+        if let Some(from) = previous.filter(|from| self.stop_for(group, agent, from.id).is_none()) {
             let reason = self.blocked_assignment(group).map_or(Reason::Waiting, |_| Reason::RevisionBlocked);
             return keep(Some(from), reason, open.map(|open| open.id));
         }
@@ -213,16 +213,21 @@ impl Fleet {
         Err(if is_paused && is_unknown_to_backup && !agent.is_unconfigured() { Reason::Held } else { Reason::Waiting })
     }
 
-    /// Returns the revision that a rollout replaces, if a gate has paused the rollout after its revision had settled,
-    /// and the agent is new or still runs the replaced revision.
-    fn spec_during_pause<'a>(&self, open: &'a Rollout, agent: &AgentRecord) -> Option<&'a RevisionSpecRef> {
-        let from = open.from.as_ref()?;
-        if open.settled_at.is_none() || open.gate.is_none() {
+    /// Returns the revision that the group's latest rollout replaces, if the agent is new or still runs that revision, and
+    /// a gate doubts the new one: it has paused the rollout after the revision had settled, or reverts are undecided.
+    fn spec_during_doubt<'a>(&'a self, group: &Group, agent: &AgentRecord) -> Option<&'a RevisionSpecRef> {
+        let rollout = self.rollouts.get_own_or_teamless(&group.rollout?)?;
+        let is_paused = rollout.is_active() && rollout.settled_at.is_some() && rollout.gate.is_some();
+        let is_current = rollout.is_active()
+            || rollout.state == RolloutState::Succeeded
+                && group.assigned.as_ref().is_some_and(|assigned| assigned.id == rollout.to.id);
+        if !(is_paused || is_current && rollout.is_withheld_from(agent)) {
             return None;
         }
-        let lacks_new_spec = agent.rollout_history.spec.map_or_else(|| !agent.runs(&open.to), |id| id == from.id);
-        let has_tried = agent.attempt().is_some_and(|attempt| open.has_made(attempt));
-        let is_due = from.id != open.to.id && lacks_new_spec && !has_tried;
+        let from = rollout.from.as_ref()?;
+        let lacks_new_spec = agent.rollout_history.spec.map_or_else(|| !agent.runs(&rollout.to), |id| id == from.id);
+        let has_tried = agent.attempt().is_some_and(|attempt| rollout.has_made(attempt));
+        let is_due = from.id != rollout.to.id && lacks_new_spec && !has_tried;
         (is_due && !is_restarted_bridge(agent) && self.check_may_give(agent, from).is_ok()).then_some(from)
     }
 

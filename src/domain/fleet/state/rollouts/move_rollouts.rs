@@ -111,6 +111,8 @@ pub enum Step {
     NoteOutcomes(Vec<(InstanceUid, RevertOutcome)>),
     /// Lets reverted agents get the revision a second time, at most [`FAILED_STEP`].
     OfferAgain(Vec<InstanceUid>),
+    /// Removes a team from [`Rollout::withheld_from`].
+    ResumeOffers(Option<Arc<str>>),
 }
 
 impl Step {
@@ -146,7 +148,11 @@ impl Step {
     #[expect(clippy::wildcard_enum_match_arm, reason = "other steps need an open rollout")]
     fn may_follow_success(&self) -> bool {
         match self {
-            Self::Revert(_) | Self::NoteOutcomes(_) | Self::OfferAgain(_) | Self::Stop { .. } => true,
+            Self::Revert(_)
+            | Self::NoteOutcomes(_)
+            | Self::OfferAgain(_)
+            | Self::ResumeOffers(_)
+            | Self::Stop { .. } => true,
             Self::Halt { may_roll_back, .. } => *may_roll_back,
             Self::StopTeam(stop) => stop.is_returned,
             _ => false,
@@ -252,6 +258,7 @@ impl Fleet {
                     .for_each(|(uid, outcome)| self.note_revert_outcome(cx, &rollout, *uid, *outcome));
             }
             Step::OfferAgain(ref agents) => return agents.iter().for_each(|uid| self.offer_again(cx, &rollout, *uid)),
+            Step::ResumeOffers(ref team) => rollout.withheld_from.retain(|withheld| withheld != team),
             Step::StopTeam(ref stop) => return self.stop_team(cx, rollout, stop),
             Step::MarkFailed(ref agents) => return agents.iter().for_each(|uid| self.fail_if_due(cx, *uid)),
             Step::Hold(until) => {

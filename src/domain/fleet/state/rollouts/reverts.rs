@@ -18,7 +18,7 @@ use crate::records::{
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
-use crate::state::limits::DETAIL_BYTES_MAX;
+use crate::state::limits::{DETAIL_BYTES_MAX, STOPPED_TEAMS_MAX};
 
 /// An agent that loses data on the revision of a rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +33,12 @@ impl Rollout {
     /// Returns the latest revert of an agent, if this rollout made it.
     pub fn revert_of<'a>(&self, agent: &'a AgentRecord) -> Option<&'a Arc<Revert>> {
         agent.rollout_history.revert.as_ref().filter(|revert| revert.rollout == self.id)
+    }
+
+    /// Returns `true` if the agent must wait for the revision until the reverts of its team are decided. The reverted agents
+    /// do not wait, because their second try decides.
+    pub(in crate::state) fn is_withheld_from(&self, agent: &AgentRecord) -> bool {
+        self.withheld_from.iter().any(|team| team.as_ref() == agent.team()) && self.revert_of(agent).is_none()
     }
 
     /// Returns `true` if the agent is asked to export its own metrics more often than once a minute.
@@ -106,6 +112,11 @@ impl Fleet {
             first_outcome,
         }));
         self.put_agent_and_update_rollout(cx, &before, agent);
+        let withheld_from = &mut self.rollouts.get_mut(cx, &rollout.id)?.withheld_from;
+        let team = before.team().cloned();
+        if !withheld_from.contains(&team) && withheld_from.len() < STOPPED_TEAMS_MAX {
+            withheld_from.push(team);
+        }
         Some(())
     }
 

@@ -21,7 +21,7 @@ impl Fleet {
     pub fn watched_rollout(&self, group: &Group, now: FleetTime) -> Option<&Arc<Rollout>> {
         let rollout = self.rollouts.get_own_or_teamless(&group.rollout?)?;
         let is_watched = rollout.state == RolloutState::Succeeded
-            && now < rollout.changed_at_fleet + DATA_WATCH_MS
+            && (now < rollout.changed_at_fleet + DATA_WATCH_MS || !rollout.withheld_from.is_empty())
             && rollout.on_gate() == GateAction::RollBack
             && !rollout.is_group_rollback
             && rollout.from.as_ref().is_some_and(|from| from.id != rollout.to.id)

@@ -253,6 +253,7 @@ pub(in crate::state::tests) fn rollouts() -> impl Strategy<Value = Proposal> {
         1 => (prop::sample::select(&Gate::ALL[..]), text(), any::<bool>())
             .prop_map(|(gate, reason, may_roll_back)| Step::Halt { gate, agents: 1, reason, may_roll_back }),
         1 => text().prop_map(Step::AskToRestart),
+        1 => option::of(name()).prop_map(Step::ResumeOffers),
         1 => (option::of(name()), text(), any::<bool>(), any::<u32>()).prop_map(|(team, reason, is_returned, at)| {
             let (spec, at) = (ampora_ids::RevisionSpecId([0; 16]), ampora_time::FleetTime::from_ms(at.into()));
             Step::StopTeam(StoppedTeam { team, spec, gate: None, reason, is_returned, at, kept: None })
