@@ -21,7 +21,8 @@ pub use crate::state::agents::note_silence::SilenceNote;
 pub use crate::state::approval::decide_request::Answer;
 pub use crate::state::backups::note_access::BackupStep;
 pub use crate::state::changes::{
-    Arrival, Assign, Edit, ExpectedResourceVersion, PutGroup, PutSecret, Rendered, RolloutCommand, SetLabels, Start,
+    Arrival, Assign, Edit, ExpectedResourceVersion, PutGroup, PutSecret, Rendered, RevisionOptions, RolloutCommand,
+    SetLabels, Start,
 };
 pub use crate::state::credentials::issue_credential::EnrollmentGrant;
 pub use crate::state::dispatches::mark_deliveries::{Mark, MarkTo};

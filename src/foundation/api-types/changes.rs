@@ -25,6 +25,8 @@ pub struct ChangeQuery {
     pub skip_plan: Option<String>,
     /// The ids of open rollouts that the change may end together with their plans, separated by commas.
     pub replaces: Option<String>,
+    /// Declares the change one-way. The gates of its rollouts then only pause, and lost data returns no agent.
+    pub one_way: Option<bool>,
     /// The reason for the change, for approvers and the timeline.
     #[param(max_length = 512)]
     pub comment: Option<String>,
@@ -40,6 +42,17 @@ impl ChangeQuery {
     /// Returns whether a dry run is requested.
     pub fn is_dry_run(&self) -> bool {
         self.dry_run == Some(true)
+    }
+
+    /// Returns whether the change is declared one-way.
+    pub fn is_one_way(&self) -> bool {
+        self.one_way == Some(true)
+    }
+
+    /// Declares the change one-way if the request body does.
+    #[must_use]
+    pub fn with_one_way(self, is_one_way: bool) -> Self {
+        Self { one_way: is_one_way.then_some(true).or(self.one_way), ..self }
     }
 
     /// Sets the limit to `max_affected` from the request body, unless the query has a lower limit.

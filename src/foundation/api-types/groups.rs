@@ -156,6 +156,12 @@ pub struct PutGroup {
     /// The data that the change is meant to drop, so that the data gate does not count it as lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_drop: Option<ExpectedDrop>,
+    /// Declares the change one-way. The gates of its rollout then only pause, and lost data returns no agent.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub one_way: bool,
+    /// The revision to which `expected_drop` and `one_way` apply. `POST /apply` needs it for them; `PUT` refuses it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub for_revision: Option<u32>,
     /// The reason to skip the plan. The change follows slow start instead of any plan, and the reason is audited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub skip_plan: Option<String>,

@@ -105,6 +105,9 @@ pub struct NewRollout {
     /// The data that the change is meant to drop, so that the data gate does not count it as lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_drop: Option<ExpectedDrop>,
+    /// Declares the change one-way. The gates of its rollout then only pause, and lost data returns no agent.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub one_way: bool,
     /// The reason to skip the plan. The change follows slow start instead of any plan, and the reason is audited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub skip_plan: Option<String>,
@@ -135,6 +138,7 @@ impl NewRollout {
             window: None,
             replaces: None,
             expected_drop: None,
+            one_way: false,
             skip_plan: None,
             skip_approval: None,
             allow_missing: false,

@@ -165,7 +165,13 @@ pub struct Rollout {
     /// The zero-based index of the stage that opened last.
     pub stage_index: Option<usize>,
     pub gates: Option<RolloutGates>,
+    /// Null without planned stages, unless the rollout is one-way. It is then `pause`, whatever the plan says.
     pub on_gate: Option<GateAction>,
+    /// Why lost data does not roll the group back: the change is declared one-way, a policy refuses the earlier files,
+    /// or the revision has succeeded with a new mask. Omitted otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub one_way_reason: Option<String>,
     /// The gate that paused the rollout or rolled it back.
     pub gate: Option<Gate>,
     pub window: Option<ChangeWindow>,

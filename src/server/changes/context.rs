@@ -8,7 +8,7 @@ use ampora_fleet::proposal::{Entry, Origin, Proposal};
 use ampora_ids::{BodyHash, ConfigHash, NodeId};
 use ampora_index::flow::ClusterFlow;
 use ampora_proto::config::{File, Files};
-use ampora_raft::View;
+use ampora_raft::{Consensus, View};
 use ampora_secrets::DecryptedSecrets;
 use ampora_time::{FleetTime, WallTime};
 use futures_util::future::BoxFuture;
@@ -38,6 +38,21 @@ pub trait Bodies: Sync {
     /// # Errors
     /// Fails if the store cannot be read.
     fn effective(&self, hash: BodyHash, body_node: NodeId) -> BoxFuture<'_, io::Result<Option<Vec<File>>>>;
+}
+
+/// The replicated state has the files of every version, but no reports.
+impl Bodies for Consensus {
+    fn version(&self, hash: ConfigHash) -> BoxFuture<'_, io::Result<Option<Vec<u8>>>> {
+        self.read_body(hash)
+    }
+
+    fn components(&self, _: BodyHash, _: NodeId) -> BoxFuture<'_, io::Result<Option<Value>>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
+    fn effective(&self, _: BodyHash, _: NodeId) -> BoxFuture<'_, io::Result<Option<Vec<File>>>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
 }
 
 /// The inputs of a change, apart from the fleet and the request.

@@ -88,7 +88,11 @@ impl<'a> Comparison<'a> {
                 self.taps_note(group),
             ]
         });
-        let notes = notes.chain(self.started.iter().flat_map(|rollout| [self.retry_note(rollout), flow_note(rollout)]));
+        let notes = notes.chain(
+            self.started
+                .iter()
+                .flat_map(|rollout| [self.retry_note(rollout), flow_note(rollout), one_way_note(rollout)]),
+        );
         let notes =
             notes.chain([rollback_target_note(impact.without_rollback_target), backup_note(impact.ahead_of_backup)]);
         let notes = notes.chain([config_map_note(impact)]);
@@ -122,7 +126,11 @@ impl<'a> Comparison<'a> {
         let Self { before, after, change, .. } = *self;
         let is_idle =
             impact.changed + impact.offline + impact.unmanaged == 0 && after.changed_rollouts(before).is_empty();
-        let options = [("--skip-plan", change.skip_plan.is_some()), ("--expect-drop", change.expected_drop.is_some())];
+        let options = [
+            ("--skip-plan", change.skip_plan.is_some()),
+            ("--expect-drop", change.expected_drop.is_some()),
+            ("--one-way", change.is_one_way),
+        ];
         let options = options.into_iter().filter(|(_, is_given)| *is_given && is_idle);
         let mut notes: Vec<_> =
             options.map(|(name, _)| format!("{name} has no effect, because no rollout starts or changes")).collect();
@@ -258,6 +266,12 @@ fn flow_note(rollout: &Rollout) -> Option<String> {
     };
     (rollout.from.as_ref().is_some_and(|from| from.flow) != is_on)
         .then(|| format!("flow is switched {switch} in {group}: its collectors restart, and {port}"))
+}
+
+fn one_way_note(rollout: &Rollout) -> Option<String> {
+    rollout
+        .is_declared_one_way
+        .then(|| format!("the rollout of {} is one-way: its gates only pause, even if agents lose data", rollout.group))
 }
 
 fn started(fleet: &Fleet, rollout: &Rollout, wall_time: WallTime) -> StartedRollout {

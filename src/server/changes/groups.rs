@@ -84,6 +84,7 @@ pub fn to_edit(
         assign,
         temporary: None,
         start: None,
+        revision_options: None,
     })
 }
 

@@ -44,6 +44,7 @@ mod render;
 pub mod replays;
 mod request;
 mod restarts;
+pub mod returns;
 pub mod revisions;
 pub mod rollouts;
 pub mod scan;

@@ -83,7 +83,14 @@ impl RequestedChange {
             return Err(ChangeError::invalid("/commit", format!("a commit can have {KEY_BYTES_MAX} bytes")));
         }
         Ok(Self {
-            change: Change { edits, skip_plan, replaces, skip_approval, ..Change::default() },
+            change: Change {
+                edits,
+                skip_plan,
+                replaces,
+                skip_approval,
+                is_one_way: query.is_one_way(),
+                ..Change::default()
+            },
             explanation: Explanation { comment: parse_comment(query.comment.as_deref())?, commit },
             safeguards: Safeguards { max_affected: query.max_affected, ..Safeguards::default() },
             ..Self::default()
@@ -95,16 +102,7 @@ impl RequestedChange {
     /// # Errors
     /// Fails if a percentage is above 100.
     pub fn expecting(mut self, drop: Option<data_gate::ExpectedDrop>) -> Result<Self, ChangeError> {
-        let percent = |signal: &str, value: Option<u32>| {
-            let valid = u8::try_from(value.unwrap_or(0)).ok().filter(|percent| *percent <= 100);
-            valid.ok_or_else(|| ChangeError::invalid(format!("/expected_drop/{signal}"), "a percentage is at most 100"))
-        };
-        if let Some(data_gate::ExpectedDrop { traces, metrics, logs }) = drop {
-            let traces = percent("traces", traces)?;
-            let metrics = percent("metrics", metrics)?;
-            let logs = percent("logs", logs)?;
-            self.change.expected_drop = Some(ExpectedDrop { traces, metrics, logs });
-        }
+        self.change.expected_drop = drop.map(to_expected_drop).transpose()?;
         Ok(self)
     }
 
@@ -125,6 +123,19 @@ impl From<Edit> for RequestedChange {
     fn from(edit: Edit) -> Self {
         Self { change: edit.into(), ..Self::default() }
     }
+}
+
+/// Checks the field `expected_drop` of a request.
+pub(crate) fn to_expected_drop(drop: data_gate::ExpectedDrop) -> Result<ExpectedDrop, ChangeError> {
+    let percent = |signal: &str, value: Option<u32>| {
+        let valid = u8::try_from(value.unwrap_or(0)).ok().filter(|percent| *percent <= 100);
+        valid.ok_or_else(|| ChangeError::invalid(format!("/expected_drop/{signal}"), "a percentage is at most 100"))
+    };
+    Ok(ExpectedDrop {
+        traces: percent("traces", drop.traces)?,
+        metrics: percent("metrics", drop.metrics)?,
+        logs: percent("logs", drop.logs)?,
+    })
 }
 
 /// Checks the reason for skipping a plan or an approval.

@@ -45,6 +45,11 @@ fn puts() -> [PutGroup; 6] {
             variables: Some(variables()),
             approval: Some(Approval::Always),
             temporary: Some(vec![temporary_part()]),
+            revision_options: Some(RevisionOptions {
+                revision: 8,
+                expected_drop: Some(ExpectedDrop { traces: 0, metrics: 0, logs: 30 }),
+                is_one_way: true,
+            }),
             ..put(Assign::Version { configuration: "conf".into(), version: Some(3), rendered })
         },
     ]
@@ -114,6 +119,7 @@ pub(super) fn proposals() -> Vec<Proposal> {
             (uid(3), RevertOutcome::Unknown),
         ]),
         Step::OfferAgain(vec![uid(2)]),
+        Step::RefuseTarget(RefusedTarget { spec: spec(1).id, cause: RefusalCause::Policy("tls".into()) }),
     ];
     let idle = RolloutMove {
         rollout: ROLLOUT,
@@ -134,6 +140,7 @@ pub(super) fn proposals() -> Vec<Proposal> {
         cluster: Some("us".into()),
         keeps_destinations: vec!["edge".into()],
         skip_approval: Some("fire".into()),
+        is_one_way: true,
     };
     let rules = RolloutRules { block_after_failures: 1_000, confirm_timeout_ms: u64::MAX };
     let mut samples = vec![change.into(), staged_edits().into(), PutRolloutRules { rules }.into()];

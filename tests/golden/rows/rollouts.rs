@@ -317,7 +317,14 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         pause_cause: PAUSE_CAUSES.get(n).copied(),
         stopped_teams: if n == 0 { vec![stopped_team()] } else { Vec::new() },
         frequent_reporters: if n == 0 { vec![uid(2)] } else { Vec::new() },
+        is_declared_one_way: n == 1,
+        refused_targets: if n == 0 { refused_targets() } else { Vec::new() },
     })
+}
+
+fn refused_targets() -> Vec<RefusedTarget> {
+    let causes = [RefusalCause::Policy("tls".into()), RefusalCause::NewMask, RefusalCause::Unchecked];
+    causes.map(|cause| RefusedTarget { spec: RevisionSpecId([3; 16]), cause }).into()
 }
 
 pub(super) fn rows() -> Vec<Row> {

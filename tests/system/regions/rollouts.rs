@@ -162,6 +162,7 @@ fn check_refusals_store_nothing(eu: &Cluster, us: &Cluster, local_rollout: &str)
         (NewRollout { allow_missing: true, ..plan("dev") }, Code::RegionForbidden, "components"),
         (NewRollout { skip_plan: Some("outage".to_owned()), ..plan("dev") }, Code::RegionForbidden, "cannot skip"),
         (NewRollout { on_gate: Some(GateAction::Pause), ..staged("dev") }, Code::RegionForbidden, "by itself"),
+        (NewRollout { one_way: true, ..plan("dev") }, Code::RegionForbidden, "by itself"),
         (NewRollout { gates: Some(loose), ..staged("dev") }, Code::RegionForbidden, "not loosen"),
         (NewRollout { max_affected: None, ..plan("dev") }, Code::ValidationFailed, "needs max_affected"),
         (NewRollout { max_affected: Some(1), ..plan("dev") }, Code::TooManyAffected, "2 agents would change"),

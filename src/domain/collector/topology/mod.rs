@@ -1,5 +1,6 @@
 //! Reads from a configuration how data passes through its collector, and compares two configurations in that respect.
 
+pub mod masks;
 pub(crate) mod table;
 #[cfg(test)]
 mod tests;

@@ -64,6 +64,7 @@ actions! {
         BackupDownload = "backup.download": "downloaded a backup",
         ChangeComment = "change.comment": "commented on a change of {target}",
         ChangeExpectedDrop = "change.expected_drop": "declared that {target} drops data on purpose",
+        ChangeOneWay = "change.one_way": "declared the change of {target} one-way",
         ChangePolicies = "change.policies": "changed {target} although that breaks policies",
         ChangeRequestApprove = "change_request.approve": "approved change request {target}",
         ChangeRequestOpen = "change_request.open": "opened change request {target}",
@@ -152,6 +153,7 @@ actions! {
         RolloutRolledBack = "rollout.rolled_back": "The rollout of {target} was rolled back",
         RolloutStageOpened = "rollout.stage_opened": "The rollout of {target} began a stage",
         RolloutSucceeded = "rollout.succeeded": "The rollout of {target} succeeded",
+        RolloutTargetRefused = "rollout.target_refused": "The rollout of {target} will not roll back by itself",
         RolloutTeamStopped = "rollout.team_stopped": "The rollout of {target} was stopped for a team",
     }
 }

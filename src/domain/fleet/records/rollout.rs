@@ -12,8 +12,8 @@ use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Admission, Attempt, DataCheck, ErrorClass, ExpectedDrop, Gate, GateAction, Gates, PerGate, RevisionSpecRef, Stage,
-    StagedPlan,
+    Admission, Attempt, DataCheck, ErrorClass, ExpectedDrop, Gate, GateAction, Gates, PerGate, RefusedTarget,
+    RevisionSpecRef, Stage, StagedPlan,
 };
 
 /// One group's move to a revision: its plan, its state and its progress.
@@ -93,6 +93,12 @@ pub struct Rollout {
     /// [`crate::state::limits::FREQUENT_REPORTERS_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub frequent_reporters: Vec<InstanceUid>,
+    /// Whether an operator has declared that no gate may return agents from the revision.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_declared_one_way: bool,
+    /// The revisions to which no gate may return agents, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused_targets: Vec<RefusedTarget>,
 }
 
 /// The cause of a pause. New variants must be added at the end.
@@ -187,6 +193,9 @@ impl Rollout {
 
     /// The action when a gate reaches its limit.
     pub fn on_gate(&self) -> GateAction {
+        if self.is_one_way() {
+            return GateAction::Pause;
+        }
         self.staged_plan().map(|plan| plan.on_gate).unwrap_or_default()
     }
 

@@ -63,7 +63,7 @@ fn parse_drop(text: &str) -> Result<(Signal, u32), &'static str> {
         .ok_or("expected traces, metrics or logs with 0 to 100 percent, such as logs=90")
 }
 
-/// The options that set a plan aside.
+/// The options that set a plan aside, or a part of it.
 #[derive(Debug, clap::Args)]
 pub(super) struct OverrideArgs {
     /// Roll out by slow start instead of any plan; the reason is audited
@@ -72,6 +72,9 @@ pub(super) struct OverrideArgs {
     /// End this open rollout together with its plan
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     replaces: Vec<u64>,
+    /// Never go back without an operator: the gates only pause, even if data is lost
+    #[arg(long)]
+    pub(super) one_way: bool,
 }
 
 impl OverrideArgs {
@@ -88,5 +91,6 @@ impl OverrideArgs {
     /// Returns the query parameters for these options together with those of `effect`.
     pub(super) fn query(&self, effect: &EffectArgs) -> ChangeQuery {
         ChangeQuery { skip_plan: self.skip_plan.clone(), replaces: self.replaces(), ..effect.query() }
+            .with_one_way(self.one_way)
     }
 }

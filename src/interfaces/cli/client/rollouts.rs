@@ -379,6 +379,7 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     lines.extend(rollout.reason.as_ref().map(|reason| ("reason", cell(reason))));
     lines.extend(rollout.until.as_ref().map(|until| ("until", cell(until))));
     lines.extend(stages::plan_lines(rollout));
+    lines.extend(rollout.one_way_reason.as_ref().map(|reason| ("one-way", cell(reason))));
     lines.push(("started", format!("{} by {}", age(&rollout.started_at, options.now), cell(&rollout.started_by))));
     lines.extend(rollout.ended_at.as_ref().map(|at| ("ended", age(at, options.now))));
     lines.extend(count_lines(&rollout.counts));

@@ -10,7 +10,7 @@ use ampora_api_types::apply::{PlannedKind, SkippedGroup};
 use ampora_api_types::flow::Switch;
 use ampora_api_types::groups as rest;
 use ampora_api_types::problem::ROOT_POINTER;
-use ampora_fleet::proposal::{Assign, Claim, Declaration, Edit, ExpectedResourceVersion, PutGroup};
+use ampora_fleet::proposal::{Assign, Claim, Declaration, Edit, ExpectedResourceVersion, PutGroup, RevisionOptions};
 use ampora_fleet::records::{Group, ObjectKind, RevisionSpecRef, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_ids::RolloutId;
@@ -21,6 +21,7 @@ use crate::groups::{group_revision, to_edit};
 use crate::names::validate_name;
 use crate::parts::DeclaredParts;
 use crate::render::Renderer;
+use crate::request::to_expected_drop;
 use crate::sources::ListedObject;
 use crate::{ChangeError, OnMissing, Planned, Safeguards, collectors};
 
@@ -158,6 +159,7 @@ impl Planner<'_> {
             change.details = group_differences(old, group, self.context.hides_secrets);
             change.changed = planned.impact.changed_by_group.get(&put.name).copied().unwrap_or(0);
             self.result.changes.push(change);
+            self.result.warnings.extend(unused_options_warning(put, &planned));
             let reason = spec.as_ref().and_then(|spec| reason_to_withhold(after, group, spec));
             self.result.skipped.extend(reason.map(|reason| SkippedGroup { group: Arc::clone(&put.name), reason }));
         }
@@ -243,7 +245,6 @@ fn declared_edit(fleet: &Fleet, name: &str, mut form: rest::PutGroup) -> Result<
         ("skip_plan", form.skip_plan.is_some()),
         ("skip_approval", form.skip_approval.is_some()),
         ("replaces", form.replaces.is_some()),
-        ("expected_drop", form.expected_drop.is_some()),
     ];
     if let Some((field, _)) = request_only_fields.into_iter().find(|(_, is_set)| *is_set) {
         return Err(ChangeError::invalid(
@@ -252,12 +253,14 @@ fn declared_edit(fleet: &Fleet, name: &str, mut form: rest::PutGroup) -> Result<
         ));
     }
     let resource_version = ExpectedResourceVersion::of(fleet.group(name).map(|group| group.resource_version));
+    let revision_options = revision_options(fleet, name, &form)?;
     form.plan.get_or_insert(None);
     let mut put = to_edit(fleet, form, validate_name(name, ROOT_POINTER)?, Some(resource_version))?;
     if put.selector.is_none() {
         return Err(ChangeError::invalid("/selector", "a group needs a selector"));
     }
     put.team = put.team.or_else(|| fleet.scope().cloned());
+    put.revision_options = revision_options;
     put.priority.get_or_insert(0);
     put.approval.get_or_insert_default();
     put.variables.get_or_insert_default();
@@ -271,6 +274,34 @@ fn declared_edit(fleet: &Fleet, name: &str, mut form: rest::PutGroup) -> Result<
         put.assign = Assign::Nothing;
     }
     Ok(put)
+}
+
+/// Converts `expected_drop` and `one_way`. They must name their revision, because they may stay in the file for years.
+fn revision_options(fleet: &Fleet, name: &str, form: &rest::PutGroup) -> Result<Option<RevisionOptions>, ChangeError> {
+    if form.expected_drop.is_none() && !form.one_way {
+        return Ok(None);
+    }
+    let Some(revision) = form.for_revision else {
+        let next = fleet.revisions(name).map(|revision| revision.number).max().unwrap_or(0).saturating_add(1);
+        let detail =
+            format!("`expected_drop` and `one_way` hold for one revision: add `for_revision: {next}` for the next one");
+        return Err(ChangeError::invalid("/for_revision", detail));
+    };
+    let expected_drop = form.expected_drop.map(to_expected_drop).transpose()?;
+    Ok(Some(RevisionOptions { revision, expected_drop, is_one_way: form.one_way }))
+}
+
+/// Returns a warning if a group begins to roll out another revision than the one for which it states options.
+fn unused_options_warning(put: &PutGroup, planned: &Planned) -> Option<String> {
+    let stated = put.revision_options?.revision;
+    let started = planned.effect.starts.iter().find(|started| started.group == put.name)?.to.revision_number?;
+    (stated != started).then(|| {
+        format!(
+            "group {} rolls out revision {started}, so its `expected_drop` and `one_way` for revision {stated} do not \
+             apply: remove them, or change `for_revision`",
+            put.name
+        )
+    })
 }
 
 /// Returns `true` if a declared edit, which assigns `spec`, would leave the group as it is.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_api_types::apply::PlannedAction;
 use ampora_api_types::change_requests::{EditedKind, RequestedEdit, RequestedGroup};
 use ampora_fleet::proposal::{Edit, PutSecret};
-use ampora_fleet::records::{AgentRecord, Gate, Group, Rollout, StageScope, StagedPlan, TemporaryPart};
+use ampora_fleet::records::{AgentRecord, ExpectedDrop, Gate, Group, Rollout, StageScope, StagedPlan, TemporaryPart};
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::impact::Impact;
 use ampora_time::timestamp::rfc3339;
@@ -121,7 +121,8 @@ fn group_details(comparison: &Comparison<'_>, old: Option<&Group>, new: &Group) 
         }
         let reason = comparison.change.skip_plan.as_deref().map(ampora_redact::text);
         lines.extend(reason.map(|reason| format!("by slow start instead of any plan: {reason}")));
-        let drop = comparison.change.expected_drop;
+        lines.extend(started.is_declared_one_way.then(|| "one-way: the gates only pause".to_owned()));
+        let drop = Some(started.expected_drop).filter(|drop| *drop != ExpectedDrop::default());
         lines.extend(drop.map(|percent| {
             format!(
                 "expected drop: traces {} %, metrics {} %, logs {} %",

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ampora_api_types::policies::Violation;
 use ampora_collector::composition::Layer;
-use ampora_fleet::records::{FileRules, Group, LayerSource, Policy, RevisionSpec};
+use ampora_fleet::records::{FileRules, Group, LayerSource, Policy, PolicyMode, RevisionSpec};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_policy::{GroupFacts, group_value};
@@ -97,6 +97,35 @@ pub fn violations_of_draft<'a>(
         input.add(Some(steps), &[]);
         reader.evaluate(input).await
     })
+}
+
+/// Returns the name of a policy that would deny a group's change from the `current` revision to `target`. As for any
+/// change, a violation that both revisions have denies nothing. Conditions on the variable `change` are left out.
+pub(crate) async fn policy_denying_return(
+    bodies: &dyn Bodies,
+    fleet: &Fleet,
+    group: &Group,
+    current: &RevisionSpec,
+    target: &RevisionSpec,
+) -> Result<Option<Arc<str>>, ChangeError> {
+    let policies: Vec<_> = fleet
+        .policies(None)
+        .filter(|policy| policy.mode == PolicyMode::Deny && policy.reaches(group))
+        .cloned()
+        .collect();
+    if policies.is_empty() {
+        return Ok(None);
+    }
+    let mut input = PolicyInput::new(GroupFacts {
+        group: Some(group_value(group, target.reference.collector())),
+        earlier: Some(group_value(group, current.reference.collector())),
+        ..facts(group)
+    });
+    let layers_in_use = in_use(fleet, group, target).await;
+    input.add(possible::layer_changes(Some((group, current)), (group, target)), &layers_in_use);
+    let new_files = BTreeMap::new();
+    let violations = Reader::new(bodies, &new_files, policies, false).evaluate(input).await?;
+    Ok(violations.into_iter().find(|violation| violation.denies).map(|violation| violation.name))
 }
 
 fn facts(group: &Group) -> GroupFacts {

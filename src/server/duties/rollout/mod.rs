@@ -9,6 +9,7 @@
 
 mod blocked_log;
 mod data_readings;
+mod redaction;
 mod temporary_parts;
 mod transitions;
 
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_agents::flow::Flow;
+use ampora_changes::returns::target_to_refuse;
 use ampora_fleet::proposal::{MoveRollouts, RolloutMove, Step};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::ROLLOUT_MOVES_MAX;
@@ -142,20 +144,6 @@ async fn take_census(fleet: &Fleet, mut censuses: Censuses<'_>) -> Vec<Census> {
     censuses.finish().collect()
 }
 
-/// Redacts the names in the losses of a revert, as the errors of agents are before they enter the Raft log. The audit
-/// quotes them, and cannot be redacted afterwards.
-fn with_redacted_losses(mut rollout_move: RolloutMove) -> RolloutMove {
-    if let Some(Step::Revert(agents)) = &mut rollout_move.step {
-        for agent in agents {
-            let loss = &mut agent.loss.loss;
-            for name in loss.component.iter_mut().chain(&mut loss.destination) {
-                *name = ampora_redact::arc_str(name);
-            }
-        }
-    }
-    rollout_move
-}
-
 impl RolloutTask {
     /// Plans all rollouts and proposes their moves. Returns the fleet time of the next check.
     async fn move_rollouts(&mut self, fleet: &Fleet, censuses: Vec<Census>, now: FleetTime) -> Option<FleetTime> {
@@ -165,8 +153,16 @@ impl RolloutTask {
         for census in censuses {
             let decision = plan(&census, fleet.rollout_rules(), time);
             self.watch.note(&census, &decision);
-            moves.extend(decision.rollout_move.map(with_redacted_losses));
             checks.extend(decision.check_at);
+            let Some(mut rollout_move) = decision.rollout_move else { continue };
+            let bodies = &self.lease.node().consensus;
+            if let Some(step) = &mut rollout_move.step
+                && let Some(refused) = target_to_refuse(bodies, fleet, &census.rollout, step).await
+            {
+                *step = Step::RefuseTarget(refused);
+            }
+            redaction::redact(&mut rollout_move);
+            moves.push(rollout_move);
         }
         if moves.iter().any(|rollout_move| rollout_move.step.is_none()) {
             if now < self.progress_due_at {

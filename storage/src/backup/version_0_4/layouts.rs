@@ -373,6 +373,8 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
         // A backup with an open rollout is refused.
         pause_cause: None,
         frequent_reporters: Vec::new(),
+        is_declared_one_way: false,
+        refused_targets: Vec::new(),
     })
 }
 

@@ -15,7 +15,7 @@ impl Change {
     /// a keyed digest of the value that the change sets, if it sets one.
     pub fn fingerprint(&self, secret: Option<[u8; 32]>) -> [u8; 32] {
         let mut digest = Digester::default();
-        digest.add(&(secret, self.skip_plan.is_some(), &self.replaces, self.expected_drop));
+        digest.add(&(secret, self.skip_plan.is_some(), &self.replaces, self.expected_drop, self.is_one_way));
         for edit in &self.edits {
             match edit {
                 // These differ between repetitions: agents come and go, and a comment may name the commit from which

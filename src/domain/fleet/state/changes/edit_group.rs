@@ -86,6 +86,7 @@ impl Fleet {
         }
         intent.has_new_plan =
             stored.as_ref().is_some_and(|old| (old.plan_preset, &old.plan) != (group.plan_preset, &group.plan));
+        intent.revision_options = put.revision_options;
         let switches = Switches { flow: group.flow, volume: group.volume };
         let collector = put.collector.clone();
         let differs = |spec: &RevisionSpecRef| {

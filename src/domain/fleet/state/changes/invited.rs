@@ -22,7 +22,7 @@ impl Fleet {
         let not_granted = || RegionRejection::UnknownInvitation(Arc::clone(name));
         let invitation = self.regions.invitations.get(name).filter(|invitation| invitation.grant == Grant::Rollouts);
         let invitation = invitation.ok_or_else(not_granted)?;
-        if change.skip_plan.is_some() || change.skip_approval.is_some() {
+        if change.skip_plan.is_some() || change.skip_approval.is_some() || change.is_one_way {
             return Err(not_granted().into());
         }
         let mut touched = change.replaces.clone();
@@ -111,6 +111,7 @@ fn starts_rollout(edit: &Edit) -> bool {
                 collector: None,
                 addresses: None,
                 temporary: None,
+                revision_options: None,
                 ..
             })
     )

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use ampora_flow::Signal;
 pub use edit_secret::PutSecret;
-pub use request::{Arrival, Assign, Change, Edit, ExpectedResourceVersion, PutGroup, Rendered, Start};
+pub use request::{Arrival, Assign, Change, Edit, ExpectedResourceVersion, PutGroup, Rendered, RevisionOptions, Start};
 pub use set_labels::SetLabels;
 pub use steer::RolloutCommand;
 
@@ -32,7 +32,7 @@ use super::limits::{AUDITED_VIOLATIONS_MAX, DETAIL_BYTES_MAX, EDITS_MAX, GROUPS_
 use super::{Fleet, limit_reached};
 use crate::outcome::{Changed, Rejection};
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AuditAction, Explanation, Group, Variables};
+use crate::records::{AuditAction, ExpectedDrop, Explanation, Group, Variables};
 
 /// The working state while one change is applied.
 struct ChangeState<'a> {
@@ -197,9 +197,17 @@ impl Fleet {
             return Ok(());
         }
         let groups: Vec<_> = session.intents.keys().cloned().collect();
-        if let Some(drop) = change.expected_drop {
-            let percentages = Signal::ALL.map(|signal| (signal.name(), Json::from(u32::from(drop[signal]))));
-            self.audit_groups(cx, team.as_ref(), AuditAction::ChangeExpectedDrop, &groups, &Json::object(percentages));
+        self.audit_options(cx, team.as_ref(), &groups, change.expected_drop, change.is_one_way);
+        for (name, intent) in &session.intents {
+            let latest = self.group(name).and_then(|group| self.rollout(group.rollout?));
+            let started = latest.filter(|latest| before.rollout(latest.id).is_none()).cloned();
+            if let Some(started) = started
+                && let Some(options) = self.options_for(intent, name, started.to.id)
+            {
+                let expected_drop = if change.expected_drop.is_some() { None } else { options.expected_drop };
+                let group = std::slice::from_ref(name);
+                self.audit_options(cx, started.to.team.as_ref(), group, expected_drop, options.is_one_way);
+            }
         }
         if let Some(reason) = &change.skip_plan {
             check_length(reason, DETAIL_BYTES_MAX, "reason")?;
@@ -211,6 +219,25 @@ impl Fleet {
             self.audit_groups(cx, None, AuditAction::RolloutReplace, &groups, &after);
         }
         Ok(())
+    }
+
+    /// Appends the audit records of the options that weaken the gates in some groups.
+    fn audit_options(
+        &mut self,
+        cx: &mut Context<'_>,
+        team: Option<&Arc<str>>,
+        groups: &[Arc<str>],
+        expected_drop: Option<ExpectedDrop>,
+        is_one_way: bool,
+    ) {
+        if let Some(drop) = expected_drop {
+            let percentages = Signal::ALL.map(|signal| (signal.name(), Json::from(u32::from(drop[signal]))));
+            self.audit_groups(cx, team, AuditAction::ChangeExpectedDrop, groups, &Json::object(percentages));
+        }
+        if is_one_way {
+            let after = Json::object([("one_way", Json::Bool(true))]);
+            self.audit_groups(cx, team, AuditAction::ChangeOneWay, groups, &after);
+        }
     }
 
     /// Appends the audit record of an edit. It shows a group in its state after the whole change, with any rollout that

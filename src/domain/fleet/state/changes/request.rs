@@ -38,6 +38,9 @@ pub struct Change {
     pub keeps_destinations: Vec<Arc<str>>,
     /// An administrator's reason to make the change without approval, at most 512 bytes. The proposer checks the role.
     pub skip_approval: Option<Arc<str>>,
+    /// See [`crate::records::Rollout::is_declared_one_way`]. It applies to every rollout that the change starts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_one_way: bool,
 }
 
 /// One step of a change. New variants must be added at the end.
@@ -167,6 +170,20 @@ pub struct PutGroup {
     pub temporary: Option<Vec<Arc<TemporaryPart>>>,
     /// Set if the operator asks for a rollout. The edit is then rejected unless one starts.
     pub start: Option<Start>,
+    /// What the group's file states about one revision. It starts no rollout, and the group does not store it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision_options: Option<RevisionOptions>,
+}
+
+/// Options of a [`Change`] that apply only if it starts the rollout of one revision of one group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevisionOptions {
+    /// The number of the revision.
+    pub revision: u32,
+    /// Applies unless the change has its own [`Change::expected_drop`].
+    pub expected_drop: Option<ExpectedDrop>,
+    /// See [`Change::is_one_way`].
+    pub is_one_way: bool,
 }
 
 /// How an edit changes the assignment of a group.

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use ampora_ids::RolloutId;
+use ampora_ids::{RevisionSpecId, RolloutId};
 
-use super::{Arrival, Change, ChangeState};
+use super::{Arrival, Change, ChangeState, RevisionOptions};
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::records::{
@@ -25,6 +25,7 @@ pub(super) struct Intent {
     pub(super) has_new_plan: bool,
     /// The deleted group whose place this one takes.
     pub(super) renames: Option<Arc<Group>>,
+    pub(super) revision_options: Option<RevisionOptions>,
 }
 
 /// The reason why a group may need a rollout.
@@ -238,6 +239,12 @@ impl Fleet {
         (plan, None)
     }
 
+    /// Returns the options that a group's edit states, if they are for this revision.
+    pub(super) fn options_for(&self, intent: &Intent, group: &str, spec: RevisionSpecId) -> Option<RevisionOptions> {
+        let number = self.revision_of(group, spec)?.number;
+        intent.revision_options.filter(|options| options.revision == number)
+    }
+
     fn start_rollout(
         &mut self,
         cx: &mut Context<'_>,
@@ -248,15 +255,24 @@ impl Fleet {
         let (plan, plan_of) = self.choose_plan(situation, &group, &to);
         let newest = self.rollouts(None).next().map_or(0, |newest| newest.id.0);
         let id = RolloutId(cx.index.max(newest.saturating_add(1)));
-        let latest =
-            situation.open.as_ref().or_else(|| self.rollout(group.rollout?)).filter(|latest| latest.to.id == to.id);
-        let expected_drop =
-            situation.change.expected_drop.or(latest.map(|latest| latest.expected_drop)).unwrap_or_default();
-        let stopped_teams = (situation.open.as_ref().or_else(|| self.rollout(group.rollout?)))
+        let latest = situation.open.as_ref().or_else(|| self.rollout(group.rollout?));
+        let options = self.options_for(situation.intent, &group.name, to.id);
+        let declared_drop = situation.change.expected_drop.or(options.and_then(|options| options.expected_drop));
+        let inherited_drop = latest.filter(|latest| latest.to.id == to.id).map(|latest| latest.expected_drop);
+        let expected_drop = declared_drop.or(inherited_drop).unwrap_or_default();
+        let is_declared_one_way = situation.change.is_one_way
+            || options.is_some_and(|options| options.is_one_way)
+            || latest.is_some_and(|latest| inherits_one_way(situation, latest, to.id));
+        let stopped_teams = latest
             .map(|latest| inherited_stops(latest, &group, to.id, situation.intent.cause == Cause::Retried))
             .unwrap_or_default();
-        let mut rollout =
-            Rollout { plan_of, expected_drop, stopped_teams, ..new_rollout(cx, situation, id, &group, to, plan) };
+        let mut rollout = Rollout {
+            plan_of,
+            expected_drop,
+            stopped_teams,
+            is_declared_one_way,
+            ..new_rollout(cx, situation, id, &group, to, plan)
+        };
         if let Some(open) = &situation.open {
             self.check_may_end(cx, situation, open)?;
             if bypasses_data_gate(situation, open, &rollout) {
@@ -293,6 +309,15 @@ impl Fleet {
     }
 }
 
+/// Returns `true` if the rollout of `to` tries a one-way change again, or replaces it before it has settled. Its agents
+/// would then return to the revision before that change.
+fn inherits_one_way(situation: &Situation<'_>, latest: &Rollout, to: RevisionSpecId) -> bool {
+    latest.is_declared_one_way
+        && latest.settled_at.is_none()
+        && (latest.is_active() || latest.to.id == to)
+        && situation.intent.cause != Cause::RolledBack
+}
+
 /// Returns `true` if a new rollout would deliver the files that the data gate has stopped, only without flow.
 fn bypasses_data_gate(situation: &Situation<'_>, open: &Rollout, new: &Rollout) -> bool {
     let has_new_files = new.from.as_ref().is_none_or(|from| from.hash != new.to.hash);
@@ -326,7 +351,8 @@ fn take_over_from(situation: &Situation<'_>, open: &Rollout, new: &mut Rollout) 
 }
 
 /// Returns `true` if a rollout must start again although its revision is unchanged: the group was renamed or created
-/// anew, the operator skips or replaces the plan or expects another drop of data, or the group's plan has changed.
+/// anew, the operator skips or replaces the plan, expects another drop of data or declares the change one-way, or the
+/// group's plan has changed.
 fn must_restart(situation: &Situation<'_>, open: &Rollout, group: &Group) -> bool {
     let skips_plan = situation.change.skip_plan.is_some() && open.plan != RolloutPlan::SlowStart;
     let has_new_plan =
@@ -337,6 +363,7 @@ fn must_restart(situation: &Situation<'_>, open: &Rollout, group: &Group) -> boo
         || skips_plan
         || has_new_plan
         || has_new_drop
+        || situation.change.is_one_way && !open.is_declared_one_way
 }
 
 fn standing_plan(group: &Group) -> RolloutPlan {
@@ -409,5 +436,7 @@ fn new_rollout(
         stopped_teams: Vec::new(),
         pause_cause: None,
         frequent_reporters: Vec::new(),
+        is_declared_one_way: false,
+        refused_targets: Vec::new(),
     }
 }

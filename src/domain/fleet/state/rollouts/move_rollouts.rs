@@ -16,13 +16,13 @@ use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
     AcceptedLoss, AuditAction, BlockedRevision, ErrorClass, Gate, GateAction, NO_REASON, OpenedStage, PauseCause,
-    Progress, RevertOutcome, Rollout, RolloutState, StageState, StoppedTeam,
+    Progress, RefusalCause, RefusedTarget, RevertOutcome, Rollout, RolloutState, StageState, StoppedTeam,
 };
 use crate::state::Fleet;
 use crate::state::audit::{AuditedChange, Json};
 use crate::state::context::Context;
 use crate::state::limits::{
-    AUDIT_ROWS, DETAIL_BYTES_MAX, FAILED_STEP, FREQUENT_REPORTERS_MAX, NOTICE_ROWS, PROGRESS_BYTES_MAX,
+    AUDIT_ROWS, DETAIL_BYTES_MAX, FAILED_STEP, FREQUENT_REPORTERS_MAX, KEY_BYTES_MAX, NOTICE_ROWS, PROGRESS_BYTES_MAX,
     REVERTS_STEP_MAX, ROLLOUT_MOVES_MAX, STAGE_NAMED_MAX,
 };
 use crate::state::sizes::encoded_bytes;
@@ -111,6 +111,9 @@ pub enum Step {
     NoteOutcomes(Vec<(InstanceUid, RevertOutcome)>),
     /// Lets reverted agents get the revision a second time, at most [`FAILED_STEP`].
     OfferAgain(Vec<InstanceUid>),
+    /// Keeps the gates from returning agents to a revision. The rollout task proposes this in place of the planner's
+    /// step, because the planner reads no files.
+    RefuseTarget(RefusedTarget),
 }
 
 impl Step {
@@ -138,6 +141,7 @@ impl Step {
             }
             Self::Replace(named) => named.len() > STAGE_NAMED_MAX,
             Self::Revert(agents) => agents.len() > REVERTS_STEP_MAX,
+            Self::RefuseTarget(RefusedTarget { cause: RefusalCause::Policy(name), .. }) => name.len() > KEY_BYTES_MAX,
             _ => self.changed_agents() > FAILED_STEP,
         }
     }
@@ -146,7 +150,11 @@ impl Step {
     #[expect(clippy::wildcard_enum_match_arm, reason = "other steps need an open rollout")]
     fn may_follow_success(&self) -> bool {
         match self {
-            Self::Revert(_) | Self::NoteOutcomes(_) | Self::OfferAgain(_) | Self::Stop { .. } => true,
+            Self::Revert(_)
+            | Self::NoteOutcomes(_)
+            | Self::OfferAgain(_)
+            | Self::RefuseTarget(_)
+            | Self::Stop { .. } => true,
             Self::Halt { may_roll_back, .. } => *may_roll_back,
             Self::StopTeam(stop) => stop.is_returned,
             _ => false,
@@ -252,6 +260,7 @@ impl Fleet {
                     .for_each(|(uid, outcome)| self.note_revert_outcome(cx, &rollout, *uid, *outcome));
             }
             Step::OfferAgain(ref agents) => return agents.iter().for_each(|uid| self.offer_again(cx, &rollout, *uid)),
+            Step::RefuseTarget(ref refused) => return self.refuse_target(cx, rollout, refused),
             Step::StopTeam(ref stop) => return self.stop_team(cx, rollout, stop),
             Step::MarkFailed(ref agents) => return agents.iter().for_each(|uid| self.fail_if_due(cx, *uid)),
             Step::Hold(until) => {
@@ -339,6 +348,10 @@ impl Fleet {
         let reason = if failures == 0 { blocked.message.to_string() } else { blocked.reason() };
         rollout.gate = Some(gate);
         if !rolls_back {
+            let reason = match rollout.why_no_rollback() {
+                Some(cause) if gate == Gate::Data => format!("The rollout only pauses, because {cause}. {reason}"),
+                Some(_) | None => reason,
+            };
             return self.pause_for(cx, rollout, PauseCause::Gate, &reason);
         }
         let before = Json::or_null(self.groups.get(&rollout.group).map(|group| &**group));

@@ -3,17 +3,19 @@
 //! A revert is a failure of the agent's attempt, so `desired` returns the agent to its rollback target. The planner
 //! decides when that happens. This module decides where an agent may return.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_flow::MeasuredLoss;
-use ampora_ids::InstanceUid;
+use ampora_ids::{InstanceUid, RevisionSpecId};
 use ampora_text::{counted, truncate_bytes};
 use ampora_time::FleetTime;
 use serde::{Deserialize, Serialize};
 
+use super::move_rollouts::Step;
 use crate::records::{
-    AgentRecord, AuditAction, ErrorClass, Failure, Gate, GateAction, Revert, RevertOutcome, RevisionSpecRef, Rollout,
-    RolloutState,
+    AgentRecord, AuditAction, ErrorClass, Failure, Gate, GateAction, RefusedTarget, Revert, RevertOutcome,
+    RevisionSpecRef, Rollout, RolloutState, StoppedTeam,
 };
 use crate::state::Fleet;
 use crate::state::audit::Json;
@@ -58,9 +60,37 @@ impl Fleet {
         let id = attempt.rollback_target.or(rollout.from.as_ref().map(|from| from.id))?;
         let target = &self.revision_spec(id)?.reference;
         let is_blocked = self.blocked_revisions(&rollout.group).iter().any(|blocked| blocked.spec.id == id)
-            || rollout.stop_of(agent.team(), id).is_some();
+            || rollout.stop_of(agent.team(), id).is_some()
+            || rollout.refuses(id);
         let has_other_files = agent.hash_of(target) != agent.hash_of(&rollout.to);
         (has_other_files && !is_blocked && self.may_return_to(agent, target)).then_some(target)
+    }
+
+    /// Returns the revisions to which a step would return agents because of lost data. Policies must allow them.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no other step returns agents for lost data")]
+    pub fn targets_for_lost_data(&self, rollout: &Rollout, step: &Step) -> BTreeSet<RevisionSpecId> {
+        match step {
+            Step::Revert(losing) => {
+                let agents = losing.iter().filter_map(|losing| self.agents.get(&losing.uid));
+                agents.filter_map(|agent| self.revert_target(rollout, agent)).map(|target| target.id).collect()
+            }
+            Step::Halt { gate: Gate::Data, may_roll_back: true, .. }
+            | Step::StopTeam(StoppedTeam { gate: Some(Gate::Data), is_returned: true, .. }) => {
+                rollout.from.iter().map(|from| from.id).chain(rollout.rollback_targets.iter().copied()).collect()
+            }
+            _ => BTreeSet::new(),
+        }
+    }
+
+    /// Records that the gates must not return agents to a revision. Those that have already returned to it keep it.
+    pub(super) fn refuse_target(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, refused: &RefusedTarget) {
+        if rollout.is_one_way() || rollout.refuses(refused.spec) {
+            return;
+        }
+        let detail = ("reason", Json::Text(refused.cause.to_string()));
+        self.record_rollout_event(cx, AuditAction::RolloutTargetRefused, &rollout, [detail]);
+        rollout.refused_targets.push(refused.clone());
+        self.put_rollout(cx, rollout);
     }
 
     /// Reverts the agents that still have the offer under which they lost data.

@@ -10,6 +10,7 @@ mod blocked_revisions;
 mod flow;
 mod invited;
 mod moves;
+mod one_way;
 mod parts;
 mod plans;
 mod records;

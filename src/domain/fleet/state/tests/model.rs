@@ -105,7 +105,12 @@ fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
                 let new = after.rollout(old.id).unwrap();
                 let has_opened_stage = new.staged_plan().is_some() && new.stages.len() > old.stages.len();
                 let has_stopped = new.gate != old.gate || new.stopped_teams != old.stopped_teams;
-                new.state != old.state || has_stopped || has_opened_stage || has_reverted(before, after, new)
+                let has_refused = new.refused_targets != old.refused_targets;
+                new.state != old.state
+                    || has_stopped
+                    || has_refused
+                    || has_opened_stage
+                    || has_reverted(before, after, new)
             });
             events.count()
         }
@@ -182,6 +187,8 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     // A change leaves one record for each edit that changes something, even if a later edit undoes that.
     let may_leave_more = matches!(entry.proposal.inner(), Proposal::Change(change)
         if change.skip_plan.is_some() || change.expected_drop.is_some() || change.skip_approval.is_some()
+            || change.is_one_way
+            || change.edits.iter().any(|edit| matches!(edit, Edit::PutGroup(put) if put.revision_options.is_some()))
             || change.staged.is_some() || change.edits.len() > 1 || change.edits == [Edit::PauseAll]);
     // An approval leaves its own record before those of its change.
     let is_approval = matches!(applied.outcome, Outcome::Decided(crate::records::Ending::Applied));

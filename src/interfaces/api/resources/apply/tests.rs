@@ -1,6 +1,7 @@
 //! Tests of `POST /apply`. `tests/system/cli/directory.rs` covers files and their errors.
 
 mod protections;
+mod revision_options;
 mod sources;
 mod viewers;
 

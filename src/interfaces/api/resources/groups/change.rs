@@ -39,7 +39,11 @@ pub(super) async fn put(
     authorize_change_selectors(&api, group_selectors(&body, ROOT_POINTER), write.caller.role).await?;
     let query =
         query.with_max_affected(body.max_affected).with_plan_overrides(body.skip_plan.take(), body.replaces.take());
-    let query = query.with_skip_approval(body.skip_approval.take());
+    let query = query.with_skip_approval(body.skip_approval.take()).with_one_way(body.one_way);
+    if body.for_revision.is_some() {
+        let detail = "`for_revision` belongs to a group in `POST /apply`";
+        return Err(Problem::at(Code::ValidationFailed, "/for_revision", detail).into());
+    }
     let on_missing = OnMissing::of(body.allow_missing);
     let expected_drop = body.expected_drop;
     let parts = body.parts.take().map(DeclaredParts::of).transpose()?;

@@ -109,6 +109,7 @@ pub(crate) async fn start_rollout(
     rollout.max_affected = query.max_affected;
     rollout.skip_plan = query.skip_plan.clone();
     rollout.replaces = query.replaces.clone();
+    rollout.one_way = query.is_one_way();
     rollout.skip_approval.clone_from(&query.skip_approval);
     let files = read_files(api, version.hash).await?;
     let hash = hex::encode(config::hash(&files));

@@ -49,7 +49,7 @@ pub(crate) async fn import(
     let ExportedRollout { rollout, team, hash, files } = write.json()?;
     let query = query.with_max_affected(rollout.max_affected);
     let query = query.with_plan_overrides(rollout.skip_plan.clone(), rollout.replaces.clone());
-    let query = query.with_skip_approval(rollout.skip_approval.clone());
+    let query = query.with_skip_approval(rollout.skip_approval.clone()).with_one_way(rollout.one_way);
     if query.max_affected.is_none() && !query.is_dry_run() {
         let detail = "a rollout in another region needs max_affected";
         return Err(Problem::at(Code::ValidationFailed, "/max_affected", detail).into());
@@ -177,16 +177,16 @@ fn check_plan(start: &PutGroup, query: &ChangeQuery, allow_missing: bool) -> Res
             "another cluster cannot skip the check of components",
         ));
     }
-    let Some(plan) = own_plan(start) else {
-        return Ok(());
-    };
-    if plan.on_gate == GateAction::Pause {
+    if query.is_one_way() || own_plan(start).is_some_and(|plan| plan.on_gate == GateAction::Pause) {
         return Err(Problem::at(
             Code::RegionForbidden,
-            "/on_gate",
+            if query.is_one_way() { "/one_way" } else { "/on_gate" },
             "a rollout of another cluster must roll back by itself, because the link may be cut",
         ));
     }
+    let Some(plan) = own_plan(start) else {
+        return Ok(());
+    };
     let gates = plan.gates;
     let defaults = Gates::default();
     if gates.min_agents < defaults.min_agents

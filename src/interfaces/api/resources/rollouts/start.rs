@@ -30,7 +30,7 @@ pub(super) async fn start(
     let form: NewRollout = write.json()?;
     let query =
         query.with_max_affected(form.max_affected).with_plan_overrides(form.skip_plan.clone(), form.replaces.clone());
-    let query = query.with_skip_approval(form.skip_approval.clone());
+    let query = query.with_skip_approval(form.skip_approval.clone()).with_one_way(form.one_way);
     let start = plan::to_edit(&form, api.backend.now().wall_time)?;
     let mut request = RequestedChange::new(vec![Edit::PutGroup(start)], &query)?.expecting(form.expected_drop)?;
     if let Some(region) = form.region.clone().filter(|region| **region != *api.own_region()) {

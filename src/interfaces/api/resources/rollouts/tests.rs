@@ -1,6 +1,7 @@
 //! Tests of the rollout endpoints.
 
 mod data_gate;
+mod one_way;
 mod progress;
 mod start;
 

@@ -62,6 +62,7 @@ fn kind_of(action: AuditAction) -> EventKind {
         | RolloutRolledBack
         | RolloutStageOpened
         | RolloutSucceeded
+        | RolloutTargetRefused
         | RolloutTeamStopped
         | RolloutAgentsReverted
         | GroupBlock
@@ -113,6 +114,7 @@ fn about_revision(action: AuditAction, record: &AuditRecord, reason: Option<&str
         AuditAction::RolloutGatePaused => "A gate has paused",
         AuditAction::RolloutTeamStopped => "A gate has kept a team from",
         AuditAction::RolloutAgentsReverted => "A gate has reverted agents from",
+        AuditAction::RolloutTargetRefused => "No gate will roll back",
         AuditAction::RolloutSucceeded => "The rollout has succeeded with",
         AuditAction::RolloutRolledBack => "All agents have gone back from",
         AuditAction::RolloutFailed => "Some agents could not go back from",

@@ -1,7 +1,7 @@
 //! Tests the rules by which teams share one fleet: secrets, labels, groups without a team, pruning, notifications and names.
 
-use ampora_fleet::proposal::PutKeyring;
-use ampora_fleet::records::Role;
+use ampora_fleet::proposal::{PutKeyring, Step};
+use ampora_fleet::records::{ConfigStatus, Gate, Role};
 use ampora_flow::Signal;
 use ampora_ids::KeyId;
 use ampora_index::flow::{ClusterFlow, FlowKey, SharedLoss};
@@ -299,4 +299,38 @@ async fn a_right_guess_of_the_files_of_another_team_looks_like_a_wrong_one() {
     let apply = async |pin| entries("/apply", json!({"configurations": {"guess": {"files": files(pin)}}})).await;
     assert_eq!(apply("5678").await, apply("2222").await);
     assert_eq!(upload("1234").await, 1, "a team's own files are not staged again");
+}
+
+#[tokio::test]
+async fn no_team_reads_why_a_gate_has_stopped_a_group_of_several_teams() {
+    for may_roll_back in [false, true] {
+        let app = TwoTeams::without_objects().await;
+        let agents = [1, 2].map(|number| app.add_agent(number, &[("env", "prod")]));
+        for (uid, team) in agents.iter().zip([OURS, THEIRS]) {
+            send(&app, "admin", Method::PUT, &format!("/agents/{uid}/labels"), json!({"ampora.team": team})).await;
+        }
+        for version in [1, 2] {
+            app.upload_version(SHARED, &format!("a: {version}\n")).await;
+            let group = json!({
+                "selector": "*", "admitted_teams": [OURS, THEIRS], "plan": "all-at-once",
+                "configuration": {"name": SHARED, "version": version},
+            });
+            send(&app, "admin", Method::PUT, "/groups/common", group).await;
+            app.answer_offers(&agents, ConfigStatus::Applied, "");
+        }
+        let id = app.memory.view().fleet.open_rollout("common").unwrap().id;
+        let reason = format!("exporter `otlp` fails to send logs to `{MARK}.example:443`").into();
+        app.take_step("common", Step::Halt { gate: Gate::Data, agents: 1, reason, may_roll_back });
+        app.record_incidents();
+        assert!(read(&app, "admin", &format!("/rollouts/{id}")).await.to_string().contains(MARK));
+
+        let uid = agents[0];
+        let of_objects = [format!("/rollouts/{id}"), format!("/agents/{uid}"), format!("/configurations/{SHARED}")];
+        let others =
+            ["/rollouts", "/groups/common", "/configurations", "/summary", "/incidents", "/timeline", "/audit"];
+        for path in of_objects.iter().map(String::as_str).chain(others) {
+            let text = app.request(Method::GET, &format!("/api/v1{path}")).role(OURS).send().await.json().to_string();
+            assert!(!text.contains(MARK), "{path}: {text}");
+        }
+    }
 }

@@ -59,6 +59,7 @@ pub struct ApplyArgs {
     /// Keep applying the directory at this interval, such as 60s
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     #[arg(conflicts_with_all = ["watch", "wait", "exit_code", "skip_plan", "replaces", "skip_approval"])]
+    #[arg(conflicts_with_all = ["one_way", "expect_drop"])]
     pub(in crate::client) every: Option<u64>,
     #[command(flatten)]
     effect: EffectArgs,
@@ -151,6 +152,7 @@ pub(super) async fn apply(
 ) -> Result<ApplyResult, CliError> {
     // Leave out `--max-affected`, so that even an effect that exceeds the limit is printed.
     let query = ChangeQuery { dry_run: Some(true), comment: args.effect.comment.clone(), ..ChangeQuery::default() };
+    let query = query.with_one_way(args.overrides.one_way);
     let plan = context.client.call(APPLY.call().query(&query).body(request)).await;
     let is_new_plan = plan.as_ref().map_or(last_printed_plan.is_none(), |plan| {
         last_printed_plan.replace(plan.json.clone()).as_ref() != Some(&plan.json)
@@ -176,7 +178,7 @@ pub(super) async fn apply(
     }
     // With these ids, the node rejects the request if it needs any change that was not printed.
     let planned = Some(plan.body.changes.iter().map(|change| change.id.clone()).collect());
-    let query = ChangeQuery { commit: commit.clone(), ..args.effect.query() };
+    let query = ChangeQuery { commit: commit.clone(), ..args.effect.query() }.with_one_way(args.overrides.one_way);
     let response =
         context.client.call(APPLY.call().query(&query).body(&ApplyRequest { planned, ..request.clone() })).await?;
     *last_printed_plan = None;

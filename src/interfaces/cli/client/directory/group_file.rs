@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ampora_api_types::change_requests::Approval;
+use ampora_api_types::data_gate::ExpectedDrop;
 use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{Assignment, Group, Part, PutGroup, default_silence_after_seconds};
 use ampora_api_types::packages::PackageVersion;
@@ -60,6 +61,13 @@ pub(super) struct GroupFile {
     max_affected: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     allow_missing: Option<bool>,
+    /// The revision to which `expected_drop` and `one_way` apply.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    for_revision: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expected_drop: Option<ExpectedDrop>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    one_way: Option<bool>,
 }
 
 /// The configuration version that a group assigns. If `version` is omitted, the newest version is used.
@@ -140,9 +148,12 @@ impl GroupFile {
                 .iter()
                 .map(|(name, value)| (name.to_string(), Some(value.to_string())))
                 .collect(),
-            // The cluster does not store these two settings.
+            // The cluster does not store these settings.
             max_affected: old.and_then(|old| old.max_affected),
             allow_missing: old.and_then(|old| old.allow_missing),
+            for_revision: old.and_then(|old| old.for_revision),
+            expected_drop: old.and_then(|old| old.expected_drop),
+            one_way: old.and_then(|old| old.one_way),
         }
     }
 
@@ -176,6 +187,9 @@ impl GroupFile {
             variables: Some(variables.collect()),
             max_affected: self.max_affected,
             allow_missing: self.allow_missing.unwrap_or(false),
+            for_revision: self.for_revision,
+            expected_drop: self.expected_drop,
+            one_way: self.one_way.unwrap_or(false),
             ..PutGroup::default()
         }
     }
@@ -191,4 +205,17 @@ pub(super) fn position(path: &Path, field: &str) -> TextPosition {
             .then_some(TextPosition { line: number, column: indent as u64 + 1 })
     });
     found.unwrap_or(TextPosition { line: 1, column: 1 })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_options_for_one_revision_reach_the_request() {
+        let text = "{selector: env=prod, for_revision: 8, expected_drop: {logs: 30}, one_way: true}";
+        let request = yaml_serde::from_str::<GroupFile>(text).unwrap().into_request(None);
+        let logs = request.expected_drop.and_then(|drop| drop.logs);
+        assert_eq!((request.for_revision, logs, request.one_way), (Some(8), Some(30), true));
+    }
 }

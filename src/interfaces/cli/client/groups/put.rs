@@ -198,8 +198,9 @@ impl PutArgs {
             expected_drop: self.drop.expected_drop(),
             ..PutGroup::default()
         };
-        // `--skip-plan` and `--replaces` are a change by themselves, because they affect the group's open rollout.
-        let changes_rollout = self.overrides.skip_plan.is_some() || self.overrides.replaces().is_some();
+        // These options are a change by themselves, because they affect the group's open rollout.
+        let changes_rollout =
+            self.overrides.skip_plan.is_some() || self.overrides.replaces().is_some() || self.overrides.one_way;
         let has_setting = serde_json::json!(body) != serde_json::json!(PutGroup::default());
         if !has_setting && !changes_rollout && self.variables.is_empty() && self.parts.is_empty() {
             let text = "nothing to change: name an option such as --selector, --config, --part, --plan or --unset";
@@ -217,6 +218,7 @@ pub(super) async fn run(context: &CommandContext, mut args: PutArgs) -> Result<(
         let request = NewRollout {
             replaces: args.overrides.replaces(),
             expected_drop: args.drop.expected_drop(),
+            one_way: args.overrides.one_way,
             skip_plan: args.overrides.skip_plan,
             allow_missing: args.allow_missing,
             ..NewRollout::new(args.name, assign.into())

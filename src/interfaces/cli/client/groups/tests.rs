@@ -80,12 +80,12 @@ fn a_revision_without_a_number_is_named_by_its_version() {
 
 #[test]
 fn options_of_the_change_are_sent_in_the_query() {
-    let words = "groups put g --dry-run --max-affected 0 --skip-plan outage --replaces 7,8 --replaces 9";
+    let words = "groups put g --dry-run --max-affected 0 --skip-plan outage --replaces 7,8 --replaces 9 --one-way";
     let GroupsCommand::Put(args) = TestCli::parse_from(words.split(' ')).command else {
         panic!("expected `groups put`");
     };
     let query = json!({
-        "dry_run": true, "max_affected": 0, "skip_plan": "outage", "replaces": "7,8,9",
+        "dry_run": true, "max_affected": 0, "skip_plan": "outage", "replaces": "7,8,9", "one_way": true,
         "comment": null, "commit": null, "skip_approval": null,
     });
     assert_eq!(json!(args.overrides.query(&args.effect)), query);

@@ -43,6 +43,7 @@ fn rollout() -> Rollout {
         stage_index: None,
         gates: None,
         on_gate: None,
+        one_way_reason: None,
         gate: None,
         window: None,
         start_at: None,
@@ -58,6 +59,13 @@ fn rollout() -> Rollout {
 #[test]
 fn details_include_the_errors_of_failed_agents() {
     assert_snapshot!(rendered(DETAILS, &rollout()));
+}
+
+#[test]
+fn details_say_why_a_rollout_is_one_way() {
+    let one_way_reason = Some("the change is declared one-way".to_owned());
+    let text = rendered(DETAILS, &Rollout { one_way_reason, ..rollout() });
+    assert!(text.contains("the change is declared one-way"), "{text}");
 }
 
 #[test]

@@ -45,6 +45,7 @@ fn an_invited_cluster_can_only_start_and_steer_its_own_rollouts() {
         assert_eq!(log.change(by_us(edit)), not_granted);
     }
     assert_eq!(log.change(Change { skip_plan: Some("why".into()), ..request.clone() }), not_granted);
+    assert_eq!(log.change(Change { is_one_way: true, ..request.clone() }), not_granted);
     log.assign(3, PlanPreset::SlowStart);
     let rollout = log.newest().id;
     let foreign = Err(RegionRejection::ForeignRollout(rollout).into());

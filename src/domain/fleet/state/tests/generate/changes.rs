@@ -12,7 +12,7 @@ use crate::proposal::{
 };
 use crate::records::{
     Approval, ChangeSummary, ExpectedDrop, Gate, GateAction, LabelUse, LayerSource, Part, PersonName, Progress,
-    RevertOutcome, RolloutRules, StagedPlan, StoppedTeam, TemporaryPart, Variables,
+    RefusalCause, RefusedTarget, RevertOutcome, RolloutRules, StagedPlan, StoppedTeam, TemporaryPart, Variables,
 };
 use crate::state::tests::changes::canary_plan;
 
@@ -124,6 +124,7 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
                     samples: None,
                     silence_after_seconds: None,
                     collector: None,
+                    revision_options: None,
                 }
             },
         )
@@ -234,6 +235,10 @@ fn revert_step() -> impl Strategy<Value = Step> {
         2 => vec(losing, 0..4).prop_map(Step::Revert),
         1 => vec((member(), outcome), 0..4).prop_map(Step::NoteOutcomes),
         1 => vec(member(), 0..4).prop_map(Step::OfferAgain),
+        1 => name().prop_map(|policy| {
+            let spec = ampora_ids::RevisionSpecId([0; 16]);
+            Step::RefuseTarget(RefusedTarget { spec, cause: RefusalCause::Policy(policy) })
+        }),
     ]
     .boxed()
 }

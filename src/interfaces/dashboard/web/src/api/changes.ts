@@ -16,6 +16,8 @@ export interface ChangeOptions extends ApprovalOptions {
   skip_plan?: string
   /** The ids of the open rollouts whose plans end, separated by commas. */
   replaces?: string
+  /** Whether the gates only pause, so that lost data returns no agent. */
+  one_way?: boolean
   allow_missing?: boolean
   expected_drop?: ExpectedDrop
 }

@@ -107,7 +107,13 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
             <>
               {props.options?.(preview)}
               {!props.goesBack && (
-                <PlanOptions effect={effect} blockedBy={blockedBy} options={options} onChange={setOptions} />
+                <PlanOptions
+                  effect={effect}
+                  blockedBy={blockedBy}
+                  hasDataGate={props.hasDataGate}
+                  options={options}
+                  onChange={setOptions}
+                />
               )}
               {declaration && (Boolean(effect?.starts.length) || options.expected_drop || props.expectedDrop) && (
                 <ExpectedDropFields {...declaration} />

@@ -9,12 +9,14 @@ interface Props {
   effect?: Effect
   /** The id of a rollout that the change must replace. */
   blockedBy?: string | null
+  /** Whether the data gate watches the change, so that lost data could return agents. */
+  hasDataGate?: boolean
   options: ChangeOptions
   onChange: (options: ChangeOptions) => void
 }
 
 /** Offers the ways around a plan that would delay a change. A chosen option stays visible, although the delay is gone. */
-export function PlanOptions({ effect, blockedBy, options, onChange }: Props) {
+export function PlanOptions({ effect, blockedBy, hasDataGate, options, onChange }: Props) {
   const inherited = effect?.starts.flatMap(({ plan_of }) => plan_of ?? []).join()
   const replaceable = options.replaces || blockedBy || inherited
   const isUrgent = options.skip_plan !== undefined
@@ -47,6 +49,14 @@ export function PlanOptions({ effect, blockedBy, options, onChange }: Props) {
           onChange={(event) => onChange({ ...options, skip_plan: event.currentTarget.value })}
         />
       )}
+      {(options.one_way || (hasDataGate && Boolean(effect?.starts.length))) && (
+        <Checkbox
+          label="One-way change"
+          description="The gates only pause. Agents that lose data keep the revision until you roll back."
+          checked={Boolean(options.one_way)}
+          onChange={(event) => onChange({ ...options, one_way: event.currentTarget.checked || undefined })}
+        />
+      )}
     </>
   )
 }
@@ -66,6 +76,7 @@ export function optionsText(effect: Effect | undefined, options: ChangeOptions, 
     ...new Set(plans),
     options.skip_plan !== undefined && 'skips the plan',
     options.expected_drop && 'drops data',
+    options.one_way && 'one-way',
     approval,
   ]
   return capitalize(words.filter(Boolean).join(', '))
