@@ -144,6 +144,8 @@ pub(crate) struct RevertPlanner<'a> {
     pub(crate) reading: Option<&'a DataReading>,
     /// The number of the group's members that are present.
     pub(crate) members: u32,
+    /// Whether the change window allows offers now. The rollout records that only until its revision has settled.
+    pub(crate) is_window_open: bool,
     pub(crate) now: FleetTime,
 }
 
@@ -245,8 +247,10 @@ impl<'a> RevertPlanner<'a> {
     }
 
     fn offer_again(self) -> Option<Step> {
+        let may_offer =
+            self.is_window_open && (self.rollout.may_offer() || self.rollout.state == RolloutState::Succeeded);
         // Agents that still lose data may need the reverted ones as their control.
-        if self.will_revert() || !self.rollout.may_offer() && self.rollout.state != RolloutState::Succeeded {
+        if self.will_revert() || !may_offer {
             return None;
         }
         // While an outage lasts, the agent is the control, and a restart would discard its queue.

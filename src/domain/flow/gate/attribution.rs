@@ -3,8 +3,12 @@
 use ampora_comparison::{Answer, Rate, Sign, compare};
 
 use super::{
-    AgentVerdict, CROSS_CHECK_AGENTS, Canary, Comparison, control::Control, evidence::Evidence, finding::Finding,
-    observation::Observation, revert::MeasuredLoss,
+    AgentVerdict, CROSS_CHECK_AGENTS, Canary, Comparison,
+    control::Control,
+    evidence::{Evidence, MIN_ITEMS},
+    finding::Finding,
+    observation::Observation,
+    revert::MeasuredLoss,
 };
 use crate::{loss::Loss, process::INTERVALS, signal::Signal};
 
@@ -13,6 +17,9 @@ const IDLE_MINUTES: usize = 2;
 
 /// An agent has taken senders over from others if it gets this many times the items that it got before.
 const GAIN_FACTOR: f64 = 1.05;
+
+/// Agents flood the backend if they send at least this many times the items of the others.
+const FLOOD_FACTOR: u64 = 2;
 
 /// Returns the verdict on each canary.
 pub(super) fn judge_agents(comparison: &Comparison<'_>, observations: &[Observation]) -> Vec<AgentVerdict> {
@@ -151,14 +158,21 @@ impl Attribution<'_> {
         let exceeding = || self.canaries().filter(|(_, observation)| exceeds(observation));
         let drops_all = exceeding().all(|(canary, _)| canary.evidence.per_minute(signal).exported() == 0);
         let is_majority = exceeding().count() as u64 * 2 > self.rate_among_canaries(signal).exposure;
-        if is_majority && (exceeding().count() > 1 || drops_all) {
+        let exported_before = |evidence: &Evidence| evidence.past_per_minute(signal).exported();
+        let exceeding_rates: Vec<_> = exceeding().map(|(canary, _)| exported_before(&canary.evidence)).collect();
+        let other_canaries = self.canaries().filter(|(_, observation)| !exceeds(observation));
+        let others = other_canaries.map(|(canary, _)| &canary.evidence).chain(self.comparison.control);
+        let other_rates: Vec<_> = others.map(exported_before).collect();
+        // What most canaries show will be true of the group, unless they are the agents that the cut aims at.
+        if is_majority && (drops_all || exceeding_rates.len() > 1 && !are_flooding(&exceeding_rates, &other_rates)) {
             return false;
         }
-        let agents = || self.comparison.canaries.iter().map(|canary| &canary.evidence).chain(self.comparison.control);
-        let before: u64 = agents().map(|agent| agent.past_per_minute(signal).exported()).sum();
-        let lost = exceeding().map(|(canary, _)| {
-            let evidence = &canary.evidence;
-            evidence.past_per_minute(signal).exported().saturating_sub(evidence.per_minute(signal).exported())
+        let before: u64 = exceeding_rates.iter().chain(&other_rates).sum();
+        let lost = self.canaries().map(|(canary, observation)| {
+            let now = canary.evidence.per_minute(signal);
+            let decrease = exported_before(&canary.evidence).saturating_sub(now.exported());
+            // An agent that keeps to the declaration may also have less traffic than before.
+            if exceeds(observation) { decrease } else { decrease.min(now.filtered) }
         });
         // As for a single agent, half of what is declared to remain is enough.
         let kept_percent = u64::from(100u8.saturating_sub(declared_percent));
@@ -188,4 +202,12 @@ impl Attribution<'_> {
         let lost_items = before.saturating_sub(evidence.per_minute(signal).accepted);
         lost_items > 0 && gaining_agents * 2 > agents && gained_items * 2 >= lost_items
     }
+}
+
+/// Returns `true` if some agents are at most half of those with traffic, and send far more than the `others` on
+/// average. Each agent is given as its items per minute.
+fn are_flooding(rates: &[u64], others: &[u64]) -> bool {
+    let busy_others: Vec<_> = others.iter().copied().filter(|rate| *rate >= MIN_ITEMS).collect();
+    let mean = |rates: &[u64]| rates.iter().sum::<u64>() / rates.len().max(1) as u64;
+    rates.len() <= busy_others.len() && mean(rates) >= mean(&busy_others).saturating_mul(FLOOD_FACTOR)
 }

@@ -118,14 +118,21 @@ pub(crate) struct DataGate<'a> {
 }
 
 impl<'a> DataGate<'a> {
-    pub(crate) fn of(census: &'a Census, now: FleetTime) -> Self {
+    pub(crate) fn of(census: &'a Census, now: FleetTime, is_window_open: bool) -> Self {
         let rollout = &*census.rollout;
         let applies = census.data_sample.as_ref().is_some_and(DataSample::has_agents);
         let is_current = |reading: &&DataReading| {
             reading.resource_version == rollout.resource_version && now.ms_since(reading.at) < READING_AGE_MAX_MS
         };
         let reading = census.data_reading.as_ref().filter(is_current).filter(|_| applies);
-        let reverts = RevertPlanner { rollout, reverts: &census.reverts, reading, members: census.present(), now };
+        let reverts = RevertPlanner {
+            rollout,
+            reverts: &census.reverts,
+            reading,
+            members: census.present(),
+            is_window_open,
+            now,
+        };
         Self { rollout, reading, applies, reverts }
     }
 
@@ -162,8 +169,8 @@ impl<'a> DataGate<'a> {
     pub(crate) fn pause(&self) -> Option<Step> {
         let reading = self.reading?;
         let judgment = &reading.check.as_ref()?.judgment;
-        let asks_for_operator = self.rollout.on_gate() == GateAction::Pause || reading.is_loss_widespread;
-        let has_no_remedy = asks_for_operator && !self.reverts.will_revert() && !self.reverts.are_undecided();
+        let has_no_remedy = self.rollout.on_gate() == GateAction::Pause
+            || reading.is_loss_widespread && !self.reverts.will_revert() && !self.reverts.are_undecided();
         let is_due = judgment.verdict == Verdict::Losing && (judgment.loss.is_none() || has_no_remedy);
         (is_due && self.rollout.is_active() && self.rollout.gate.is_none()).then(|| Step::Halt {
             gate: Gate::Data,

@@ -149,11 +149,18 @@ fn check_schedule(rollout: &Rollout, now: Now) -> (Option<Step>, Option<FleetTim
     (hold, schedule.next_change().map(|at| now.fleet_time + at.ms_since(wall_time).min(SCHEDULE_CHECK_MS)))
 }
 
+/// Returns `true` if a rollout has no change window, or that is known to be open.
+fn is_window_open(rollout: &Rollout, now: Now) -> bool {
+    let plan = rollout.staged_plan().filter(|plan| plan.window.is_some());
+    plan.is_none_or(|plan| now.wall_time.is_some_and(|wall_time| Schedule::of(plan, wall_time).held_until().is_none()))
+}
+
 impl<'a> Planner<'a> {
     fn new(census: &'a Census, rules: RolloutRules, now: Now) -> Self {
+        let is_window_open = is_window_open(&census.rollout, now);
         let (rollout, Now { fleet_time: now, planning_since, .. }) = (&*census.rollout, now);
         let deadline = rollout.offering_since.max(planning_since) + rules.confirm_timeout_ms;
-        let data_gate = DataGate::of(census, now);
+        let data_gate = DataGate::of(census, now, is_window_open);
         let offers_end_at = census.last_offer_at.map(|at| at.max(planning_since) + rules.confirm_timeout_ms);
         let departures = census.departures.judge(rollout, now);
         let (mut due, outage) = census.illnesses.judge(census.reached().present(), census.departures.control_agents());

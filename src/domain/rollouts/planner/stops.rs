@@ -33,7 +33,8 @@ impl Planner<'_> {
         let harmed = self.census.reverts.harmed();
         let limit = self.reading(None, Outlook::Now).usual_failed.min(self.census.reached()[Works]);
         // Agents that arrive from another group cannot block the revision on which the members depend.
-        let may_roll_back = from.as_ref().is_none_or(|from| from.id != to.id);
+        let has_new_revision = from.as_ref().is_none_or(|from| from.id != to.id);
+        let may_roll_back = has_new_revision && self.rollout.refused_targets.is_empty();
         let is_due =
             harmed >= limit.max(agreeing_agents_min(self.census.present())) && (may_roll_back || gate.is_none());
         if is_due { self.halt_for_harm(may_roll_back) } else { None }
