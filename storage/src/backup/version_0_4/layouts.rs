@@ -374,6 +374,8 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
         pause_cause: None,
         frequent_reporters: Vec::new(),
         withheld_from: Vec::new(),
+        is_declared_one_way: false,
+        refused_targets: Vec::new(),
     })
 }
 
