@@ -56,10 +56,16 @@ fn digest() -> Message {
 }
 
 fn messages() -> Value {
-    let readings = [("Receiver", "traces"), ("Processor", "metrics"), ("Exporter", "logs")].map(|(kind, signal)| {
+    let log = json!({"writes": 1, "written_bytes": 2, "read_bytes": 3, "requests": 4, "rejected_samples": 5, "lag": 6});
+    let components = [
+        ("Receiver", "traces", Value::Null),
+        ("Processor", "metrics", json!({"WriteAheadLog": log})),
+        ("Exporter", "logs", json!({"GatewayQueues": {"requests": 7}})),
+    ];
+    let readings = components.map(|(kind, signal, buffer)| {
         json!({
             "kind": kind, "signal": signal, "id": "c", "passed": 3, "dropped": 4, "destination": "d",
-            "queue_size": 5, "queue_capacity": 6,
+            "queue_size": 5, "queue_capacity": 6, "buffer": buffer,
         })
     });
     let sample = json!({"start": 1, "at": 2, "readings": readings, "memory_bytes": 3, "cpu_ms": 4});
@@ -103,7 +109,7 @@ fn evidence() -> Value {
     let steps = [1, 2, 3].map(|passed| json!({"passed": passed, "dropped": 4, "queue": 5}));
     let component = json!({
         "kind": "Exporter", "signal": "metrics", "id": "e", "destination": "d", "passed": 3, "dropped": 4,
-        "queue_capacity": 5, "steps": steps, "activity": 6,
+        "queue_capacity": 5, "steps": steps, "activity": 6, "is_provisional": true,
     });
     let past = json!({
         "components": [{"kind": "Receiver", "signal": "logs", "id": "r", "items": 3, "active": true, "steady": false}],

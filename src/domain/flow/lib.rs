@@ -7,6 +7,7 @@
 //!
 //! `docs/reference/data-gate.md` explains the gate.
 
+mod buffers;
 mod decode;
 mod export;
 mod gate;
@@ -31,7 +32,7 @@ pub use self::{
         DecodeError, Level, LogLine, MAX_LINE_BYTES, MAX_LINES, MAX_REQUEST_BYTES, ServiceCount, decode_counts,
         decode_instance_id, decode_logs, decode_metrics,
     },
-    export::{Export, Kind, MAX_COMPONENTS, MAX_NAME_BYTES, Reading},
+    export::{Buffer, Export, Kind, LogCounters, MAX_COMPONENTS, MAX_NAME_BYTES, Reading},
     gate::{
         AfterRevert, AgentVerdict, Assessment, CROSS_CHECK_AGENTS, Canary, Change, Comparison, Difference, Evidence,
         FREQUENT_INTERVAL_MS, Figures, Judgment, MeasuredLoss, SignalFigures, Verdict, needs_comparison,

@@ -41,6 +41,8 @@ pub(crate) struct Component {
     pub(crate) steps: [IntervalCounts; INTERVALS],
     /// Bit `n` is set if the component counted an item in interval `n`.
     pub(crate) activity: u32,
+    /// Whether the items that an exporter has passed may all still be in its [buffer](crate::buffers).
+    pub(crate) is_provisional: bool,
 }
 
 /// The items of one component in one interval, and its queue at the end.
@@ -153,6 +155,7 @@ impl Process {
                 queue_capacity: 0,
                 steps: Default::default(),
                 activity: 0,
+                is_provisional: false,
             });
         }
         if let Some(destination) = &reading.destination
@@ -179,6 +182,11 @@ impl Component {
         self.steps[intervals].iter().fold((0, 0), add)
     }
 
+    /// Returns `true` if an exporter's destination has worked in this process.
+    pub(crate) fn has_delivered(&self) -> bool {
+        self.passed > 0 && !self.is_provisional
+    }
+
     pub(crate) fn queue_share(&self) -> Option<f64> {
         (self.queue_capacity > 0).then(|| (f64::from(self.steps[0].queue) / f64::from(self.queue_capacity)).min(1.0))
     }
@@ -197,6 +205,7 @@ impl Component {
         let (passed, dropped) = items.unwrap_or_default();
         self.steps[0] = IntervalCounts { passed, dropped, queue: reading.queue_size };
         self.activity |= u32::from(passed > 0 || dropped > 0);
+        self.is_provisional = reading.buffer.is_some();
         if reading.queue_capacity > 0 {
             self.queue_capacity = reading.queue_capacity;
         }

@@ -10,7 +10,8 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    export::{Export, Kind},
+    buffers::Buffers,
+    export::{Export, Kind, Reading},
     gate::{DEFAULT_INTERVAL_MS, Evidence, Minutes, Past, overdue_ms},
     hour::{AgentPoint, Hour, MINUTE_MS},
     process::Process,
@@ -50,6 +51,7 @@ pub struct Track {
     latest: Option<Latest>,
     process: Process,
     minutes: Option<Box<Minutes>>,
+    buffers: Buffers,
     /// The time for which the current process has had traffic.
     busy_ms: u64,
     wiring: Arc<CounterSemantics>,
@@ -100,6 +102,7 @@ impl Track {
             latest: None,
             process: Process::default(),
             minutes: None,
+            buffers: Buffers::default(),
             busy_ms: 0,
             wiring: Arc::default(),
             pinned_past: None,
@@ -152,11 +155,12 @@ impl Track {
             cpu_ms,
             cpu_cores,
         });
-        if !self.process.advance(&export.readings, elapsed_ms) {
+        let readings = self.buffers.resolve(&export.readings, elapsed_ms, &self.wiring);
+        if !self.process.advance(&readings, elapsed_ms) {
             self.minutes = None;
             return None;
         }
-        self.follow_minutes(export);
+        self.follow_minutes(&readings, uptime_ms);
         if self.process.components.iter().any(|component| component.activity & 1 == 1) {
             self.busy_ms = self.busy_ms.saturating_add(self.process.lengths_ms[0]);
         }
@@ -177,21 +181,21 @@ impl Track {
     }
 
     /// Adds the interval that has just been recorded to the minutes of a process that exports often.
-    fn follow_minutes(&mut self, export: &Export) {
+    fn follow_minutes(&mut self, readings: &[Reading], uptime_ms: u64) {
         let elapsed_ms = self.process.lengths_ms[0];
         if let Some(minutes) = &mut self.minutes {
             minutes.pending_ms += elapsed_ms;
             if minutes.pending_ms >= MINUTE_MIN_MS {
                 let length_ms = std::mem::take(&mut minutes.pending_ms);
-                minutes.process.advance(&export.readings, Some(length_ms));
+                minutes.process.advance(readings, Some(length_ms));
             }
         } else if elapsed_ms < SHORT_INTERVAL_MS {
             let mut minutes = Minutes::default();
-            if elapsed_ms == export.at.ms_since(export.start) {
+            if elapsed_ms == uptime_ms {
                 // The interval began with the process, whose counters were zero then.
                 minutes.pending_ms = elapsed_ms;
             } else {
-                minutes.process.advance(&export.readings, None);
+                minutes.process.advance(readings, None);
             }
             self.minutes = Some(Box::new(minutes));
         }
@@ -217,6 +221,7 @@ impl Track {
     fn end_process(&mut self) {
         let process = std::mem::take(&mut self.process);
         let minutes = self.minutes.take();
+        self.buffers = Buffers::default();
         self.busy_ms = 0;
         self.pinned_past = None;
         let Some(latest) = self.latest else {

@@ -20,6 +20,8 @@ pub struct CounterSemantics {
     pub copies: PerSignal<BTreeMap<Arc<str>, u32>>,
     /// The exporters that count items as sent without having delivered them, each with the reason and the remedy.
     pub unconfirmed: BTreeMap<Arc<str>, &'static str>,
+    /// The load-balancing exporters that have a queue for each gateway, each with the requests that such a queue holds.
+    pub gateway_queues: BTreeMap<Arc<str>, u32>,
     /// The components whose counters are not known. A connector is listed as an exporter.
     pub unknown: PerSignal<BTreeSet<(Kind, Arc<str>)>>,
     /// The ID of the first tail sampler.
@@ -35,6 +37,7 @@ impl CounterSemantics {
     /// Adds the facts about another configuration, such as one with other parts.
     pub fn merge(&mut self, other: &Self) {
         self.unconfirmed.extend(other.unconfirmed.clone());
+        self.gateway_queues.extend(other.gateway_queues.clone());
         for signal in Signal::ALL {
             self.copies[signal].extend(other.copies[signal].clone());
             self.unknown[signal].extend(other.unknown[signal].iter().cloned());

@@ -11,11 +11,16 @@ use super::{
     otlp::{self, AGGREGATION_TEMPORALITY_DELTA, KeyValue, Metric, NumberDataPoint, Points},
 };
 use crate::{
-    export::{Export, Kind, MAX_COMPONENTS, MAX_COUNT, MAX_NAME_BYTES, Reading},
+    export::{Buffer, Export, Kind, LogCounters, MAX_COMPONENTS, MAX_COUNT, MAX_LOGS, MAX_NAME_BYTES, Reading},
     packed::whole,
     signal::Signal,
     wiring::TAIL_SAMPLER,
 };
+
+/// The types of the remote-write exporter, old and new.
+const REMOTE_WRITE_TYPES: [&str; 2] = ["prometheusremotewrite", "prometheus_remote_write"];
+/// The types of the load-balancing exporter, old and new.
+const LOAD_BALANCING_TYPES: [&str; 2] = ["loadbalancing", "load_balancing"];
 
 /// Decodes an `ExportMetricsServiceRequest`.
 ///
@@ -51,6 +56,10 @@ enum Meaning {
     Cpu,
     /// The traces that tail samplers have decided on. An attribute has the decision.
     TracesDecided,
+    /// The requests that load-balancing exporters have handed to one gateway's queues. An attribute has the result.
+    GatewayRequests,
+    /// A counter of a remote-write exporter's write-ahead log.
+    Log(LogField),
     /// Without a signal in the metric's name, an attribute names it.
     Component {
         kind: Kind,
@@ -72,6 +81,29 @@ enum Field {
     FailedTranslations,
     /// The time series that a remote-write exporter has produced: at least one for each point that it did not discard.
     TranslatedSeries,
+    /// The requests that a remote-write exporter has made, whatever their result.
+    Requests,
+}
+
+#[derive(Clone, Copy)]
+enum LogField {
+    Writes,
+    WrittenBytes,
+    ReadBytes,
+    RejectedSamples,
+    Lag,
+}
+
+impl LogField {
+    fn set(self, counters: &mut LogCounters, value: u64) {
+        match self {
+            Self::Writes => counters.writes = value,
+            Self::WrittenBytes => counters.written_bytes = value,
+            Self::ReadBytes => counters.read_bytes = value,
+            Self::RejectedSamples => counters.rejected_samples = value,
+            Self::Lag => counters.lag = Some(value),
+        }
+    }
 }
 
 fn meaning(name: &[u8]) -> Option<Meaning> {
@@ -87,6 +119,15 @@ fn meaning(name: &[u8]) -> Option<Meaning> {
         "processor_tail_sampling_global_count_traces_sampled" => return Some(Meaning::TracesDecided),
         "exporter_prometheusremotewrite_failed_translations" => return of_metrics(Field::FailedTranslations),
         "exporter_prometheusremotewrite_translated_time_series" => return of_metrics(Field::TranslatedSeries),
+        "exporter_prometheusremotewrite_sent_batches" => return of_metrics(Field::Requests),
+        "exporter_prometheusremotewrite_wal_writes" => return Some(Meaning::Log(LogField::Writes)),
+        "exporter_prometheusremotewrite_wal_bytes_written" => return Some(Meaning::Log(LogField::WrittenBytes)),
+        "exporter_prometheusremotewrite_wal_bytes_read" => return Some(Meaning::Log(LogField::ReadBytes)),
+        "exporter_prometheusremotewrite_wal_send_failed_samples" => {
+            return Some(Meaning::Log(LogField::RejectedSamples));
+        }
+        "exporter_prometheusremotewrite_wal_lag" => return Some(Meaning::Log(LogField::Lag)),
+        "loadbalancer_backend_outcome" => return Some(Meaning::GatewayRequests),
         "receiver_accepted" => (Kind::Receiver, Field::Passed),
         "receiver_refused" | "receiver_failed" => (Kind::Receiver, Field::Dropped),
         "processor_incoming_items" => (Kind::Processor, Field::Incoming),
@@ -112,6 +153,10 @@ struct Builder {
     traces_dropped: u64,
     /// The traces that tail samplers have kept.
     traces_kept: u64,
+    /// The most requests that the queues of one gateway have taken.
+    gateway_requests: u64,
+    /// The counters of write-ahead logs that do not name their exporter, as in collector 0.149.
+    unnamed_log: Option<LogCounters>,
 }
 
 struct ComponentSums {
@@ -120,13 +165,15 @@ struct ComponentSums {
     refused: u64,
     has_failed_translations: bool,
     translated_series: u64,
+    requests: u64,
+    log: Option<LogCounters>,
 }
 
 impl Builder {
     fn add(&mut self, meaning: Meaning, point: NumberDataPoint) -> Result<(), DecodeError> {
         let value = point.as_int.map(|value| value as f64).or(point.as_double);
         let Some(value) = value.filter(|value| (0.0..MAX_COUNT as f64).contains(value)) else {
-            self.has_invalid_count |= matches!(meaning, Meaning::Component { .. });
+            self.has_invalid_count |= matches!(meaning, Meaning::Component { .. } | Meaning::Log(_));
             return Ok(());
         };
         let [start, at] =
@@ -144,6 +191,17 @@ impl Builder {
                 let traces = if is_sampled { &mut self.traces_kept } else { &mut self.traces_dropped };
                 *traces = traces.saturating_add(whole(value));
             }
+            Meaning::GatewayRequests => {
+                if Attributes::decode(Kind::Exporter, point.attributes)?.is_success {
+                    self.gateway_requests = self.gateway_requests.max(whole(value));
+                }
+            }
+            Meaning::Log(field) => {
+                let attributes = Attributes::decode(Kind::Exporter, point.attributes)?;
+                if let Some(counters) = self.log(&attributes.id) {
+                    field.set(counters, whole(value));
+                }
+            }
             Meaning::Component { kind, field, signal } => {
                 let attributes = Attributes::decode(kind, point.attributes)?;
                 if let (Some(signal), Some(id)) = (signal.or(attributes.signal), name(&attributes.id))
@@ -154,6 +212,29 @@ impl Builder {
             }
         }
         Ok(())
+    }
+
+    fn log(&mut self, exporter: &[u8]) -> Option<&mut LogCounters> {
+        if exporter.is_empty() {
+            return Some(self.unnamed_log.get_or_insert_default());
+        }
+        let component = self.component(Kind::Exporter, Signal::Metrics, name(exporter)?)?;
+        Some(component.log.get_or_insert_default())
+    }
+
+    /// Gives counters without an ID to the only remote-write exporter. A log whose counters cannot be told apart, or
+    /// that exceeds the limit, gets zeros, so that it stays provisional.
+    fn assign_logs(&mut self) {
+        if let Some(counters) = self.unnamed_log {
+            let is_remote_write = |component: &ComponentSums| is_exporter_of(&component.reading, REMOTE_WRITE_TYPES);
+            let is_unique = self.components.iter().filter(|component| is_remote_write(component)).count() == 1;
+            for component in self.components.iter_mut().filter(|component| is_remote_write(component)) {
+                component.log = Some(if is_unique { counters } else { LogCounters::default() });
+            }
+        }
+        for log in self.components.iter_mut().filter_map(|component| component.log.as_mut()).skip(MAX_LOGS) {
+            *log = LogCounters::default();
+        }
     }
 
     fn component(&mut self, kind: Kind, signal: Signal, id: &str) -> Option<&mut ComponentSums> {
@@ -175,12 +256,18 @@ impl Builder {
             refused: 0,
             has_failed_translations: false,
             translated_series: 0,
+            requests: 0,
+            log: None,
         });
         self.components.last_mut()
     }
 
-    fn finish(self) -> Option<Export> {
+    fn finish(mut self) -> Option<Export> {
+        self.assign_logs();
         let mut readings: Vec<_> = self.components.into_iter().map(ComponentSums::finish).collect();
+        if self.gateway_requests > 0 {
+            assign_gateway_requests(&mut readings, self.gateway_requests);
+        }
         let decided = self.traces_dropped as f64 + self.traces_kept as f64;
         if decided > 0.0 && readings.len() < MAX_COMPONENTS {
             // Tail samplers count traces, so their shares are applied to the spans that no other processor has dropped.
@@ -202,6 +289,20 @@ impl Builder {
     }
 }
 
+/// Divides the requests of a gateway among the load-balancing exporters and their signals, which its counter does not
+/// name.
+fn assign_gateway_requests(readings: &mut [Reading], requests: u64) {
+    let queues = readings.iter().filter(|reading| is_exporter_of(reading, LOAD_BALANCING_TYPES) && reading.passed > 0);
+    let requests = requests / queues.count().max(1) as u64;
+    for reading in readings.iter_mut().filter(|reading| is_exporter_of(reading, LOAD_BALANCING_TYPES)) {
+        reading.buffer = Some(Box::new(Buffer::GatewayQueues { requests }));
+    }
+}
+
+fn is_exporter_of(reading: &Reading, types: [&str; 2]) -> bool {
+    reading.kind == Kind::Exporter && reading.id.split('/').next().is_some_and(|name| types.contains(&name))
+}
+
 impl ComponentSums {
     fn finish(self) -> Reading {
         let mut reading = self.reading;
@@ -211,6 +312,13 @@ impl ComponentSums {
             let discarded = reading.passed.saturating_sub(self.translated_series);
             reading.passed -= discarded;
             reading.dropped += discarded;
+        }
+        if let Some(log) = self.log {
+            // A point can make several samples, so this is an upper bound.
+            let rejected = log.rejected_samples.min(reading.passed);
+            reading.passed -= rejected;
+            reading.dropped += rejected;
+            reading.buffer = Some(Box::new(Buffer::WriteAheadLog(LogCounters { requests: self.requests, ..log })));
         }
         reading
     }
@@ -226,6 +334,7 @@ impl ComponentSums {
             Field::Refused => count(&mut self.refused),
             Field::FailedTranslations => self.has_failed_translations |= value > 0,
             Field::TranslatedSeries => count(&mut self.translated_series),
+            Field::Requests => count(&mut self.requests),
             Field::QueueSize => gauge(&mut self.reading.queue_size),
             Field::QueueCapacity => gauge(&mut self.reading.queue_capacity),
         }
@@ -242,6 +351,7 @@ struct Attributes {
     host: Bytes,
     port: Option<u16>,
     is_sampled: bool,
+    is_success: bool,
 }
 
 impl Attributes {
@@ -258,6 +368,7 @@ impl Attributes {
                     attributes.signal = name(&value.string_value).and_then(Signal::named);
                 }
                 (b"sampled", _) => attributes.is_sampled = &*value.string_value == b"true",
+                (b"success", _) => attributes.is_success = value.bool_value,
                 (b"server.address", _) => attributes.host = value.string_value,
                 (b"server.port", _) => attributes.port = value.int_value.and_then(|port| port.try_into().ok()),
                 _ => {}

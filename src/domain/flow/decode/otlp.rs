@@ -98,6 +98,8 @@ pub(super) struct KeyValue {
 pub(super) struct AnyValue {
     #[prost(bytes = "bytes", tag = "1")]
     pub(super) string_value: Bytes,
+    #[prost(bool, tag = "2")]
+    pub(super) bool_value: bool,
     #[prost(int64, optional, tag = "3")]
     pub(super) int_value: Option<i64>,
 }

@@ -5,7 +5,7 @@ use prost::Message;
 
 use super::{otlp::*, *};
 use crate::{
-    Export, Kind, MAX_COMPONENTS, MAX_NAME_BYTES, Reading, Signal,
+    Buffer, Export, Kind, LogCounters, MAX_COMPONENTS, MAX_NAME_BYTES, Reading, Signal,
     testing::{self, encoded_bytes, reading, real},
 };
 
@@ -23,7 +23,7 @@ fn request_of_scopes(scopes: &[Parent]) -> Bytes {
 }
 
 fn text(text: &str) -> AnyValue {
-    AnyValue { string_value: Bytes::copy_from_slice(text.as_bytes()), int_value: None }
+    AnyValue { string_value: Bytes::copy_from_slice(text.as_bytes()), ..AnyValue::default() }
 }
 
 fn attribute(key: &'static str, value: AnyValue) -> Bytes {
@@ -31,12 +31,16 @@ fn attribute(key: &'static str, value: AnyValue) -> Bytes {
 }
 
 fn sum(name: &str, value: f64, attributes: &[(&'static str, &str)]) -> Bytes {
+    sum_of_encoded(name, value, attributes.iter().map(|(key, value)| attribute(key, text(value))).collect())
+}
+
+fn sum_of_encoded(name: &str, value: f64, attributes: Vec<Bytes>) -> Bytes {
     let point = NumberDataPoint {
         start_time_unix_nano: 1_000_000,
         time_unix_nano: 2_000_000,
         as_double: Some(value),
         as_int: None,
-        attributes: attributes.iter().map(|(key, value)| attribute(key, text(value))).collect(),
+        attributes,
     };
     let points = Points { data_points: vec![bytes(&point)], aggregation_temporality: 2 };
     bytes(&Metric { name: format!("otelcol_{name}").into(), gauge: None, sum: Some(bytes(&points)) })
@@ -120,6 +124,53 @@ fn points_that_remote_write_cannot_translate_have_failed() {
             readings(vec![sent.clone(), series.clone(), count("prometheusremotewrite_failed_translations", failures)]);
         assert_eq!((found[0].passed, found[0].dropped), expected);
     }
+}
+
+#[test]
+fn the_counters_of_a_log_go_to_their_exporter_or_to_the_only_one_and_rejected_samples_have_failed() {
+    let named = [("exporter", "prometheusremotewrite/a")];
+    let other = sum("exporter_sent_metric_points", 1.0, &[("exporter", "prometheus_remote_write")]);
+    let export = |attributes: &[(&'static str, &str)]| {
+        let counters =
+            [("writes", 1.0), ("bytes_written", 2.0), ("bytes_read", 3.0), ("send_failed_samples", 5.0), ("lag", 6.0)];
+        let of_log =
+            |(name, value): (&str, f64)| sum(&format!("exporter_prometheusremotewrite_wal_{name}"), value, attributes);
+        let mut metrics = vec![
+            sum("exporter_sent_metric_points", 100.0, &named),
+            sum("exporter_prometheusremotewrite_sent_batches", 4.0, &named),
+        ];
+        metrics.extend(counters.map(of_log));
+        metrics
+    };
+    let expected =
+        LogCounters { writes: 1, written_bytes: 2, read_bytes: 3, requests: 4, rejected_samples: 5, lag: Some(6) };
+    for metrics in [[export(&named), vec![other.clone()]].concat(), export(&[])] {
+        let found = readings(metrics);
+        assert_eq!((found[0].passed, found[0].dropped), (95, 5));
+        assert_eq!(found[0].buffer.as_deref(), Some(&Buffer::WriteAheadLog(expected)));
+        assert!(found[1..].iter().all(|reading| reading.buffer.is_none()));
+    }
+    let ambiguous = readings([export(&[]), vec![other]].concat());
+    assert_eq!(ambiguous[1].buffer.as_deref(), Some(&Buffer::WriteAheadLog(LogCounters::default())));
+}
+
+#[test]
+fn the_accepted_requests_of_the_busiest_gateway_are_divided_among_the_signals() {
+    let outcome = |requests, bool_value| {
+        let success = attribute("success", AnyValue { bool_value, ..AnyValue::default() });
+        sum_of_encoded("loadbalancer_backend_outcome", requests, vec![success])
+    };
+    let found = readings(vec![
+        sum("exporter_sent_spans", 1.0, &[("exporter", "load_balancing")]),
+        sum("exporter_sent_log_records", 1.0, &[("exporter", "load_balancing")]),
+        sum("exporter_sent_log_records", 1.0, &[("exporter", "otlp")]),
+        outcome(600.0, true),
+        outcome(100.0, true),
+        outcome(5_000.0, false),
+    ]);
+    let queues = Buffer::GatewayQueues { requests: 300 };
+    let buffers: Vec<_> = found.iter().map(|reading| reading.buffer.as_deref().copied()).collect();
+    assert_eq!(buffers, [Some(queues), Some(queues), None]);
 }
 
 #[test]

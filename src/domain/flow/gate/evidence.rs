@@ -130,7 +130,7 @@ impl Evidence {
     /// Returns `true` if the exporter of a loss has worked in this process, so that its backend is the likelier cause:
     /// it has kept up with the present traffic, or it has delivered and then sent nothing for a whole interval.
     pub(super) fn is_interrupted(&self, loss: &Loss) -> bool {
-        self.losing_exporter(loss).filter(|exporter| exporter.passed > 0).is_some_and(|exporter| {
+        self.losing_exporter(loss).filter(|exporter| exporter.has_delivered()).is_some_and(|exporter| {
             let proven = u64::from(self.process.proven_per_minute[loss.signal]);
             let has_kept_up = proven > 0 && proven * 4 >= self.per_minute(loss.signal).offered() * 3;
             let mut steps = exporter.steps[..self.process.intervals()].iter();
@@ -179,7 +179,7 @@ impl Evidence {
             return by_export;
         };
         // An outage would have to begin with the restart. Waiting a minute for the control costs more than that risk.
-        if self.losing_exporter(loss).is_some_and(|exporter| exporter.passed == 0) {
+        if self.losing_exporter(loss).is_some_and(|exporter| !exporter.has_delivered()) {
             return u64::MAX;
         }
         let shows_in = |interval| {

@@ -22,6 +22,11 @@ const LOSING_PERCENT: u64 = 5;
 const RECONNECT_MS: u64 = 10_000;
 /// Traffic that begins in a process younger than this is worth another export.
 const PATIENCE_MS: u64 = 270_000;
+/// The time for which a changed exporter may take to show that items leave its buffer. Behind a `batch` processor, a
+/// gateway's queue overflows after 200 s. Four exports at the usual interval must fit into the rollout's own patience.
+const BUFFER_PATIENCE_MS: u64 = 230_000;
+/// The reason why an exporter cannot be judged that is still provisional after that time.
+const STILL_PROVISIONAL: &str = "has not yet shown that the items in its buffer arrive";
 /// An exporter that got this share of the accepted items gets a copy of all, and is not the end of one route.
 const COPY_SHARE: f64 = 0.9;
 
@@ -100,7 +105,9 @@ impl<'a> Case<'a> {
     /// Judges an agent on the new release.
     pub(super) fn finding(&self) -> Finding {
         let (process, signal) = (self.process, self.signal);
-        let Some(Difference { old, new: wiring, .. }) = self.difference else { return self.by_counters() };
+        let Some(Difference { old, new: wiring, changed_exporters, .. }) = self.difference else {
+            return self.by_counters();
+        };
         let mut unknown = wiring.unknown[signal].iter().filter(|(kind, id)| process.find(*kind, signal, id).is_none());
         let added = unknown.clone().find(|component| !old.unknown[signal].contains(component));
         let unknown = added.or(unknown.next()).map(|(_, id)| Gap::Unknown(Arc::clone(id)));
@@ -108,6 +115,11 @@ impl<'a> Case<'a> {
             let reason = wiring.unconfirmed.get(&exporter.id).filter(|_| exporter.passed > 0)?;
             Some(Gap::Unconfirmed(Arc::clone(&exporter.id), reason))
         });
+        let provisional = process.of(Kind::Exporter, signal).find(|exporter| {
+            exporter.is_provisional && exporter.passed > 0 && changed_exporters.contains(&exporter.id)
+        });
+        let unconfirmed =
+            unconfirmed.or_else(|| Some(Gap::Unconfirmed(Arc::clone(&provisional?.id), STILL_PROVISIONAL)));
         let is_uncounted = process.of(Kind::Exporter, signal).next().is_none()
             && !process.sum(signal, |component| (component.passed, component.dropped)).is_accounted_for();
         match (self.by_counters(), unknown) {
@@ -116,6 +128,9 @@ impl<'a> Case<'a> {
                 if added.is_some() { Finding::Unjudged(gap) } else { Finding::Suspect(loss) }
             }
             (Finding::Delivers, unknown) if is_uncounted => Finding::Unjudged(unknown.unwrap_or(Gap::Uncounted)),
+            (Finding::Delivers, _) if provisional.is_some() && self.evidence.uptime_ms < BUFFER_PATIENCE_MS => {
+                Finding::Waiting
+            }
             (Finding::Delivers, _) => unconfirmed.map_or(Finding::Delivers, Finding::Unjudged),
             (finding, _) => finding,
         }

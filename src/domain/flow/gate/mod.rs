@@ -88,6 +88,8 @@ pub struct Difference {
     pub changed_receivers: PerSignal<BTreeSet<Arc<str>>>,
     /// Whether any other receiver of the signal may have changed too, because the files cannot be compared.
     pub is_incomplete: PerSignal<bool>,
+    /// The exporters that are new or have other settings.
+    pub changed_exporters: BTreeSet<Arc<str>>,
     /// The meaning of the old revision's counters.
     pub old: CounterSemantics,
     /// The meaning of the new revision's counters.

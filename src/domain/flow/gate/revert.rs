@@ -61,6 +61,7 @@ impl MeasuredLoss {
             if self.loss.cause.source().is_some() { change.difference.clone() } else { Difference::default() };
         difference.old = change.difference.old.clone();
         difference.new = change.difference.old.clone();
+        difference.changed_exporters.extend(self.loss.component.clone());
         let change_back = Change { difference, ..Change::default() };
         let agent = Canary::new(evidence.clone(), Some(0));
         let now = Self::of(evidence, &self.loss);
