@@ -1,4 +1,5 @@
-//! Warns about the data that a change may lose: through the restart of collectors, in stuck queues, and in new filters.
+//! Warns about the data that a change may lose: through the restart of collectors, in stuck queues, in new filters, and
+//! in exporters that the data gate cannot judge.
 
 use std::collections::BTreeSet;
 
@@ -23,6 +24,19 @@ pub(crate) fn file_notes(after: &Fleet, switch: &Switch, old: &Topology, new: &T
                  {signal}=PERCENT`, or the data gate takes it for a loss"
             )
         }));
+    }
+    if let Some(rollout) = rollout
+        && rollout.to.flow
+        && rollout.from.is_some()
+    {
+        for id in old.changed_exporters(new, &rollout.renewed_secrets()) {
+            if let Some(reason) = new.wiring.unconfirmed.get(&id) {
+                notes.push(format!(
+                    "{id} changes in {group}, and a fault in it can reach every agent: the data gate cannot judge an \
+                     exporter that {reason}"
+                ));
+            }
+        }
     }
     notes.iter().map(|note| ampora_redact::text(note).into_owned()).collect()
 }

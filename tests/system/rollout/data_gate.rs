@@ -227,6 +227,33 @@ fn pipeline(endpoint: &str, processors: &str) -> String {
 }
 
 #[test]
+fn a_dry_run_warns_of_a_changed_exporter_that_cannot_be_judged() {
+    let cluster = AMPORA.cluster_of_three(&["rollout.confirm_timeout_seconds=5"]);
+    let leader = cluster[1].leader();
+    let mut site = Site::start([&cluster[leader], &cluster[cluster.other_node(leader)]]);
+    let scraped = |port: u16, processors: &str| {
+        format!(
+            "receivers: {{otlp: {{protocols: {{http: }}}}}}\nprocessors: {{batch: }}\n\
+             exporters: {{prometheus: {{endpoint: 'localhost:{port}'}}}}\n\
+             service: {{pipelines: {{metrics: {{receivers: [otlp], processors: [{processors}], exporters: [prometheus]}}}}}}\n"
+        )
+    };
+    let id = site.roll_out(&scraped(9464, ""), None);
+    site.work_until(&id, "all agents have the files", |rollout| {
+        rollout.state == RolloutState::Succeeded && rollout.counts.up_to_date == 4
+    });
+
+    for (files, is_changed) in [(scraped(9464, "batch"), false), (scraped(9465, ""), true)] {
+        let node = site.node.within(TIMEOUT);
+        node.create_version("edge", &files);
+        let query = ChangeQuery { dry_run: Some(true), ..ChangeQuery::default() };
+        let dry_run = put_group("all", &assigning_at_once("edge", "*")).query(&query);
+        let notes = node.call(&dry_run).effect.unwrap().notes.join("\n");
+        assert_eq!(notes.contains("prometheus changes in all"), is_changed, "{notes}");
+    }
+}
+
+#[test]
 fn a_change_names_its_costs_and_spares_a_stuck_queue_unless_it_alters_that_exporter() {
     let cluster = AMPORA.cluster_of_three(&["rollout.confirm_timeout_seconds=5"]);
     let leader = cluster[1].leader();

@@ -303,8 +303,8 @@ destinations:
             # Without these labels, the series of different hosts and pods would be the same.
             resource_constant_labels:
               included: [host.name, k8s.*.name]
-            # This exporter has a log on the disk instead of a queue. The log has no limit, and flow cannot see whether
-            # its data arrives. Without `wal`, flow can, but a restart during an outage loses data.
+            # This exporter has a log on the disk instead of a queue. The log has no limit. Without `wal`, a restart
+            # during an outage loses data.
             wal:
               directory: ${env:OTELCOL_STATE:-/var/lib/otelcol/supervisor/collector}
               truncate_frequency: 5s

@@ -39,9 +39,7 @@ fn every_file_passes_the_check_without_a_warning_and_the_table_knows_its_compone
     for choice in choices {
         let body = combine(&choice).unwrap().body;
         let report = check::check(&[SourceFile { name: "", body: body.as_bytes() }]);
-        let has_log = body.contains("wal:");
-        let is_expected = |it: &check::Finding| it.severity == Severity::Info && has_log && it.path.contains("remote");
-        assert!(report.findings.iter().all(is_expected), "{:?}\n{body}", report.findings);
+        assert!(report.findings.is_empty(), "{:?}\n{body}", report.findings);
         assert!(!report.unchecked.contains(&Unchecked::ComponentsWithoutSchema), "{body}");
     }
 }

@@ -27,8 +27,7 @@ pub struct Topology {
     pub wiring: Arc<CounterSemantics>,
     /// The receivers of each signal; `None` if a reference may hide some.
     receivers: PerSignal<Option<BTreeMap<Arc<str>, Fingerprint>>>,
-    /// The exporters whose queue is in memory.
-    memory_queues: BTreeMap<Arc<str>, Fingerprint>,
+    exporters: BTreeMap<Arc<str>, Fingerprint>,
     /// The exporters whose queue is stored under their ID.
     persistent_queues: BTreeSet<Arc<str>>,
     /// The filters and samplers of each signal that has a pipeline.
@@ -72,11 +71,13 @@ impl Topology {
                     wiring
                         .unconfirmed
                         .extend(table::why_delivery_unconfirmed(&id, settings).map(|why| (Arc::clone(&id), why)));
-                    if table::has_persistent_queue(settings) {
-                        topology.persistent_queues.insert(id);
-                    } else {
-                        topology.memory_queues.insert(id, Fingerprint::of(root, settings));
+                    if let Some(capacity) = table::gateway_queue_capacity(&id, settings) {
+                        wiring.gateway_queues.insert(Arc::clone(&id), capacity);
                     }
+                    if table::has_persistent_queue(settings) {
+                        topology.persistent_queues.insert(Arc::clone(&id));
+                    }
+                    topology.exporters.insert(id, Fingerprint::of(root, settings));
                 } else if table::type_of(&id) == "tailsampling" {
                     wiring.tail_sampler.get_or_insert(id);
                 }
@@ -110,6 +111,7 @@ impl Topology {
     pub fn add_difference(&self, new: &Self, secrets: &BTreeSet<&Arc<str>>, difference: &mut Difference) {
         difference.old.merge(&self.wiring);
         difference.new.merge(&new.wiring);
+        difference.changed_exporters.extend(self.changed_exporters(new, secrets));
         for signal in Signal::ALL {
             let Some((before, after)) = self.receivers[signal].as_ref().zip(new.receivers[signal].as_ref()) else {
                 difference.is_incomplete[signal] = true;
@@ -120,16 +122,24 @@ impl Topology {
         }
     }
 
+    /// Returns the exporters that `new` adds or alters. `secrets` names the secrets whose values change.
+    #[must_use]
+    pub fn changed_exporters(&self, new: &Self, secrets: &BTreeSet<&Arc<str>>) -> Vec<Arc<str>> {
+        let changed = new.exporters.iter().filter(|(id, exporter)| exporter.differs(self.exporters.get(*id), secrets));
+        changed.map(|(id, _)| Arc::clone(id)).collect()
+    }
+
     /// Returns `true` if a restart discards the queue of this exporter.
     #[must_use]
     pub fn has_memory_queue(&self, exporter: &str) -> bool {
-        self.memory_queues.contains_key(exporter)
+        self.exporters.contains_key(exporter) && !self.persistent_queues.contains(exporter)
     }
 
     /// Returns `true` if the change to `new` alters an exporter with a queue in memory, or anything that it uses.
     #[must_use]
     pub fn alters_exporter(&self, new: &Self, secrets: &BTreeSet<&Arc<str>>, exporter: &str) -> bool {
-        self.memory_queues.get(exporter).is_some_and(|old| old.differs(new.memory_queues.get(exporter), secrets))
+        self.has_memory_queue(exporter)
+            && self.exporters.get(exporter).is_some_and(|old| old.differs(new.exporters.get(exporter), secrets))
     }
 
     /// Returns what the restart from these files to `new` loses or repeats, as clauses that begin with a component.

@@ -6,6 +6,8 @@
 use crate::components::{Component, ComponentKind};
 use crate::tree::YamlNode;
 
+const DEFAULT_QUEUE_SIZE: u32 = 1000;
+
 /// The processors whose purpose is to drop items.
 const REDUCERS: [&str; 3] = ["filter", "probabilisticsampler", "tailsampling"];
 
@@ -61,18 +63,36 @@ pub(super) fn is_known(kind: ComponentKind, id: &str) -> bool {
 /// Returns the reason why an exporter's count of sent items does not mean that they were delivered, and the remedy.
 /// The text continues a sentence whose subject is the exporter.
 pub(crate) fn why_delivery_unconfirmed(id: &str, settings: &YamlNode) -> Option<&'static str> {
-    let inner_queue = || settings.at(&["protocol", "otlp", "sending_queue", "enabled"]).and_then(YamlNode::text);
     match &*type_of(id) {
-        "loadbalancing" if inner_queue() != Some("false") => Some(
-            "counts items as sent when it has queued them; with `protocol::otlp::sending_queue::enabled: false`, it \
+        "loadbalancing" if gateway_queue_capacity(id, settings).is_some() => Some(
+            "counts items as sent when it has queued them, and fails only when that queue is full; with \
+             `protocol::otlp::sending_queue::enabled: false`, it counts deliveries",
+        ),
+        "prometheus" => Some("counts items as sent whether or not they are scraped"),
+        "alibabacloudlogservice" | "azuremonitor" | "datadog" => {
+            Some("counts items as sent when it has handed them to its vendor's library")
+        }
+        "googlecloud" | "googlemanagedprometheus" if settings.has(&["metric", "experimental_wal_config"]) => Some(
+            "counts items as sent when it has written them to its log; without `metric::experimental_wal_config`, it \
              counts deliveries",
         ),
-        "prometheusremotewrite" if settings.has(&["wal"]) => {
-            Some("counts items as sent when it has written them to its log; without `wal`, it counts deliveries")
+        "syslog" if settings.get("network").and_then(YamlNode::text) == Some("udp") => {
+            Some("counts items as sent when it has written a datagram; with `network: tcp`, a wrong endpoint fails")
         }
-        "prometheus" => Some("counts items as sent whether or not they are scraped"),
         _ => None,
     }
+}
+
+/// Returns the requests that a load-balancing exporter queues for each gateway without waiting for their results;
+/// `None` if it has no such queues.
+pub(super) fn gateway_queue_capacity(id: &str, settings: &YamlNode) -> Option<u32> {
+    let setting = |name: &str| settings.at(&["protocol", "otlp", "sending_queue", name]).and_then(YamlNode::text);
+    let counts_deliveries = setting("enabled") == Some("false") || setting("wait_for_result") == Some("true");
+    if type_of(id) != "loadbalancing" || counts_deliveries {
+        return None;
+    }
+    // A queue of items or bytes holds at most as many requests.
+    Some(setting("queue_size").and_then(|size| size.parse().ok()).unwrap_or(DEFAULT_QUEUE_SIZE))
 }
 
 /// Returns `true` if an exporter's queue survives a restart.

@@ -68,6 +68,31 @@ fn an_exporter_is_altered_by_its_settings_its_extensions_and_its_secrets() {
 }
 
 #[test]
+fn new_and_altered_exporters_have_changed_whatever_their_queue_is() {
+    for (old, new, expected) in [
+        ("a.log", "b.log", ""),
+        ("a.example", "b.example", "otlp_http"),
+        ("{sending_queue:", "{timeout: 1s, sending_queue:", "otlphttp/kept"),
+        ("otlphttp/kept", "otlphttp/other", "otlphttp/other"),
+    ] {
+        let mut difference = Difference::default();
+        topology(EARLIER).add_difference(&edited(old, new), &BTreeSet::new(), &mut difference);
+        assert_eq!(Vec::from_iter(difference.changed_exporters).join(" "), expected, "{old} -> {new}");
+    }
+}
+
+#[test]
+fn the_queues_of_gateways_have_their_configured_capacity() {
+    for (queue, expected) in [("{}", Some(1000)), ("{queue_size: 50}", Some(50)), ("{enabled: false}", None)] {
+        let text = format!(
+            "exporters: {{loadbalancing: {{protocol: {{otlp: {{sending_queue: {queue}}}}}}}}}\n\
+             service: {{pipelines: {{logs: {{receivers: [otlp], exporters: [loadbalancing]}}}}}}\n"
+        );
+        assert_eq!(topology(&text).wiring.gateway_queues.get("loadbalancing").copied(), expected, "{queue}");
+    }
+}
+
+#[test]
 fn a_receiver_makes_a_copy_for_each_further_pipeline() {
     let copies = |pipelines: &str| {
         let found = edited("    traces: {receivers: [otlp], exporters: [otlp_http]}\n", pipelines);
@@ -111,7 +136,13 @@ fn the_check_names_restart_costs_and_the_settings_that_confirm_deliveries() {
         ("statsd: ", "debug: ", Some("open interval")),
         ("nop: ", &balancer.replace("QUEUE", "true"), Some("sending_queue::enabled: false")),
         ("nop: ", &balancer.replace("QUEUE", "false"), None),
-        ("nop: ", "prometheusremotewrite: {wal: {directory: a}}", Some("without `wal`")),
+        ("nop: ", "prometheusremotewrite: {wal: {directory: a}}", None),
+        ("nop: ", &balancer.replace("QUEUE", "true, wait_for_result: true"), None),
+        ("nop: ", "googlecloud: {metric: {experimental_wal_config: {directory: a}}}", Some("its log")),
+        ("nop: ", "googlecloud: {project: a}", None),
+        ("nop: ", "syslog: {endpoint: a, network: udp}", Some("network: tcp")),
+        ("nop: ", "syslog: {endpoint: a}", None),
+        ("nop: ", "azuremonitor: {connection_string: a}", Some("library")),
         ("nop: ", "prometheus_remote_write: {endpoint: a}", None),
     ] {
         let [from, to] = [receiver, exporter].map(|it| it.split(':').next().unwrap());
