@@ -27,7 +27,7 @@ pub enum Pipeline {
     LoadBalancing,
     /// Scraped metrics go to Prometheus by remote write.
     RemoteWrite,
-    /// The same with a write-ahead log, so that deliveries are not confirmed.
+    /// The same with a write-ahead log.
     RemoteWriteWithLog,
     /// Logs go to Kafka. The collector is unhealthy without a broker.
     Kafka,
@@ -59,9 +59,9 @@ impl Pipeline {
         }
     }
 
-    /// Returns `true` if its exporter counts items as sent whatever becomes of them.
+    /// Returns `true` if its exporter counts items as sent, and no other counter shows in time what becomes of them.
     pub fn is_unconfirmed(self) -> bool {
-        matches!(self, Self::LoadBalancing | Self::RemoteWriteWithLog)
+        self == Self::LoadBalancing
     }
 }
 
@@ -207,7 +207,7 @@ impl Config {
             }
             Pipeline::RemoteWrite | Pipeline::RemoteWriteWithLog => {
                 let path = if self.edit == Edit::Rejected { "api/v1/moved" } else { "api/v1/write" };
-                let log = if self.pipeline.is_unconfirmed() {
+                let log = if self.pipeline == Pipeline::RemoteWriteWithLog {
                     ", wal: {directory: 'wal-${env:RECEIVER_PORT}', buffer_size: 1}"
                 } else {
                     ""

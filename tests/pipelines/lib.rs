@@ -5,6 +5,7 @@
 //!
 //! Every item has the attribute `digit`, from 0 to 9, by which filters keep tenths of the traffic.
 
+mod buffer;
 mod config;
 mod process;
 

@@ -2,15 +2,16 @@
 
 use ampora_flow::{Kind, Reading, Signal};
 
+use crate::buffer::SimulatedBuffer;
 use crate::config::{AUDIT_RECEIVER, CONNECTOR, Config, Edit, Pipeline};
 
 /// The seconds for which an exporter retries a request.
 const RETRY_SECONDS: u64 = 300;
 
 /// The requests that a queue holds.
-const QUEUE_CAPACITY: u32 = 1000;
+pub(crate) const QUEUE_CAPACITY: u32 = 1000;
 
-const ITEMS_PER_REQUEST: u64 = 50;
+pub(crate) const ITEMS_PER_REQUEST: u64 = 50;
 
 /// The state of the backend of a pipeline's first exporter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +48,8 @@ pub struct Process {
     pub config: Config,
     readings: Vec<Reading>,
     routes: Vec<Route>,
+    /// The buffer of the first exporter. A pipeline with a buffer has no other exporter.
+    buffer: Option<SimulatedBuffer>,
     /// The seconds for which the first exporter has not reached its backend.
     unreachable_seconds: u64,
     arrived_items: u64,
@@ -94,14 +97,14 @@ impl Process {
             }
         });
         let routes = routes.collect();
-        Self { config, readings, routes, unreachable_seconds: 0, arrived_items: 0 }
+        let buffer = SimulatedBuffer::of(config.pipeline);
+        Self { config, readings, routes, buffer, unreachable_seconds: 0, arrived_items: 0 }
     }
 
     /// Runs for a second.
     pub fn run(&mut self, weather: Weather) {
-        let Config { pipeline, edit } = self.config;
+        let edit = self.config.edit;
         let outage = match edit {
-            _ if pipeline.is_unconfirmed() => None,
             Edit::DeadPort => Some(Outage::Unreachable),
             Edit::Rejected => Some(Outage::Rejecting),
             Edit::Nothing
@@ -116,6 +119,7 @@ impl Process {
         };
         self.unreachable_seconds = if outage.is_some() { self.unreachable_seconds + 1 } else { 0 };
         let (first_exporter, mut feeds_connector) = (self.routes[0].exporter, false);
+        let mut buffered_items = 0;
         for route in &mut self.routes {
             let input = if route.reads_audit_log { weather.audit_items } else { weather.items };
             let offered = input * route.percent / 100 + route.own_items;
@@ -138,6 +142,10 @@ impl Process {
                 feeds_connector = items > 0;
                 continue;
             };
+            if self.buffer.is_some() {
+                buffered_items += items;
+                continue;
+            }
             route.queue += items;
             let (sent, failed) = match outage.filter(|_| route.exporter == first_exporter) {
                 None => (route.queue, 0),
@@ -151,15 +159,16 @@ impl Process {
                     (route.queue.min(items_max), route.queue.saturating_sub(items_max))
                 }
             };
-            // An exporter that confirms nothing counts its items as sent, although its backend never gets them.
-            let is_misdirected = route.exporter == first_exporter && matches!(edit, Edit::DeadPort | Edit::Rejected);
-            if !is_misdirected {
-                self.arrived_items += sent;
-            }
+            self.arrived_items += sent;
             route.queue -= sent + failed;
             count(exporter, sent, failed);
             let requests = route.queue.div_ceil(ITEMS_PER_REQUEST);
             exporter.queue_size = u32::try_from(requests).unwrap_or(u32::MAX).min(QUEUE_CAPACITY);
+        }
+        if let Some(buffer) = &mut self.buffer
+            && let Some(index) = first_exporter
+        {
+            self.arrived_items += buffer.run(&mut self.readings[index], buffered_items, outage);
         }
     }
 
@@ -168,9 +177,11 @@ impl Process {
         self.arrived_items
     }
 
-    /// Returns the items in the exporters' queues, which a restart discards.
+    /// Returns the items in the exporters' queues and buffers. A restart discards them, although a real write-ahead
+    /// log would keep its items.
     pub fn queued_items(&self) -> u64 {
-        self.routes.iter().map(|route| route.queue).sum()
+        let buffered = self.buffer.as_ref().map_or(0, |buffer| buffer.waiting_items);
+        buffered + self.routes.iter().map(|route| route.queue).sum::<u64>()
     }
 
     /// Returns the counters. A component has none until its first item, unless it has a queue.

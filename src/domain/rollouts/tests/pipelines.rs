@@ -11,9 +11,13 @@ use super::*;
 
 /// Returns two canaries and two other agents, whose version 2 has this edit.
 fn editing(pipeline: Pipeline, edit: Edited) -> World {
+    editing_at(pipeline, edit, 100)
+}
+
+fn editing_at(pipeline: Pipeline, edit: Edited, items_per_second: u64) -> World {
     let mut world = reporting_with(pipeline, 2, 2);
     world.traffic.edits.insert(2, edit);
-    world.traffic.pattern = Pattern::Exactly(100);
+    world.traffic.pattern = Pattern::Exactly(items_per_second);
     world.run(300);
     world
 }
@@ -61,19 +65,62 @@ fn less_input_is_no_loss_if_the_receiver_is_unchanged_or_the_control_falls_too()
 }
 
 #[test]
-fn an_exporter_that_confirms_nothing_cannot_be_judged() {
-    for (pipeline, remedy) in [(Pipeline::LoadBalancing, "sending_queue"), (Pipeline::RemoteWriteWithLog, "`wal`")] {
-        let mut world = editing(pipeline, Edited::DeadPort);
-        let mut strict = world.clone();
-        start(&mut world);
-        world.finish();
-        assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::CannotBeJudged)));
-        assert!(text(&world).contains("cannot be judged") && text(&world).contains(remedy), "{}", text(&world));
+fn an_exporter_that_confirms_nothing_cannot_be_judged_until_its_queue_overflows() {
+    // One request a second fills the gateway's queue in 1 000 s.
+    let mut world = editing_at(Pipeline::LoadBalancing, Edited::DeadPort, 50);
+    let mut strict = world.clone();
+    start(&mut world);
+    world.finish();
+    assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::CannotBeJudged)));
+    assert!(text(&world).contains("cannot be judged") && text(&world).contains("sending_queue"), "{}", text(&world));
+    world.run_until(700, "the watch reverts an agent", |world| world.running(2) < 4);
 
-        let gates = Gates { requires_data: true, ..Gates::default() };
-        strict.edit(put("prod").version(2).start(StagedPlan { gates, ..canaries_first(0) }));
-        strict.run(600);
-        assert_eq!((strict.reached(2), strict.rollout("prod").progress.obstacle), (2, Some(Obstacle::NoData)));
+    let gates = Gates { requires_data: true, ..Gates::default() };
+    strict.edit(put("prod").version(2).start(StagedPlan { gates, ..canaries_first(0) }));
+    strict.run(600);
+    assert_eq!((strict.reached(2), strict.rollout("prod").progress.obstacle), (2, Some(Obstacle::NoData)));
+}
+
+#[test]
+fn load_balancing_to_a_dead_port_is_stopped_in_the_first_stage_at_five_requests_a_second() {
+    let mut world = editing_at(Pipeline::LoadBalancing, Edited::DeadPort, 250);
+    start(&mut world);
+    assert!(until_reverted(&mut world) <= 240);
+    world.finish();
+    assert_eq!((status(&world), world.reached(2)), (ROLLED_BACK, 2));
+    assert!(text(&world).contains("exporter `load_balancing` fails"), "{}", text(&world));
+}
+
+#[test]
+fn stages_wait_for_the_queues_of_load_balancing_only_if_the_exporter_has_changed() {
+    for (edit, seconds) in [(Edited::Nothing, 0..150), (Edited::OtherBackend, 400..600)] {
+        let mut world = editing(Pipeline::LoadBalancing, edit);
+        start(&mut world);
+        let elapsed = world.finish();
+        assert!(seconds.contains(&elapsed), "{edit:?}: {elapsed}");
+        assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::CannotBeJudged)), "{edit:?}");
+    }
+}
+
+#[test]
+fn a_wrong_endpoint_behind_a_write_ahead_log_is_rolled_back() {
+    for edit in [Edited::DeadPort, Edited::Rejected] {
+        let mut world = editing(Pipeline::RemoteWriteWithLog, edit);
+        start(&mut world);
+        assert!(until_reverted(&mut world) <= 70, "{edit:?}");
+        world.finish();
+        assert_eq!((status(&world), world.reached(2)), (ROLLED_BACK, 2), "{edit:?}");
+        assert!(text(&world).contains("exporter `prometheus_remote_write`"), "{}", text(&world));
+    }
+}
+
+#[test]
+fn a_good_revision_with_a_write_ahead_log_passes() {
+    for edit in [Edited::Nothing, Edited::OtherBackend] {
+        let mut world = editing(Pipeline::RemoteWriteWithLog, edit);
+        start(&mut world);
+        assert!(world.finish() <= 150, "{edit:?}");
+        assert_eq!(status(&world), SUCCEEDED, "{edit:?}");
     }
 }
 

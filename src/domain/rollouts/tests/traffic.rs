@@ -268,7 +268,9 @@ impl World {
         for agent in &mut self.agents {
             let Some(Collector { track, running: Some(launch), .. }) = &agent.collector else { continue };
             let is_stuck = track.stuck_exporters(now).any(|exporter| {
-                !topology(launch.config).alters_exporter(&topology(new_config), &BTreeSet::new(), exporter)
+                let old = topology(launch.config);
+                old.has_memory_queue(exporter)
+                    && !old.alters_exporter(&topology(new_config), &BTreeSet::new(), exporter)
             });
             has_changed |= agent.is_stuck != is_stuck;
             agent.is_stuck = is_stuck;

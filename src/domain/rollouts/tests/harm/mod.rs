@@ -7,7 +7,7 @@ mod faulty;
 mod groups;
 mod harmless;
 
-use ampora_test_pipelines::Edit as Edited;
+use ampora_test_pipelines::{Edit as Edited, Pipeline};
 
 use self::faulty::Fault;
 use self::groups::{Group, Spread};
@@ -67,6 +67,13 @@ fn a_rollback_ends_the_loss_and_the_discarded_queues_count() {
     let harm = faulty::run(Group::of(24, Spread::Even), Fault::Everywhere(Edited::DeadPort), 0);
     assert!(!harm.continues && harm.reached < 24, "{harm:?}");
     assert!((0.1..100.0).contains(&harm.loss_seconds.unwrap()), "{harm:?}");
+}
+
+#[test]
+fn a_wrong_endpoint_behind_a_write_ahead_log_costs_seconds() {
+    let group = Group { pipeline: Pipeline::RemoteWriteWithLog, ..Group::of(12, Spread::Even) };
+    let harm = faulty::run(group, Fault::Everywhere(Edited::DeadPort), 0);
+    assert!(!harm.continues && harm.reached < 12 && harm.loss_seconds.unwrap() < 40.0, "{harm:?}");
 }
 
 #[test]

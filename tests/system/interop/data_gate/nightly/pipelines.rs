@@ -8,7 +8,7 @@ use ampora_api_types::data_gate::DataVerdict;
 use ampora_api_types::flow::{AgentFlow, FlowState, SHOW_AGENT_FLOW, SHOW_FLOW};
 use ampora_api_types::rollout_plans::GateAction;
 use ampora_api_types::rollouts::{Gate, RESUME_ROLLOUT, RolloutState};
-use ampora_flow::Kind;
+use ampora_flow::{Buffer, Kind, Reading};
 use ampora_test_kit::{Process, Stopwatch, eventually, fetch, label, sum_of_samples};
 use ampora_test_pipelines::{Config, Edit, Pipeline, Weather};
 
@@ -53,8 +53,12 @@ fn start_service(pipeline: Pipeline, site: &Site) -> Option<Process> {
 fn simulated(config: Config) -> Rates {
     let mut process = ampora_test_pipelines::Process::start(config);
     (0..60).for_each(|_| process.run(Weather { items: ITEMS, ..Weather::default() }));
-    let rates =
-        |it: ampora_flow::Reading| ((it.kind, it.id.to_string()), [it.passed, it.dropped].map(|n| n as f64 / 60.0));
+    let rates = |reading: Reading| {
+        // Flow counts the items of a write-ahead log as sent when they leave it.
+        let has_log = matches!(reading.buffer.as_deref(), Some(Buffer::WriteAheadLog(_)));
+        let passed = if has_log { process.arrived_items() } else { reading.passed };
+        ((reading.kind, reading.id.to_string()), [passed, reading.dropped].map(|items| items as f64 / 60.0))
+    };
     process.readings().into_iter().map(rates).collect()
 }
 
@@ -202,8 +206,8 @@ fn remote_write() {
 
 #[test]
 fn remote_write_with_a_log() {
-    check(Pipeline::RemoteWriteWithLog, Edit::DrySource, "receiver `prometheus`", Edit::Rename)
-        .assert_passes(Edit::DeadPort);
+    check(Pipeline::RemoteWriteWithLog, Edit::DrySource, "receiver `prometheus`", Edit::OtherBackend)
+        .assert_stopped(Edit::DeadPort, "exporter `prometheus_remote_write`");
 }
 
 #[test]
