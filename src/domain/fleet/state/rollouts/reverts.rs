@@ -40,7 +40,9 @@ impl Rollout {
     /// Returns `true` if the agent must wait for the revision until the reverts of its team are decided. The reverted agents
     /// do not wait, because their second try decides.
     pub(in crate::state) fn is_withheld_from(&self, agent: &AgentRecord) -> bool {
-        self.withheld_from.iter().any(|team| team.as_ref() == agent.team()) && self.revert_of(agent).is_none()
+        self.withheld_from.iter().any(|team| team.as_ref() == agent.team())
+            && self.revert_of(agent).is_none()
+            && !self.is_one_way()
     }
 
     /// Returns `true` if the agent is asked to export its own metrics more often than once a minute.
