@@ -11,7 +11,7 @@ use ampora_time::{FleetTime, WallTime};
 
 use super::rows::rollouts::ROLLOUT;
 
-const CODES: [AlertCode; 20] = [
+const CODES: [AlertCode; 22] = [
     AlertCode::NoQuorum,
     AlertCode::NodeDown,
     AlertCode::MonitoringGap,
@@ -32,6 +32,8 @@ const CODES: [AlertCode; 20] = [
     AlertCode::RemoteConfigUnsupported,
     AlertCode::Held,
     AlertCode::CannotRender,
+    AlertCode::AgentsReverted,
+    AlertCode::CollectorExits,
 ];
 
 /// Returns every kind of cause. Together they have every source and every code.

@@ -14,6 +14,7 @@ pub fn state(rollout: &Rollout) -> Phase {
         RolloutState::Running => running_state(rollout),
         RolloutState::Paused => Phase::Paused,
         RolloutState::RollingBack => Phase::RollingBack,
+        RolloutState::Succeeded if rollout.progress.reverts.gone_back() > 0 => Phase::PartlyReverted,
         RolloutState::Succeeded => Phase::Succeeded,
         RolloutState::RolledBack => Phase::RolledBack,
         RolloutState::Cancelled => Phase::Cancelled,

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use ampora_fleet::proposal::{LosingAgent, Step};
-use ampora_fleet::records::{AgentRecord, Revert, RevertOutcome, Rollout, RolloutState};
+use ampora_fleet::records::{AgentRecord, Revert, RevertOutcome, RevertSummary, Rollout, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::{FAILED_STEP, REVERTS_STEP_MAX};
 use ampora_flow::{AfterRevert, AgentVerdict, CROSS_CHECK_AGENTS, Loss};
@@ -28,6 +28,7 @@ const RESTART_WAIT_MS: u64 = 30_000;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reverts {
     agents: Vec<RevertedAgent>,
+    pub(crate) summary: RevertSummary,
 }
 
 #[derive(Clone, Debug)]
@@ -61,6 +62,7 @@ impl RevertedAgent {
 impl Reverts {
     /// Considers a member of the group.
     pub(crate) fn add(&mut self, fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord, now: FleetTime) {
+        self.summary.count(rollout, agent);
         if let Some(revert) = rollout.revert_of(agent) {
             self.agents.push(RevertedAgent {
                 uid: agent.uid,

@@ -149,7 +149,19 @@ pub(crate) fn progress(obstacle: Option<Obstacle>) -> Progress {
     };
     let stages = vec![StageProgress { counts, counted: PER_GATE, limits: PerGate::default() }];
     let data = obstacle.and_then(|obstacle| data_check(obstacle as usize));
-    Progress { counts, stages, failures: vec![failure], obstacle, is_untried: true, data }
+    let reverts = if obstacle == Some(Obstacle::Reverted) { revert_summary() } else { RevertSummary::default() };
+    Progress { counts, stages, failures: vec![failure], obstacle, is_untried: true, data, reverts }
+}
+
+fn revert_summary() -> RevertSummary {
+    RevertSummary {
+        kept: 1,
+        exited: 2,
+        first: RevertCounts { agents: 12, recovered: 3, persisted: 4, unknown: 5 },
+        offered_again: 6,
+        second: RevertCounts { agents: 1, ..RevertCounts::default() },
+        latest: Some(LatestRevert { agent: uid(1), at: FleetTime::from_ms(7), loss: measured_loss().loss }),
+    }
 }
 
 /// Returns a check with the cause that has this index, if there is one. Together they have every verdict.
@@ -241,6 +253,7 @@ pub(super) fn rollout_history() -> Arc<RolloutHistory> {
             offered_again_at: Some(FleetTime::from_ms(15)),
             first_outcome: Some(RevertOutcome::Recovered),
         })),
+        exits: vec![FleetTime::from_ms(16)],
     })
 }
 
@@ -317,6 +330,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         pause_cause: PAUSE_CAUSES.get(n).copied(),
         stopped_teams: if n == 0 { vec![stopped_team()] } else { Vec::new() },
         frequent_reporters: if n == 0 { vec![uid(2)] } else { Vec::new() },
+        accepted_at: (n == 0).then_some(FleetTime::from_ms(17)),
     })
 }
 

@@ -138,6 +138,10 @@ pub enum AlertCode {
     Held,
     /// The files of agents cannot be rendered.
     CannotRender,
+    /// Agents have gone back from a revision, because they lost data or their collector kept exiting.
+    AgentsReverted,
+    /// Collectors keep exiting, and their agents keep the revision.
+    CollectorExits,
 }
 
 impl AlertCode {
@@ -164,6 +168,8 @@ impl AlertCode {
             Self::RemoteConfigUnsupported => "remote_config_unsupported",
             Self::Held => "held",
             Self::CannotRender => "cannot_render",
+            Self::AgentsReverted => "agents_reverted",
+            Self::CollectorExits => "collector_exits",
         }
     }
 
@@ -179,9 +185,13 @@ impl AlertCode {
             Self::DataLoss => AlertKind::DataLoss,
             Self::Silence => AlertKind::Silence,
             Self::AgentsLost | Self::AgentsStale => AlertKind::AgentsLost,
-            Self::Stranded | Self::ExpiredPartRunning | Self::ConfigFailed | Self::Unhealthy | Self::Diverged => {
-                AlertKind::AgentsFailing
-            }
+            Self::AgentsReverted => AlertKind::AgentsReverted,
+            Self::Stranded
+            | Self::ExpiredPartRunning
+            | Self::ConfigFailed
+            | Self::Unhealthy
+            | Self::Diverged
+            | Self::CollectorExits => AlertKind::AgentsFailing,
             Self::RemoteConfigUnsupported | Self::Held | Self::CannotRender => AlertKind::AgentsStuck,
         }
     }
@@ -197,6 +207,7 @@ pub enum AlertKind {
     Drift,
     /// A gate has paused a rollout, or has blocked its revision for a group or for some teams.
     RolloutStopped,
+    AgentsReverted,
     DataLoss,
     Silence,
     AgentsLost,
@@ -216,6 +227,7 @@ impl AlertKind {
             Self::AgentsRefused => "agents_refused",
             Self::Drift => "drift",
             Self::RolloutStopped => "rollout_stopped",
+            Self::AgentsReverted => "agents_reverted",
             Self::DataLoss => "data_loss",
             Self::Silence => "silence",
             Self::AgentsLost => "agents_lost",

@@ -125,10 +125,10 @@ impl Incident {
     }
 
     /// Returns `true` if agents lose data. That includes a rollout that a gate has paused because of loss, since its
-    /// agents keep the revision.
+    /// agents keep the revision, and an incident about reverts that has turned into one about a loss.
     pub(crate) fn is_loss(&self) -> bool {
-        self.opened_as == AlertCode::DataLoss
-            || self.opened_as == AlertCode::RolloutPaused && !self.alert.signals.is_empty()
+        let may_become_loss = matches!(self.opened_as, AlertCode::RolloutPaused | AlertCode::AgentsReverted);
+        self.opened_as == AlertCode::DataLoss || may_become_loss && !self.alert.signals.is_empty()
     }
 
     /// Returns the kinds of the other notices that announce the same start or end, the most specific first.

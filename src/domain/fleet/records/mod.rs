@@ -113,7 +113,7 @@ pub use person::{Person, PersonName};
 pub use policy::{Policy, PolicyMode};
 pub use recipe::{LabelUse, LayerSource, Overlay, Part, Recipe, TemporaryPart, Unrenderable, UnrenderableCause};
 pub use region::{Grant, Invitation, Region, Regions, Roster};
-pub use revert::{Revert, RevertOutcome};
+pub use revert::{LatestRevert, RemainingWatch, Revert, RevertCounts, RevertOutcome, RevertSummary};
 pub use revision::{Explanation, Revision, RevisionName};
 pub use revision_spec::{
     BlockedRevision, BlockedRevisions, NO_REASON, RevisionSpec, RevisionSpecRef, UsedVersion, Variables,

@@ -12,8 +12,8 @@ use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Admission, Attempt, DataCheck, ErrorClass, ExpectedDrop, Gate, GateAction, Gates, PerGate, RevisionSpecRef, Stage,
-    StagedPlan,
+    Admission, Attempt, DataCheck, ErrorClass, ExpectedDrop, Gate, GateAction, Gates, PerGate, RevertSummary,
+    RevisionSpecRef, Stage, StagedPlan,
 };
 
 /// One group's move to a revision: its plan, its state and its progress.
@@ -93,6 +93,10 @@ pub struct Rollout {
     /// [`crate::state::limits::FREQUENT_REPORTERS_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub frequent_reporters: Vec<InstanceUid>,
+    /// Fleet time at which an operator accepted the revision after the success. That ends the watch, and gives the
+    /// revision to the agents that were reverted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepted_at: Option<FleetTime>,
 }
 
 /// The cause of a pause. New variants must be added at the end.
@@ -332,6 +336,8 @@ pub struct Progress {
     pub is_untried: bool,
     /// The verdict of the data gate; `None` if it has judged no agent.
     pub data: Option<Arc<DataCheck>>,
+    #[serde(default, skip_serializing_if = "RevertSummary::is_empty")]
+    pub reverts: RevertSummary,
 }
 
 /// The progress of one stage.

@@ -49,6 +49,10 @@ pub struct RolloutHistory {
     /// The latest time that the agent was reverted because it lost data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revert: Option<Arc<Revert>>,
+    /// The fleet times at which the collector last exited while it ran `spec`, newest first. At most
+    /// [`crate::state::limits::EXITS_MAX`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exits: Vec<FleetTime>,
 }
 
 impl RolloutHistory {

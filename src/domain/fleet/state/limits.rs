@@ -142,6 +142,9 @@ pub const UNRENDERABLE_MAX: usize = 4;
 /// The maximum number of earlier disconnections that are stored for one agent.
 pub const DEPARTURES_MAX: usize = 8;
 
+/// The maximum number of exits of its collector that are stored for one agent.
+pub const EXITS_MAX: usize = 3;
+
 /// The highest limit of a gate, and the highest value for `rollout.block_after_failures`.
 pub const FAILURES_MAX: usize = 1_000;
 

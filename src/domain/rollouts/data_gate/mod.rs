@@ -25,10 +25,10 @@ use crate::kinds::Survey;
 use crate::reverts::RevertPlanner;
 
 /// The longest time for which the gate waits for a clear verdict on an agent. An exporter retries for as long.
-pub(crate) const PATIENCE_MS: u64 = 300_000;
+pub const PATIENCE_MS: u64 = 300_000;
 
 /// The time for which a stage waits for each of its chosen agents, which is two exports at the usual interval.
-const STAGE_WAIT_MS: u64 = 130_000;
+pub const STAGE_WAIT_MS: u64 = 130_000;
 
 /// The age at which the stored figures are replaced although the verdict is the same.
 const STORED_AGE_MS: u64 = 30_000;

@@ -212,10 +212,12 @@ impl<'a> Planner<'a> {
             failures: census.failures.clone(),
             is_untried: self.rollout.is_active() && census.is_untried(),
             obstacle: (self.rollout.is_active() && self.passes_by_time()).then_some(Obstacle::NoConfirmation),
+            reverts: census.reverts.summary.clone(),
             ..Progress::default()
         };
         // The numbers of a success stay as they were, unless agents have failed or were reverted since.
-        if self.rollout.state == RolloutState::Succeeded && progress.failures == stored.failures {
+        let is_unchanged = progress.failures == stored.failures && progress.reverts == stored.reverts;
+        if self.rollout.state == RolloutState::Succeeded && is_unchanged {
             return stored.clone();
         }
         // The numbers show how far the rollout came, so they do not fall while its agents return.

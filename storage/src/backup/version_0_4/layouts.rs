@@ -9,8 +9,8 @@ use std::sync::Arc;
 use ampora_fleet::records::{
     AcceptedLoss, AgentPackages, AgentRecord, AuditRecord, BadHealth, BlockedRevision, CapabilityNames, ChangeRequest,
     ConfigState, Credential, CredentialSource, Enrollment, ErrorClass, Failure, FileRules, Gate, Group, Health,
-    Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageState, Preconditions, Profile, Proof, Rollout,
-    RolloutFailure, RolloutHistory, Unrenderable, UnrenderableCause,
+    Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageState, Preconditions, Profile, Progress, Proof,
+    RevertSummary, Rollout, RolloutFailure, RolloutHistory, Unrenderable, UnrenderableCause,
 };
 use ampora_flow::Judgment;
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
@@ -63,6 +63,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         Overlay => overlay,
         AgentPackages => agent_packages,
         Preconditions => preconditions,
+        Progress => progress,
         BlockedRevision => blocked_revision,
         Rollout => rollout,
         RolloutFailure => rollout_failure,
@@ -242,6 +243,18 @@ fn judgment(input: &mut Input<'_>) -> Result<Judgment, CodecError> {
     Ok(Judgment { verdict, text: input.read()?, loss: input.read()?, new: input.read()?, old: input.read()? })
 }
 
+fn progress(input: &mut Input<'_>) -> Result<Progress, CodecError> {
+    Ok(Progress {
+        counts: input.read()?,
+        stages: input.read()?,
+        failures: input.read()?,
+        obstacle: input.read()?,
+        is_untried: input.read()?,
+        data: input.read()?,
+        reverts: RevertSummary::default(),
+    })
+}
+
 fn bad_health(input: &mut Input<'_>) -> Result<BadHealth, CodecError> {
     let flag = GrowthFlag::read(input)?;
     Ok(BadHealth {
@@ -275,6 +288,7 @@ fn rollout_history(input: &mut Input<'_>) -> Result<RolloutHistory, CodecError> 
         was_protected: flag.added(input)?,
         has_strayed: flag.added(input)?,
         revert: None,
+        exits: Vec::new(),
     })
 }
 
@@ -373,6 +387,7 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
         // A backup with an open rollout is refused.
         pause_cause: None,
         frequent_reporters: Vec::new(),
+        accepted_at: None,
     })
 }
 

@@ -52,6 +52,7 @@ impl Fleet {
         agent: &mut AgentRecord,
     ) {
         self.note_own_move(before, agent);
+        self.note_exit(now, before, agent);
         if before.description != agent.description && self.is_protected(before) {
             let [left, entered] =
                 [before, &*agent].map(|record| self.group_of(record).map(|group| Arc::clone(&group.name)));
@@ -248,6 +249,9 @@ impl Fleet {
             settled_in.and_then(|group| self.watched_rollout(group, now)).filter(|watched| watched.to.id == spec);
         let rollout_history = Arc::make_mut(&mut agent.rollout_history);
         rollout_history.spec = Some(spec);
+        if !has_spec {
+            rollout_history.exits = Vec::new();
+        }
         if group.is_some() {
             rollout_history.group = group;
             rollout_history.is_native = false;

@@ -14,7 +14,7 @@ use crate::records::{
     ReleaseReason, Transport,
 };
 use crate::state::Fleet;
-use crate::state::limits::DEPARTURES_MAX;
+use crate::state::limits::{DEPARTURES_MAX, EXITS_MAX};
 
 /// The number of unhealthy periods at which an attempt fails, however short they are. The first two may be harmless:
 /// the restart that applies the revision, and a reboot.
@@ -200,6 +200,20 @@ impl Fleet {
         }
     }
 
+    /// Records an exit of a collector that had confirmed its revision. Unlike bad health, exits are recorded whether or not
+    /// a rollout watches the agent.
+    pub(super) fn note_exit(&self, now: FleetTime, before: &AgentRecord, agent: &mut AgentRecord) {
+        if !reports_exit(agent) || reports_exit(before) {
+            return;
+        }
+        let spec = before.rollout_history.spec.and_then(|id| self.revision_spec(id));
+        if spec.is_some_and(|spec| before.runs(&spec.reference)) {
+            let exits = &mut Arc::make_mut(&mut agent.rollout_history).exits;
+            exits.insert(0, now);
+            exits.truncate(EXITS_MAX);
+        }
+    }
+
     /// Records a failure with the most specific reason that is known, unless the attempt has one already.
     pub(super) fn fail(attempt: &mut Attempt, agent: &AgentRecord, hash: ConfigHash, gate: Gate, now: FleetTime) {
         let unclassified = |message: Arc<str>| (message, ErrorClass::default());
@@ -220,6 +234,11 @@ impl Fleet {
 }
 
 const HEALTHY: Option<Condition> = Some(Condition::Healthy);
+
+fn reports_exit(agent: &AgentRecord) -> bool {
+    let class = agent.health.as_ref().and_then(Health::error_class);
+    agent.is_unhealthy() && class.is_some_and(|class| class.has(ErrorFact::Exited))
+}
 
 /// Returns a better explanation of the bad health if the agent's own error text would mislead.
 fn explain_bad_health(health: &Health, bad_health: BadHealth) -> Option<Arc<str>> {

@@ -295,7 +295,7 @@ impl Fleet {
                 let was_skipped = ![attempt.rollback_target, agent.rollout_history.spec].contains(&Some(spec.id));
                 was_skipped && agent.has_failed_to_apply(spec) && self.is_given_up(agent, attempt)
             };
-            has_failed && !is_retried
+            has_failed && !is_retried && !self.is_revert_overruled(attempt)
         })
     }
 

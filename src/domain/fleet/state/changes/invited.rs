@@ -8,7 +8,7 @@ use ampora_ids::RolloutId;
 
 use super::{Change, Edit, PutGroup, RolloutCommand};
 use crate::outcome::{RegionRejection, Rejection};
-use crate::records::{AuditAction, Grant, Invitation, Regions, StageState};
+use crate::records::{AuditAction, Grant, Invitation, Regions, RolloutState, StageState};
 use crate::state::audit::Json;
 use crate::state::context::Context;
 use crate::state::{Fleet, limit_reached};
@@ -42,14 +42,15 @@ impl Fleet {
         }
     }
 
-    /// Returns `true` if a command ends a stage early, or overrules a gate, in a group that has a standing plan.
+    /// Returns `true` if a command ends a stage or a watch early, or overrules a gate, in a group that has a standing plan.
     fn overrules_standing_plan(&self, id: RolloutId, command: &RolloutCommand) -> bool {
         self.rollout(id).is_some_and(|rollout| {
             let state = rollout.stages.last().map(|stage| stage.state);
             let is_in_stage = matches!(state, Some(StageState::Running | StageState::Soaking { .. }));
+            let is_held_by_gate = rollout.gate.is_some() || rollout.state == RolloutState::Succeeded;
             self.groups.get(&rollout.group).is_some_and(|group| group.plan.is_some())
                 && (matches!(command, RolloutCommand::Promote { .. }) && is_in_stage
-                    || matches!(command, RolloutCommand::Resume) && rollout.gate.is_some())
+                    || matches!(command, RolloutCommand::Resume) && is_held_by_gate)
         })
     }
 

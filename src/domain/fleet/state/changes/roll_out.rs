@@ -409,5 +409,6 @@ fn new_rollout(
         stopped_teams: Vec::new(),
         pause_cause: None,
         frequent_reporters: Vec::new(),
+        accepted_at: None,
     }
 }

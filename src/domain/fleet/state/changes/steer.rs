@@ -21,7 +21,7 @@ use crate::state::rollouts::NO_EXPLANATION;
 pub enum RolloutCommand {
     /// Makes no further offers. Only agents that were already sent the revision run it.
     Pause,
-    /// Continues a paused rollout. The gates count from zero.
+    /// Continues a paused rollout, whose gates then count from zero. After the success, it accepts the revision.
     Resume,
     /// Returns all agents that were sent the revision to their rollback target.
     RollBack,
@@ -53,6 +53,11 @@ impl Fleet {
             | (Do::Resume, Is::Running)
             | (Do::RollBack, Is::RollingBack)
             | (Do::Cancel, Is::Cancelled) => {}
+            (Do::Resume, Is::Succeeded) if rollout.accepted_at.is_some() => {}
+            (Do::Resume, Is::Succeeded) if self.can_accept(&rollout, cx.fleet_time) => {
+                audit_rollout(self, cx, AuditAction::RolloutResume, &rollout);
+                self.accept_revision(cx, rollout);
+            }
             _ if !rollout.is_active() => return Err(Rejection::RolloutOver(id)),
             (Do::Pause, _) if rollout.settled_at.is_some() => return Err(Rejection::RolloutSettled(id)),
             (Do::Pause, _) => self.pause(cx, rollout),

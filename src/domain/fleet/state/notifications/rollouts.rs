@@ -13,13 +13,20 @@ impl Fleet {
             return;
         };
         let revision = self.revision_of(&rollout.group, rollout.to.id);
+        // A rollout does not store this as its reason, because reverts can end after the success.
+        let reverts = if kind == NoticeKind::RolloutSucceeded { rollout.progress.reverts.sentence() } else { None };
+        let reason: Arc<str> = match reverts {
+            Some(reverts) if rollout.reason.is_empty() => reverts.into(),
+            Some(reverts) => format!("{reverts}; {}", rollout.reason).into(),
+            None => Arc::clone(&rollout.reason),
+        };
         let subject = Subject::Rollout {
             id: rollout.id,
             configuration: Arc::clone(&rollout.to.configuration),
             version: rollout.to.version,
             revision: revision.map(|revision| revision.name()),
             actor: Arc::clone(cx.actor),
-            reason: Arc::clone(&rollout.reason),
+            reason,
             confirmed_count: rollout.progress.counts.confirmed,
             stranded_count: rollout.progress.counts.stranded,
         };

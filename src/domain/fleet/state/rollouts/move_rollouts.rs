@@ -301,7 +301,12 @@ impl Fleet {
             _ => return,
         };
         let detail = if counts.stranded > 0 { ("stranded", counts.stranded) } else { ("confirmed", counts.confirmed) };
-        self.record_rollout_event(cx, action, &rollout, [(detail.0, Json::from(detail.1))]);
+        let mut details = vec![(detail.0, Json::from(detail.1))];
+        let reverted = rollout.progress.reverts.gone_back();
+        if state == RolloutState::Succeeded && reverted > 0 {
+            details.push(("reverted", Json::from(reverted)));
+        }
+        self.record_rollout_event(cx, action, &rollout, details);
         // The notice of a success must not hide the teams that were left out.
         let reason = if state == RolloutState::Succeeded {
             rollout.teams_left_out().map(StoppedTeam::sentence).reduce(|all, next| format!("{all}; {next}"))

@@ -12,8 +12,8 @@ use ampora_time::FleetTime;
 use serde::{Deserialize, Serialize};
 
 use crate::records::{
-    AgentRecord, AuditAction, ErrorClass, Failure, Gate, GateAction, Revert, RevertOutcome, RevisionSpecRef, Rollout,
-    RolloutState,
+    AgentRecord, Attempt, AuditAction, ErrorClass, Failure, Gate, GateAction, Revert, RevertOutcome, RevisionSpecRef,
+    Rollout, RolloutState,
 };
 use crate::state::Fleet;
 use crate::state::audit::Json;
@@ -33,6 +33,17 @@ impl Rollout {
     /// Returns the latest revert of an agent, if this rollout made it.
     pub fn revert_of<'a>(&self, agent: &'a AgentRecord) -> Option<&'a Arc<Revert>> {
         agent.rollout_history.revert.as_ref().filter(|revert| revert.rollout == self.id)
+    }
+
+    /// Returns `true` if this rollout made an attempt, and the agent has gone back although it had applied the revision:
+    /// it has lost data, or its collector has kept exiting after the success.
+    pub fn has_sent_back(&self, attempt: &Attempt) -> bool {
+        let Some(failure) = &attempt.failure else { return false };
+        let has_failed_in_watch = self.state == RolloutState::Succeeded
+            && failure.at > self.changed_at_fleet
+            && attempt.confirmed_at.is_some()
+            && attempt.rollback_target.is_some();
+        self.has_made(attempt) && (failure.gate == Gate::Data || has_failed_in_watch)
     }
 
     /// Returns `true` if the agent is asked to export its own metrics more often than once a minute.

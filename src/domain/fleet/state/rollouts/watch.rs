@@ -1,14 +1,16 @@
 //! The *watch*: the time after the success of a rollout in which the gates still judge its agents.
 //!
 //! Some faults show late, such as a wrong filter at night or a collector that runs out of memory after minutes. The
-//! rollout reports its success all the same, and costs nothing until an agent fails or seems to lose data.
+//! rollout reports its success all the same, and costs nothing until an agent fails or seems to lose data. A newer
+//! revision ends the watch early, and so does an operator who *accepts* the revision by resuming the rollout.
 
 use std::sync::Arc;
 
 use ampora_time::FleetTime;
 
-use crate::records::{GateAction, Group, Rollout, RolloutState};
+use crate::records::{Attempt, Gate, GateAction, Group, RemainingWatch, Rollout, RolloutState};
 use crate::state::Fleet;
+use crate::state::context::Context;
 
 /// The longest time for which the data of agents is watched: a day, so that it includes the daily peak.
 const DATA_WATCH_MS: u64 = 24 * 3_600_000;
@@ -22,6 +24,7 @@ impl Fleet {
         let rollout = self.rollouts.get_own_or_teamless(&group.rollout?)?;
         let is_watched = rollout.state == RolloutState::Succeeded
             && now < rollout.changed_at_fleet + DATA_WATCH_MS
+            && rollout.accepted_at.is_none()
             && rollout.on_gate() == GateAction::RollBack
             && !rollout.is_group_rollback
             && rollout.from.as_ref().is_some_and(|from| from.id != rollout.to.id)
@@ -42,5 +45,41 @@ impl Fleet {
             && now < rollout.changed_at_fleet + EXIT_WATCH_MS
             && self.is_watched(rollout, now)
             && rollout.renewed_secrets().is_empty()
+    }
+
+    /// Returns what is left of a rollout's watch; `None` if no agent goes back by itself any more.
+    pub fn remaining_watch(&self, rollout: &Rollout, now: FleetTime) -> Option<RemainingWatch> {
+        let covers_data = rollout.to.flow && !rollout.changes_collector() && rollout.renewed_secrets().is_empty();
+        if covers_data && self.is_watched(rollout, now) {
+            Some(RemainingWatch { until: rollout.changed_at + DATA_WATCH_MS, covers_data: true })
+        } else if self.watches_exits(rollout, now) {
+            Some(RemainingWatch { until: rollout.changed_at + EXIT_WATCH_MS, covers_data: false })
+        } else {
+            None
+        }
+    }
+
+    /// Returns `true` if accepting the revision of a rollout would end its watch, or the reverts that have outlasted it.
+    pub fn can_accept(&self, rollout: &Rollout, now: FleetTime) -> bool {
+        let settled = self.groups.get(&rollout.group).and_then(|group| group.settled.as_ref());
+        let keeps_agents_back = rollout.state == RolloutState::Succeeded
+            && rollout.progress.reverts.kept > 0
+            && settled.is_some_and(|settled| settled.id == rollout.to.id);
+        keeps_agents_back || self.is_watched(rollout, now)
+    }
+
+    /// Ends the watch of a rollout, and the reverts that are in effect. No census follows, so this corrects the counts.
+    pub(in crate::state) fn accept_revision(&mut self, cx: &mut Context<'_>, mut rollout: Rollout) {
+        let progress = &mut rollout.progress;
+        progress.counts.failed = progress.counts.failed.saturating_sub(progress.reverts.kept);
+        progress.reverts.kept = 0;
+        rollout.accepted_at = Some(cx.fleet_time);
+        self.put_rollout(cx, rollout);
+    }
+
+    /// Returns `true` if an attempt has ended in a revert, and an operator has accepted its revision since.
+    pub(in crate::state) fn is_revert_overruled(&self, attempt: &Attempt) -> bool {
+        attempt.failure.as_ref().is_some_and(|failure| failure.gate == Gate::Data)
+            && self.rollout_of(attempt).is_some_and(|rollout| rollout.accepted_at.is_some())
     }
 }
