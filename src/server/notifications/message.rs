@@ -72,7 +72,7 @@ struct Wording {
 impl From<&Notice> for Message {
     fn from(notice: &Notice) -> Self {
         let group = notice.group.as_deref();
-        let predicate = predicate(notice.kind);
+        let predicate = if is_partial_success(notice) { "has succeeded only in part" } else { predicate(notice.kind) };
         let Wording { subject, reason, page, mut data } = match &notice.subject {
             Subject::Incident(incident) => about_incident(incident),
             Subject::Rollout {
@@ -138,11 +138,20 @@ impl From<&Notice> for Message {
         };
         data["group"] = json!(group);
         data["team"] = json!(notice.team);
+        if is_partial_success(notice) {
+            data["partial"] = json!(true);
+        }
         let is_sentence = matches!(notice.subject, Subject::Incident(_));
         let text = if is_sentence { format!("{subject}.") } else { format!("{subject} {predicate}.") };
         let id = format!("msg_{:032x}_{}", notice.lineage, notice.seq);
         Self { id, kind: notice.kind.as_str(), at: notice.at, text, reason, page, data }
     }
+}
+
+/// Returns `true` if a rollout has succeeded without some agents or teams. Only such a success has a reason.
+fn is_partial_success(notice: &Notice) -> bool {
+    notice.kind == NoticeKind::RolloutSucceeded
+        && matches!(&notice.subject, Subject::Rollout { reason, .. } if !reason.is_empty())
 }
 
 fn about_incident(Incident { id, alert, until, .. }: &Incident) -> Wording {
@@ -205,7 +214,10 @@ fn rollout_reason(
         NoticeKind::RolloutWaiting => "a manual stage has passed".to_owned(),
         NoticeKind::RolloutResumed => format!("resumed by {actor}"),
         NoticeKind::RolloutReplaced => format!("{actor} started another rollout"),
-        NoticeKind::RolloutSucceeded => format!("up to date on {}", agents(confirmed_count)),
+        NoticeKind::RolloutSucceeded if stored_reason.is_empty() => {
+            format!("up to date on {}", agents(confirmed_count))
+        }
+        NoticeKind::RolloutSucceeded => format!("up to date on {}; {stored_reason}", agents(confirmed_count)),
         NoticeKind::RolloutFailed => format!("{stored_reason}; {} could not go back", agents(stranded_count)),
         _ => stored_reason.to_owned(),
     }
@@ -276,6 +288,17 @@ mod tests {
             },
         });
         assert_eq!(message, expected);
+    }
+
+    #[test]
+    fn a_success_with_reverted_agents_says_so() {
+        let whole = body(MessageFormat::Json, NoticeKind::RolloutSucceeded, rollout(""));
+        assert_eq!(whole["text"], "prod revision 7: added part logs. The rollout has succeeded.");
+        let reverts = rollout("1 agent lost data and was reverted");
+        let partial = body(MessageFormat::Json, NoticeKind::RolloutSucceeded, reverts);
+        assert_eq!(partial["text"], "prod revision 7: added part logs. The rollout has succeeded only in part.");
+        assert_eq!(partial["reason"], "up to date on 3 agents; 1 agent lost data and was reverted");
+        assert_eq!(partial["data"]["partial"], true);
     }
 
     #[test]

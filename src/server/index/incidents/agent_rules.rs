@@ -8,13 +8,11 @@ use ampora_api_types::agents::{Condition, ConfigCondition};
 use ampora_api_types::flow::FlowState;
 use ampora_api_types::sentences::{agents, number};
 use ampora_fleet::records::{self, Alert, AlertCode, Cause};
-use ampora_fleet::state::Fleet;
 use ampora_time::WallTime;
 
 use super::wording::{describe_affected, quoted, sentences};
-use super::{ActiveAlert, AlertContext, agent_count, rollouts, sorted_groups};
+use super::{ActiveAlert, AlertContext, agent_count, exits, reverts, rollouts, sorted_groups};
 use crate::index::{IndexedAgent, error_filter, message_pattern};
-use crate::state::revert_of_attempt;
 
 /// The maximum number of these alerts in one team. Further agents get one alert for each rule, whatever their errors.
 const TEAM_ALERTS_MAX: usize = 20;
@@ -113,7 +111,14 @@ impl AgentAlertRule {
     }
 
     /// Returns `true` if another alert already covers this agent's problem.
-    fn is_explained(&self, fleet: &Fleet, agent: &IndexedAgent) -> bool {
+    fn is_explained(&self, context: &AlertContext<'_>, agent: &IndexedAgent) -> bool {
+        let fleet = &context.index.fleet;
+        if self.code == AlertCode::ConfigFailed && reverts::rollout_that_reverted(fleet, agent).is_some() {
+            return true;
+        }
+        if self.code == AlertCode::Unhealthy && exits::exiting_since(agent, context.fleet_time).is_some() {
+            return true;
+        }
         // A collector that cannot deliver says so in its health too.
         if self.code == AlertCode::Unhealthy && agent.flow.state() == FlowState::Losing {
             return true;
@@ -126,13 +131,6 @@ impl AgentAlertRule {
                     && (agent.assignment.has_failed || rollout.is_open())
             })
     }
-}
-
-/// Returns `true` if an agent was reverted for lost data, and has not failed to apply any configuration.
-fn is_only_reverted(agent: &IndexedAgent) -> bool {
-    let has_failed_to_return =
-        agent.assignment.desired.as_ref().is_some_and(|spec| agent.record.has_failed_to_apply(spec));
-    agent.assignment.has_failed && revert_of_attempt(&agent.record).is_some() && !has_failed_to_return
 }
 
 /// The rule and the error pattern that the agents of one alert share.
@@ -151,9 +149,7 @@ pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
     for &agent in &context.survey.troubled {
         let Some(position) = RULES.iter().position(|rule| (rule.applies)(agent)) else { continue };
         let rule = &RULES[position];
-        if rule.is_explained(&context.index.fleet, agent)
-            || rule.code == AlertCode::ConfigFailed && is_only_reverted(agent)
-        {
+        if rule.is_explained(context, agent) {
             continue;
         }
         let error = if rule.is_reported() { agent.error() } else { None };

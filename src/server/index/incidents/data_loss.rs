@@ -5,14 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_api_types::sentences::{agents, enumerated};
-use ampora_fleet::records::{Alert, AlertCode, Cause};
+use ampora_fleet::records::{Alert, AlertCode, Cause, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_flow::{MAX_DESTINATIONS, Rates, Signal};
 use ampora_text::pluralize;
 
 use super::wording::{self, NAMED_MAX, describe_affected, quoted, sentences};
-use super::{ActiveAlert, AlertContext, agent_count, rollouts, sorted_groups};
+use super::{ActiveAlert, AlertContext, agent_count, last_revision, rollouts, sorted_groups};
 use crate::flow::SharedLoss;
+use crate::index::IndexedAgent;
 
 /// The maximum number of these alerts in one team. The last alert also covers all further losses.
 const TEAM_ALERTS_MAX: usize = 10;
@@ -150,21 +151,39 @@ fn alert_for(context: &AlertContext<'_>, losses: &Losses<'_>) -> Alert {
     let affected = if losing.len() == losses.agents() { describe_affected(context.index, &losing) } else { None };
     let LostShare { figure, baseline } = lost_share(context, groups, &signals)
         .unwrap_or_else(|| LostShare { figure: subject.as_str().into(), baseline: Arc::default() });
+    let since = losses.by_signal.values().map(|loss| loss.since).min().unwrap_or_default();
+    // Of the revisions that came before the loss, the newest is its likeliest cause.
+    let fleet = &context.index.fleet;
+    let last_rollouts = groups.iter().copied().flatten().filter_map(|group| last_revision::rollout_in(fleet, group));
+    let suspect = last_rollouts.filter(|rollout| rollout.started_at <= since).max_by_key(|rollout| rollout.id);
+    let without_revert = suspect.filter(|rollout| losing.iter().any(|agent| cannot_revert(fleet, rollout, agent)));
     Alert {
         is_error: true,
         causes,
         groups: sorted_groups(groups.iter().copied().flatten()),
         title: wording::about(groups, "loses", "lose", &wording::signals(&signals)),
-        detail: sentences([Some(format!("{subject} {verb} {} {place}", wording::signals(&signals))), affected]),
+        detail: sentences([
+            Some(format!("{subject} {verb} {} {place}", wording::signals(&signals))),
+            affected,
+            suspect.map(|rollout| last_revision::describe(context, rollout)),
+            without_revert.and_then(|rollout| last_revision::rollback_advice(context, rollout)),
+        ]),
         figure,
         baseline,
         agents: agent_count(losses.agents()),
         filter: Some(wording::filter("flow=losing", groups)),
         signals,
         destination: if destinations.len() == 1 { destinations.first().cloned() } else { None },
-        since: losses.by_signal.values().map(|loss| loss.since).min().unwrap_or_default(),
+        since,
         ..Alert::new(AlertCode::DataLoss)
     }
+}
+
+/// Returns `true` if an agent runs the revision of a rollout, and lost data does not make it go back by itself.
+fn cannot_revert(fleet: &Fleet, rollout: &Rollout, agent: &IndexedAgent) -> bool {
+    let is_reached =
+        agent.record.attempt().is_some_and(|attempt| rollout.has_made(attempt) && attempt.failure.is_none());
+    is_reached && fleet.revert_target(rollout, &agent.record).is_none()
 }
 
 /// Returns the share of data that `groups` lose, for the signal with the highest share. Returns `None` if nothing is

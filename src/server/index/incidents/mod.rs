@@ -9,8 +9,11 @@ mod agent_rules;
 mod cluster;
 mod data_loss;
 mod drift;
+mod exits;
+mod last_revision;
 mod lost_agents;
 mod recorder;
+mod reverts;
 mod rollouts;
 mod silence;
 mod survey;
@@ -21,7 +24,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_fleet::records::{Alert, Incident};
-use ampora_time::WallTime;
+use ampora_time::{FleetTime, WallTime};
 
 pub use self::recorder::Recorder;
 use self::survey::AgentSurvey;
@@ -62,6 +65,7 @@ struct AlertContext<'a> {
     survey: &'a AgentSurvey<'a>,
     watches: &'a SilenceWatches,
     now: WallTime,
+    fleet_time: FleetTime,
     /// How long most alerts are pending: as long as an agent must be unhealthy before it counts toward a gate.
     pending_ms: u64,
 }
@@ -70,6 +74,11 @@ impl AlertContext<'_> {
     /// Returns an alert that fires once it has lasted for `pending_ms`.
     fn firing_after(&self, alert: Alert, pending_ms: u64) -> ActiveAlert {
         ActiveAlert { is_firing: self.now.ms_since(alert.since) >= pending_ms, alert }
+    }
+
+    /// Converts a past fleet time to wall time.
+    fn wall_time_of(&self, at: FleetTime) -> WallTime {
+        self.now - self.fleet_time.ms_since(at)
     }
 }
 
@@ -91,10 +100,11 @@ impl Alerts {
             survey: &survey,
             watches,
             now: state.wall_time,
+            fleet_time: state.fleet_time,
             pending_ms: index.fleet.rollout_rules().unhealthy_limit_ms(),
         };
         let mut all = cluster::nodes_down(&context, state.fleet_time);
-        all.extend(rollouts::alerts(&context));
+        all.extend(about_revisions(&context));
         all.extend(data_loss::alerts(&context));
         all.extend(silence::alerts(&context));
         all.extend(lost_agents::alerts(&context));
@@ -110,6 +120,17 @@ impl Alerts {
         let related = || self.all.iter().map(|active| &active.alert).filter(|alert| alert.shares_cause_with(recorded));
         related().find(|alert| alert.causes.first() == recorded.causes.first()).or_else(|| related().next())
     }
+}
+
+/// Returns the alerts whose cause is a revision. Each team gets only the first for each revision, because a stopped rollout
+/// includes its reverts, and those include the exits of its collectors.
+fn about_revisions(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
+    let mut alerts = rollouts::alerts(context);
+    alerts.extend(reverts::alerts(context));
+    alerts.extend(exits::alerts(context));
+    let mut seen = BTreeSet::new();
+    alerts.retain(|active| seen.insert((active.alert.team.clone(), active.alert.causes.first().cloned())));
+    alerts
 }
 
 /// Returns the names for [`Alert::groups`]: sorted, and without duplicates.

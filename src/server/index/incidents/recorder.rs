@@ -24,6 +24,10 @@ const LOSS_OVER_MS: u64 = 120_000;
 /// between its crashes.
 const TROUBLE_OVER_MS: u64 = 10_000;
 
+/// The time without a reverted agent after which the incident is closed, while its rollout can revert agents again. A
+/// second try may take as long.
+const SECOND_TRY_MS: u64 = 300_000;
+
 /// A way in which an alert can belong to a recorded incident.
 #[derive(Clone, Copy)]
 struct Match {
@@ -102,7 +106,7 @@ impl Recorder {
 
         let earlier_absences = std::mem::take(&mut self.absences);
         for incident in fleet.open_incidents().filter(|incident| !matched.contains(&incident.id)) {
-            let Some(wait_ms) = wait_ms(incident, alerts.is_partial) else { continue };
+            let Some(wait_ms) = wait_ms(fleet, incident, alerts.is_partial, now) else { continue };
             let absence = earlier_absences.get(&incident.id).copied().unwrap_or(Absence { since: now, wall_time });
             self.absences.insert(incident.id, absence);
             if now.ms_since(absence.since) >= wait_ms {
@@ -132,10 +136,15 @@ fn has_news(alert: &Alert, recorded: &Alert) -> bool {
 
 /// Returns the time for which the alert of an incident must be absent; `None` if its absence proves nothing.
 #[expect(clippy::wildcard_enum_match_arm, reason = "any other kind is a trouble of agents")]
-fn wait_ms(incident: &Incident, is_partial: bool) -> Option<u64> {
+fn wait_ms(fleet: &Fleet, incident: &Incident, is_partial: bool, now: FleetTime) -> Option<u64> {
     let prolonged_ms = (u64::from(incident.relapses) * WAIT_PER_RELAPSE_MS).min(RELAPSE_MS);
     match incident.alert.code.kind() {
         AlertKind::RolloutStopped | AlertKind::NodeDown | AlertKind::Drift => Some(0),
+        AlertKind::AgentsReverted => {
+            let rollout = incident.alert.rollout.and_then(|id| fleet.rollout(id));
+            let may_revert = rollout.is_some_and(|rollout| rollout.is_active() || fleet.is_watched(rollout, now));
+            Some(if may_revert { SECOND_TRY_MS + prolonged_ms } else { 0 })
+        }
         AlertKind::DataLoss | AlertKind::AgentsRefused if is_partial => None,
         AlertKind::DataLoss => Some(LOSS_OVER_MS + prolonged_ms),
         _ => Some(TROUBLE_OVER_MS + prolonged_ms),

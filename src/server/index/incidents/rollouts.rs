@@ -23,7 +23,7 @@ pub(super) fn cause_of(rollout: &Rollout) -> Cause {
     Cause::RevisionSpec { group: Arc::clone(&rollout.group), spec: rollout.to.id }
 }
 
-fn latest_rollout<'a>(fleet: &'a Fleet, group: &str) -> Option<&'a Arc<Rollout>> {
+pub(super) fn latest_rollout<'a>(fleet: &'a Fleet, group: &str) -> Option<&'a Arc<Rollout>> {
     fleet.rollout(fleet.group(group)?.rollout?)
 }
 
@@ -58,7 +58,7 @@ pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
 }
 
 /// Returns an alert with the fields that all alerts about one revision share.
-fn of_spec(group: &Arc<str>, spec: &RevisionSpecRef, code: AlertCode) -> Alert {
+pub(super) fn of_spec(group: &Arc<str>, spec: &RevisionSpecRef, code: AlertCode) -> Alert {
     Alert {
         team: spec.team.clone(),
         causes: vec![Cause::RevisionSpec { group: Arc::clone(group), spec: spec.id }],

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ampora_api_types::agents::{AgentState, Condition, ConfigCondition, ConfigState};
 use ampora_api_types::flow::FlowState;
 
+use super::exits::exiting_since;
 use crate::index::{AgentIndex, IndexedAgent};
 use crate::state::StateContext;
 
@@ -56,6 +57,8 @@ pub(super) struct AgentSurvey<'a> {
     pub(super) missing: BTreeMap<TeamInGroup, Vec<MissingAgent<'a>>>,
     /// The agents that are not disconnected, and are unhealthy or lack their revision for a lasting reason.
     pub(super) troubled: Vec<&'a IndexedAgent>,
+    /// The agents that are not disconnected, and whose collector keeps exiting.
+    pub(super) exiting: Vec<&'a IndexedAgent>,
     /// By group.
     pub(super) unrequested_metrics: BTreeMap<&'a str, UnrequestedMetrics>,
     /// The agents that lose data, by group.
@@ -72,7 +75,7 @@ impl<'a> AgentSurvey<'a> {
         for agents in survey.missing.values_mut() {
             agents.sort_by_cached_key(|missing| missing.agent.uid());
         }
-        for agents in survey.losing.values_mut().chain([&mut survey.troubled]) {
+        for agents in survey.losing.values_mut().chain([&mut survey.troubled, &mut survey.exiting]) {
             agents.sort_by_cached_key(|agent| agent.uid());
         }
         survey
@@ -113,6 +116,9 @@ impl<'a> AgentSurvey<'a> {
             || agent.config == ConfigCondition::RemoteConfigUnsupported;
         if is_troubled && agent.state != AgentState::Disconnected {
             self.troubled.push(agent);
+        }
+        if agent.state != AgentState::Disconnected && exiting_since(agent, context.fleet_time).is_some() {
+            self.exiting.push(agent);
         }
     }
 

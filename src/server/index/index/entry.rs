@@ -59,6 +59,8 @@ pub struct Assignment {
     pub withheld: Option<RevisionSpecRef>,
     /// Whether the group's revision has failed on the agent.
     pub has_failed: bool,
+    /// Whether its record has any exits of its collector.
+    pub has_exited: bool,
     /// Whether the agent keeps a withdrawn revision for lack of a rollback target.
     pub is_stranded: bool,
     /// Whether the agent keeps a temporary part that has ended.
@@ -159,6 +161,7 @@ impl IndexedAgent {
                 group: group.map(|group| Arc::clone(&group.name)),
                 withheld: withheld(record, &desired).cloned(),
                 has_failed: desired.has_failed(),
+                has_exited: !record.rollout_history.exits.is_empty(),
                 is_stranded: is_stranded(record, &desired, fleet),
                 runs_expired_part: runs_expired_part(record, &desired),
                 shortfall: group.and_then(|group| Shortfall::of(fleet, group, record)),
