@@ -291,6 +291,10 @@ pub struct Group {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub rollout_state: Option<crate::rollouts::RolloutState>,
+    /// The state of the latest rollout, whether it is open or not. Omitted without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub latest_rollout_state: Option<crate::rollouts::RolloutState>,
     /// The five most common revisions among connected members.
     pub running: Vec<RunningRevision>,
     pub selector: Arc<str>,

@@ -23,7 +23,9 @@ named_enum! {
         Silence = "silence",
         /// A gate has paused a rollout, or has blocked its revision.
         RolloutStopped = "rollout_stopped",
-        /// Agents are unhealthy, or their configuration has failed.
+        /// Agents have gone back from a revision, because they lost data or their collector kept exiting.
+        AgentsReverted = "agents_reverted",
+        /// Agents are unhealthy, their collectors keep exiting, or their configuration has failed.
         AgentsFailing = "agents_failing",
         /// Agents have vanished without announcing their shutdown, and none have taken their place.
         AgentsLost = "agents_lost",
@@ -83,6 +85,10 @@ named_enum! {
         Held = "held",
         /// The files of agents cannot be rendered.
         CannotRender = "cannot_render",
+        /// Agents have gone back from a revision, because they lost data or their collector kept exiting.
+        AgentsReverted = "agents_reverted",
+        /// Collectors keep exiting, and their agents keep the revision.
+        CollectorExits = "collector_exits",
     }
 }
 

@@ -56,6 +56,7 @@ pub mod replays;
 pub mod revisions;
 pub mod role_bindings;
 pub mod rollout_plans;
+pub mod rollout_steps;
 pub mod rollouts;
 pub mod samples;
 pub mod secrets;

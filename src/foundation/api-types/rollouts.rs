@@ -12,6 +12,7 @@ use crate::data_gate::{DataCheck, ExpectedDrop};
 use crate::groups::RevisionRef;
 use crate::regions::MissingRegion;
 use crate::rollout_plans::{ChangeWindow, GateAction, NewRollout, RolloutGates, StagePromotion};
+use crate::rollout_steps::{RolloutReverts, RolloutWait, RolloutWatch, StageOpening};
 
 endpoints! {
     /// List rollouts, newest first
@@ -24,7 +25,7 @@ endpoints! {
     PAUSE_ROLLOUT = POST "/api/v1/rollouts/{id}/pause" -> Rollout;
     /// Pause every open rollout
     PAUSE_ALL_ROLLOUTS = POST "/api/v1/rollouts/pause" -> RolloutList;
-    /// Resume a paused rollout
+    /// Resume a paused rollout, or end the watch after its success
     RESUME_ROLLOUT = POST "/api/v1/rollouts/{id}/resume" -> Rollout;
     /// Roll back to the previous revision
     ROLL_BACK_ROLLOUT = POST "/api/v1/rollouts/{id}/rollback" query(RolloutRollbackQuery) -> Rollout;
@@ -52,6 +53,8 @@ named_enum! {
         RollingBack = "rolling_back",
         /// The group runs the revision. For a day, a gate can still roll it back.
         Succeeded = "succeeded",
+        /// The group runs the revision, but some agents have gone back from it.
+        PartlyReverted = "partly_reverted",
         /// Every connected agent runs what it ran before.
         RolledBack = "rolled_back",
         /// It was rolled back, but some agents could not return; see `counts.stranded`.
@@ -134,7 +137,8 @@ pub struct Rollout {
     #[schema(nullable = false)]
     pub comment: Option<Arc<str>>,
     pub counts: RolloutCounts,
-    /// The verdict of the data gate. Null in a group without flow, and before the first offer.
+    /// The verdict of the data gate. Null in a group without flow, before the first offer, and once the reverts for a
+    /// loss that it found after the success have ended.
     pub data: Option<DataCheck>,
     /// The data that the change is meant to drop.
     pub expected_drop: Option<ExpectedDrop>,
@@ -160,6 +164,21 @@ pub struct Rollout {
     /// Whether it cannot go on until any agent that can run the revision connects. Omitted if false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub waits_for_agent: bool,
+    /// What it waits for. Omitted between stages, and unless it is scheduled, running, soaking or waiting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub waits_for: Option<RolloutWait>,
+    /// The stages that have opened, also those of `slow-start`. Omitted if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub opened_stages: Vec<StageOpening>,
+    /// Omitted if no agent has been reverted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub reverts: Option<RolloutReverts>,
+    /// Present while the rollout is watched after its success.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub watch: Option<RolloutWatch>,
     /// Planned stages; there are none in `slow-start` and `all-at-once`.
     pub stages: Vec<RolloutStage>,
     /// The zero-based index of the stage that opened last.

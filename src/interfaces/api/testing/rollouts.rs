@@ -35,10 +35,24 @@ impl TestApp {
         }
     }
 
-    /// Takes a step in the open rollout of a group, whether it is due or not.
+    /// Records a census of the latest rollout of a group, also during its watch. Takes no step.
+    pub(crate) fn record_census(&self, group: &str) {
+        let fleet = self.memory.view().fleet;
+        let time = self.memory.now();
+        let id = fleet.group(group).unwrap().rollout.unwrap();
+        let mut censuses = Censuses::new(&fleet, time.fleet_time, OwnerReports::default(), &[id].into());
+        fleet.agents(None).for_each(|agent| censuses.add(agent));
+        let census = censuses.finish().find(|census| census.rollout.id == id).unwrap();
+        let now = Now { fleet_time: time.fleet_time, wall_time: Some(time.wall_time), planning_since: time.fleet_time };
+        if let Some(planned) = plan(&census, fleet.rollout_rules(), now).rollout_move {
+            self.apply(MoveRollouts { moves: vec![RolloutMove { step: None, ..planned }] }.into());
+        }
+    }
+
+    /// Takes a step in the open rollout of a group, or else in its latest one, whether it is due or not.
     pub(crate) fn take_step(&self, group: &str, step: Step) {
         let fleet = self.memory.view().fleet;
-        let open = fleet.open_rollout(group).unwrap();
+        let open = fleet.open_rollout(group).or_else(|| fleet.rollout(fleet.group(group)?.rollout?)).unwrap();
         let (rollout, resource_version, failures_seen) = (open.id, open.resource_version, open.failures_seen);
         let step =
             RolloutMove { rollout, resource_version, failures_seen, progress: open.progress.clone(), step: Some(step) };

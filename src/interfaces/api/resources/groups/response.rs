@@ -61,6 +61,7 @@ pub(crate) fn group_body(fleet: &Fleet, group: &Group, counts: &MemberCounts, ro
         revision_summary: target.revision_summary,
         rollout: fleet.open_rollout(&group.name).map(|open| open.id.to_string()),
         rollout_state: fleet.open_rollout(&group.name).map(|open| phase::state(open)),
+        latest_rollout_state: latest.map(|latest| phase::state(latest)),
         running: counts
             .most_common_revisions(fleet, group)
             .into_iter()

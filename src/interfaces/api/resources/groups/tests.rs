@@ -66,6 +66,7 @@ async fn group_has_all_fields_and_current_counts() {
         "blocked_hashes": [],
         "rollout": rollouts["items"][0]["id"],
         "rollout_state": rollouts["items"][0]["state"],
+        "latest_rollout_state": rollouts["items"][0]["state"],
         "running": [{"name": "edge", "version": 1, "hash": hash, "revision_number": 1, "agents": 1}],
         "revision_number": 1,
         "revision_summary": "edge@1",

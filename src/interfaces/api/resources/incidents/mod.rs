@@ -1,6 +1,8 @@
 //! `GET /incidents`: lists the recorded incidents. Open incidents show the figures that this node sees now.
 
 #[cfg(test)]
+mod revision_tests;
+#[cfg(test)]
 mod tests;
 
 use std::sync::Arc;

@@ -188,7 +188,8 @@ async fn the_destinations_that_fail_during_a_rollout_are_one_incident() {
     node.app.set_flow(cluster_flow);
     node.run(60);
     let texts = [
-        "prod loses traces and logs. 2 agents lose traces and logs on the way to a:443 and b:443.",
+        "prod loses traces and logs. 2 agents lose traces and logs on the way to a:443 and b:443. The rollout of prod \
+         revision 2 is under way: edge@1 → edge@2.",
         "prod loses logs. 2 agents lose logs on the way to earlier:443.",
     ];
     assert_eq!(node.texts().await, texts);

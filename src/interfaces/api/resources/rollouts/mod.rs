@@ -7,6 +7,7 @@ mod routes;
 mod stages;
 mod start;
 mod steer;
+mod steps;
 #[cfg(test)]
 mod tests;
 

@@ -17,7 +17,7 @@ use ampora_time::timestamp::rfc3339;
 use ampora_time::{FleetTime, WallTime};
 
 use super::data_gate::{data_body, example_name, expected_drop_body};
-use super::stages;
+use super::{stages, steps};
 use crate::http::backend::Now;
 
 /// A rollout stores a limited number of distinct error messages. All other failures are listed under this text.
@@ -33,9 +33,12 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
     let (reason, until) = explain_state(fleet, record, now);
     let mut reasons = if reason.is_empty() { Vec::new() } else { vec![reason] };
     // The stored reason of a success names these teams already.
-    if record.state != RolloutState::Succeeded {
+    if record.state == RolloutState::Succeeded {
+        reasons.extend(record.progress.reverts.sentence());
+    } else {
         reasons.extend(record.teams_left_out().map(|team| ampora_redact::text(&team.sentence()).into_owned()));
     }
+    let data = if steps::is_verdict_outdated(record) { None } else { record.progress.data.as_deref() };
     let plan = record.staged_plan();
     let revision = fleet.revision_of(&record.group, record.to.id);
     rest::Rollout {
@@ -43,7 +46,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         comment: revision
             .map(|revision| Arc::clone(&revision.explanation.comment))
             .filter(|comment| !comment.is_empty()),
-        data: record.progress.data.as_deref().map(|check| data_body(fleet, check)),
+        data: data.map(|check| data_body(fleet, check)),
         expected_drop: expected_drop_body(record.expected_drop),
         counts: rest::RolloutCounts {
             agents: counts.agents,
@@ -63,6 +66,10 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         reason: (!reasons.is_empty()).then(|| reasons.join("; ")),
         pause_cause: record.pause_cause.map(pause_cause_body),
         waits_for_agent: waits_for_agent(record),
+        waits_for: steps::wait(record, fleet.rollout_rules(), now.fleet_time),
+        opened_stages: steps::opened_stages(record),
+        reverts: steps::reverts(fleet, &record.progress.reverts),
+        watch: steps::watch(fleet, record, now.fleet_time),
         stages: stages::of(record, future_wall_time(phase::soaks_until(record), now)),
         stage_index: record.current_stage.try_into().ok(),
         gates: plan.map(|plan| gates_body(plan.gates)),

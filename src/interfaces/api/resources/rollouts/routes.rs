@@ -42,7 +42,10 @@ fn routes() -> Vec<Route> {
         Route::write(PAUSE_ALL_ROLLOUTS, OPERATOR, pause_all)
             .description("A rollout that may have reached every agent cannot be paused, and keeps its state.")
             .returns(200, "All open rollouts"),
-        describe_command(Route::write(RESUME_ROLLOUT, OPERATOR, resume)).description("The gates count from zero."),
+        describe_command(Route::write(RESUME_ROLLOUT, OPERATOR, resume)).description(
+            "The gates count from zero. After the success, this accepts the revision: the watch ends, and the agents that \
+             were reverted for lost data get the revision again.",
+        ),
         describe_command(Route::change(ROLL_BACK_ROLLOUT, rollback))
             .description(
                 "Every agent that was sent the revision returns to what it ran before: connected agents immediately, \

@@ -33,7 +33,7 @@ pub(super) async fn pause_all(State(api): State<Api>, write: WriteRequest) -> Re
     Ok(Json(RolloutList { applied_index: view.applied_index, r#continue: None, items, incomplete: None }))
 }
 
-/// `POST /rollouts/{id}/resume`: continues the rollout and resets its failure count.
+/// `POST /rollouts/{id}/resume`: continues the rollout and resets its failure count, or ends its watch.
 pub(super) async fn resume(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,

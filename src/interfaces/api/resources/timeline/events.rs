@@ -78,10 +78,16 @@ fn kind_of(action: AuditAction) -> EventKind {
     }
 }
 
+/// Returns `true` for the success of a rollout that keeps agents on the old revision. `after` is the record's state.
+fn is_partly_reverted(action: AuditAction, after: &Value) -> bool {
+    action == AuditAction::RolloutSucceeded && after["reverted"].is_number()
+}
+
 #[expect(clippy::wildcard_enum_match_arm, reason = "any other action is neither good nor bad")]
-fn severity_of(action: AuditAction) -> Option<EventSeverity> {
+fn severity_of(action: AuditAction, after: &Value) -> Option<EventSeverity> {
     use AuditAction::*;
     match action {
+        _ if is_partly_reverted(action, after) => Some(EventSeverity::Warning),
         NodeDown | RolloutFailed => Some(EventSeverity::Error),
         ChangePolicies
         | GroupBlock
@@ -97,7 +103,7 @@ fn severity_of(action: AuditAction) -> Option<EventSeverity> {
 
 /// Builds the text for a record that names a revision, such as `Created prod revision 7: added part cut`.
 #[expect(clippy::wildcard_enum_match_arm, reason = "any other record has its usual sentence")]
-fn about_revision(action: AuditAction, record: &AuditRecord, reason: Option<&str>) -> Option<Wording> {
+fn about_revision(action: AuditAction, record: &AuditRecord, after: &Value, reason: Option<&str>) -> Option<Wording> {
     let RevisionName { number, summary } = record.subject.revision.as_ref()?;
     let revision = format!("{} revision {number}", record.subject.groups.first()?);
     let summary = ampora_redact::text(summary);
@@ -113,6 +119,9 @@ fn about_revision(action: AuditAction, record: &AuditRecord, reason: Option<&str
         AuditAction::RolloutGatePaused => "A gate has paused",
         AuditAction::RolloutTeamStopped => "A gate has kept a team from",
         AuditAction::RolloutAgentsReverted => "A gate has reverted agents from",
+        AuditAction::RolloutSucceeded if is_partly_reverted(action, after) => {
+            "The rollout has ended with agents reverted from"
+        }
         AuditAction::RolloutSucceeded => "The rollout has succeeded with",
         AuditAction::RolloutRolledBack => "All agents have gone back from",
         AuditAction::RolloutFailed => "Some agents could not go back from",
@@ -179,7 +188,7 @@ pub(super) fn of_record(record: &AuditRecord, is_for_team: bool) -> Option<Timel
     // The reason of a gate is part of the text, and that of an operator is a comment.
     let (gate_reason, operator_reason) =
         if has_actor { (None, after["reason"].as_str()) } else { (after["reason"].as_str(), None) };
-    let wording = action.and_then(|action| about_revision(action, record, gate_reason));
+    let wording = action.and_then(|action| about_revision(action, record, &after, gate_reason));
     let wording = wording.unwrap_or_else(|| about_record(record, &after, gate_reason, has_actor));
 
     let change_comment = subject.comment.as_ref().filter(|comment| comment.is_for_team || !is_for_team);
@@ -188,7 +197,7 @@ pub(super) fn of_record(record: &AuditRecord, is_for_team: bool) -> Option<Timel
     let kind = action.map_or(EventKind::Change, kind_of);
     Some(TimelineEvent {
         group: if subject.groups.len() == 1 { subject.groups.first().cloned() } else { None },
-        severity: action.and_then(severity_of),
+        severity: action.and_then(|action| severity_of(action, &after)),
         actor: has_actor.then(|| Arc::clone(subject.revision_created_by.as_ref().unwrap_or(&record.actor))),
         comment: comment.map(|text| ampora_redact::text(text).into_owned()),
         revision_number: subject.revision.as_ref().map(|revision| revision.number),

@@ -1,7 +1,7 @@
 //! Tests how a rollout shows its census.
 
-use ampora_fleet::proposal::Step;
-use ampora_fleet::records::{Gate, ReleaseReason, StoppedTeam};
+use ampora_fleet::proposal::{MoveRollouts, RolloutMove, Step};
+use ampora_fleet::records::{Gate, Obstacle, Progress, ReleaseReason, StoppedTeam};
 
 use super::*;
 use crate::http::backend::Backend;
@@ -70,4 +70,29 @@ async fn a_rollout_names_its_stopped_teams_until_a_retry_offers_them_the_version
     app.write(Method::POST, "/groups/prod/retry").send().await.ok(200);
     let again = &app.get("/rollouts").await.ok(200)["items"][0];
     assert_eq!((&again["plan"], &again["stopped_teams"]), (&json!("slow-start"), &Value::Null));
+}
+
+#[tokio::test]
+async fn slow_start_shows_its_stages_and_the_limits_of_its_waits() {
+    let (app, _) = app().await;
+    assign_version(&app, 1, "slow-start").await;
+    let named = vec![InstanceUid::from_u128(1)];
+    app.take_step("prod", Step::Open { threshold: 0, named, size: 1, frequent_reporters: Vec::new() });
+    let shown = &app.get("/rollouts").await.ok(200)["items"][0];
+    assert_eq!(shown["opened_stages"], json!([{"agents": 1, "choice": "kinds"}]));
+    let confirmations =
+        json!({"kind": "confirmations", "min_seconds": null, "stragglers_seconds": null, "max_seconds": 60});
+    assert_eq!(shown["waits_for"], confirmations);
+
+    let open = app.memory.view().fleet.open_rollout("prod").cloned().unwrap();
+    let without_verdict = RolloutMove {
+        rollout: open.id,
+        resource_version: open.resource_version,
+        failures_seen: open.failures_seen,
+        progress: Progress { obstacle: Some(Obstacle::NoVerdict), ..Progress::default() },
+        step: None,
+    };
+    app.apply(MoveRollouts { moves: vec![without_verdict] }.into());
+    let data = json!({"kind": "data", "min_seconds": 60, "stragglers_seconds": 130, "max_seconds": 300});
+    assert_eq!(app.get("/rollouts").await.ok(200)["items"][0]["waits_for"], data);
 }
