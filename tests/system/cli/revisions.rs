@@ -67,12 +67,17 @@ fn a_failed_revision_is_an_incident_and_is_retried_but_not_rolled_back_unasked()
     settle(&node, &mut agent, 1);
     let offers = agent.offers.len();
     let mut command = command_for(&node, &["groups", "put", "prod", "--config=edge@2", "--plan=100", "--watch"]);
-    let watch = Process::spawn(command.stdout(Stdio::null()).stderr(Stdio::piped()));
+    let steps_file = node.home().join("steps.txt");
+    let watch = Process::spawn(command.stdout(fs::File::create(&steps_file).unwrap()).stderr(Stdio::piped()));
     agent.wait_for_offers(offers + 1);
     agent.fail("no such exporter");
     agent.wait_for_offers(offers + 2);
     agent.apply();
     assert_contains(&watch.wait_for_output().failed(1), &["the rollout of prod revision 2 ended as rolled back"]);
+    let steps = fs::read_to_string(steps_file).unwrap();
+    for step in ["stage 1 opens for 1 agent: enough to reach 100%", "blocked, so its agents go back", "rolled back\n"] {
+        assert_eq!(steps.matches(&format!("prod revision 2: {step}")).count(), 1, "{steps}");
+    }
 
     let text = eventually("the incident", || json(&node, "status")["incidents"][0]["text"].as_str().map(str::to_owned));
     assert_contains(&text, &["prod"]);

@@ -12,6 +12,7 @@ use ampora_api_types::change_requests::Approval;
 use ampora_api_types::client::Reply;
 use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{BlockedRevision, Group, GroupList, LIST_GROUPS, RevisionRef, SHOW_GROUP};
+use ampora_api_types::rollouts::RolloutState;
 use clap::Subcommand;
 
 use self::delete::DeleteArgs;
@@ -237,7 +238,8 @@ fn details_text(group: &Group, options: &RenderOptions) -> String {
 
 /// Formats the revision that is fully rolled out, and any that is rolling out or blocked.
 fn assigned_text(group: &Group) -> String {
-    let is_paused = group.rollout_state == Some(ampora_api_types::rollouts::RolloutState::Paused);
+    let is_paused = group.rollout_state == Some(RolloutState::Paused);
+    let is_partly_reverted = group.latest_rollout_state == Some(RolloutState::PartlyReverted);
     let state = match (is_blocked(group), is_paused) {
         (true, _) => "blocked",
         (false, true) => "paused",
@@ -245,6 +247,7 @@ fn assigned_text(group: &Group) -> String {
     };
     match (&group.settled, &group.next) {
         (None, None) => "nothing is assigned".to_owned(),
+        (Some(settled), None) if is_partly_reverted => cell(format_args!("{} (partly reverted)", settled.full_name())),
         (Some(settled), None) => cell(settled.full_name()),
         (None, Some(next)) => cell(format_args!("{}, {state}", next.full_name())),
         (Some(settled), Some(next)) if settled.short_name() == next.short_name() => {

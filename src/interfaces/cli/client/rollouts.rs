@@ -6,18 +6,21 @@ mod history;
 mod promote;
 mod stages;
 pub(super) mod start;
+mod steps;
 
 use ampora_api_types::change_requests::ChangeRequestList;
 use ampora_api_types::client::Reply;
-use ampora_api_types::endpoint::Endpoint;
 use ampora_api_types::groups::{RETRY_GROUP, RetryGroup, RevisionRef, SHOW_GROUP};
 use ampora_api_types::rollouts::{
     LIST_ROLLOUTS, PAUSE_ALL_ROLLOUTS, PAUSE_ROLLOUT, RESUME_ROLLOUT, Rollout, RolloutCounts, RolloutList,
     RolloutListQuery, RolloutState, SHOW_ROLLOUT,
 };
+use ampora_base::clock::SystemClock;
+use ampora_time::Clock;
 use clap::Subcommand;
 use serde::Deserialize;
 
+use self::steps::StepLog;
 use super::args::{LimitArgs, WatchArgs, described, parse_name};
 use super::cells::{age, cell, optional, spaced};
 use super::change::{DropArgs, EffectArgs, OverrideArgs};
@@ -27,8 +30,9 @@ use super::error::ClientError;
 use super::output::{Renderers, print_note};
 use super::table::Table;
 use super::text::{RenderOptions, agents_text, card};
+use super::watch::WholeResponses;
 use super::{CommandContext, groups, watch};
-use crate::CliError;
+use crate::{CliError, print};
 
 /// The subcommands of `ampora rollouts`.
 #[derive(Debug, Subcommand)]
@@ -36,7 +40,7 @@ pub enum RolloutsCommand {
     /// List the open change requests, and then rollouts, newest first
     List(ListArgs),
     /// Show the progress of a group's latest rollout, and the errors of failed agents
-    #[command(after_help = "--watch ends with the rollout, and exits with 1 unless it has succeeded.")]
+    #[command(after_help = "--watch prints a line for each step, and exits with 1 unless the rollout has succeeded.")]
     Show(ShowArgs),
     /// List the revisions of a group, or show the difference between two
     #[command(after_help = "\
@@ -47,7 +51,7 @@ Examples:
     History(history::HistoryArgs),
     /// Make no further offers; agents that were sent the revision keep it
     Pause(PauseArgs),
-    /// Resume a paused rollout; its gates count from zero
+    /// Resume a paused rollout, or accept the revision of a watched one
     Resume(TargetArgs),
     /// End the current stage and open the next one, or start a scheduled rollout now
     Promote(promote::PromoteArgs),
@@ -154,6 +158,17 @@ impl Target {
         })
     }
 
+    /// Like [`Self::open_id`], but also finds a rollout whose revision an operator can accept after its success.
+    async fn resumable_id(&self, context: &CommandContext) -> Result<String, ClientError> {
+        if let Self::Group(name) = self
+            && let Some(id) = context.client.call(SHOW_GROUP.at([name])).await?.body.latest_rollout
+            && can_accept(&context.client.call(SHOW_ROLLOUT.at([&id])).await?.body)
+        {
+            return Ok(id);
+        }
+        self.open_id(context).await
+    }
+
     /// Returns the id, or that of the group's newest rollout.
     async fn latest_id(&self, context: &CommandContext) -> Result<String, ClientError> {
         if let Self::Group(name) = self {
@@ -204,10 +219,16 @@ pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> R
         RolloutsCommand::History(args) => history::run(context, args).await,
         RolloutsCommand::Promote(args) => promote::run(context, args).await,
         RolloutsCommand::Pause(args) => match args.target {
-            Some(target) => pause_or_resume(context, target, PAUSE_ROLLOUT).await,
+            Some(target) => {
+                let id = target.open_id(context).await?;
+                context.show(&context.client.call(PAUSE_ROLLOUT.at([&id])).await?, DETAILS)
+            }
             None => context.show(&context.client.call(PAUSE_ALL_ROLLOUTS.call()).await?, PAUSED),
         },
-        RolloutsCommand::Resume(args) => pause_or_resume(context, args.target, RESUME_ROLLOUT).await,
+        RolloutsCommand::Resume(args) => {
+            let id = args.target.resumable_id(context).await?;
+            context.show(&context.client.call(RESUME_ROLLOUT.at([&id])).await?, DETAILS)
+        }
         RolloutsCommand::Rollback(args) => back::run(context, args).await,
         RolloutsCommand::Retry(args) => {
             let call = RETRY_GROUP.at([&args.group]).query(&args.overrides.query(&args.effect));
@@ -256,7 +277,7 @@ pub(super) async fn show(context: &CommandContext, id: &str, watch: WatchArgs) -
     if !watch.watch {
         return context.show_list(&fetch().await?, DETAILS);
     }
-    let ended = watch::show_until(context, DETAILS, fetch, |rollout| rollout.ended_at.is_some()).await?;
+    let ended = show_steps(context, fetch, |rollout| rollout.ended_at.is_some()).await?;
     ended.as_ref().and_then(failure_text).map_or(Ok(()), |text| Err(CliError::Failed(text)))
 }
 
@@ -271,7 +292,7 @@ pub(super) async fn follow(context: &CommandContext, id: &str) -> Result<Option<
             || matches!(rollout.state, RolloutState::Paused | RolloutState::RollingBack)
             || is_idle
     };
-    let last = watch::show_until(context, DETAILS, fetch, is_final).await?;
+    let last = show_steps(context, fetch, is_final).await?;
     let last = last.ok_or_else(|| ClientError::Interrupted(": the rollouts go on".to_owned()))?;
     if last.ended_at.is_some() {
         return Ok(failure_text(&last));
@@ -283,6 +304,23 @@ pub(super) async fn follow(context: &CommandContext, id: &str) -> Result<Option<
     let reason = "no agent that can run the version is connected";
     print_note(&format!("warning: {} has not been tried, because {reason}", title(&last)));
     Ok(None)
+}
+
+/// Prints a line for each step of a rollout until it is final, and then the errors of its agents. The formats for
+/// programs get the whole response instead. Returns `None` after Ctrl-C.
+async fn show_steps(
+    context: &CommandContext,
+    fetch: impl AsyncFn() -> Result<Reply<Rollout>, ClientError>,
+    is_final: fn(&Rollout) -> bool,
+) -> Result<Option<Rollout>, CliError> {
+    if !context.output.is_human_readable() {
+        return watch::show_until(context, WholeResponses::new(context, DETAILS), fetch, is_final).await;
+    }
+    let last = watch::show_until(context, StepLog::default(), fetch, is_final).await?;
+    if let Some(rollout) = &last {
+        print(&failures_table(rollout, &context.output.options(SystemClock.wall_time())))?;
+    }
+    Ok(last)
 }
 
 /// Names the revision of a rollout, such as `prod revision 7`.
@@ -306,12 +344,10 @@ fn failure_text(rollout: &Rollout) -> Option<String> {
     (rollout.state != RolloutState::Succeeded).then_some(text)
 }
 
-async fn pause_or_resume(
-    context: &CommandContext,
-    target: Target,
-    endpoint: Endpoint<1, Rollout, (), ()>,
-) -> Result<(), CliError> {
-    context.show(&context.client.call(endpoint.at([&target.open_id(context).await?])).await?, DETAILS)
+/// Returns `true` if a resume would end the watch of a rollout, or give its revision to the agents that were reverted.
+fn can_accept(rollout: &Rollout) -> bool {
+    let keeps_agents_back = rollout.reverts.as_ref().is_some_and(|reverts| reverts.kept > 0);
+    rollout.watch.is_some() || rollout.state == RolloutState::PartlyReverted && keeps_agents_back
 }
 
 /// Returns the line that names the command which follows a rollout. `region` is its cluster, if that is another one.
@@ -381,29 +417,51 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     lines.extend(stages::plan_lines(rollout));
     lines.push(("started", format!("{} by {}", age(&rollout.started_at, options.now), cell(&rollout.started_by))));
     lines.extend(rollout.ended_at.as_ref().map(|at| ("ended", age(at, options.now))));
+    lines.extend(rollout.watch.as_ref().map(|watch| ("watch", steps::watch_text(watch))));
     lines.extend(count_lines(&rollout.counts));
     lines.extend(data::lines(rollout));
-    // The ids of another cluster mean nothing to this cluster.
-    if rollout.region.is_none() {
-        let failed = (failed_count(&rollout.counts) > 0).then(|| failed_agents_hint(&rollout.id));
-        let again = (!rollout.stopped_teams.is_empty()).then(|| {
-            format!("`ampora rollouts retry {}` offers the revision to all teams again", cell(&rollout.group))
-        });
-        lines.extend(failed.into_iter().chain(again).chain(data::hints(rollout)).map(|hint| ("hint", hint)));
-    }
-    let failures = Table::new(&rollout.failures, options)
-        .column("AGENTS", |failure| failure.agents)
-        .column("EXAMPLE", |failure| optional(data::example(failure.example_name.as_deref(), &failure.examples)))
-        .multiline("MESSAGE", |failure| &failure.message);
+    lines.extend(hints(rollout).into_iter().map(|hint| ("hint", hint)));
     let effect = rollout.effect.as_ref().map(|effect| format!("\n{}", effect::text(effect, Run::Real)));
     [
         card(&lines),
         stages::progress_table(rollout, options),
         data::table(rollout, options),
-        failures.render_as_section(),
+        failures_table(rollout, options),
         effect.unwrap_or_default(),
     ]
     .concat()
+}
+
+/// Suggests the next commands.
+fn hints(rollout: &Rollout) -> Vec<String> {
+    // The ids of another cluster mean nothing to this cluster.
+    if rollout.region.is_some() {
+        return Vec::new();
+    }
+    let group = cell(&rollout.group);
+    let mut hints = Vec::new();
+    if failed_count(&rollout.counts) > 0 {
+        hints.push(failed_agents_hint(&rollout.id));
+    }
+    if !rollout.stopped_teams.is_empty() {
+        hints.push(format!("`ampora rollouts retry {group}` offers the revision to all teams again"));
+    }
+    if rollout.state == RolloutState::PartlyReverted && can_accept(rollout) {
+        let id = argument(&rollout.group, &rollout.id);
+        hints.push(format!(
+            "if the revision is the cause: `ampora rollouts rollback {group}`; to accept it: `ampora rollouts resume {id}`"
+        ));
+    }
+    hints.extend(data::hints(rollout));
+    hints
+}
+
+fn failures_table(rollout: &Rollout, options: &RenderOptions) -> String {
+    Table::new(&rollout.failures, options)
+        .column("AGENTS", |failure| failure.agents)
+        .column("EXAMPLE", |failure| optional(data::example(failure.example_name.as_deref(), &failure.examples)))
+        .multiline("MESSAGE", |failure| &failure.message)
+        .render_as_section()
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use tokio::sync::Notify;
 use super::CommandContext;
 use super::args::WatchArgs;
 use super::error::ClientError;
-use super::output::{Renderers, print_note};
+use super::output::{Output, Renderers, print_note};
 use crate::{CliError, print};
 
 /// The delay before the event stream is reopened. It is also the polling interval while the stream is unavailable.
@@ -66,30 +66,75 @@ pub(super) async fn show_on_events<T: DeserializeOwned>(
     if !watch.watch {
         return context.show_list(&fetch().await?, renderers);
     }
-    repeat(context, events, renderers, fetch, |_| false).await.map(drop)
+    repeat(context, events, WholeResponses::new(context, renderers), fetch, |_| false).await.map(drop)
 }
 
-/// Prints the result of `fetch` whenever it changes, until it is final. Returns that result, or `None` after Ctrl-C.
-pub(super) async fn show_until<T: DeserializeOwned>(
+/// Hands each result of `fetch` to `printer`, until one is final. Returns that result, or `None` after Ctrl-C.
+pub(super) async fn show_until<T>(
     context: &CommandContext,
-    renderers: Renderers<T>,
+    printer: impl Printer<T>,
     fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
     is_final: fn(&T) -> bool,
 ) -> Result<Option<T>, CliError> {
-    repeat(context, events(NON_AGENT_EVENT_KINDS), renderers, fetch, is_final).await
+    repeat(context, events(NON_AGENT_EVENT_KINDS), printer, fetch, is_final).await
 }
 
-async fn repeat<T: DeserializeOwned>(
+/// Prints what is new in each response of a watch.
+pub(super) trait Printer<T> {
+    /// `follows_error` is set for the first response after a transient error.
+    fn print_news(&mut self, response: &Reply<T>, follows_error: bool) -> Result<(), CliError>;
+}
+
+/// Prints the whole response again whenever it changes.
+pub(super) struct WholeResponses<T> {
+    output: Output,
+    renderers: Renderers<T>,
+    last_shown: Option<String>,
+}
+
+impl<T> WholeResponses<T> {
+    pub(super) fn new(context: &CommandContext, renderers: Renderers<T>) -> Self {
+        Self { output: context.output, renderers, last_shown: None }
+    }
+}
+
+impl<T: DeserializeOwned> Printer<T> for WholeResponses<T> {
+    fn print_news(&mut self, response: &Reply<T>, follows_error: bool) -> Result<(), CliError> {
+        if follows_error {
+            // Print the response again even if it is unchanged, to show that the error is over.
+            self.last_shown = None;
+        }
+        let text = self.output.render(response, self.renderers, SystemClock.wall_time())?;
+        if self.output.is_terminal {
+            if self.last_shown.as_ref() != Some(&text) {
+                print(&format!("{CLEAR_SCREEN}{text}"))?;
+                self.last_shown = Some(text);
+            }
+            return Ok(());
+        }
+        // In a pipe, print again only if something other than ages and volatile fields has changed.
+        let json = blank_volatile(&response.json);
+        let stable = T::deserialize(&json).ok().map(|body| Reply { status: response.status, body, json });
+        let stable_text = self.output.render(stable.as_ref().unwrap_or(response), self.renderers, WallTime::ZERO)?;
+        if self.last_shown.as_ref() != Some(&stable_text) {
+            print(&text)?;
+            self.last_shown = Some(stable_text);
+        }
+        Ok(())
+    }
+}
+
+async fn repeat<T>(
     context: &CommandContext,
     events: Request,
-    renderers: Renderers<T>,
+    printer: impl Printer<T>,
     fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
     is_final: fn(&T) -> bool,
 ) -> Result<Option<T>, CliError> {
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let changed = Notify::new();
     tokio::select! {
-        result = watch_loop(context, &changed, renderers, fetch, is_final) => result.map(Some),
+        result = watch_loop(&changed, printer, fetch, is_final) => result.map(Some),
         never = notify_on_events(context, events, &changed) => match never {},
         _ = interrupt.recv() => Ok(None),
     }
@@ -140,35 +185,17 @@ fn blank_volatile(response: &Value) -> Value {
     }
 }
 
-async fn watch_loop<T: DeserializeOwned>(
-    context: &CommandContext,
+async fn watch_loop<T>(
     changed: &Notify,
-    renderers: Renderers<T>,
+    mut printer: impl Printer<T>,
     fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
     is_final: fn(&T) -> bool,
 ) -> Result<T, CliError> {
     let mut response = fetch().await?;
-    let mut last_shown = None;
-    let mut last_error = None;
+    let mut last_error: Option<String> = None;
     let mut fetch_duration_ms = 0;
     loop {
-        let render = |response, now| context.output.render(response, renderers, now);
-        let text = render(&response, SystemClock.wall_time())?;
-        if context.output.is_terminal {
-            if last_shown.as_ref() != Some(&text) {
-                print(&format!("{CLEAR_SCREEN}{text}"))?;
-                last_shown = Some(text);
-            }
-        } else {
-            // In a pipe, print again only if something other than ages and volatile fields has changed.
-            let json = blank_volatile(&response.json);
-            let stable = T::deserialize(&json).ok().map(|body| Reply { status: response.status, body, json });
-            let stable_text = render(stable.as_ref().unwrap_or(&response), WallTime::ZERO)?;
-            if last_shown.as_ref() != Some(&stable_text) {
-                print(&text)?;
-                last_shown = Some(stable_text);
-            }
-        }
+        printer.print_news(&response, last_error.take().is_some())?;
         if is_final(&response.body) {
             return Ok(response.body);
         }
@@ -181,10 +208,6 @@ async fn watch_loop<T: DeserializeOwned>(
             match result {
                 Ok(fresh) => {
                     response = fresh;
-                    if last_error.take().is_some() {
-                        // Print the response again even if it is unchanged, to show that the error is over.
-                        last_shown = None;
-                    }
                     break;
                 }
                 Err(error) if error.is_transient() => {

@@ -69,6 +69,12 @@ fn unset_removes_several_settings() {
 }
 
 #[test]
+fn a_revision_from_which_agents_have_gone_back_is_marked() {
+    let latest_rollout_state = Some(ampora_api_types::rollouts::RolloutState::PartlyReverted);
+    assert!(assigned_text(&Group { latest_rollout_state, ..group() }).ends_with(" (partly reverted)"));
+}
+
+#[test]
 fn a_revision_without_a_number_is_named_by_its_version() {
     let plain = |it: RevisionRef| RevisionRef { revision_number: None, revision_summary: None, ..it };
     let group = rolling_out();
@@ -189,6 +195,7 @@ fn group() -> Group {
         silence_after_seconds: 300,
         rollout: None,
         rollout_state: None,
+        latest_rollout_state: None,
         running: Vec::new(),
         selector: "env=prod".into(),
         settled: Some(version("edge", 2)),

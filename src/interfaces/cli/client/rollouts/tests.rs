@@ -3,6 +3,9 @@
 use ampora_api_types::data_gate::{DataCheck, DataSide, DataVerdict, ExpectedDrop};
 use ampora_api_types::flow::Signal;
 use ampora_api_types::rollout_plans::{ChangeWindow, GateAction, StagePromotion, Weekday};
+use ampora_api_types::rollout_steps::{
+    RevertOutcomes, RolloutReverts, RolloutWait, RolloutWatch, StageChoice, StageOpening, WaitKind,
+};
 use ampora_api_types::rollouts::{
     GateValue, RolloutFailure, RolloutPlan, RolloutStage, StageGates, StageState, StoppedTeam,
 };
@@ -39,6 +42,10 @@ fn rollout() -> Rollout {
         reason: Some("3 agents failed".to_owned()),
         pause_cause: None,
         waits_for_agent: false,
+        waits_for: None,
+        opened_stages: Vec::new(),
+        reverts: None,
+        watch: None,
         stages: Vec::new(),
         stage_index: None,
         gates: None,
@@ -203,4 +210,130 @@ fn list_has_one_line_per_rollout() {
     };
     assert_snapshot!(list(vec![rollout()]));
     assert!(list(Vec::new()).contains("ampora groups put"));
+}
+
+/// Returns a slow start without failures whose first stage waits for something.
+fn waiting_for(kind: WaitKind, max_seconds: u64) -> Rollout {
+    Rollout {
+        state: RolloutState::Running,
+        reason: None,
+        counts: RolloutCounts { failed: 0, unhealthy: 0, ..rollout().counts },
+        opened_stages: vec![StageOpening { agents: 2, choice: StageChoice::Kinds }],
+        waits_for: Some(RolloutWait {
+            kind,
+            min_seconds: None,
+            stragglers_seconds: None,
+            max_seconds: Some(max_seconds),
+        }),
+        ..rollout()
+    }
+}
+
+fn a_day_of_watch() -> RolloutWatch {
+    RolloutWatch { until: "1970-01-02T00:00:00.000Z".to_owned(), covers_data: true }
+}
+
+#[test]
+fn a_watch_prints_each_step_once_and_no_change_of_a_count() {
+    let mut log = StepLog::default();
+    let confirming = waiting_for(WaitKind::Confirmations, 60);
+    let expected = [
+        "stage 1 opens for 2 agents: one of each kind, as far as the stage has room",
+        "waits for its agents to confirm: at most 1m",
+    ];
+    assert_eq!(log.new_lines(&confirming), expected);
+    let mut judged = confirming.clone();
+    judged.counts.up_to_date += 1;
+    assert!(log.new_lines(&judged).is_empty());
+
+    let for_data = RolloutWait {
+        kind: WaitKind::Data,
+        min_seconds: Some(60),
+        stragglers_seconds: Some(130),
+        max_seconds: Some(300),
+    };
+    judged.waits_for = Some(for_data);
+    assert_eq!(
+        log.new_lines(&judged),
+        ["waits for the data of its agents: at least 1m, 130s for stragglers, at most 5m"]
+    );
+    assert!(log.new_lines(&confirming).is_empty() && log.new_lines(&judged).is_empty());
+
+    let mut last = confirming;
+    last.opened_stages.push(StageOpening { agents: 8, choice: StageChoice::Rest });
+    assert_eq!(log.new_lines(&last), ["stage 2 opens for 8 agents: all that remain", expected[1]]);
+    last.counts.up_to_date = 10;
+    let succeeded = Rollout { state: RolloutState::Succeeded, waits_for: None, watch: Some(a_day_of_watch()), ..last };
+    let success = "succeeded with 10 of 10 agents up to date; watched until 1970-01-02 00:00:00 UTC: an agent whose \
+                   collector loses data or keeps exiting goes back by itself";
+    assert_eq!(log.new_lines(&succeeded), [success]);
+    assert!(log.new_lines(&succeeded).is_empty());
+}
+
+#[test]
+fn a_watch_prints_the_steps_of_a_revert_also_if_it_has_missed_a_state() {
+    let mut log = StepLog::default();
+    log.new_lines(&waiting_for(WaitKind::Confirmations, 60));
+    let mut reverts = RolloutReverts {
+        kept: 1,
+        first: RevertOutcomes { agents: 1, ..RevertOutcomes::default() },
+        loss: Some("exporter `otlp` fails to send logs".to_owned()),
+        example_name: Some("web-1".into()),
+        ..RolloutReverts::default()
+    };
+    let with =
+        |reverts: &RolloutReverts| Rollout { reverts: Some(reverts.clone()), ..waiting_for(WaitKind::Reverts, 300) };
+    let expected = [
+        "1 agent lost data and was reverted: on web-1, exporter `otlp` fails to send logs",
+        "waits for the outcome of each revert and second try: at most 5m",
+    ];
+    assert_eq!(log.new_lines(&with(&reverts)), expected);
+    reverts.first.agents = 2;
+    assert!(log.new_lines(&with(&reverts)).is_empty());
+
+    reverts.first.recovered = 2;
+    reverts.offered_again = 1;
+    let expected =
+        ["the loss has ended on the old revision, for 2 agents", "second try: 1 agent gets the revision again"];
+    assert_eq!(log.new_lines(&with(&reverts)), expected);
+
+    reverts.second = RevertOutcomes { agents: 1, recovered: 1, ..RevertOutcomes::default() };
+    let gate = Some(ampora_api_types::rollouts::Gate::Data);
+    let blocked = Rollout { state: RolloutState::RollingBack, gate, reason: Some("why".to_owned()), ..with(&reverts) };
+    let expected = [
+        "1 agent lost data again and was reverted for good: on web-1, exporter `otlp` fails to send logs",
+        "the loss has ended again on the old revision, for 1 agent",
+        "blocked, so its agents go back: why",
+    ];
+    assert_eq!(log.new_lines(&blocked), expected);
+    assert_eq!(log.new_lines(&Rollout { state: RolloutState::RolledBack, ..blocked }), ["rolled back"]);
+}
+
+#[test]
+fn a_watch_names_planned_stages_and_each_pause() {
+    let mut log = StepLog::default();
+    let opened_stages = vec![StageOpening { agents: 10, choice: StageChoice::Planned }];
+    let soak =
+        RolloutWait { kind: WaitKind::Soak, min_seconds: Some(600), stragglers_seconds: None, max_seconds: None };
+    let soaking =
+        Rollout { stages: staged().stages, opened_stages, waits_for: Some(soak), ..waiting_for(WaitKind::Soak, 0) };
+    let wait = "waits for the soak time: at least 10m";
+    assert_eq!(log.new_lines(&soaking), ["stage 1 canary opens for 10 agents: those that match ring=0", wait]);
+    let paused = Rollout { state: RolloutState::Paused, reason: Some("paused by ada".to_owned()), ..soaking.clone() };
+    for _ in 0..2 {
+        assert_eq!(log.new_lines(&paused), ["paused: paused by ada"]);
+        assert_eq!(log.new_lines(&soaking), ["resumed", wait]);
+    }
+}
+
+#[test]
+fn a_success_with_reverted_agents_is_a_failure_that_can_be_accepted() {
+    let reverts = Some(RolloutReverts { kept: 1, ..RolloutReverts::default() });
+    let partly = Rollout { state: RolloutState::PartlyReverted, reverts, watch: Some(a_day_of_watch()), ..rollout() };
+    assert_eq!(failure_text(&partly).unwrap(), "the rollout of prod revision 6 ended as partly reverted");
+    let details = rendered(DETAILS, &partly);
+    assert!(details.contains("until 1970-01-02 00:00:00 UTC"), "{details}");
+    assert!(details.contains("to accept it: `ampora rollouts resume prod`"), "{details}");
+    assert!(can_accept(&Rollout { watch: None, ..partly }));
+    assert!(!can_accept(&Rollout { state: RolloutState::Succeeded, ..rollout() }));
 }
