@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { progressText, rolloutName, sharesOf, stageSizes } from './rollout'
+import { canAccept, progressText, rolloutName, rolloutView, sharesOf, stageSizes } from './rollout'
 
 it('counts unhealthy agents as failed, in the text and in the bar', () => {
   const counts = { agents: 24, up_to_date: 20, failed: 1, unhealthy: 2, silent: 0 }
@@ -24,4 +24,12 @@ it('names a rollout by its revision, or by its version if that has no number', (
   const numbered = { ...to, revision_number: 7, revision_summary: 'added part cut' }
   expect(rolloutName({ group: 'prod', to: numbered, renewed_secrets: ['key'] })).toBe('prod revision 7: added part cut')
   expect(rolloutName({ group: 'prod', to, renewed_secrets: ['key'] })).toBe('prod edge@1+cut@1 with a new value of key')
+})
+
+it('shows a success with reverted agents as a warning, which an operator can accept', () => {
+  expect(rolloutView({ state: 'partly_reverted' })).toEqual({ label: 'Partly reverted', tone: 'warn', open: false })
+  expect(canAccept({ state: 'partly_reverted', reverts: { kept: 1 } })).toBe(true)
+  expect(canAccept({ state: 'succeeded', watch: { until: '2027-01-02T00:00:00Z', covers_data: true } })).toBe(true)
+  expect(canAccept({ state: 'succeeded' })).toBe(false)
+  expect(canAccept({ state: 'running', reverts: { kept: 1 } })).toBe(false)
 })

@@ -153,7 +153,7 @@ function Running({ group: { settled, configuration } }: { group: Group }) {
   )
 }
 
-/** The open rollout of a group, its blocked revision, or the change request that waits. */
+/** The open rollout of a group, its blocked or partly reverted revision, or the change request that waits. */
 function Moving({ group, rollout, request }: { group: Group; rollout?: Rollout; request?: string }) {
   if (rollout) {
     const { tone, label } = rolloutView(rollout)
@@ -172,6 +172,18 @@ function Moving({ group, rollout, request }: { group: Group; rollout?: Rollout; 
     return (
       <ClusterLink region={group.region} className={classes.progress} to="/groups/$name" params={{ name: group.name }}>
         <RevisionChip number={group.configuration?.revision_number} tone="warn" /> <span>Blocked</span>
+      </ClusterLink>
+    )
+  }
+  if (group.latest_rollout && group.latest_rollout_state === 'partly_reverted') {
+    return (
+      <ClusterLink
+        region={group.region}
+        className={classes.progress}
+        to="/rollouts/$id"
+        params={{ id: group.latest_rollout }}
+      >
+        <RevisionChip number={group.settled?.revision_number} tone="warn" /> <span>Partly reverted</span>
       </ClusterLink>
     )
   }

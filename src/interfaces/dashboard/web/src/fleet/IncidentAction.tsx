@@ -14,7 +14,9 @@ type Target = Pick<LinkProps, 'to' | 'params' | 'search'> & { label: string }
 
 /** Returns the page on which a person can act on an incident. */
 function targetOf({ kind, group, groups, rollout, filter, signals }: Incident, isOpenRollout: boolean): Target {
-  if (rollout && isOpenRollout) return { label: 'Show rollout', to: '/rollouts/$id', params: { id: rollout } }
+  // An incident has no group if the user's team may not open it.
+  const isAboutRollout = isOpenRollout || (kind === 'agents_reverted' && Boolean(group))
+  if (rollout && isAboutRollout) return { label: 'Show rollout', to: '/rollouts/$id', params: { id: rollout } }
   if (['no_quorum', 'node_down'].includes(kind))
     return { label: 'Show cluster', to: '/admin/$subject', params: { subject: 'cluster' } }
   if (kind === 'monitoring_gap' || signals.length || kind === 'data_loss')

@@ -36,7 +36,7 @@ type Listed = Partial<Revision> & Pick<Revision, 'configuration'>
 function stateOf({ configuration: { hash }, blocked, outcome }: Listed, group: Group, open?: Rollout): [string, Tone?] {
   if (open?.to.hash === hash) return [rolloutView(open).label, rolloutView(open).tone]
   if (blocked || group.blocked_hashes.includes(hash)) return ['Blocked', 'warn']
-  if (group.settled?.hash === hash) return ['In use']
+  if (group.settled?.hash === hash) return outcome === 'partly_reverted' ? ['Partly reverted', 'warn'] : ['In use']
   return [outcome && outcome !== 'succeeded' ? rolloutView({ state: outcome }).label : 'Earlier']
 }
 

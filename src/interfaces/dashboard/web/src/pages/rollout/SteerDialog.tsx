@@ -6,7 +6,7 @@ import { rolloutQuery, steerRollout, type RolloutCommand } from '~/api/rollouts'
 import type { Rollout } from '~/api/types'
 import { asksToRestart, isHeld, verdictView } from '~/domain/data-gate'
 import { agents, revisionName } from '~/domain/format'
-import { progressText, stageCoverage, stageName } from '~/domain/rollout'
+import { canAccept, progressText, stageCoverage, stageName } from '~/domain/rollout'
 import { Coded } from '~/ui/Coded'
 import { Dialog } from '~/ui/Dialog'
 import dialog from '~/ui/Dialog.module.css'
@@ -53,6 +53,14 @@ const TEXTS: Record<RolloutCommand, Texts> = {
   },
 }
 
+const ACCEPTANCE: Texts = {
+  title: 'Accept the revision',
+  verb: 'Accept',
+  effect: ({ reverts }) =>
+    'The watch ends, so no agent goes back by itself any more.' +
+    (reverts?.kept ? ` The revision is offered again to the ${agents(reverts.kept)} that lost data on it.` : ''),
+}
+
 interface Props {
   rollout: Rollout
   command: RolloutCommand
@@ -61,8 +69,8 @@ interface Props {
 
 /** Confirms a command to a rollout. A pause is urgent and reversible, so its dialog appears only on failure. */
 export function SteerDialog({ rollout, command, onClose }: Props) {
-  const { title, verb, effect } = TEXTS[command]
   const [seen] = useState(rollout)
+  const { title, verb, effect } = command === 'resume' && canAccept(seen) ? ACCEPTANCE : TEXTS[command]
   const client = useQueryClient()
   const refresh = useRefresh()
   const { mutate, isPending, error } = useMutation({
