@@ -5,7 +5,7 @@ use super::tree::Tree;
 const INDEX: &str = "docs/README.md";
 
 /// Words that the glossary has replaced. Names of fields and the like may still have them, between backticks.
-const GONE: &str = "release, releases, way back, pace, standing plan, batch, batches, revert, reverted, quarantine, \
+const GONE: &str = "release, releases, way back, pace, standing plan, batch, batches, quarantine, \
                     quarantined, quarantines, lift, settled";
 
 fn is_page(path: &str) -> bool {
@@ -44,7 +44,7 @@ pub(crate) fn with_words_of_the_code(tree: &Tree) -> Vec<String> {
 #[test]
 fn words_of_the_code_are_found_in_prose_for_users() {
     let found = |path, text| with_words_of_the_code(&Tree::of(&[(path, text)])).len();
-    assert_eq!(found("docs/a.md", "*Revert* it by the way\nback, see [this](internals/vocabulary.md)."), 3);
+    assert_eq!(found("docs/a.md", "*Lift* it by the way\nback, see [this](internals/vocabulary.md)."), 3);
     assert_eq!(found("docs/a.md", "The space of `pace`.\n```\nbatch\n```\n<!-- made from the code --> lift"), 0);
     assert_eq!(found("docs/internals/a.md", "a release"), 0);
 }
