@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Admission, Attempt, DataCheck, ErrorClass, ExpectedDrop, Gate, GateAction, Gates, PerGate, RefusedTarget,
-    RevisionSpecRef, Stage, StagedPlan,
+    RevertSummary, RevisionSpecRef, Stage, StagedPlan,
 };
 
 /// One group's move to a revision: its plan, its state and its progress.
@@ -103,6 +103,10 @@ pub struct Rollout {
     /// The revisions to which no gate may return agents, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused_targets: Vec<RefusedTarget>,
+    /// Fleet time at which an operator accepted the revision after the success. That ends the watch, and gives the
+    /// revision to the agents that were reverted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepted_at: Option<FleetTime>,
 }
 
 /// The cause of a pause. New variants must be added at the end.
@@ -345,6 +349,8 @@ pub struct Progress {
     pub is_untried: bool,
     /// The verdict of the data gate; `None` if it has judged no agent.
     pub data: Option<Arc<DataCheck>>,
+    #[serde(default, skip_serializing_if = "RevertSummary::is_empty")]
+    pub reverts: RevertSummary,
 }
 
 /// The progress of one stage.

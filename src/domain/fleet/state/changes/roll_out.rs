@@ -439,5 +439,6 @@ fn new_rollout(
         withheld_from: Vec::new(),
         is_declared_one_way: false,
         refused_targets: Vec::new(),
+        accepted_at: None,
     }
 }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::move_rollouts::Step;
 use crate::records::{
-    AgentRecord, AuditAction, ErrorClass, Failure, Gate, GateAction, RefusedTarget, Revert, RevertOutcome,
+    AgentRecord, Attempt, AuditAction, ErrorClass, Failure, Gate, GateAction, RefusedTarget, Revert, RevertOutcome,
     RevisionSpecRef, Rollout, RolloutState, StoppedTeam,
 };
 use crate::state::Fleet;
@@ -43,6 +43,17 @@ impl Rollout {
         self.withheld_from.iter().any(|team| team.as_ref() == agent.team())
             && self.revert_of(agent).is_none()
             && !self.is_one_way()
+    }
+
+    /// Returns `true` if this rollout made an attempt, and the agent has gone back although it had applied the revision:
+    /// it has lost data, or its collector has kept exiting after the success.
+    pub fn has_sent_back(&self, attempt: &Attempt) -> bool {
+        let Some(failure) = &attempt.failure else { return false };
+        let has_failed_in_watch = self.state == RolloutState::Succeeded
+            && failure.at > self.changed_at_fleet
+            && attempt.confirmed_at.is_some()
+            && attempt.rollback_target.is_some();
+        self.has_made(attempt) && (failure.gate == Gate::Data || has_failed_in_watch)
     }
 
     /// Returns `true` if the agent is asked to export its own metrics more often than once a minute.
