@@ -222,7 +222,8 @@ impl Machine {
         };
         let is_answered = self.status_of(&remote_config).is_some_and(|status| status != Failed);
         if remote_config.config != self.record.current().config {
-            if !is_answered {
+            // The hash does not cover what the server fills in for each agent, such as the reader of own metrics.
+            if !is_answered || remote_config.config_hash == self.record.current().config_hash {
                 // Validating protects a working configuration. Without one, the new configuration is tried until it
                 // works.
                 self.effects.push(Effect::Check {

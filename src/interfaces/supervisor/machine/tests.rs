@@ -230,3 +230,15 @@ fn a_damaged_program_gives_way_to_the_previous_configuration() {
     host.disk.previous = Some(remote_config("older"));
     assert_eq!(Vec::from_iter(host.outcomes(2)), ["older runs, damaged Failed checksum"]);
 }
+
+#[test]
+fn other_files_under_the_running_hash_are_checked_but_the_same_files_are_not() {
+    let running = RemoteConfig { config: Some(AgentConfigMap::default()), config_hash: "old".into() };
+    let config_map = [("ampora.readers".to_owned(), AgentConfigFile::default())].into();
+    let with_reader = RemoteConfig { config: Some(AgentConfigMap { config_map }), ..running.clone() };
+    for (offer, is_checked) in [(running.clone(), false), (with_reader, true)] {
+        let record = Record { working: Some(running.clone()), ..Host::running("old", &[]).disk };
+        let effects = Machine::new(RULES, record).handle(BootTime::ZERO, Input::Offer(offer.clone()));
+        assert_eq!(effects.contains(&Effect::Check { remote_config: offer, validates: true }), is_checked);
+    }
+}
