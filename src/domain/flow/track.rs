@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     export::{Export, Kind},
-    gate::{DEFAULT_INTERVAL_MS, Evidence, Minutes, Past, overdue_ms},
+    gate::{DEFAULT_INTERVAL_MS, Evidence, FREQUENT_INTERVAL_MS, Minutes, Past, overdue_ms},
     hour::{AgentPoint, Hour, MINUTE_MS},
     process::Process,
     report::{Delta, Report, State, Window},
@@ -58,6 +58,8 @@ pub struct Track {
     previous_start: WallTime,
     /// Whether the current process may serve as a baseline; see `set_proven`.
     is_proven: bool,
+    /// Whether the agent has been offered files since its current process began.
+    expects_restart: bool,
     earlier: Option<Earlier>,
     hour: Hour,
 }
@@ -105,6 +107,7 @@ impl Track {
             pinned_past: None,
             previous_start: WallTime::ZERO,
             is_proven: true,
+            expects_restart: false,
             earlier: None,
             hour: Hour::default(),
         }
@@ -115,6 +118,11 @@ impl Track {
     /// first. Call this before each call of `record` and `evidence`.
     pub fn set_proven(&mut self, is_proven: bool) {
         self.is_proven = is_proven;
+    }
+
+    /// Notes an offer that restarts the collector. The next process of a frequent reporter may have the usual interval.
+    pub fn expect_restart(&mut self) {
+        self.expects_restart = true;
     }
 
     /// Sets the meaning of the counters. Call it before each export.
@@ -218,6 +226,7 @@ impl Track {
         let process = std::mem::take(&mut self.process);
         let minutes = self.minutes.take();
         self.busy_ms = 0;
+        self.expects_restart = false;
         self.pinned_past = None;
         let Some(latest) = self.latest else {
             return;
@@ -263,7 +272,10 @@ impl Track {
 
     /// Returns the instant from which the track is stale, unless another export arrives: three exports are missed.
     pub fn stale_at(&self) -> Option<WallTime> {
-        self.latest.map(|latest| latest.arrived + overdue_ms(self.interval_ms))
+        // An interval far below that of a frequent reporter is the host's own, which the next process has too.
+        let may_slow_down = self.expects_restart && self.interval_ms >= FREQUENT_INTERVAL_MS / 2;
+        let interval_ms = if may_slow_down { self.interval_ms.max(DEFAULT_INTERVAL_MS) } else { self.interval_ms };
+        self.latest.map(|latest| latest.arrived + overdue_ms(interval_ms))
     }
 
     fn fresh(&self, now: WallTime) -> Option<Window<'_>> {

@@ -106,6 +106,27 @@ fn a_track_is_stale_after_three_of_its_own_intervals() {
 }
 
 #[test]
+fn a_frequent_reporter_has_time_for_the_usual_interval_after_an_offer() {
+    let mut track = Track::new(second(0));
+    for at in [10, 20, 30] {
+        record(&mut track, &healthy(0, at, at * 10), at);
+    }
+    assert_eq!(track.stale_at(), Some(second(70)));
+    track.expect_restart();
+    // The old process exports once more.
+    record(&mut track, &healthy(0, 35, 350), 35);
+    assert_eq!(track.state(second(95)), Some(State::Flowing));
+    record(&mut track, &healthy(36, 96, 600), 96);
+    assert_eq!(track.stale_at(), Some(second(96 + 190)));
+
+    track.expect_restart();
+    for at in [110, 120, 130] {
+        record(&mut track, &healthy(100, at, at), at);
+    }
+    assert_eq!(track.stale_at(), Some(second(170)));
+}
+
+#[test]
 fn the_series_has_means_by_the_minute_and_gaps() {
     let mut track = Track::new(second(0));
     for (start, at, items) in [(0, 20, 200), (0, 40, 800), (0, 100, 800), (300, 360, 60)] {
