@@ -90,6 +90,6 @@ fn offered(tap: Option<TapShape>, counts_volume: bool) -> anyhow::Result<Bytes> 
     let source = source(hash, hash, &Template::new(&files, FileRules::LATEST)?, [].into());
     let source = LayerSource { counts_volume, ..source };
     let layer = Layer { name: "logs@1".to_owned(), source, variables: [].into(), overrides: false };
-    let merged = Composition::offered(&[(layer, files)], tap)?.into_merged();
+    let merged = Composition::offered(&[(layer, files)], tap, None)?.into_merged();
     merged.files.iter().next().map(|file| file.body.clone()).context("the offer has no file")
 }

@@ -177,6 +177,7 @@ fn ops() -> Vec<SessionOp> {
                 has_more: true,
             }),
             moves_body_node: true,
+            host_readers: Some(HostReaders::Custom),
         };
         ops.push(SessionOp::Report { uid: uid(3), update: Box::new(update) });
     }

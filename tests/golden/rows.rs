@@ -52,6 +52,7 @@ pub(crate) fn agents() -> Vec<AgentRecord> {
             pipelines: Some(synopsis().pipelines),
             is_failure_retracted: n == 1,
             error_class: ErrorClass::of("exited unexpectedly"),
+            host_readers: [HostReaders::DefaultPort, HostReaders::NoPort, HostReaders::Custom].get(n).copied(),
         }),
         rollout_history: if n == 0 { Arc::default() } else { rollouts::rollout_history() },
         effective: Some(BodyHash([4; 32])),

@@ -195,7 +195,7 @@ impl Session {
             self.mark_packages_offer_lost();
             None
         } else {
-            self.startup.observe(&message, context.now);
+            self.startup.observe(&message, self.capabilities, context.now);
             self.offers.message_received();
             self.telemetry.message_received();
             self.apply_report(&mut message, context.now)

@@ -12,7 +12,7 @@ use ampora_fleet::records::{
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
 
-use crate::generated::Generated;
+use crate::generated::{Generated, Reader};
 use crate::parts::{self, MergeError, Merged, Origin};
 use crate::secrets::{self, Form, HostError, SecretUse, Untraceable};
 use crate::template::{Place, Problem, Template, ValueError, ValueKind};
@@ -34,7 +34,7 @@ pub struct Layer {
 impl Layer {
     /// Returns the configuration of a revision, followed by the parts that `is_included` accepts by their index.
     pub fn of_spec(spec: &RevisionSpec, is_included: impl Fn(usize, &Part) -> bool) -> Vec<Self> {
-        let RevisionSpec { reference, variables } = spec;
+        let RevisionSpec { reference, variables, .. } = spec;
         let name = format!("{}@{}", reference.configuration, reference.version);
         let base = Self { name, source: reference.base().into_owned(), variables: variables.clone(), overrides: false };
         let parts = reference.parts().iter().enumerate().filter(|(index, part)| is_included(*index, part));
@@ -134,14 +134,18 @@ impl Composition {
         Self::compose(layers, false, Generated::default())
     }
 
-    /// Like [`Self::new`], but also adds the components that Ampora generates for an offer: counters for volume, and a
-    /// tap, which sends samples.
+    /// Like [`Self::new`], but also adds the components that Ampora generates for an offer: counters for volume, a
+    /// tap, which sends samples, and the reader of own metrics.
     ///
     /// # Errors
     /// See [`Self::new`].
-    pub fn offered(layers: &[(Layer, Files)], tap: Option<TapShape>) -> Result<Self, CompositionError> {
+    pub fn offered(
+        layers: &[(Layer, Files)],
+        tap: Option<TapShape>,
+        reader: Option<Reader>,
+    ) -> Result<Self, CompositionError> {
         let volume = layers.first().is_some_and(|(layer, _)| layer.source.counts_volume);
-        Self::compose(layers, false, Generated { volume, tap })
+        Self::compose(layers, false, Generated { volume, tap, reader })
     }
 
     fn compose(layers: &[(Layer, Files)], is_lenient: bool, generated: Generated) -> Result<Self, CompositionError> {

@@ -13,7 +13,7 @@ pub use self::routes::{Route, Routes, routes};
 use crate::check::{self, SourceFile};
 use crate::endpoints::settings::{LOCAL_EXPORTERS, addresses};
 use crate::generated::Prefix;
-use crate::own_metrics::{self, Obstacle};
+use crate::own_metrics::FileReaders;
 use crate::references::{self, ValueKind};
 use crate::topology::Topology;
 use crate::tree::YamlNode;
@@ -79,8 +79,8 @@ pub fn with_labels<'a>(address: &str, label: impl Fn(&str) -> Option<&'a str>) -
 pub struct Outlets {
     /// The first address of each exporter, by its ID and the name of the signal.
     exporters: BTreeMap<String, BTreeMap<&'static str, Arc<str>>>,
-    /// The setting that keeps the collector's own metrics from reaching Ampora.
-    pub obstacle: Option<Obstacle>,
+    /// The readers of the collector's own metrics.
+    pub readers: FileReaders,
     /// The pipelines that lead to the exporters.
     pub topology: Topology,
     /// The prefix that identifies the components which Ampora may have added to the files.
@@ -99,9 +99,9 @@ impl Outlets {
 #[must_use]
 pub fn outlets(files: &Files) -> Outlets {
     let Some(root) = merge_readable_files(files) else { return Outlets::default() };
-    let obstacle = own_metrics::obstacle(&root).map(|(_, obstacle)| obstacle);
+    let readers = FileReaders::of(&root);
     let topology = Topology::of(&root);
-    let mut outlets = Outlets { exporters: BTreeMap::new(), obstacle, topology, generated: Prefix::of(&root) };
+    let mut outlets = Outlets { exporters: BTreeMap::new(), readers, topology, generated: Prefix::of(&root) };
     for (id, signal) in Destinations::default().used_exporters(&root).into_iter().take(LISTED_MAX) {
         if let Some(address) = first_address(&root, &id, signal) {
             outlets.exporters.entry(id).or_default().insert(signal, address);

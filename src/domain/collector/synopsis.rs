@@ -4,15 +4,15 @@
 use std::cell::RefCell;
 use std::num::NonZeroUsize;
 
-use ampora_fleet::records::{ConfigKind, PipelineSet, Synopsis};
-use ampora_proto::config::Files;
+use ampora_fleet::records::{ConfigKind, HostReaders, PipelineSet, Synopsis};
+use ampora_proto::config::{Files, UNNAMED_FILE};
 use ampora_proto::wire;
 use lru::LruCache;
 use memchr::memmem;
 
 use crate::check::{self, SourceFile};
 use crate::tree::{self, YamlNode, YamlValue};
-use crate::{bridge, yaml};
+use crate::{bridge, own_metrics, yaml};
 
 /// The keys under which a collector's configuration has its pipelines.
 const PIPELINES_PATH: [&str; 2] = ["service", "pipelines"];
@@ -23,12 +23,18 @@ const PARSED_BYTES_MAX: usize = 16 * 1024;
 /// The number of reports whose pipelines each thread remembers.
 const RECENT_REPORTS: NonZeroUsize = NonZeroUsize::new(64).expect("the limit should not be zero");
 
-/// A part of a reported file, and the keys under which it has its pipelines.
+/// A part of a reported file, and the keys under which it has the settings that are sought.
 type Excerpt = (String, &'static [&'static str]);
+
+/// The settings of own metrics in a report, and the URL that its agent was offered.
+type ReadersKey = (Excerpt, Option<String>);
 
 thread_local! {
     /// The pipelines of recent reports. The agents of a group have the same ones, even if their files differ.
     static RECENT_PIPELINES: RefCell<LruCache<Vec<Excerpt>, Option<PipelineSet>>> =
+        RefCell::new(LruCache::new(RECENT_REPORTS));
+    /// The readers of recent reports.
+    static RECENT_READERS: RefCell<LruCache<ReadersKey, Option<HostReaders>>> =
         RefCell::new(LruCache::new(RECENT_REPORTS));
 }
 
@@ -78,21 +84,42 @@ pub fn reported_pipelines(effective: &wire::EffectiveConfig) -> Option<PipelineS
             // Such a key may set pipelines outside their block.
             return None;
         }
-        // The pipelines are a small part of a report, so only their lines are parsed if they can be cut out.
-        let mut text = text;
-        let mut path = &PIPELINES_PATH[..];
-        while let [key, rest @ ..] = path
-            && let Some(block) = block_below(text, key)
-        {
-            text = block;
-            path = rest;
-        }
+        let (text, path) = narrow(text, &PIPELINES_PATH);
         excerpts.push((Some(text).filter(|text| text.len() <= PARSED_BYTES_MAX)?.to_owned(), path));
     }
     if excerpts.is_empty() {
         return None;
     }
     RECENT_PIPELINES.with_borrow_mut(|recent| *recent.get_or_insert_ref(&excerpts, || pipelines_in(&excerpts)))
+}
+
+/// Returns the readers of the host, if an effective configuration shows them. `offered_url` is the base URL that the
+/// agent was offered for its telemetry.
+#[must_use]
+pub fn reported_readers(effective: &wire::EffectiveConfig, offered_url: Option<&str>) -> Option<HostReaders> {
+    let file = effective.config_map.as_ref()?.config_map.get(UNNAMED_FILE)?;
+    let text = std::str::from_utf8(&file.body).ok().filter(|text| text.contains("service"))?;
+    let (text, path) = narrow(text, &own_metrics::PATH);
+    if !text.contains("readers") {
+        return Some(HostReaders::DefaultPort);
+    } else if text.len() > PARSED_BYTES_MAX {
+        return None;
+    }
+    let key = ((text.to_owned(), path), offered_url.map(str::to_owned));
+    let read = || own_metrics::host_readers(parse_yaml(text.as_bytes())?.at(path)?, offered_url);
+    RECENT_READERS.with_borrow_mut(|recent| *recent.get_or_insert(key, read))
+}
+
+/// Cuts out the lines below as many keys of `path` as possible, so that only a small part of a report is parsed.
+/// Returns these lines and the remaining keys.
+fn narrow<'a>(mut text: &'a str, mut path: &'static [&'static str]) -> (&'a str, &'static [&'static str]) {
+    while let [key, rest @ ..] = path
+        && let Some(block) = block_below(text, key)
+    {
+        text = block;
+        path = rest;
+    }
+    (text, path)
 }
 
 fn pipelines_in(excerpts: &[Excerpt]) -> Option<PipelineSet> {

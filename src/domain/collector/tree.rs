@@ -202,6 +202,18 @@ impl YamlNode {
         path.iter().try_fold(self, |node, key| node.get(key))
     }
 
+    /// Returns the items of the list at a path of map keys.
+    pub(super) fn list_at_mut(&mut self, path: &[&str]) -> Option<&mut Vec<YamlNode>> {
+        match (&mut self.value, path) {
+            (YamlValue::List(items), []) => Some(items),
+            (YamlValue::Map(entries), [key, rest @ ..]) => {
+                let (_, value) = entries.iter_mut().find(|(name, _)| name.text() == Some(*key))?;
+                value.list_at_mut(rest)
+            }
+            _ => None,
+        }
+    }
+
     /// Calls `visit` with each scalar in or below the node, apart from keys.
     pub(super) fn for_each_text(&self, visit: &mut impl FnMut(&str)) {
         self.text().into_iter().for_each(&mut *visit);

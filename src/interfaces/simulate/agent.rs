@@ -108,7 +108,8 @@ impl SimulatedAgent {
     /// The profile decides the reaction to a bad configuration.
     fn apply(&mut self, profile: Profile, offer: wire::AgentRemoteConfig) -> OfferOutcome {
         let files = offer.config.unwrap_or_default().config_map;
-        let mut bodies: Vec<_> = files.into_iter().collect();
+        // The server adds files of its own, such as the one with the reader of own metrics.
+        let mut bodies: Vec<_> = files.into_iter().filter(|(name, _)| !name.starts_with("ampora.")).collect();
         bodies.sort_by(|a, b| a.0.cmp(&b.0));
         let body = bodies.into_iter().next().map(|(_, file)| file.body);
         let body = body.unwrap_or_default();

@@ -1,5 +1,7 @@
 //! Reads offered configuration files as a collector does.
 
+use std::time::Duration;
+
 use ampora_proto::wire;
 use serde_json::{Map, Value};
 
@@ -43,6 +45,16 @@ pub(super) fn pipeline_names(config: &Value) -> Vec<(String, Vec<String>)> {
 pub(super) fn component_names(parent: &Value, kind: &str) -> Vec<String> {
     let ids = parent[format!("{kind}s")].as_array().into_iter().flatten().filter_map(Value::as_str);
     ids.map(|id| format!("{kind}:{id}")).collect()
+}
+
+/// Returns the interval of the reader that the server has added to the files, if it has one.
+pub(super) fn export_interval(offer: &wire::AgentRemoteConfig) -> Option<Duration> {
+    let mut files = offer.config.iter().flat_map(|files| files.config_map.values());
+    files.find_map(|file| {
+        let (_, default) = std::str::from_utf8(&file.body).ok()?.split_once("${env:OTEL_METRIC_EXPORT_INTERVAL:-")?;
+        let ms: u64 = default.split_once('}')?.0.parse().ok()?;
+        (ms > 0).then(|| Duration::from_millis(ms))
+    })
 }
 
 /// Returns whether a file contains a marker anywhere, also in a comment.

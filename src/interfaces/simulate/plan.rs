@@ -44,7 +44,8 @@ pub(super) const LOSS_MARKER: &str = "simulate-loss";
 /// The own metrics that agents send when the server asks for them.
 #[derive(Clone, Copy, Debug)]
 pub struct OwnMetrics {
-    /// The time between two exports, which must not be zero. A real collector takes a minute.
+    /// The time between two exports, which must not be zero. A real collector takes a minute. The files of an
+    /// agent can shorten it.
     pub interval: Duration,
     /// The spans, metric points and log records that arrive at each agent, if it has a pipeline for them.
     pub items_per_second: [u32; 3],

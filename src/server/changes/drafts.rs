@@ -8,7 +8,7 @@ use ampora_collector::check::Unchecked;
 use ampora_collector::composition::Layer;
 use ampora_collector::files::{CheckedFiles, check_files, is_valid_after_merge, limit_findings};
 use ampora_collector::parts::{self, Located};
-use ampora_fleet::records::{Group, RevisionSpec};
+use ampora_fleet::records::{Group, ReaderRules, RevisionSpec};
 use ampora_fleet::state::Fleet;
 use ampora_proto::config::Files;
 use futures_util::future::BoxFuture;
@@ -89,7 +89,7 @@ impl<'a> Draft<'a> {
     async fn combinations(self, fleet: &Fleet, group: &Group) -> Vec<Vec<Layer>> {
         let Some(reference) = group.assigned.clone() else { return Vec::new() };
         let in_use = Members::of(fleet, &group.name, &reference, &group.temporary).await.combinations;
-        let spec = RevisionSpec { reference, variables: [].into() };
+        let spec = RevisionSpec { reference, variables: [].into(), reader_rules: ReaderRules::LATEST };
         let is_draft = |part: &ampora_fleet::records::Part| *part.configuration == *self.configuration;
         let own = spec.reference.parts().iter().map(|part| part.selector.is_none() || is_draft(part));
         let future = (own.collect(), group.temporary.iter().map(|temporary| is_draft(&temporary.part)).collect());

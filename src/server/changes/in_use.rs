@@ -61,7 +61,8 @@ impl Members {
 /// Returns the spec that `reference` refers to, with the version names of `reference`. The stored spec may have other
 /// names, because groups with the same files share it.
 pub(crate) fn resolve_spec(fleet: &Fleet, reference: &RevisionSpecRef) -> Option<RevisionSpec> {
-    Some(RevisionSpec { reference: reference.clone(), variables: fleet.revision_spec(reference.id)?.variables.clone() })
+    let stored = fleet.revision_spec(reference.id)?;
+    Some(RevisionSpec { reference: reference.clone(), ..RevisionSpec::clone(stored) })
 }
 
 /// Returns the layers of a combination, in the order in which they are merged.

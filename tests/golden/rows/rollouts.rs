@@ -93,7 +93,7 @@ pub(crate) fn revision() -> Revision {
     Revision {
         group: "edge".into(),
         number: 7,
-        spec: RevisionSpec { reference: spec(3), variables: variables() },
+        spec: RevisionSpec { reference: spec(3), variables: variables(), reader_rules: ReaderRules::First },
         summary: "added part cut".into(),
         parent: Some(5),
         created_at: WallTime::from_ms(4),
@@ -331,15 +331,23 @@ pub(super) fn rows() -> Vec<Row> {
         error_class: ErrorClass::of("exited unexpectedly\nno"),
     };
     let mut rows = vec![
-        Row::RevisionSpec(Arc::new(RevisionSpec { reference: spec_with_parts(), variables: variables() })),
+        Row::RevisionSpec(Arc::new(RevisionSpec {
+            reference: spec_with_parts(),
+            variables: variables(),
+            reader_rules: ReaderRules::First,
+        })),
         Row::BlockedRevisions(Arc::new(BlockedRevisions { group: "edge".into(), revisions: vec![blocked] })),
         Row::RolloutRules(Arc::new(RolloutRules { block_after_failures: 3, confirm_timeout_ms: 60_000 })),
         Row::StagedEdits(Arc::new(crate::proposals::groups::staged_edits())),
         Row::Revision(Arc::new(revision())),
     ];
-    rows.extend(
-        later_specs().map(|reference| Row::RevisionSpec(Arc::new(RevisionSpec { reference, variables: variables() }))),
-    );
+    rows.extend(later_specs().map(|reference| {
+        Row::RevisionSpec(Arc::new(RevisionSpec {
+            reference,
+            variables: variables(),
+            reader_rules: ReaderRules::Second,
+        }))
+    }));
     rows.extend(rollouts().map(Arc::new).map(Row::Rollout));
     rows
 }

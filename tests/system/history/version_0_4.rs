@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use ampora_proto::capabilities::agent::REPORTS_OWN_METRICS;
 use ampora_proto::wire::{AgentRemoteConfig, AgentToServer, ServerToAgent};
 use ampora_test_kit::postgres::{Server, Version};
 use ampora_test_kit::requests::{one_agent, push_config};
@@ -122,6 +123,21 @@ fn agents_keep_their_credentials_and_are_offered_the_same_files_under_the_same_h
 
     let refusal = OldAgent::new(&expected["revoked"]).poll(&node);
     assert!(refusal.is_err() || refusal.is_ok_and(|reply| reply.error_response.is_some()));
+}
+
+#[test]
+fn a_restored_revision_with_flow_gets_no_reader_in_its_files() {
+    let (_home, node) = restore(&[]);
+    let expected = expected();
+    let recorded = expected["agents"].as_array().unwrap().iter().find(|agent| agent["name"] == "volume");
+    let mut agent = OldAgent::new(recorded.unwrap());
+    agent.report.capabilities |= REPORTS_OWN_METRICS;
+    // Its files contain the credential, so they accompany the offer of telemetry.
+    let reply = eventually("the offer of telemetry", || {
+        let reply = agent.poll(&node).unwrap();
+        reply.connection_settings.as_ref().is_some_and(|offers| offers.own_metrics.is_some()).then_some(reply)
+    });
+    assert_eq!(reply.remote_config, Some(agent.applied));
 }
 
 #[test]

@@ -78,3 +78,15 @@ fn an_offer_is_repeated_only_if_the_agent_may_lack_it() {
     let restarted = AgentMessage(wire::AgentToServer { capabilities: 0, ..full_report(0).0 });
     assert_eq!(test.reply_to(restarted).telemetry.unwrap().to, Some(METRICS));
 }
+
+#[test]
+fn a_starting_collector_with_own_metrics_gets_no_offer_before_it_can_report_its_readers() {
+    for (own_metrics, waits) in [(agent::REPORTS_OWN_METRICS, true), (0, false)] {
+        let mut test = TestSession::with_unknown_agent();
+        test.session.set_desired(Some(A));
+        let mut first = full_report(0).capabilities(CAPABILITIES | own_metrics);
+        first.0.health = Some(wire::ComponentHealth { status: "StatusStarting".to_owned(), ..Default::default() });
+        assert_eq!(test.reply_to(first).offer.is_none(), waits);
+        assert_eq!(test.reply_to(beat(1).health(true)).offer.is_some(), waits);
+    }
+}

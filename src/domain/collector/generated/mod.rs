@@ -1,4 +1,4 @@
-//! The components that Ampora adds to merged files: taps for samples, and counters for volume.
+//! The components that Ampora adds to merged files: taps for samples, counters for volume, and a reader for flow.
 //!
 //! They are a further part, which only the offer has. Checks, policies and diffs read the files without it. Its IDs have
 //! a [prefix](Prefix) that the files do not use, so no component of an operator can pass for one of them.
@@ -6,6 +6,7 @@
 //! No added component can block or fail a pipeline: whatever can fail lies behind `batch`, which returns no error, or
 //! behind `failover`, whose last level is `nop`. See `docs/adr/2026-12-30-samples.md`.
 
+mod readers;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,8 @@ use ampora_flow::{MAX_POINTS, Signal, TAP_POINTS_HEADER, TAPS_PATH, TapPoint, VO
 use ampora_proto::config::{File, Files};
 use serde_json::{Value, json};
 
+pub(crate) use self::readers::AddedReaders;
+pub use self::readers::Reader;
 use crate::components::{Component, ComponentKind};
 use crate::destinations;
 use crate::own_metrics::{BASE_URL, CREDENTIAL};
@@ -44,6 +47,8 @@ pub struct Generated {
     pub volume: bool,
     /// The tap at each entrance and exit.
     pub tap: Option<TapShape>,
+    /// The reader of the collector's own metrics.
+    pub reader: Option<Reader>,
 }
 
 /// The start of the names of all components and pipelines that Ampora would add to some files.
@@ -109,6 +114,9 @@ pub fn tapped_signals(files: &Files) -> BTreeSet<Signal> {
 
 /// Returns the part that adds the components to merged files; `None` if it would add none.
 pub(crate) fn part(files: &Files, generated: Generated) -> Option<Files> {
+    if !generated.volume && generated.tap.is_none() {
+        return None;
+    }
     let root = destinations::merge_readable_files(files)?;
     let pipelines = pipelines::read(&root)?;
     let prefix = Prefix::of(&root).0?;

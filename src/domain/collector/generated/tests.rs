@@ -24,7 +24,7 @@ fn offered(yaml: &str, counts_volume: bool, tap: Option<TapShape>) -> Files {
     let source = LayerSource { counts_volume, ..LayerSource::fixed(ConfigHash([0; 32]), ConfigHash([0; 32])) };
     let layer = Layer { name: "edge@1".to_owned(), source, variables: Variables::default(), overrides: false };
     let file = File { name: String::new(), content_type: "text/yaml".to_owned(), body: yaml.to_owned().into() };
-    Composition::offered(&[(layer, Files::new(vec![file]).unwrap())], tap).unwrap().merged().files.clone()
+    Composition::offered(&[(layer, Files::new(vec![file]).unwrap())], tap, None).unwrap().merged().files.clone()
 }
 
 /// Returns each pipeline as `ID: RECEIVERS > PROCESSORS > EXPORTERS`, sorted.

@@ -20,7 +20,8 @@ use ampora_proto::config::{BODY_BYTES_MAX, File, Files};
 
 pub use self::judge::Located;
 use self::judge::RemarkKind;
-use crate::generated::{self, Generated};
+use crate::generated::{self, AddedReaders, Generated};
+use crate::own_metrics::READERS_PATH;
 use crate::template::Place;
 use crate::tree::{SourceRange, YamlNode};
 use crate::{bridge, check, files, yaml};
@@ -140,7 +141,7 @@ pub(crate) fn merge_all(
     if parts.len() > PARTS_MAX {
         return Err(MergeError::TooMany);
     }
-    let (tree, merged) = if parts.is_empty() {
+    let (mut tree, mut merged) = if parts.is_empty() {
         (None, Merged { files: files.clone(), configuration: name.into(), origins: Vec::new(), remarks: Vec::new() })
     } else {
         let mut tree = Tree::new(name, files)?;
@@ -148,11 +149,25 @@ pub(crate) fn merge_all(
         let merged = tree.to_merged(name, files)?;
         (Some(tree), merged)
     };
-    let added = (generated != Generated::default()).then(|| generated::part(&merged.files, generated)).flatten();
-    let Some(added) = added else { return Ok(merged) };
-    let mut tree = tree.map_or_else(|| Tree::new(name, files), Ok)?;
-    tree.add(&Part { name: generated::PART_NAME, files: &added, overrides: true }, false)?;
-    tree.to_merged(name, files)
+    if let Some(added) = generated::part(&merged.files, generated) {
+        let mut extended = tree.map_or_else(|| Tree::new(name, files), Ok)?;
+        extended.add(&Part { name: generated::PART_NAME, files: &added, overrides: true }, false)?;
+        merged = extended.to_merged(name, files)?;
+        tree = Some(extended);
+    }
+    let Some(readers) = generated.reader.and_then(|reader| AddedReaders::of(&merged.files, reader)) else {
+        return Ok(merged);
+    };
+    // Flow is on by default, so files that cannot take the reader are offered without it.
+    if readers.needs_merge {
+        let tree = tree.map_or_else(|| Tree::new(name, files), Ok);
+        let extended = tree.and_then(|tree| tree.with_readers(readers.file)?.to_merged(name, files));
+        return Ok(extended.unwrap_or(merged));
+    }
+    if let Ok(all) = Files::new(merged.files.iter().cloned().chain([readers.file]).collect()) {
+        merged.files = all;
+    }
+    Ok(merged)
 }
 
 /// A configuration with the parts that have been added to it so far.
@@ -180,6 +195,17 @@ impl Tree {
         })?;
         remarks.extend(found.into_iter().map(|(kind, at)| (kind, names.origin(at))));
         Ok(())
+    }
+
+    /// Appends the readers in `file` to those of the tree. The list of a part would replace them.
+    fn with_readers(mut self, file: File) -> Result<Self, MergeError> {
+        let own = self.root.list_at_mut(&READERS_PATH).map(std::mem::take).unwrap_or_default();
+        let files = Files::new(vec![file]).map_err(|_| MergeError::TooLarge)?;
+        self.add(&Part { name: generated::PART_NAME, files: &files, overrides: true }, false)?;
+        if let Some(readers) = self.root.list_at_mut(&READERS_PATH) {
+            readers.splice(..0, own);
+        }
+        Ok(self)
     }
 
     /// Writes the tree. `name` and `files` are those of the configuration.

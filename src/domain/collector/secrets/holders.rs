@@ -11,7 +11,7 @@ use crate::check::{self, walk};
 use crate::references::{self, ValueKind};
 use crate::template::Place;
 use crate::tree::{SourceRange, YamlNode};
-use crate::{bridge, files};
+use crate::{bridge, files, own_metrics};
 
 /// Maximum number of pairs of a secret and a component that holds it.
 const USES_MAX: usize = 4096;
@@ -115,7 +115,12 @@ pub fn uses(files: &Files) -> Result<Vec<SecretUse>, Untraceable> {
         let root = check::expand_paths(root);
         if bridge::is_resource(&root) { collectors.push(root) } else { trees.push((&*file.name, root)) }
     }
-    collectors.push(check::merge_trees(trees));
+    let mut merged = check::merge_trees(trees);
+    if let Some(readers) = merged.list_at_mut(&own_metrics::READERS_PATH) {
+        // `service::telemetry` counts as one component, but the readers that Ampora adds get no secret of the others.
+        readers.retain(|reader| !own_metrics::may_be_added(reader) || !secrets(reader, |_| true).is_empty());
+    }
+    collectors.push(merged);
     let mut uses = Vec::new();
     for root in &collectors {
         let mut components = components(root);

@@ -9,8 +9,8 @@ use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AgentPackages, Attempt, Condition, Description, ErrorClass, Health, PipelineSet, RevisionSpecRef, RolloutHistory,
-    TelemetryOffer, Unrenderable,
+    AgentPackages, Attempt, Condition, Description, ErrorClass, Health, HostReaders, PipelineSet, RevisionSpecRef,
+    RolloutHistory, TelemetryOffer, Unrenderable,
 };
 
 /// The replicated record of one agent.
@@ -260,6 +260,9 @@ pub struct ConfigState {
     pub is_failure_retracted: bool,
     /// The known facts that `error` states, for the gates.
     pub error_class: ErrorClass,
+    /// The readers in the last effective configuration to which Ampora had not added its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_readers: Option<HostReaders>,
 }
 
 impl ConfigState {
@@ -379,4 +382,7 @@ pub struct AgentUpdate {
     pub custom_capabilities: Option<CapabilityNames>,
     /// The reporting node stores every body to which the updated record refers, and so becomes the agent's body node.
     pub moves_body_node: bool,
+    /// The readers of the host, if `effective` shows them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_readers: Option<HostReaders>,
 }

@@ -30,6 +30,23 @@ impl FileRules {
     }
 }
 
+/// An edition of the rules by which a revision with flow gets the metrics of a collector.
+///
+/// Unlike [`FileRules`], it is in no hash, because the same revision gives the reader only to agents that can export.
+/// See `docs/adr/2026-12-31-readers.md`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReaderRules {
+    /// The agent is only offered connection settings, as in version 0.4.0.
+    First,
+    /// Ampora also adds its reader to the files.
+    Second,
+}
+
+impl ReaderRules {
+    /// The rules of new revisions.
+    pub const LATEST: Self = Self::Second;
+}
+
 impl RevisionSpecRef {
     /// Returns the rules by which the files of the revision are made.
     pub fn rules(&self) -> FileRules {

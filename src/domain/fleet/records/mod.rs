@@ -89,7 +89,7 @@ pub use dispatch::{Counts, Delivery, DeliveryError, DeliveryState, Dispatch, Dis
 pub use downtime::Downtime;
 pub use enrollment::{Enrollment, EnrollmentToken, FORGET_AFTER_LABEL, FORGET_AFTER_SECONDS, forget_after_seconds};
 pub use enrollment_rule::{Attestation, EnrollmentRule};
-pub use file_rules::FileRules;
+pub use file_rules::{FileRules, ReaderRules};
 pub use forgotten::ForgottenAgent;
 pub use group::{Admission, Group, PlanPreset};
 pub use hash_key::HashKey;
@@ -132,5 +132,5 @@ pub use silence::Silence;
 pub use synopsis::{PipelineSet, Synopsis};
 pub use team::{ALL_TEAMS, DEBUG_PART, Membership, TEAM_LABEL, Team, debug_part};
 pub(crate) use team::{Labels, team_in, value_in};
-pub use telemetry::{LogStream, TelemetryOffer};
+pub use telemetry::{HostReaders, LogStream, TelemetryOffer};
 pub use token::{Role, Token};

@@ -11,7 +11,10 @@ use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::{AgentRecord, ClassifiedError, ConfigKind, ErrorClass, Gate, HashKey, LayerSource, Part, Recipe, Synopsis};
+use super::{
+    AgentRecord, ClassifiedError, ConfigKind, ErrorClass, Gate, HashKey, LayerSource, Part, ReaderRules, Recipe,
+    Synopsis,
+};
 
 /// The message of a failure that the agent has not explained.
 pub const NO_REASON: &str = "no reason was reported";
@@ -32,6 +35,8 @@ pub struct RevisionSpec {
     pub reference: RevisionSpecRef,
     /// The variables that the version and its parts use.
     pub variables: Variables,
+    /// The rules for the reader of own metrics. They are not part of the id, so a stored spec never changes them.
+    pub reader_rules: ReaderRules,
 }
 
 /// Names a revision spec, and holds the facts about it that decisions need. It contains no value of a secret.

@@ -19,6 +19,20 @@ pub struct TelemetryOffer {
     pub has_logs: bool,
 }
 
+/// The readers of its own metrics that a collector has while its revision lists none.
+///
+/// A list of readers in the offered files replaces them, so Ampora must repeat them beside its own reader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum HostReaders {
+    /// The collector's default, which serves Prometheus on port 8888.
+    #[default]
+    DefaultPort,
+    /// None that anybody could scrape: only the reader that Ampora has offered, or one on a random port.
+    NoPort,
+    /// Readers from the host's own files, which Ampora does not repeat.
+    Custom,
+}
+
 /// An operator's request for the own log of an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogStream {

@@ -90,7 +90,10 @@ service:
       sampling: {enabled: true, initial: 10, thereafter: 100, tick: 10s}
     metrics:
       level: Normal
-      readers: [{pull: {exporter: {prometheus: {host: localhost, port: 8888, without_units: true}}}}]
+      readers:
+        - pull:
+            exporter:
+              prometheus: {host: localhost, port: 8888, without_scope_info: true, without_type_suffix: true, without_units: true}
     resource:
       host.arch: amd64
       os.description: Debian 12.11

@@ -70,7 +70,8 @@ impl Exports {
         loop {
             let launch = launches.borrow_and_update().clone();
             let process = Process::new(&launch, self.settings, SystemClock.wall_time());
-            let mut tick = tokio::time::interval(self.settings.interval);
+            let interval = launch.interval.map_or(self.settings.interval, |stated| stated.min(self.settings.interval));
+            let mut tick = tokio::time::interval(interval);
             tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
             tick.reset();
             self.post(launch.logs.as_ref(), "/v1/logs", || Some(process.startup_log())).await;

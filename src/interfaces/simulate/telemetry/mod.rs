@@ -16,6 +16,7 @@ mod taps;
 mod tests;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ampora_proto::wire;
 use ampora_time::WallTime;
@@ -27,6 +28,7 @@ use self::pipelines::{PipelineCache, Pipelines};
 pub use self::records::{encode_counts, made_up_logs};
 use self::taps::AddedExporter;
 use super::behavior::{Agent, Reaction};
+use super::config::export_interval;
 use super::plan::{Profile, SimulationPlan};
 
 /// Everything that a collector's process is started with.
@@ -35,6 +37,8 @@ struct Launch {
     uid: Uuid,
     pipelines: Arc<Pipelines>,
     metrics: Option<Target>,
+    /// The interval of own metrics that the files state.
+    interval: Option<Duration>,
     logs: Option<Target>,
     /// The exporters of taps and counters. They contain the agent's credential, so unlike `pipelines` they are not
     /// shared between agents.
@@ -86,6 +90,12 @@ impl Agent for ReportingAgent {
             .map(|offer| (Target::of(offer.own_metrics), Target::of(offer.own_logs)));
         self.launch.send_if_modified(|launch| {
             let mut restarts = reaction.restarted;
+            // A switch of flow brings the same configuration with other readers.
+            if let Some(config) = &config
+                && (reaction.reconfigured || targets.is_some())
+            {
+                launch.interval = export_interval(config);
+            }
             if reaction.reconfigured
                 && let Some(config) = config
             {

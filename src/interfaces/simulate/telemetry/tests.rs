@@ -152,3 +152,16 @@ fn only_a_change_restarts_the_collector() {
         assert_eq!((launch.has_changed(), launch.metrics.is_some()), (restarts, exports), "{case}");
     }
 }
+
+#[test]
+fn each_configuration_decides_the_interval() {
+    let plan = SimulationPlan::example();
+    let (launch, launches) = watch::channel(Launch::default());
+    let mut agent =
+        ReportingAgent { agent: Box::new(SimulatedAgent::new(&plan, 0, START)), cache: Arc::default(), launch };
+    let frequent = "interval: '${env:OTEL_METRIC_EXPORT_INTERVAL:-10000}'";
+    for (body, interval) in [(frequent, Some(Duration::from_secs(10))), (CONFIG, None)] {
+        agent.receive(&plan, wire::ServerToAgent { remote_config: Some(config(body)), ..Default::default() }, START);
+        assert_eq!(launches.borrow().interval, interval);
+    }
+}

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ampora_base::observability::{names, traces};
+use ampora_collector::generated::Reader;
 use ampora_fleet::records::{AgentRecord, AgentUpdate, TelemetryOffer, Transport, Unrenderable, UnrenderableCause};
 use ampora_fleet::state::limits::TEXT_BYTES_MAX;
 use ampora_fleet::state::{Basis, Fleet};
@@ -17,7 +18,7 @@ use tracing::Span;
 use crate::flow::note_offer;
 use crate::node::LocalNode;
 use crate::offers::cache::OfferError;
-use crate::offers::own_telemetry::Destination;
+use crate::offers::own_telemetry::{self, Destination};
 use crate::offers::packages;
 use crate::reports::Reports;
 use crate::server::AgentServer;
@@ -59,7 +60,8 @@ pub async fn build(
     packages::complete(&server.node, &destination, agent, &mut outgoing);
     let mut body = None;
     if let Some(hash) = outgoing.offer {
-        let loaded = load_offer(server, agent, hash).await;
+        let reader = reader_for(server, agent, hash);
+        let loaded = load_offer(server, agent, hash, reader).await;
         match loaded.map(|files| destination.fill_placeholders(&files).unwrap_or(files)) {
             Ok(encoded) if fits_size_limit(&server.node, &outgoing.message, &encoded) => body = Some(encoded),
             Ok(encoded) => {
@@ -78,32 +80,66 @@ pub async fn build(
                 note_failed_offer(&server.reports, agent, hash, &error);
             }
         }
-    } else if telemetry.is_some()
-        && let Some(hash) = agent.with(|state| state.session.delivered_config())
-        && let Ok(files) = load_offer(server, agent, hash).await
-    {
-        // A metrics reader in the configuration files replaces the offered one, so the files must be sent again with
-        // the same URL and credential.
-        body = destination
-            .fill_placeholders(&files)
-            .filter(|completed| fits_size_limit(&server.node, &outgoing.message, completed));
+    } else if let Some(change) = outgoing.telemetry {
+        let files = Box::pin(files_for_change(server, agent, &destination, change)).await;
+        body = files.filter(|files| fits_size_limit(&server.node, &outgoing.message, files));
     }
     frame_message(agent, source.transport(), outgoing, body.as_ref(), telemetry)
 }
 
+/// Returns the files that the agent already has, if a change of its telemetry alters them.
+///
+/// A metrics reader in the files replaces the offered one. The files must therefore follow each change of the URL or
+/// the credential, and lose Ampora's reader when the offer is withdrawn.
+async fn files_for_change(
+    server: &AgentServer,
+    agent: &Agent,
+    destination: &Destination,
+    change: TelemetryChange,
+) -> Option<Bytes> {
+    let delivered = agent.with(|state| state.session.delivered_config());
+    if change.to.is_some() {
+        let hash = delivered?;
+        let reader = reader_for(server, agent, hash);
+        return destination.fill_placeholders(&load_offer(server, agent, hash, reader).await.ok()?);
+    }
+    // Files that have failed are sent too, because the reader may be the cause.
+    let hash = change.kept_hash.or(delivered)?;
+    let with_reader = load_offer(server, agent, hash, Some(Reader::default())).await.ok()?;
+    let files = load_offer(server, agent, hash, None).await.ok()?;
+    (files != with_reader).then(|| destination.fill_placeholders(&files).unwrap_or(files))
+}
+
+/// Returns the reader to add to the files with this hash; `None` if the agent is not asked for its metrics.
+fn reader_for(server: &AgentServer, agent: &Agent, hash: [u8; 32]) -> Option<Reader> {
+    agent.with(|state| state.session.offered_telemetry())?;
+    let host = agent.with(|state| state.host_readers);
+    let view = server.node.consensus.view();
+    let record = latest_record(&view.fleet, agent)?;
+    own_telemetry::reader(&view.fleet, &record, ConfigHash(hash), host)
+}
+
+/// Returns the record of an agent with its latest labels.
+fn latest_record(fleet: &Fleet, agent: &Agent) -> Option<Arc<AgentRecord>> {
+    let record = fleet.agent_record(agent.uid)?;
+    Some(match agent.with(|state| state.pending_description.clone()) {
+        Some(description) => Arc::new(AgentRecord { description, ..AgentRecord::clone(record) }),
+        None => Arc::clone(record),
+    })
+}
+
 /// Renders the offer with this hash from the agent's latest labels.
-async fn load_offer(server: &AgentServer, agent: &Agent, hash: [u8; 32]) -> Result<Bytes, Arc<OfferError>> {
-    let latest_record = |fleet: &Fleet| {
-        let record = fleet.agent_record(agent.uid)?;
-        Some(match agent.with(|state| state.pending_description.clone()) {
-            Some(description) => Arc::new(AgentRecord { description, ..AgentRecord::clone(record) }),
-            None => Arc::clone(record),
-        })
-    };
+async fn load_offer(
+    server: &AgentServer,
+    agent: &Agent,
+    hash: [u8; 32],
+    reader: Option<Reader>,
+) -> Result<Bytes, Arc<OfferError>> {
+    let record = |fleet: &Fleet| latest_record(fleet, agent);
     let offers = &server.offers;
     let hash = ConfigHash(hash);
-    offers.suitability.check(&server.reports, hash, latest_record).await?;
-    offers.cache.get(hash, &offers.node.consensus, &offers.node.vault, latest_record).await
+    offers.suitability.check(&server.reports, hash, record).await?;
+    offers.cache.get(hash, reader, &offers.node.consensus, &offers.node.vault, record).await
 }
 
 /// Tells the fleet that an offer cannot be rendered, so that no rollout waits for the agent. Logs other errors.

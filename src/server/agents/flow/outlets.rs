@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ampora_base::tasks::heavy;
 use ampora_collector::composition::Layer;
 use ampora_collector::destinations::{self, Outlets};
+use ampora_collector::own_metrics::Obstacle;
 use ampora_fleet::records::{AgentRecord, RevisionSpec, RevisionSpecRef, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Difference;
@@ -168,6 +169,11 @@ async fn load_spec(flow: &Flow, spec: Option<&Arc<RevisionSpec>>, agent: &AgentR
     let Some(outlets) = reading.await.map(Arc::new) else { return Arc::default() };
     cache.lock().put(combination, Arc::clone(&outlets));
     outlets
+}
+
+/// Returns what keeps the metrics of an agent with these outlets from reaching Ampora.
+pub(super) fn obstacle(fleet: &Fleet, agent: &AgentRecord, outlets: &Outlets) -> Option<Obstacle> {
+    outlets.readers.obstacle(spec_of(fleet, agent)?.reader_rules, agent.config.host_readers.unwrap_or_default())
 }
 
 pub(super) fn spec_of<'a>(fleet: &'a Fleet, agent: &AgentRecord) -> Option<&'a Arc<RevisionSpec>> {

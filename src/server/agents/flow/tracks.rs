@@ -189,13 +189,13 @@ impl Watched {
         delta.map(|delta| delta.signals)
     }
 
-    /// Returns the flow status. `outlets` returns the outlets of the agent's configuration, if they are known.
-    fn status(&self, now: WallTime, outlets: impl FnOnce() -> Option<Arc<Outlets>>) -> FlowStatus {
+    /// Returns the flow status. `obstacle` returns what is known to keep the agent's metrics from arriving.
+    fn status(&self, now: WallTime, obstacle: impl FnOnce() -> Option<Obstacle>) -> FlowStatus {
         if let Some(state) = self.track.state(now) {
             return state.into();
         }
         let was_heard = self.heard_at.is_some_and(|heard_at| heard_at > self.asked_at() + SHUTDOWN_MS);
-        FlowStatus::Silent(match outlets().and_then(|outlets| outlets.obstacle) {
+        FlowStatus::Silent(match obstacle() {
             _ if self.is_heard(now) => NotReportingCause::Starting,
             Some(Obstacle::LevelNone | Obstacle::EmptyKey) => NotReportingCause::MetricsOff,
             Some(Obstacle::CustomReadersOnly) => NotReportingCause::OwnReaders,
@@ -267,6 +267,7 @@ pub(crate) fn note_offer(flow: &Flow, uid: InstanceUid, offers_telemetry: bool) 
         let fleet_time = flow.node.consensus.fleet_time();
         tracks.update(uid, at, |watched| {
             watched.offered_at = Some((at, fleet_time));
+            watched.track.expect_restart();
             watched.was_asked_before &= !is_first;
             watched.suspected_offer = None;
         });
@@ -376,7 +377,7 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_flow: bool) -> (Digest, Obse
             };
             let spec = || if record.reports_own_metrics() { outlets::spec_of(fleet, record) } else { None };
             let outlets = || flow.outlets.get_or_request(&spec()?.reference, record);
-            let status = watched.status(now, outlets);
+            let status = watched.status(now, || outlets::obstacle(fleet, record, &*outlets()?));
             let stuck_queue =
                 if status == FlowStatus::Losing { watched.stuck_queue(flow, fleet, record, now) } else { None };
             let (stuck, queue) = stuck_queue.unzip();
@@ -456,7 +457,7 @@ pub(super) async fn agent_figures(flow: &Flow, uid: InstanceUid) -> Option<Agent
     let asked = Some(fleet.agent_record(uid)?).filter(|agent| agent.reports_own_metrics());
     let outlets = OptionFuture::from(asked.map(|agent| outlets::load(flow, &fleet, agent))).await;
     flow.tracks.read(uid, |watched| AgentFigures {
-        status: watched.status(now, || outlets),
+        status: watched.status(now, || outlets::obstacle(&fleet, asked?, outlets.as_deref()?)),
         report: watched.track.report(now),
         losing_since: watched.losing_since,
         hour: watched.track.series(now),

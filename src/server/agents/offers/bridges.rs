@@ -42,7 +42,7 @@ pub(crate) async fn implied_status(
     let mut agent = AgentRecord { description, ..AgentRecord::clone(stored) };
     fleet.note_own_move(stored, &mut agent);
     let hash = agent.hash_of(&fleet.desired(&agent).version?);
-    let offer = offers.cache.get(hash, &node.consensus, &node.vault, |_| Some(agent.into())).await.ok()?;
+    let offer = offers.cache.get(hash, None, &node.consensus, &node.vault, |_| Some(agent.into())).await.ok()?;
     let offered = wire::ServerToAgent::decode(offer).ok()?.remote_config?.config?;
     let present = files_of(message)?;
     let is_present = |(name, file): (_, &wire::AgentConfigFile)| {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use ampora_base::tasks::heavy;
 use ampora_collector::composition::{Composition, CompositionError, Layer};
+use ampora_collector::generated::Reader;
 use ampora_collector::template::ValueKind;
 use ampora_collector::variables;
 use ampora_fleet::records::{AgentRecord, HashKey, RevisionSpec, RevisionSpecRef, TapShape};
@@ -46,17 +47,20 @@ enum Prepared {
 
 type Loaded = Result<Prepared, Arc<OfferError>>;
 
-/// Prepared offers by [combination](AgentRecord::combination_of).
+/// A [combination](AgentRecord::combination_of), and the reader that is added to its files.
+type OfferKey = (ConfigHash, Option<Reader>);
+
+/// Prepared offers by combination and reader.
 #[derive(Debug, Default)]
 pub struct OfferCache {
     cached: Mutex<OfferLru>,
     /// Loads in progress. Many sockets request a new version at the same time, so they share one load.
-    loading: Mutex<BTreeMap<ConfigHash, Arc<OnceCell<Loaded>>>>,
+    loading: Mutex<BTreeMap<OfferKey, Arc<OnceCell<Loaded>>>>,
 }
 
 #[derive(Debug)]
 struct OfferLru {
-    offers: LruCache<ConfigHash, Prepared>,
+    offers: LruCache<OfferKey, Prepared>,
     /// The total size of `offers`, which limits the cache.
     bytes: usize,
 }
@@ -91,19 +95,20 @@ pub enum OfferError {
 }
 
 impl OfferCache {
-    /// Returns the encoded `remote_config` field of the offer with this hash. `record` returns the agent with its
-    /// latest labels, and is not called if the offer is the same for many agents and is cached.
+    /// Returns the encoded `remote_config` field of the offer with this hash and reader. `record` returns the agent
+    /// with its latest labels, and is not called if the offer is the same for many agents and is cached.
     ///
     /// # Errors
     /// Fails if a body cannot be read or the files cannot be rendered; the agent is then not offered anything.
     pub async fn get(
         &self,
         hash: ConfigHash,
+        reader: Option<Reader>,
         consensus: &Consensus,
         vault: &Vault,
         record: impl FnOnce(&Fleet) -> Option<Arc<AgentRecord>>,
     ) -> Result<Bytes, Arc<OfferError>> {
-        if let Some(Prepared::Encoded(offer)) = self.cached.lock().find(hash) {
+        if let Some(Prepared::Encoded(offer)) = self.cached.lock().find((hash, reader)) {
             return Ok(offer);
         }
         let (agent, spec) = {
@@ -112,7 +117,7 @@ impl OfferCache {
             let spec = Arc::clone(find_spec(fleet, &agent, hash).ok_or(OfferError::Outdated)?);
             (agent, spec)
         };
-        let files = match self.prepare(&spec, &agent, hash, consensus).await? {
+        let files = match self.prepare(&spec, &agent, hash, reader, consensus).await? {
             Prepared::Encoded(offer) => return Ok(offer),
             Prepared::Template(template) => fill(&template, &agent, &spec.reference, &consensus.view().fleet, vault),
             Prepared::Invalid(error) => Err(OfferError::Unrenderable(CompositionError::clone(&error))),
@@ -125,23 +130,25 @@ impl OfferCache {
         spec: &RevisionSpec,
         agent: &AgentRecord,
         hash: ConfigHash,
+        reader: Option<Reader>,
         consensus: &Consensus,
     ) -> Loaded {
         let combination = agent.combination_of(&spec.reference);
-        if let Some(prepared) = self.cached.lock().find(combination) {
+        let key = (combination, reader);
+        if let Some(prepared) = self.cached.lock().find(key) {
             return Ok(prepared);
         }
-        let shared_load = self.loading.lock().entry(combination).or_default().clone();
+        let shared_load = self.loading.lock().entry(key).or_default().clone();
         let load = || async {
             let layers = Layer::of_agent(spec, agent);
             let tap = agent.tap_in(&spec.reference).map(|tap| tap.shape);
             let choice = agent.choice_in(&spec.reference);
             let shared_hash = (combination == hash).then_some(hash);
-            let loaded = load(layers, tap, choice, shared_hash, consensus).await;
+            let loaded = load(layers, tap, reader, choice, shared_hash, consensus).await;
             if let Ok(prepared) = &loaded {
-                self.cached.lock().insert(combination, prepared.clone());
+                self.cached.lock().insert(key, prepared.clone());
             }
-            self.loading.lock().remove(&combination);
+            self.loading.lock().remove(&key);
             loaded.map_err(Arc::new)
         };
         // The future is boxed, because every socket's task would otherwise reserve its space.
@@ -186,12 +193,22 @@ fn fill(
 
 /// Returns the revision that gives an agent the offer with this hash.
 pub(super) fn find_spec<'a>(fleet: &'a Fleet, agent: &AgentRecord, hash: ConfigHash) -> Option<&'a Arc<RevisionSpec>> {
+    find_spec_where(fleet, agent, hash, |_| true)
+}
+
+/// Like [`find_spec`], among the revisions that `is_wanted` accepts. Those with and without flow have the same hash.
+pub(super) fn find_spec_where<'a>(
+    fleet: &'a Fleet,
+    agent: &AgentRecord,
+    hash: ConfigHash,
+    is_wanted: impl Fn(&RevisionSpecRef) -> bool,
+) -> Option<&'a Arc<RevisionSpec>> {
     let of_teams = |group| fleet.teams_left_out(group).filter_map(|stop| fleet.spec_kept_by(stop));
     let of_group = fleet.group_of(agent).into_iter().flat_map(|group| group.specs().chain(of_teams(group)));
 
     let mut candidates = of_group.map(|spec| spec.id).chain(agent.own_specs()).filter_map(|id| fleet.revision_spec(id));
-    let has_hash = |spec: &&Arc<RevisionSpec>| agent.hash_of(&spec.reference) == hash;
-    candidates.find(has_hash).or_else(|| fleet.spec_with_hash(hash).filter(has_hash))
+    let fits = |spec: &&Arc<RevisionSpec>| is_wanted(&spec.reference) && agent.hash_of(&spec.reference) == hash;
+    candidates.find(fits).or_else(|| fleet.spec_with_hash(hash).filter(fits))
 }
 
 /// Prepares a combination. `shared_hash` is the hash of the offer, if it is the same for all agents with the
@@ -199,6 +216,7 @@ pub(super) fn find_spec<'a>(fleet: &'a Fleet, agent: &AgentRecord, hash: ConfigH
 async fn load(
     layers: Vec<Layer>,
     tap: Option<TapShape>,
+    reader: Option<Reader>,
     choice: Option<CollectorChoice>,
     shared_hash: Option<ConfigHash>,
     consensus: &Consensus,
@@ -207,13 +225,14 @@ async fn load(
     let key = consensus.view().fleet.meta().hash_key;
     if let ([(Layer { source, .. }, files)], Some(hash)) = (&layers[..], shared_hash)
         && hash == source.template
+        && reader.is_none()
     {
         return Ok(Prepared::Encoded(encode_offer(files, hash.0)));
     }
     let first = layers.first().map_or(ConfigHash([0; 32]), |(layer, _)| layer.source.template);
     let prepare = move || {
         layers.iter().try_for_each(|(layer, files)| verify(layer, files, key))?;
-        Ok(match (Composition::offered(&layers, tap), shared_hash) {
+        Ok(match (Composition::offered(&layers, tap, reader), shared_hash) {
             (Ok(composition), Some(hash)) if composition.template().references().is_empty() => {
                 Prepared::Encoded(encode(composition.template().files(), hash, choice.as_ref()))
             }
@@ -288,13 +307,13 @@ impl Default for OfferLru {
 }
 
 impl OfferLru {
-    fn find(&mut self, hash: ConfigHash) -> Option<Prepared> {
-        self.offers.get(&hash).cloned()
+    fn find(&mut self, key: OfferKey) -> Option<Prepared> {
+        self.offers.get(&key).cloned()
     }
 
-    fn insert(&mut self, hash: ConfigHash, offer: Prepared) {
+    fn insert(&mut self, key: OfferKey, offer: Prepared) {
         self.bytes += offer.bytes();
-        self.bytes -= self.offers.put(hash, offer).map_or(0, |replaced| replaced.bytes());
+        self.bytes -= self.offers.put(key, offer).map_or(0, |replaced| replaced.bytes());
         while self.bytes > CACHE_BYTES_MAX
             && let Some((_, oldest)) = self.offers.pop_lru()
         {
@@ -306,7 +325,7 @@ impl OfferLru {
 #[cfg(test)]
 mod tests {
     use ampora_fleet::proposal::{Edit, PutSecret};
-    use ampora_fleet::records::{LayerSource, Recipe, Synopsis};
+    use ampora_fleet::records::{LayerSource, ReaderRules, Recipe, Synopsis};
     use ampora_ids::RevisionSpecId;
 
     use super::*;
@@ -328,7 +347,7 @@ mod tests {
             synopsis: Synopsis::default(),
             recipe: Some(Arc::new(Recipe { key: fleet.meta().hash_key, base, parts: Vec::new() })),
         };
-        RevisionSpec { reference, variables: [].into() }
+        RevisionSpec { reference, variables: [].into(), reader_rules: ReaderRules::LATEST }
     }
 
     #[test]
@@ -366,7 +385,7 @@ mod tests {
     fn least_recently_used_offer_is_evicted_first() {
         let mut cached = OfferLru::default();
         let half = Prepared::Encoded(Bytes::from(vec![0; CACHE_BYTES_MAX / 2]));
-        let hash = |n| ConfigHash([n; 32]);
+        let hash = |n| (ConfigHash([n; 32]), None);
         cached.insert(hash(1), half.clone());
         cached.insert(hash(2), half.clone());
         assert!(cached.find(hash(1)).is_some());

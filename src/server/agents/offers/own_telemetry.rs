@@ -8,8 +8,9 @@
 
 use std::sync::Arc;
 
+use ampora_collector::generated::Reader;
 use ampora_collector::own_metrics;
-use ampora_fleet::records::{Principal, RevisionSpecRef, TelemetryOffer};
+use ampora_fleet::records::{AgentRecord, HostReaders, Principal, ReaderRules, RevisionSpecRef, TelemetryOffer};
 use ampora_fleet::state::Fleet;
 use ampora_ids::{ConfigHash, InstanceUid};
 use ampora_proto::capabilities::agent::REPORTS_OWN_LOGS;
@@ -19,6 +20,7 @@ use bytes::Bytes;
 use memchr::memmem;
 use prost::Message as _;
 
+use super::cache::find_spec_where;
 use super::{connection_settings, credential, desired};
 use crate::node::LocalNode;
 use crate::sessions::Sessions;
@@ -43,6 +45,29 @@ pub(crate) fn desired(
             has_logs: stream.is_some_and(|stream| node.consensus.fleet_time() < stream.until),
         }
     })
+}
+
+/// Returns the reader for the files with this hash, for an agent that is asked for its metrics. `host` holds the
+/// readers that the agent has reported to this node.
+pub(crate) fn reader(
+    fleet: &Fleet,
+    agent: &AgentRecord,
+    hash: ConfigHash,
+    host: Option<HostReaders>,
+) -> Option<Reader> {
+    if find_spec_where(fleet, agent, hash, |spec| spec.flow)?.reader_rules == ReaderRules::First {
+        return None;
+    }
+    // A repeated offer must have the interval of the first, even if another rollout has begun since. Otherwise it would
+    // restart the collector.
+    let is_repeated = agent.config.sent_hash == Some(hash) && agent.sent_telemetry();
+    let rollout = if is_repeated {
+        agent.attempt().and_then(|attempt| fleet.rollout_of(attempt))
+    } else {
+        fleet.group_of(agent).and_then(|group| fleet.rollout(group.rollout?))
+    };
+    let is_frequent = rollout.is_some_and(|rollout| rollout.asks_for_frequent_metrics(agent));
+    Some(Reader { is_frequent, host: host.or(agent.config.host_readers).unwrap_or_default() })
 }
 
 /// Withdraws the offers of own logs whose log streams have expired. This is polled, because no log entry announces an

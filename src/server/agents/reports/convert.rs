@@ -154,6 +154,7 @@ pub fn to_update(
         packages: report.package_statuses.as_ref().map(packages),
         custom_capabilities: report.custom_capabilities.as_ref().map(custom_capabilities),
         moves_body_node: false,
+        host_readers: None,
     }
 }
 
@@ -391,6 +392,7 @@ mod tests {
                 failed_hash: Some(ConfigHash([2; 32])),
                 pipelines: Some(PipelineSet::default()),
                 is_failure_retracted: true,
+                host_readers: Some(ampora_fleet::records::HostReaders::Custom),
             }),
             rollout_history: Arc::default(),
             effective: update.effective,

@@ -278,6 +278,7 @@ fn merge(earlier: AgentUpdate, later: AgentUpdate) -> AgentUpdate {
         packages: later.packages.or(earlier.packages),
         custom_capabilities: later.custom_capabilities.or(earlier.custom_capabilities),
         moves_body_node: later.moves_body_node || earlier.moves_body_node,
+        host_readers: later.host_readers.or(earlier.host_readers),
     }
 }
 
@@ -319,6 +320,7 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
         || differs(update.capabilities.as_ref(), Some(&record.capabilities))
         || differs(update.effective.as_ref(), record.effective.as_ref())
         || differs(update.pipelines.as_ref(), config.pipelines.as_ref())
+        || differs(update.host_readers.as_ref(), config.host_readers.as_ref())
         || differs(update.components_hash.as_deref(), record.profile.components_hash.as_deref())
         || differs(update.components.as_ref(), record.profile.components.as_ref())
         || differs(update.packages.as_ref(), record.profile.packages.as_deref())

@@ -1,6 +1,8 @@
 //! Passes an agent's report to the disk, to history, and to the queue for the Raft log.
 
-use ampora_fleet::records::AgentUpdate;
+use ampora_collector::synopsis;
+use ampora_fleet::records::{AgentUpdate, HostReaders};
+use ampora_proto::capabilities::agent::REPORTS_OWN_METRICS;
 use ampora_proto::session::Report;
 use ampora_proto::wire;
 
@@ -63,8 +65,22 @@ pub(crate) fn record_report(
     let mut update = convert::to_update(&reporter, report, &mut parts, &reports.bodies, wall_time);
     components::share(reports, source, agent.uid, &mut update);
     update.moves_body_node = body_nodes::completes_move(reports, agent.uid, &update);
+    update.host_readers = note_host_readers(reports, agent, report);
     recorder::record_report(reports, agent, &reporter.quota_key, report, &update, &parts);
     let consensus = &reports.node.consensus;
     let now = reports.node.clock.boot_time();
     reports.batches.report(agent.uid, reporter.quota_key, update, consensus, now);
+}
+
+/// Returns the readers of the host if the report shows them, and keeps them for the next offer.
+fn note_host_readers(reports: &Reports, agent: &Agent, report: &Report) -> Option<HostReaders> {
+    let effective = report.effective_config.as_ref()?;
+    if agent.with(|state| state.session.capabilities()) & REPORTS_OWN_METRICS == 0 {
+        return None;
+    }
+    let view = reports.node.consensus.view();
+    let offered = view.fleet.agent_record(agent.uid).and_then(|record| record.rollout_history.telemetry.as_ref());
+    let readers = synopsis::reported_readers(effective, offered.map(|offer| &*offer.url))?;
+    agent.with(|state| state.host_readers = Some(readers));
+    Some(readers)
 }

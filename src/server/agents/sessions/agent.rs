@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ampora_base::net::limits::QuotaKey;
-use ampora_fleet::records::{AgentUpdate, Description, Principal, Transport};
+use ampora_fleet::records::{AgentUpdate, Description, HostReaders, Principal, Transport};
 use ampora_ids::{Fence, InstanceUid, RolloutId};
 use ampora_packaging::CollectorChoice;
 use ampora_proto::identity::Holder;
@@ -59,6 +59,8 @@ pub struct ConnectionState {
     pub pending_description: Option<Arc<Description>>,
     /// The record of the last offer, until it is committed to the fleet.
     pub pending_offer: Option<Box<AgentUpdate>>,
+    /// The readers of the host, if a report to this node has shown them. The fleet may not have them yet.
+    pub(crate) host_readers: Option<HostReaders>,
     /// The last rollout for which the session has discarded an earlier failure in order to retry its files; 0 if there
     /// was none.
     pub retried_for: RolloutId,
@@ -165,6 +167,7 @@ impl Agent {
                 pending_description: None,
                 retried_for: RolloutId::default(),
                 pending_offer: None,
+                host_readers: None,
                 record_is_foreign: false,
                 was_withheld: false,
                 was_asked_for_labels: false,

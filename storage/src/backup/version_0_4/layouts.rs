@@ -9,8 +9,8 @@ use std::sync::Arc;
 use ampora_fleet::records::{
     AcceptedLoss, AgentPackages, AgentRecord, AuditRecord, BadHealth, BlockedRevision, CapabilityNames, ChangeRequest,
     ConfigState, Credential, CredentialSource, Enrollment, ErrorClass, Failure, FileRules, Gate, Group, Health,
-    Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageState, Preconditions, Profile, Proof, Rollout,
-    RolloutFailure, RolloutHistory, Unrenderable, UnrenderableCause,
+    Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageState, Preconditions, Profile, Proof, ReaderRules,
+    RevisionSpec, Rollout, RolloutFailure, RolloutHistory, Unrenderable, UnrenderableCause,
 };
 use ampora_flow::Judgment;
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
@@ -64,6 +64,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         AgentPackages => agent_packages,
         Preconditions => preconditions,
         BlockedRevision => blocked_revision,
+        RevisionSpec => revision_spec,
         Rollout => rollout,
         RolloutFailure => rollout_failure,
         RolloutHistory => rollout_history,
@@ -157,6 +158,7 @@ fn config_state(input: &mut Input<'_>) -> Result<ConfigState, CodecError> {
         pipelines: input.read()?,
         is_failure_retracted: false,
         error_class: ErrorClass::default(),
+        host_readers: None,
     };
     config.error_class = ErrorClass::of(&config.error);
     config.is_failure_retracted = &*config.error == "the agent is still unhealthy";
@@ -227,6 +229,11 @@ fn blocked_revision(input: &mut Input<'_>) -> Result<BlockedRevision, CodecError
     let message = if &*message == gate.as_str() { NO_REASON.into() } else { message };
     let error_class = ErrorClass::of(&message);
     Ok(BlockedRevision { spec, twin, gate, message, failures: input.read()?, since: input.read()?, error_class })
+}
+
+/// Ampora added no reader to the files.
+fn revision_spec(input: &mut Input<'_>) -> Result<RevisionSpec, CodecError> {
+    Ok(RevisionSpec { reference: input.read()?, variables: input.read()?, reader_rules: ReaderRules::First })
 }
 
 fn rollout_failure(input: &mut Input<'_>) -> Result<RolloutFailure, CodecError> {

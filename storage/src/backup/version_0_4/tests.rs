@@ -3,8 +3,8 @@
 //! The sample of an incident had a made-up code, which was replaced by `data_loss`.
 
 use ampora_fleet::records::{
-    AgentPackages, Bulk, BulkProgress, Dispatch, Enrollment, ErrorClass, PackageState, RevisionSpecRef, RolloutFailure,
-    RolloutState, Selection, Target,
+    AgentPackages, Bulk, BulkProgress, Dispatch, Enrollment, ErrorClass, PackageState, ReaderRules, RevisionSpecRef,
+    RolloutFailure, RolloutState, Selection, Target,
 };
 
 use super::*;
@@ -29,6 +29,18 @@ fn every_kind_of_row_is_read_and_can_be_stored_again() {
         let stored = codec::encode(EnvelopeKind::Row, &row).unwrap();
         assert_eq!(codec::decode::<Row>(EnvelopeKind::Row, &stored).unwrap(), row, "{name}");
     }
+}
+
+#[test]
+fn a_revision_gets_no_reader_in_its_files() {
+    let mut rules = Vec::new();
+    for (_, row) in samples() {
+        if let Row::RevisionSpec(spec) = row {
+            rules.push(spec.reader_rules);
+        }
+    }
+    rules.dedup();
+    assert_eq!(rules, [ReaderRules::First]);
 }
 
 #[test]

@@ -8,8 +8,8 @@ use crate::effect::Effect;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::records::{
-    Admission, Approval, AuditAction, AuditSubject, Collector, Group, PlanPreset, RevisionSpec, RevisionSpecRef,
-    StagedPlan, Variables,
+    Admission, Approval, AuditAction, AuditSubject, Collector, Group, PlanPreset, ReaderRules, RevisionSpec,
+    RevisionSpecRef, StagedPlan, Variables,
 };
 use crate::selector::Selector;
 use crate::state::audit::Json;
@@ -163,7 +163,9 @@ impl Fleet {
         collector.iter().try_for_each(|collector| self.check_collector(collector))?;
         let reference = reference.with_volume(volume, self.meta.hash_key).with_collector(collector, self.meta.hash_key);
         if group.assigned.as_ref() != Some(&reference) {
-            self.put_spec(cx, RevisionSpec { reference: reference.clone(), variables })?;
+            let earlier = self.revision_of(&group.name, reference.id);
+            let reader_rules = earlier.map_or(ReaderRules::LATEST, |revision| revision.spec.reader_rules);
+            self.put_spec(cx, RevisionSpec { reference: reference.clone(), variables, reader_rules })?;
         }
         Ok(Some(reference))
     }

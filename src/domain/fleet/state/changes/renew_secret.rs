@@ -65,7 +65,7 @@ impl Fleet {
         else {
             return self.rely_on_open_rollout(session, &group, secrets, renew);
         };
-        let renewed = RevisionSpec { reference: renew(&kept), variables: stored.variables.clone() };
+        let renewed = RevisionSpec { reference: renew(&kept), ..RevisionSpec::clone(stored) };
         if self.blocked_revision(name, renewed.reference.id).is_some() && self.revokes(session, &kept, secrets) {
             // The revision with the current value is blocked and the old value is being revoked, so the group would
             // have no usable value.
@@ -100,8 +100,7 @@ impl Fleet {
         }
         let withdrawn = group.withdrawn.take().and_then(|id| self.revision_specs.get(&id));
         if let Some(withdrawn) = withdrawn.filter(|spec| is_at_fault(&spec.reference)) {
-            let withdrawn =
-                RevisionSpec { reference: renew(&withdrawn.reference), variables: withdrawn.variables.clone() };
+            let withdrawn = RevisionSpec { reference: renew(&withdrawn.reference), ..RevisionSpec::clone(withdrawn) };
             group.withdrawn = Some(withdrawn.reference.id);
             self.put_spec(cx, withdrawn)?;
         }

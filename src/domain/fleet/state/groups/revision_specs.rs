@@ -111,8 +111,12 @@ impl Fleet {
         })
     }
 
-    pub(in crate::state) fn put_spec(&mut self, cx: &mut Context<'_>, spec: RevisionSpec) -> Result<(), Rejection> {
+    pub(in crate::state) fn put_spec(&mut self, cx: &mut Context<'_>, mut spec: RevisionSpec) -> Result<(), Rejection> {
         check_variables_size(&spec.variables)?;
+        if let Some(stored) = self.revision_specs.get(&spec.reference.id) {
+            // Other rules would give its agents other files without a rollout.
+            spec.reader_rules = stored.reader_rules;
+        }
         match self.revision_specs.get(&spec.reference.id) {
             Some(stored) if **stored == spec => {}
             None if self.revision_specs.len() >= REVISION_SPECS_MAX => {

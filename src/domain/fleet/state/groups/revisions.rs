@@ -71,7 +71,7 @@ impl Fleet {
             {
                 // The same files were assigned under another configuration name. Store that name, because the old one
                 // may be deleted.
-                let spec = RevisionSpec { reference: assigned.clone(), variables: known.spec.variables.clone() };
+                let spec = RevisionSpec { reference: assigned.clone(), ..known.spec.clone() };
                 self.put_revision(cx, Revision { spec, ..Revision::clone(known) });
             }
         }
@@ -90,10 +90,8 @@ impl Fleet {
     /// Returns a stored spec with the names of `reference`. Another group may have stored equal files under other
     /// names.
     fn spec_under_own_name(&self, reference: &RevisionSpecRef) -> Option<RevisionSpec> {
-        Some(RevisionSpec {
-            reference: reference.clone(),
-            variables: self.revision_specs.get(&reference.id)?.variables.clone(),
-        })
+        let stored = self.revision_specs.get(&reference.id)?;
+        Some(RevisionSpec { reference: reference.clone(), ..RevisionSpec::clone(stored) })
     }
 
     /// Returns the next revision of a group, unless the group has this spec under a number already.

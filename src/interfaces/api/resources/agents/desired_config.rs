@@ -42,7 +42,7 @@ async fn show(State(api): State<Api>, PathParams(uid): PathParams<String>) -> Re
     };
     body.hash = Some(record.hash_of(&reference).to_string());
     let mut layers = Vec::new();
-    for layer in Layer::of_agent(&RevisionSpec { reference, variables: stored.variables.clone() }, &record) {
+    for layer in Layer::of_agent(&RevisionSpec { reference, ..RevisionSpec::clone(stored) }, &record) {
         let files = read_files(&api, layer.source.template).await?;
         body.sources.push(layer.name.clone());
         layers.push((layer, files));

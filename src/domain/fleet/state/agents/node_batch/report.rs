@@ -99,6 +99,7 @@ fn apply_to_config(config: &mut ConfigState, update: &AgentUpdate, is_unhealthy:
     if update.effective.is_some() {
         config.pipelines = update.pipelines;
     }
+    config.host_readers = update.host_readers.or(config.host_readers);
 }
 
 fn apply_to_profile(profile: &mut Profile, update: &AgentUpdate) {
