@@ -121,8 +121,8 @@ pub struct PutGroup {
     /// The changes that need the approval of a second person. New groups default to `none`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub approval: Option<Approval>,
-    /// Whether the members send their own metrics. New groups default to `off`. A change restarts the collectors, and is
-    /// rolled out like a new version.
+    /// Whether the members send their own metrics. New groups default to `on`, unless their files switch these metrics
+    /// off. A change restarts the collectors, and is rolled out like a new version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub flow: Option<Switch>,
     /// Whether the members count their records by service. It needs `flow`, and switches `flow` on unless the request

@@ -250,14 +250,9 @@ fn config_map_note(impact: &Impact) -> Option<String> {
 /// Tells what it means for collectors that a rollout switches flow.
 fn flow_note(rollout: &Rollout) -> Option<String> {
     let group = &rollout.group;
-    let is_on = rollout.to.flow;
-    let (switch, port) = if is_on {
-        ("on", "port 8888 closes, unless the configuration has `readers` of its own")
-    } else {
-        ("off", "port 8888 opens again")
-    };
-    (rollout.from.as_ref().is_some_and(|from| from.flow) != is_on)
-        .then(|| format!("flow is switched {switch} in {group}: its collectors restart, and {port}"))
+    let switch = if rollout.to.flow { "on" } else { "off" };
+    (rollout.from.as_ref()?.flow != rollout.to.flow)
+        .then(|| format!("flow is switched {switch} in {group}: its collectors restart"))
 }
 
 fn started(fleet: &Fleet, rollout: &Rollout, wall_time: WallTime) -> StartedRollout {

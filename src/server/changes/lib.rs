@@ -31,6 +31,7 @@ pub mod drafts;
 mod effect;
 mod error;
 pub mod files;
+mod flow;
 pub mod groups;
 mod hidden;
 pub mod in_use;

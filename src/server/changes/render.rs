@@ -24,7 +24,7 @@ use ampora_time::WallTime;
 use crate::groups::revision_ref;
 use crate::parts::{DeclaredPart, DeclaredParts};
 use crate::versions::{hash_files, read_files};
-use crate::{ChangeContext, ChangeError, hidden, secrets};
+use crate::{ChangeContext, ChangeError, flow, hidden, secrets};
 
 /// The maximum total size of the files that the groups of one change get. Each is parsed, so this bounds the work.
 const CHECKED_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -118,7 +118,8 @@ impl<'a> Renderer<'a> {
     }
 
     /// Completes the assignment of a put, and returns the revision that it assigns. New variables or parts without a
-    /// configuration assign the group's version again. Without `declared`, the group keeps its parts.
+    /// configuration assign the group's version again. Without `declared`, the group keeps its parts. A new group
+    /// gets the default for flow.
     pub(crate) async fn render_put(
         &mut self,
         put: &mut PutGroup,
@@ -163,10 +164,14 @@ impl<'a> Renderer<'a> {
         if let Some(temporary) = temporary {
             put.temporary = Some(self.render_temporary(temporary, values).await?);
         }
-        let flow = put.flow.unwrap_or_else(|| group.is_some_and(|group| group.flow));
         let known = known_specs(fleet, &put.name, put.selector.as_ref());
         let new = self.render(&mut put.assign, &parts, values, &known).await?;
-        Ok(new.map(|new| RenderedSpec { version: new.version.with_flow(flow), ..new }))
+        if group.is_none() && put.flow.is_none() {
+            let spec = new.as_ref().map(|new| &new.version);
+            put.flow = Some(flow::is_on_by_default(self, spec).await?);
+        }
+        let has_flow = put.flow.unwrap_or_else(|| group.is_some_and(|group| group.flow));
+        Ok(new.map(|new| RenderedSpec { version: new.version.with_flow(has_flow), ..new }))
     }
 
     /// Completes the target of a group rollback.

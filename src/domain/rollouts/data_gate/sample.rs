@@ -161,7 +161,10 @@ impl DataSample {
     pub(crate) fn add(&mut self, fleet: &Fleet, member: Member<'_>) {
         let Member { agent, attempt, standing, .. } = member;
         let rollout = &self.rollout;
-        self.has_working_agent |= attempt.is_some() && standing == Standing::Works;
+        // Flow is on by default, also for agents that have no own metrics. The gate does not wait for those.
+        if agent.reports_own_metrics() || rollout.gates().requires_data {
+            self.has_working_agent |= attempt.is_some() && standing == Standing::Works;
+        }
         if member.is_guest || !rollout.to.flow || !agent.sent_telemetry() {
             return;
         }

@@ -220,6 +220,13 @@ fn a_group_without_flow_has_no_verdict_unless_its_plan_requires_data() {
 }
 
 #[test]
+fn agents_that_have_no_own_metrics_get_no_verdict() {
+    let mut world = prod(2, 2);
+    world.settle(put("prod").flow().version(2));
+    assert_eq!(status(&world), (RolloutState::Succeeded, None, None));
+}
+
+#[test]
 fn a_declared_drop_passes_and_belongs_to_its_release() {
     let expected_drop = ExpectedDrop { logs: 90, ..ExpectedDrop::default() };
     let declaring = |put: Edit| Change { expected_drop: Some(expected_drop), ..put.into() };

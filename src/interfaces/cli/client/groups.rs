@@ -34,7 +34,7 @@ pub enum GroupsCommand {
     /// Create or update a group; omitted options keep their values
     #[command(after_help = "\
 Examples:
-  ampora groups put dev --selector env=dev --config edge --observe flow
+  ampora groups put dev --selector env=dev --config edge
   ampora groups put prod --selector 'env in (prod,staging), !legacy' --priority 10 --config edge@3
   ampora groups put prod --part export-logs --part nginx:app=nginx --var gateway=otel.example:4317
   ampora groups put prod --plan 10,50,100 --soak 30m

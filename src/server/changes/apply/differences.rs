@@ -100,7 +100,7 @@ fn optional_settings(group: Option<&Group>) -> [(&'static str, String); 8] {
     [
         ("approval", approval_name(group.map(|group| group.approval).unwrap_or_default()).to_string()),
         ("collector", crate::collectors::text(group.and_then(Group::collector))),
-        ("flow", switch_name(group.is_some_and(|group| group.flow)).to_string()),
+        ("flow", switch_name(group.is_none_or(|group| group.flow)).to_string()),
         ("volume", switch_name(group.is_some_and(|group| group.volume)).to_string()),
         ("samples", switch_name(group.is_some_and(|group| group.samples)).to_string()),
         ("silence_after_seconds", group.map_or(Group::SILENCE_AFTER_SECONDS, Group::silence_after_seconds).to_string()),

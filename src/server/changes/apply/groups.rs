@@ -48,6 +48,7 @@ impl Planner<'_> {
         let fleet = &self.before.fleet;
         let mut renderer = Renderer::new(self.context, &self.with_versions.fleet, &self.request.new_files);
         let mut differing = Vec::new();
+        let undeclared: Vec<_> = fleet.groups(None).filter(|group| !forms.contains_key(&*group.name)).collect();
         for (name, mut form) in forms {
             let locate = || locate_error(PlannedKind::Group, &name);
             let safeguards =
@@ -62,6 +63,12 @@ impl Planner<'_> {
                 .transpose()
                 .map_err(locate())?;
             let mut put = declared_edit(fleet, &name, form).map_err(locate())?;
+            if put.flow.is_none() {
+                // A new group may be a renamed one.
+                let renamed = || undeclared.iter().copied().find(|old| Some(&old.selector) == put.selector.as_ref());
+                let existing = fleet.group(&name).or_else(renamed);
+                put.flow = existing.map(|group| group.flow);
+            }
             self.has_hidden |=
                 self.context.hides_secrets && put.variables.as_ref().is_some_and(|variables| !variables.is_empty());
             let spec = renderer.render_put(&mut put, Some(&parts)).await.map_err(locate())?;
@@ -238,6 +245,7 @@ fn declared_parts(parts: Vec<rest::Part>) -> Result<DeclaredParts, ChangeError> 
 }
 
 /// Converts a declared group. Omitted fields are reset, so that removing a setting from a file restores its default.
+/// Flow is the exception, because its default has changed and a switch restarts every collector.
 fn declared_edit(fleet: &Fleet, name: &str, mut form: rest::PutGroup) -> Result<PutGroup, ChangeError> {
     let request_only_fields = [
         ("skip_plan", form.skip_plan.is_some()),
@@ -261,7 +269,6 @@ fn declared_edit(fleet: &Fleet, name: &str, mut form: rest::PutGroup) -> Result<
     put.priority.get_or_insert(0);
     put.approval.get_or_insert_default();
     put.variables.get_or_insert_default();
-    put.flow.get_or_insert(false);
     put.volume.get_or_insert(false);
     put.samples.get_or_insert(false);
     put.silence_after_seconds.get_or_insert(Group::SILENCE_AFTER_SECONDS);

@@ -39,7 +39,7 @@ async fn record_includes_all_hashed_fields() {
     };
     let group = |priority, resource_version: &Value| {
         json!({"assignment": null, "plan": "slow-start", "priority": priority,
-            "resource_version": resource_version, "selector": "env=prod", "addresses": [], "flow": false})
+            "resource_version": resource_version, "selector": "env=prod", "addresses": [], "flow": true})
     };
     let expected = json!({
         "seq": 2, "index": newest["index"], "at": "2023-11-14T22:13:20.000Z", "at_ms": WALL_TIME,

@@ -107,8 +107,8 @@ pub(super) fn not_reporting_text(cause: NotReportingCause) -> &'static str {
             "The first rates take up to two minutes after a collector starts or joins a node."
         }
         NotReportingCause::OwnReaders => {
-            "The configuration has its own `service.telemetry.metrics.readers`, which replace the offered one. `ampora \
-             configs check` prints the lines that keep both."
+            "The collector has `service.telemetry.metrics.readers` to which Ampora has not added its own. Write them out \
+             in the configuration instead of a file on the host, and roll it out."
         }
         NotReportingCause::MetricsOff => {
             "The configuration switches the collector's metrics off. Remove `level: none`, or the empty `metrics` key, \

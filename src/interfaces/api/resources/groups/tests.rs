@@ -73,7 +73,7 @@ async fn group_has_all_fields_and_current_counts() {
         "taken_by": [],
         "addresses": [],
         "approval": "none",
-        "flow": "off",
+        "flow": "on",
         "variables": {},
         "warnings": [],
         "updated_at": "2023-11-14T22:13:20.000Z",

@@ -33,9 +33,7 @@ async fn flow_warning(api: &Api, group: &Group) -> Option<String> {
     if !group.flow {
         return None;
     }
-    let Some(spec) = &group.assigned else {
-        return Some("flow takes effect only once the group has a configuration".to_owned());
-    };
+    let spec = group.assigned.as_ref()?;
     let mut versions = Vec::new();
     for used in spec.versions() {
         versions.push(read_files(api, used.template).await.ok()?);

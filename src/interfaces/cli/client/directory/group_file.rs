@@ -43,8 +43,9 @@ pub(super) struct GroupFile {
     plan: Option<GroupPlan>,
     #[serde(skip_serializing_if = "Option::is_none")]
     approval: Option<Approval>,
-    #[serde(default, skip_serializing_if = "is_off")]
-    flow: Switch,
+    /// If it is omitted, an existing group keeps its setting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    flow: Option<Switch>,
     #[serde(default, skip_serializing_if = "is_off")]
     volume: Switch,
     #[serde(default, skip_serializing_if = "is_off")]
@@ -117,6 +118,8 @@ impl GroupFile {
         let parts = group.parts.iter().filter(|part| part.until.is_none());
         let parts = parts
             .map(|part| Part { version: part.version.and_then(|version| pin(&part.name, version)), ..part.clone() });
+        // Without the key, the file would create the group with flow.
+        let omits_flow = group.flow == Switch::On && old.is_none_or(|old| old.flow.is_none());
         GroupFile {
             selector: group.selector.to_string(),
             admitted_teams: group.admitted_teams.clone(),
@@ -129,7 +132,7 @@ impl GroupFile {
             collector: group.collector.clone(),
             plan: Some(without_defaults(group.plan.clone())),
             approval: Some(group.approval.clone()).filter(|approval| *approval != Approval::None),
-            flow: group.flow,
+            flow: if omits_flow { None } else { Some(group.flow) },
             volume: group.volume,
             samples: group.samples,
             addresses: group.addresses.clone(),
@@ -165,7 +168,7 @@ impl GroupFile {
             parts: Some(self.parts),
             plan: Some(self.plan),
             approval: self.approval,
-            flow: Some(self.flow),
+            flow: self.flow,
             volume: Some(self.volume),
             samples: Some(self.samples),
             collector: self.collector.map(Some),

@@ -51,7 +51,7 @@ pub struct FlowArgs {
 /// Explains how to switch on flow for a group, and the side effects of doing so.
 pub(super) const SWITCH_HINT: &str = "\
     `ampora groups put GROUP --observe flow` asks the collectors for their own metrics;\n\
-    this restarts them, and closes their port 8888";
+    this restarts them";
 
 const VIEW: Renderers<FleetFlow> =
     Renderers { text, names: |flow| flow.destinations.iter().map(|destination| cell(&destination.name)).collect() };

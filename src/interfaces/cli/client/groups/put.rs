@@ -63,8 +63,8 @@ pub struct PutArgs {
     /// Package from `ampora admin packages put` that members with ampora-supervisor install and run
     #[arg(long, value_name = "NAME@V")]
     collector: Option<PackageId>,
-    /// Switch on flow, volume or samples. Flow, which the data gate and volume need, restarts the collectors and closes
-    /// their port 8888. Samples need an administrator, and restart three collectors
+    /// Switch on flow, volume or samples. New groups have flow, which the data gate and volume need. Switching it
+    /// restarts the collectors. Samples need an administrator, and restart three collectors
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = OBSERVED, hide_possible_values = true)]
     observe: Vec<String>,
     /// Remove config, part.NAME, var.NAME, collector, observe.NAME, plan, address or admit; may be repeated

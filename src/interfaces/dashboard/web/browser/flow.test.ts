@@ -21,7 +21,8 @@ it('the flow is unknown, then partial, leads from a loss to its log, and gets ol
   await node.simulate('web', 1, '--own-metrics', '--export-seconds=1', '--traffic=50')
   await node.simulate('legacy', 1)
   await node.call('PUT', '/configurations/edge', { files: [{ body: LOSING }] })
-  await node.call('PUT', '/groups/prod', { selector: '*', configuration: { name: 'edge' }, plan: 'all-at-once' })
+  const configuration = { name: 'edge' }
+  await node.call('PUT', '/groups/prod', { selector: '*', configuration, plan: 'all-at-once', flow: 'off' })
   await node.hasAgents(2, 'config_reason=current')
   const page = await newTab(node)
   await open(page, '/flow')

@@ -102,6 +102,17 @@ async fn a_rolled_back_revision_is_skipped_until_it_is_retried_even_under_a_new_
 }
 
 #[tokio::test]
+async fn a_file_that_omits_flow_leaves_an_existing_group_as_it_is() {
+    let (app, _, mut body) = running_app().await;
+    assert_eq!(app.get("/groups/prod").await.ok(200)["flow"], "on");
+    app.set_group("prod", json!({"flow": "off"})).await;
+    assert_eq!(apply(&app, "", &body).await.ok(200)["changes"], json!([]));
+    rename(&mut body);
+    apply(&app, "", &body).await.ok(200);
+    assert_eq!(app.get("/groups/live").await.ok(200)["flow"], "off");
+}
+
+#[tokio::test]
 async fn a_switch_of_flow_brings_no_withdrawn_files_back() {
     for fate in ["is blocked", "was rolled back"] {
         let (app, _, mut body) = updated_app().await;
@@ -110,7 +121,7 @@ async fn a_switch_of_flow_brings_no_withdrawn_files_back() {
         } else {
             app.write(Method::POST, "/groups/prod/rollback").send().await.ok(200);
         }
-        body["groups"]["prod"]["flow"] = json!("on");
+        body["groups"]["prod"]["flow"] = json!("off");
         assert!(skipped_reason(&app, &body, "prod").await.contains(fate));
     }
 }

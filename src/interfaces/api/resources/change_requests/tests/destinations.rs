@@ -7,7 +7,7 @@ async fn a_change_that_keeps_the_destinations_is_made_at_once() {
     let site = Site::new("destinations").await;
     let batched = sending_to("a.example").replace("receivers: [otlp],", "receivers: [otlp], processors: [batch],");
     site.app.upload_version("edge", &format!("processors: {{batch: {{}}}}\n{batched}")).await;
-    for body in [version(4), json!({"flow": "on"}), json!({"priority": 5, "plan": "slow-start"})] {
+    for body in [version(4), json!({"flow": "off"}), json!({"priority": 5, "plan": "slow-start"})] {
         let dry_run = site.call("viewer", "PUT /groups/prod?dry_run=true", body.clone()).await.ok(200);
         assert_eq!(causes(&dry_run), [""; 0]);
         site.make("PUT /groups/prod", body).await;

@@ -123,6 +123,19 @@ async fn bad_parts_are_refused_with_file_and_line() {
 }
 
 #[tokio::test]
+async fn flow_stays_off_in_a_new_group_whose_files_defeat_it() {
+    let app = TestApp::new();
+    app.upload_version("quiet", "service::telemetry::metrics::level: none\n").await;
+    let body = json!({"selector": "env=quiet", "configuration": {"name": "quiet"}});
+    let dry_run = put_group(&app, "quiet?dry_run=true", body.clone()).await.json();
+    let notes = dry_run["effect"]["notes"].to_string();
+    assert!(notes.contains("flow stays off in quiet") && notes.contains("`level: none`"), "{dry_run}");
+    assert_eq!(put_group(&app, "quiet", body).await.ok(201)["flow"], "off");
+    let changed = put_group(&app, "quiet", json!({"configuration": null})).await.ok(200);
+    assert_eq!(changed["flow"], "off");
+}
+
+#[tokio::test]
 async fn a_part_that_defeats_flow_gets_a_warning() {
     let (app, _) = app().await;
     app.upload_version("quiet", "service::telemetry::metrics::level: none\n").await;

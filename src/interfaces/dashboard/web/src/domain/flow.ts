@@ -20,7 +20,7 @@ export const ITEMS: Record<Signal, string> = { traces: 'spans', metrics: 'metric
 
 /** The side effects of switching flow on. */
 export const FLOW_COST =
-  'Turning this on restarts each collector once and closes its port 8888. It follows the plan of the group.'
+  'Turning this on restarts each collector once. It follows the plan of the group.'
 
 export const VOLUME_COST =
   'Turning this on restarts each collector once. It needs flow, and follows the group’s plan. Bytes need samples too.'
