@@ -27,7 +27,7 @@ supervisors() {
 		--label "set=$1" --count "$2" --seed "$3" --rate "$STARTS_PER_SECOND" >/dev/null &
 }
 
-assign() { "$ampora" groups put "$1" --selector "set=$1" --config edge --plan all-at-once >/dev/null; }
+assign() { "$ampora" groups put "$1" --selector "set=$1" --config edge --plan all-at-once --unset observe.flow >/dev/null; }
 
 # phase NAME COMMAND…: runs the command, and writes the profile of the phase that it begins
 phase() {

@@ -7,7 +7,8 @@ use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ampora_api_types::groups::SHOW_GROUP;
+use ampora_api_types::flow::Switch;
+use ampora_api_types::groups::{PutGroup, SHOW_GROUP};
 use ampora_api_types::tokens::LIST_TOKENS;
 use ampora_base::clock::SystemClock;
 use ampora_simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
@@ -141,7 +142,8 @@ impl Assign {
     /// Assigns the configuration. Returns the time until the API answers, and the time until it reports that all agents
     /// have applied the configuration.
     async fn assign(&self, server: &Server) -> anyhow::Result<(Duration, Duration)> {
-        let assign = requests::put_group("all", &requests::assigning_at_once("load", "*"));
+        let group = PutGroup { flow: Some(Switch::Off), ..requests::assigning_at_once("load", "*") };
+        let assign = requests::put_group("all", &group);
         let began_us = SystemClock.micros();
         server.call_untyped(assign.request).await?;
         let answered_after = SystemClock.elapsed(began_us);

@@ -75,17 +75,18 @@ fn applying_a_directory_is_idempotent_and_reversible() {
 }
 
 #[test]
-fn flow_and_addresses_are_applied_exported_and_reset() {
+fn flow_and_addresses_are_applied_and_exported_and_only_flow_is_not_reset() {
     let node = AMPORA.start(&[]);
-    let prod = format!("{}flow: on\naddresses: [gateway.example.com]\nsilence_after_seconds: 600\n", PROD.1);
+    let prod = format!("{}flow: off\naddresses: [gateway.example.com]\nsilence_after_seconds: 600\n", PROD.1);
     apply(&node, directory(&[(PROD.0, &prod)]), "").ok();
     assert_contains(
         &run_line(&node, "groups show prod").ok(),
-        &["flow           on\n", "gateway.example.com\n", "after 10m\n"],
+        &["flow           off\n", "gateway.example.com\n", "after 10m\n"],
     );
     let exported = TempDir::new().unwrap();
     export(&node, &exported, "").ok();
     assert_eq!(apply(&node, &exported, "").ok(), "nothing to change: 2 unchanged\n");
+    assert_contains(&std::fs::read_to_string(exported.path().join(PROD.0)).unwrap(), &["flow: "]);
 
     apply(&node, directory(&[]), "").ok();
     let group = node.group("prod");

@@ -39,7 +39,7 @@ fn wait_for_raw_config(testbed: &Testbed, uid: &str, marker: &str) -> String {
 fn check_round_trip(collector_version: CollectorVersion) {
     let testbed = Testbed::new(&[]);
     let assign = |name: &str, marker: &str| {
-        let group = json!({"selector": "*", "plan": "all-at-once", "configuration": {"name": name}, "variables": {"marker": marker}});
+        let group = json!({"selector": "*", "plan": "all-at-once", "flow": "off", "configuration": {"name": name}, "variables": {"marker": marker}});
         testbed.node.put("/groups/everyone", &group)
     };
     testbed.node.create_version("original", ORIGINAL);

@@ -63,6 +63,8 @@ fn a_supervisor_is_managed_while_nodes_are_killed() {
     let mut cluster = AMPORA.cluster_of_three(&SETTINGS);
     let dir = TempDir::new().unwrap();
     let (_proxy, proxy_address) = proxy::cluster::haproxy(&cluster, dir.path());
+    // The collector sends no metrics.
+    cluster[1].run(&["groups", "put", "edge", "--selector", SELECTOR, "--unset", "observe.flow"]);
     let first = cluster[1].assign_to("edge", SELECTOR, &pipeline("first"));
     let home = dir.path().join("agent");
     fs::create_dir(&home).unwrap();

@@ -30,6 +30,7 @@ mod older;
 mod onboarding;
 mod packages;
 mod parts;
+mod readers;
 mod recoveries;
 mod restarts;
 mod samples;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ampora_api_types::agents::{Agent, AgentState, ConfigCondition, SHOW_EFFECTIVE_CONFIG};
+use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::{Group, PutGroup};
 use ampora_test_kit::{Node, TIMEOUT, free_port, is_healthy, requests, runs_desired, sum_of_samples};
 use serde_json::{Value, json};
@@ -66,9 +67,11 @@ impl Testbed {
         dir
     }
 
-    /// Assigns the newest version of `edge` to all agents. Returns their group.
+    /// Assigns the newest version of `edge` to all agents. Returns their group. It has no flow, because the collectors
+    /// of most tests send no metrics, and each stage would wait for them.
     pub(crate) fn assign(&self) -> Group {
-        let change = PutGroup { allow_missing: true, ..requests::assigning_at_once("edge", "*") };
+        let change =
+            PutGroup { allow_missing: true, flow: Some(Switch::Off), ..requests::assigning_at_once("edge", "*") };
         self.node.call(&requests::put_group("everyone", &change))
     }
 

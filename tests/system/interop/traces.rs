@@ -81,7 +81,8 @@ fn one_trace_leads_from_a_request_through_the_log_to_an_offer_on_another_node() 
 
     cluster[2].create_version("edge", &pipeline("traced"));
     let put = |trace: &str, flags: &str, group: &str, selector: &str| {
-        let body = serde_json::to_value(requests::assigning_at_once("edge", selector)).unwrap();
+        let mut body = serde_json::to_value(requests::assigning_at_once("edge", selector)).unwrap();
+        body["flow"] = "off".into();
         let request = cluster[2].request(Method::PUT, &format!("/groups/{group}"), &body);
         send(request.header("traceparent", format!("00-{trace}-{CALLER}-{flags}"))).expect_success();
     };

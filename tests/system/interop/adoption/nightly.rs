@@ -6,6 +6,7 @@ use std::process::Command;
 
 use ampora_api_types::agents::{Adoption, SHOW_ADOPTION};
 use ampora_api_types::configurations::{CREATE_VERSION, NewFile, NewVersion};
+use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::PutGroup;
 use ampora_test_kit::{Output, requests};
 
@@ -68,7 +69,7 @@ impl SupervisedCollector {
         let version = NewVersion { files: files.collect(), ..NewVersion::default() };
         self.testbed.node.call(&CREATE_VERSION.at(["edge"]).body(&version));
         let variables = Some([("marker".into(), marker.into())].into());
-        let change = PutGroup { variables, ..requests::assigning_at_once("edge", "*") };
+        let change = PutGroup { variables, flow: Some(Switch::Off), ..requests::assigning_at_once("edge", "*") };
         self.testbed.node.call(&requests::put_group("everyone", &change));
         wait_for_raw_config(&self.testbed, &self.uid, marker)
     }
