@@ -1,10 +1,11 @@
 //! Divides the agents of a group among the stages of a rollout plan. Previews and rollouts use the same division.
 //!
-//! Each agent has a placement, a hash of its uid and the version. A percentage stage has a threshold, and covers the
+//! Each agent has a placement, a hash of its uid and the revision. A percentage stage has a threshold, and covers the
 //! agents whose placement is below it.
 //!
-//! An agent chooses its uid, and so its placement. Among several teams, a threshold therefore does not follow from the
-//! placements, and a stage names an agent of each team that the threshold misses.
+//! An agent chooses its uid, and so its placement. One team could therefore fill a stage with its own agents if the
+//! threshold were computed from the placements. In a group of several teams, the threshold is a fixed share of all
+//! possible placements instead, and the stage names an agent of each team that the threshold misses.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,14 +20,13 @@ use crate::kinds::Kind;
 /// A group member that accepts remote configuration and is not yet covered by any stage.
 #[derive(Clone, Debug)]
 pub struct UncoveredAgent {
-    /// The agent's instance UID.
     pub uid: InstanceUid,
-    /// Whether the agent is connected.
+    /// Whether the agent is connected, and nothing keeps the revision from it.
     pub is_connected: bool,
     pub(crate) is_healthy: bool,
     /// Whether it is a guest of the group; see [`crate::census`].
     pub(crate) is_guest: bool,
-    /// Whether it could return to an earlier release.
+    /// Whether it could return to an earlier revision.
     pub(crate) has_rollback_target: bool,
     /// Whether it keeps its own collector while others get another, and so says nothing about that.
     pub(crate) keeps_collector: bool,
@@ -50,6 +50,14 @@ pub struct Coverage {
     pub(crate) has_several_teams: bool,
     /// The covered members with their kinds; empty unless the planner is about to choose agents by them.
     pub(crate) reached_kinds: Vec<(InstanceUid, Vec<Kind>)>,
+}
+
+/// The members that a stage of an operator's plan adds.
+#[derive(Debug)]
+pub struct StageMembers {
+    /// The stage's threshold; 0 if it needs none.
+    pub threshold: u64,
+    pub added: Vec<UncoveredAgent>,
 }
 
 impl UncoveredAgent {
@@ -76,7 +84,7 @@ impl Coverage {
         self.covered += 1;
     }
 
-    /// Adds a member that is not covered by any opened stage. `hash` identifies the version that is rolled out.
+    /// Adds a member that is not covered by any opened stage. `hash` identifies the revision that is rolled out.
     pub fn add_uncovered(&mut self, stages: &[Stage], hash: ConfigHash, record: &AgentRecord, is_connected: bool) {
         self.uncovered.push(UncoveredAgent {
             uid: record.uid,
@@ -105,8 +113,8 @@ impl Coverage {
         self.uncovered.iter().filter(|agent| agent.is_connected).collect()
     }
 
-    /// Opens the stage with this index. Returns its threshold (0 if it needs none) and the agents that it adds.
-    pub fn open(&mut self, index: usize, stage: &Stage) -> (u64, Vec<UncoveredAgent>) {
+    /// Opens the stage with this index, and returns the members that it adds.
+    pub fn open(&mut self, index: usize, stage: &Stage) -> StageMembers {
         let threshold = stage.percent().map_or(0, |percent| self.threshold(percent));
         let named = if stage.percent().is_some() { self.one_of_each_team(threshold) } else { Vec::new() };
         let is_added = |agent: &mut UncoveredAgent| {
@@ -114,15 +122,18 @@ impl Coverage {
         };
         let added: Vec<_> = self.uncovered.extract_if(.., is_added).collect();
         self.covered += added.len();
-        (threshold, added)
+        StageMembers { threshold, added }
     }
 
-    /// Returns a connected member of each of several teams that has none below a threshold, as far as a stage can name
-    /// them.
+    /// Returns a connected member of each team that has none below a threshold, as far as a stage can name them. Returns
+    /// none unless there are several teams.
     pub(crate) fn one_of_each_team(&self, threshold: u64) -> Vec<InstanceUid> {
-        let mut agents: Vec<_> = self.uncovered.iter().filter(|it| self.has_several_teams && it.is_connected).collect();
-        let mut teams: BTreeSet<_> = agents.iter().filter(|it| it.placement < threshold).map(|it| &it.team).collect();
-        agents.retain(|agent| !teams.contains(&agent.team));
+        if !self.has_several_teams {
+            return Vec::new();
+        }
+        let mut agents = self.candidates();
+        let mut teams: BTreeSet<_> =
+            agents.iter().filter(|agent| agent.placement < threshold).map(|agent| &agent.team).collect();
         agents.sort_unstable_by_key(|agent| agent.rank());
         agents.iter().filter(|agent| teams.insert(&agent.team)).take(STAGE_NAMED_MAX).map(|agent| agent.uid).collect()
     }
@@ -137,22 +148,22 @@ impl Coverage {
         self.uncovered.iter().map(|agent| u32::from(agent.is_connected)).sum()
     }
 
-    /// Returns the number of those that a threshold covers.
+    /// Returns the number of uncovered members that are connected, and that a threshold would cover.
     pub(crate) fn connected_below(&self, threshold: u64) -> u32 {
         self.uncovered.iter().map(|agent| u32::from(agent.is_connected && agent.placement < threshold)).sum()
     }
 
-    /// Returns the number of those that could give evidence, because they are neither unhealthy nor guests.
-    pub(crate) fn possible_witnesses(&self) -> u32 {
-        self.uncovered.iter().map(|it| u32::from(it.is_connected && it.is_healthy && !it.is_guest)).sum()
+    /// Returns `true` if an uncovered member could give evidence, because it is connected, healthy and no guest.
+    pub(crate) fn can_give_evidence(&self) -> bool {
+        self.uncovered.iter().any(|agent| agent.is_connected && agent.is_healthy && !agent.is_guest)
     }
 
     /// Returns up to `count` uncovered members that are connected and eligible, the best candidates first.
-    pub(crate) fn pick(&self, count: u32, is_eligible: impl Fn(&UncoveredAgent) -> bool) -> Vec<InstanceUid> {
+    pub(crate) fn pick(&self, count: usize, is_eligible: impl Fn(&UncoveredAgent) -> bool) -> Vec<InstanceUid> {
         let mut agents: Vec<_> =
             self.uncovered.iter().filter(|agent| agent.is_connected && is_eligible(agent)).collect();
         agents.sort_unstable_by_key(|agent| agent.rank());
-        agents.iter().take(count as usize).map(|agent| agent.uid).collect()
+        agents.iter().take(count).map(|agent| agent.uid).collect()
     }
 
     /// Returns the lowest threshold that adds `count` connected members, or the highest one if that is all of them.
@@ -163,11 +174,12 @@ impl Coverage {
         if last_index + 1 >= placements.len() {
             return u64::MAX;
         }
-        placements.select_nth_unstable(last_index).1.saturating_add(1)
+        let (_, last_added, _) = placements.select_nth_unstable(last_index);
+        last_added.saturating_add(1)
     }
 
     /// Returns the lowest threshold with which `percent` of all members are covered, or 0 if they already are. Without
-    /// members, the threshold covers that share of the agents that come to need the release.
+    /// members, the threshold covers that share of the agents that come to need the revision.
     fn threshold(&mut self, percent: u32) -> u64 {
         if percent >= 100 || self.is_empty() || self.has_several_teams {
             return share_of_range(percent);
@@ -191,7 +203,7 @@ pub(crate) fn share_of_range(percent: u32) -> u64 {
 ///
 /// In a small group the highest placement among the added agents can be far above `percent` of the range. A threshold
 /// at that placement would cover too many of the agents that join later.
-pub fn tighten(percent: u32, threshold: u64, added: &mut [UncoveredAgent]) -> (u64, Vec<InstanceUid>) {
+pub(crate) fn tighten(percent: u32, threshold: u64, added: &mut [UncoveredAgent]) -> (u64, Vec<InstanceUid>) {
     added.sort_unstable_by_key(|agent| std::cmp::Reverse(agent.placement));
     // A stage can list only `STAGE_NAMED_MAX` agents, so the threshold must cover the rest.
     let threshold_min = added.get(STAGE_NAMED_MAX).map_or(0, |agent| agent.placement.saturating_add(1));

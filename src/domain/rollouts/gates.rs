@@ -1,89 +1,76 @@
-//! Reads the gates of a rollout from its census. A gate is a limit on the agents that have one kind of problem.
+//! Computes the counts and the limits of the gates `failed`, `unhealthy` and `disconnected` from a census.
+//!
+//! Each of these gates is a limit on the number of agents that have one kind of problem.
 
 use ampora_comparison::Answer;
 use ampora_fleet::records::{Gate, PerGate, RolloutRules};
 use ampora_fleet::state::limits::FAILURES_MAX;
 
 use crate::census::Census;
-use crate::departures;
-use crate::standing::{Standing, Tally};
+use crate::departures::DepartureVerdict;
+use crate::status::AgentStatus::{Failed, Lost, Missing, Suspect, Unhealthy};
+use crate::status::StatusCounts;
+
+/// The lowest limit of the gate `disconnected`, because one replaced pod says nothing about a revision.
+const DISCONNECTED_LIMIT_MIN: u32 = 2;
 
 /// The counts and the limits of the gates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Reading {
+pub(crate) struct GateCounts {
     pub(crate) counted: PerGate,
     /// The limits, each at least 1.
     pub(crate) limits: PerGate,
-    /// The limit for failed and unhealthy agents together.
-    total_limit: u32,
-    /// The limit for failed agents, without the rule for small stages.
-    pub(crate) usual_failed: u32,
+    /// The limits without the rule for small stages.
+    pub(crate) usual_limits: PerGate,
 }
 
-/// Which agents the gates count.
+/// The problems that the gates count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outlook {
-    /// Those whose problem has lasted long enough.
-    Now,
-    /// Also those whose problem will have done so, unless it ends.
-    IfProblemsLast,
+pub(crate) enum Problems {
+    /// Those that have lasted long enough to stop a rollout.
+    Confirmed,
+    /// Also those that will be confirmed unless they end. They keep a stage from passing.
+    ConfirmedOrSuspected,
 }
 
-impl Reading {
-    /// Reads the gates as they stand in the stage with this index, or in the current stage.
+impl GateCounts {
+    /// Counts the agents of the first `stage_count` stages. If those are all opened stages, the agents that got the
+    /// revision outside a stage are counted too.
     pub(crate) fn of(
-        (census, departures): (&Census, &departures::Verdict),
-        stage: Option<usize>,
+        census: &Census,
+        departures: &DepartureVerdict,
         rules: RolloutRules,
-        outlook: Outlook,
+        stage_count: usize,
+        problems: Problems,
     ) -> Self {
-        let (rollout, gates) = (&census.rollout, census.rollout.gates());
-        let stages = &census.stages[..stage.map_or(census.stages.len(), |index| index + 1)];
-        let mut covered = if stages.len() == census.stages.len() { census.unstaged } else { Tally::default() };
-        stages.iter().for_each(|stage| covered += stage);
-        // Once every agent has the release, a pause protects no other agent. Only an operator's plan asks for it.
-        let is_explained =
-            if outlook == Outlook::Now { departures.answer == Answer::Same } else { departures.are_ordinary };
-        let counts_lost = (rollout.settled_at.is_none() || rollout.staged_plan().is_some()) && !is_explained;
-        let count = |tally: &Tally, gate| match (gate, outlook) {
-            (Gate::Failed, _) => tally[Standing::Failed],
-            (Gate::Unhealthy, Outlook::Now) => tally[Standing::Unhealthy],
-            (Gate::Unhealthy, Outlook::IfProblemsLast) => tally.sum(&[Standing::Unhealthy, Standing::Suspect]),
-            (Gate::Data, _) => 0,
-            (Gate::Disconnected, _) if !counts_lost => 0,
-            (Gate::Disconnected, Outlook::Now) => tally[Standing::Lost],
-            (Gate::Disconnected, Outlook::IfProblemsLast) => tally.sum(&[Standing::Lost, Standing::Missing]),
-        };
-        let votes = |gate| census.votes.values().filter(|vote| **vote == gate).map(|_| 1).sum::<u32>();
-        let counted = PerGate::from_fn(|gate| count(&covered, gate) + votes(gate));
-        let usual = PerGate::from_fn(|gate| {
-            let share = (u64::from(covered.present() + covered[Standing::Lost]) * u64::from(gates.percent.get(gate)))
-                .div_ceil(100);
-            let limit = share.max(rules.block_after_failures.into()).clamp(1, FAILURES_MAX as u64);
-            u32::try_from(limit).unwrap_or(u32::MAX)
-        });
-        // In a stage with few agents, the first of them that counts toward a gate reaches the limit.
-        let size = |stage: &Tally| stage.present() + stage[Standing::Lost].saturating_sub(1);
-        let small_stage = stages.last().filter(|stage| size(stage) < gates.min_agents);
+        let gates = census.rollout.gates();
+        let stages = &census.stages[..stage_count];
+        let agents = if stage_count == census.stages.len() { census.reached() } else { StatusCounts::total(stages) };
+        let counter = Counter::new(census, departures, problems);
+        let counted = PerGate::from_fn(|gate| counter.count(&agents, gate) + census.votes_for(gate));
+        let usual_limits = PerGate::from_fn(|gate| usual_limit(&agents, gates.percent.get(gate), rules));
+        let small_stage =
+            stages.last().filter(|stage| stage.present() + stage[Lost].saturating_sub(1) < gates.min_agents);
         let limits = PerGate::from_fn(|gate| {
-            let usual = usual.get(gate);
-            let limit = small_stage.map_or(usual, |it| usual.min(counted.get(gate) - count(it, gate) + 1));
-            // One replaced pod blames nothing.
-            if gate == Gate::Disconnected { limit.max(2) } else { limit }
+            let mut limit = usual_limits.get(gate);
+            // In a stage with few agents, the first of them that counts toward a gate reaches the limit.
+            if let Some(stage) = small_stage {
+                let outside_stage = counted.get(gate) - counter.count(stage, gate);
+                limit = limit.min(outside_stage + 1);
+            }
+            if gate == Gate::Disconnected { limit.max(DISCONNECTED_LIMIT_MIN) } else { limit }
         });
-        Self {
-            counted,
-            limits,
-            total_limit: usual.failed.max(usual.unhealthy).max(usual.disconnected),
-            usual_failed: usual.failed,
-        }
+        Self { counted, limits, usual_limits }
     }
 
-    /// Returns the gate of failures or of ill health, if it has reached its limit alone or together with the other.
+    /// Returns the gate `failed` or `unhealthy` if it has reached its own limit, or if both together have reached the
+    /// highest of the usual limits.
     pub(crate) fn exceeded(self) -> Option<Gate> {
         let alone = [Gate::Failed, Gate::Unhealthy].into_iter().find(|gate| self.has_reached(*gate));
-        let together = self.counted.failed + self.counted.unhealthy >= self.total_limit;
-        alone.or_else(|| together.then(|| self.prevailing()))
+        let PerGate { failed, unhealthy, disconnected } = self.usual_limits;
+        let is_reached_together =
+            self.counted.failed + self.counted.unhealthy >= failed.max(unhealthy).max(disconnected);
+        alone.or_else(|| is_reached_together.then(|| self.prevailing()))
     }
 
     /// Returns `true` if a gate has reached its own limit.
@@ -91,8 +78,44 @@ impl Reading {
         self.counted.get(gate) >= self.limits.get(gate)
     }
 
-    /// Returns the gate of failures or of ill health, whichever counts more agents.
+    /// Returns the gate `failed` or `unhealthy`, whichever counts more agents.
     pub(crate) fn prevailing(self) -> Gate {
         if self.counted.unhealthy > self.counted.failed { Gate::Unhealthy } else { Gate::Failed }
+    }
+}
+
+/// Returns a percentage of the agents, but at least the lowest limit of the cluster.
+fn usual_limit(agents: &StatusCounts, percent: u32, rules: RolloutRules) -> u32 {
+    let share = (u64::from(agents.present() + agents[Lost]) * u64::from(percent)).div_ceil(100);
+    let limit = share.max(rules.block_after_failures.into()).clamp(1, FAILURES_MAX as u64);
+    u32::try_from(limit).unwrap_or(u32::MAX)
+}
+
+/// Decides which agents count toward each gate.
+#[derive(Clone, Copy)]
+struct Counter {
+    includes_suspected: bool,
+    includes_disconnected: bool,
+}
+
+impl Counter {
+    fn new(census: &Census, departures: &DepartureVerdict, problems: Problems) -> Self {
+        let rollout = &census.rollout;
+        let includes_suspected = problems == Problems::ConfirmedOrSuspected;
+        let are_departures_ordinary =
+            if includes_suspected { departures.are_ordinary } else { departures.answer == Answer::Same };
+        // Once every agent has the revision, a pause protects no other agent. Only an operator's plan asks for it then.
+        let may_pause = rollout.settled_at.is_none() || rollout.staged_plan().is_some();
+        Self { includes_suspected, includes_disconnected: may_pause && !are_departures_ordinary }
+    }
+
+    fn count(self, agents: &StatusCounts, gate: Gate) -> u32 {
+        let suspected = |count: u32| if self.includes_suspected { count } else { 0 };
+        match gate {
+            Gate::Failed => agents[Failed],
+            Gate::Unhealthy => agents[Unhealthy] + suspected(agents[Suspect]),
+            Gate::Disconnected if self.includes_disconnected => agents[Lost] + suspected(agents[Missing]),
+            Gate::Disconnected | Gate::Data => 0,
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Plans how temporary parts and taps come and go: by slow start, and apart from any rollout.
+//! Plans how agents get and lose temporary parts and taps. That happens in batches, apart from any rollout.
 //!
 //! In each group, one agent changes first. Each further batch is twice as large, and starts once the agents of the last
 //! one work. The batches are kept only in memory; another node that takes over begins with one agent again.
@@ -18,20 +18,30 @@ use crate::impact::GroupName;
 /// The size of the largest batch.
 const BATCH_MAX: usize = 16 * AGENTS_STEP;
 
-/// The latest batch of each group that has agents to change.
+/// Plans the changes of overlays in all groups.
 #[derive(Debug, Default)]
-pub struct OverlayPlanner(BTreeMap<GroupName, Batch>);
+pub struct OverlayPlanner {
+    /// The latest batch of each group that has agents to change.
+    batches: BTreeMap<GroupName, Batch>,
+}
 
 #[derive(Debug)]
 struct Batch {
-    /// The agents, each with whether it was unhealthy before.
-    agents: Vec<(InstanceUid, bool)>,
+    agents: Vec<BatchAgent>,
     started_at: FleetTime,
+}
+
+#[derive(Debug)]
+struct BatchAgent {
+    uid: InstanceUid,
+    /// Whether it was unhealthy before the batch started.
+    was_unhealthy: bool,
 }
 
 /// Returns `true` if a group or an agent has temporary parts or taps, so that there may be something to plan.
 pub fn are_in_use(fleet: &Fleet) -> bool {
-    fleet.agents_with_overlay().next().is_some() || fleet.groups(None).any(|it| it.samples || !it.temporary.is_empty())
+    fleet.agents_with_overlay().next().is_some()
+        || fleet.groups(None).any(|group| group.samples || !group.temporary.is_empty())
 }
 
 impl OverlayPlanner {
@@ -48,31 +58,26 @@ impl OverlayPlanner {
             ended.truncate(PARTS_MAX);
             return vec![MoveOverlays { ended, agents: Vec::new() }];
         }
-        let (mut agents, mut waiting) = (Vec::new(), BTreeMap::<GroupName, Vec<&AgentRecord>>::new());
+        let mut agents = Vec::new();
+        let mut waiting = BTreeMap::<GroupName, Vec<&AgentRecord>>::new();
         for agent in outdated {
             let overlay = agent.rollout_history.overlay.as_ref();
             if is_reachable(fleet, agent) && overlay.is_none_or(|overlay| overlay.failure.is_none()) {
                 waiting.entry(fleet.group_of(agent).map(|group| Arc::clone(&group.name))).or_default().push(agent);
             } else if overlay.is_some_and(|overlay| !overlay.is_empty()) && agents.len() < BATCH_MAX {
-                // No collector restarts for this. An absent agent that has no parts gets them when it is back.
+                // This agent is away or has failed, so changing its parts needs no batch. An absent agent that has no
+                // parts gets them when it is back.
                 agents.push(agent.uid);
             }
         }
-        self.0
+        self.batches
             .retain(|group, batch| waiting.contains_key(group) || !batch.works(fleet) && !batch.is_overdue(fleet, now));
-        for (group, mut candidates) in waiting {
-            let size = match self.0.get(&group) {
-                Some(last) if last.is_outdated(fleet) => last.agents.len(),
-                Some(last) if last.works(fleet) => BATCH_MAX.min(2 * last.agents.len()),
-                Some(last) if last.is_overdue(fleet, now) => last.agents.len(),
-                Some(_) => continue,
-                None => 1,
-            };
-            // Only an agent that works can show that a part does harm.
-            candidates.sort_by_cached_key(|agent| (fleet.is_failing(agent), agent.is_unhealthy()));
-            let batch: Vec<_> = candidates.iter().take(size).map(|agent| (agent.uid, agent.is_unhealthy())).collect();
-            agents.extend(batch.iter().map(|(uid, _)| *uid));
-            self.0.insert(group, Batch { agents: batch, started_at: now });
+        for (group, candidates) in waiting {
+            if let Some(size) = self.batches.get(&group).map_or(Some(1), |last| last.next_size(fleet, now)) {
+                let batch = Batch::new(fleet, candidates, size, now);
+                agents.extend(batch.agents.iter().map(|agent| agent.uid));
+                self.batches.insert(group, batch);
+            }
         }
         agents.chunks(AGENTS_STEP).map(|agents| MoveOverlays { ended: Vec::new(), agents: agents.to_vec() }).collect()
     }
@@ -80,51 +85,84 @@ impl OverlayPlanner {
     /// Returns the parts whose time is over, and those with which an agent has failed or has become unhealthy,
     /// unless it was failing before.
     fn ended_parts(&self, fleet: &Fleet, now: FleetTime, wall_time: Option<WallTime>) -> Vec<EndedPart> {
-        let refused = fleet
-            .agents_with_overlay()
-            .filter_map(|it| Some((it, it.rollout_history.overlay.as_ref()?.failure.clone()?)));
-        let overdue = self.0.values().filter(|batch| batch.is_overdue(fleet, now)).flat_map(|batch| &batch.agents);
-        let were_healthy = overdue.filter(|(_, was_unhealthy)| !was_unhealthy).filter_map(|(uid, _)| fleet.agent(*uid));
-        let hurt = were_healthy.filter(|it| it.is_unhealthy()).map(|it| (it, Arc::from("an agent became unhealthy")));
         let mut ended = BTreeMap::new();
         let mut end = |group: &Group, index: usize, failure| {
             let part = EndedPart { group: Arc::clone(&group.name), part: Arc::clone(&group.temporary[index]), failure };
             ended.entry((Arc::clone(&group.name), index)).or_insert(part);
         };
-        for (agent, error) in refused.chain(hurt) {
+        for (agent, error) in self.failed_agents(fleet, now) {
             let overlay = agent.rollout_history.overlay.as_ref().filter(|overlay| !overlay.was_failing);
             let Some((group, overlay)) = fleet.group_of(agent).zip(overlay) else { continue };
-            for (index, it) in group.temporary.iter().enumerate() {
-                if it.part.applies_to(agent) && overlay.parts.iter().any(|held| held.part.adds_same_as(&it.part)) {
+            for (index, temporary) in group.temporary.iter().enumerate() {
+                let is_given = overlay.parts.iter().any(|given| given.part.adds_same_as(&temporary.part));
+                if is_given && temporary.part.applies_to(agent) {
                     end(group, index, Some(Arc::clone(&error)));
                 }
             }
         }
         for group in fleet.groups(None) {
-            for (index, it) in group.temporary.iter().enumerate() {
-                if wall_time.is_some_and(|now| it.until <= now) {
+            for (index, temporary) in group.temporary.iter().enumerate() {
+                if wall_time.is_some_and(|now| temporary.until <= now) {
                     end(group, index, None);
                 }
             }
         }
         ended.into_values().collect()
     }
+
+    /// Returns the agents that have refused their overlay, or are still unhealthy with it when their batch is overdue.
+    /// Each comes with its error.
+    fn failed_agents<'a>(&self, fleet: &'a Fleet, now: FleetTime) -> Vec<(&'a Arc<AgentRecord>, Arc<str>)> {
+        let mut failed = Vec::new();
+        for agent in fleet.agents_with_overlay() {
+            if let Some(error) = agent.rollout_history.overlay.as_ref().and_then(|overlay| overlay.failure.clone()) {
+                failed.push((agent, error));
+            }
+        }
+        let overdue = self.batches.values().filter(|batch| batch.is_overdue(fleet, now));
+        for member in overdue.flat_map(|batch| &batch.agents).filter(|member| !member.was_unhealthy) {
+            if let Some(agent) = fleet.agent(member.uid).filter(|agent| agent.is_unhealthy()) {
+                failed.push((agent, Arc::from("an agent became unhealthy")));
+            }
+        }
+        failed
+    }
 }
 
 impl Batch {
+    /// Takes up to `size` of the candidates. Those that work come first, because only they can show that a part does harm.
+    fn new(fleet: &Fleet, mut candidates: Vec<&AgentRecord>, size: usize, now: FleetTime) -> Self {
+        candidates.sort_by_cached_key(|agent| (fleet.is_failing(agent), agent.is_unhealthy()));
+        let chosen = candidates.iter().take(size);
+        let agents = chosen.map(|agent| BatchAgent { uid: agent.uid, was_unhealthy: agent.is_unhealthy() }).collect();
+        Self { agents, started_at: now }
+    }
+
+    /// Returns the size of the batch that follows this one; `None` while this one still has time to answer.
+    fn next_size(&self, fleet: &Fleet, now: FleetTime) -> Option<usize> {
+        let size = self.agents.len();
+        if self.is_outdated(fleet) {
+            Some(size)
+        } else if self.works(fleet) {
+            Some(BATCH_MAX.min(2 * size))
+        } else {
+            self.is_overdue(fleet, now).then_some(size)
+        }
+    }
+
     /// Returns `true` if every agent has confirmed its new files and is no less healthy, or has been forgotten or has left.
     fn works(&self, fleet: &Fleet) -> bool {
-        self.agents.iter().all(|(uid, was_unhealthy)| {
-            fleet.agent(*uid).filter(|agent| is_reachable(fleet, agent)).is_none_or(|agent| {
-                let is_confirmed = fleet.desired(agent).version.is_none_or(|release| agent.runs(&release));
-                is_confirmed && (*was_unhealthy || !agent.is_unhealthy())
+        self.agents.iter().all(|member| {
+            fleet.agent(member.uid).filter(|agent| is_reachable(fleet, agent)).is_none_or(|agent| {
+                let is_confirmed = fleet.desired(agent).version.is_none_or(|spec| agent.runs(&spec));
+                is_confirmed && (member.was_unhealthy || !agent.is_unhealthy())
             })
         })
     }
 
     /// Returns `true` if the parts of every agent have changed again, so that their answers would prove nothing.
     fn is_outdated(&self, fleet: &Fleet) -> bool {
-        self.agents.iter().all(|(uid, _)| fleet.agent(*uid).is_some_and(|agent| !fleet.has_due_parts(agent)))
+        self.agents.iter().all(|member| fleet.agent(member.uid).is_some_and(|agent| !fleet.has_due_parts(agent)))
     }
 
     fn is_overdue(&self, fleet: &Fleet, now: FleetTime) -> bool {

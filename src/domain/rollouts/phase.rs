@@ -4,8 +4,8 @@ use ampora_api_types::rollouts::RolloutState as Phase;
 use ampora_fleet::records::{Rollout, RolloutCounts, RolloutRules, RolloutState, StageState};
 use ampora_time::FleetTime;
 
-/// The shortest soak time, which is also that of every batch of slow start. It leaves time to notice agents that fail
-/// right after they have applied the release.
+/// The shortest soak time, which is also that of every stage of slow start. It leaves time to notice agents that fail
+/// right after they have applied the revision.
 pub const SOAK_MIN_MS: u64 = 2_000;
 
 /// Returns the state of a rollout in the REST API and in metrics.
@@ -23,14 +23,20 @@ pub fn state(rollout: &Rollout) -> Phase {
 }
 
 fn running_state(rollout: &Rollout) -> Phase {
-    match (rollout.stages.last().map(|stage| stage.state), rollout.held_until) {
-        // The release has settled, but late failures are still counted.
-        _ if rollout.settled_at.is_some() && have_all_answered(rollout.progress.counts) => Phase::Soaking,
-        _ if rollout.settled_at.is_some() => Phase::Running,
-        (None, Some(_)) => Phase::Scheduled,
-        (Some(StageState::Waiting), _) | (Some(_), Some(_)) => Phase::Waiting,
-        (Some(StageState::Soaking { .. }), None) if rollout.staged_plan().is_some() => Phase::Soaking,
-        _ => Phase::Running,
+    if rollout.settled_at.is_some() {
+        // The revision has settled, but late failures are still counted.
+        return if have_all_answered(rollout.progress.counts) { Phase::Soaking } else { Phase::Running };
+    }
+    let is_held = rollout.held_until.is_some();
+    let Some(stage) = rollout.stages.last() else {
+        return if is_held { Phase::Scheduled } else { Phase::Running };
+    };
+    if is_held || stage.state == StageState::Waiting {
+        Phase::Waiting
+    } else if matches!(stage.state, StageState::Soaking { .. }) && rollout.staged_plan().is_some() {
+        Phase::Soaking
+    } else {
+        Phase::Running
     }
 }
 
@@ -40,7 +46,7 @@ fn have_all_answered(counts: RolloutCounts) -> bool {
     counts.confirmed > 0 && answered.iter().sum::<u64>() >= u64::from(counts.agents)
 }
 
-/// Returns the fleet time until which the gates watch a release that has settled.
+/// Returns the fleet time until which a rollout usually waits for late failures, once its revision has settled.
 pub fn watched_until(rollout: &Rollout, rules: RolloutRules) -> Option<FleetTime> {
     Some(rollout.settled_at? + rules.confirm_timeout_ms)
 }

@@ -288,10 +288,12 @@ impl<'a> RevertPlanner<'a> {
 
     /// Returns `true` if an agent has got the revision again after its loss had ended, and has no verdict yet.
     fn is_on_second_try(self, agent: &RevertedAgent) -> bool {
-        let Some(offered_at) = agent.revert.offered_again_at.filter(|_| !agent.has_persisted() && !agent.has_departed)
-        else {
+        let Some(offered_at) = agent.revert.offered_again_at else {
             return false;
         };
+        if agent.has_persisted() || agent.has_departed {
+            return false;
+        }
         let reading = self.reading.filter(|reading| reading.at > offered_at);
         match reading.and_then(|reading| reading.second_tries.get(&agent.uid)) {
             Some(AgentVerdict::Delivers | AgentVerdict::NoEvidence | AgentVerdict::Excused(_)) => false,
@@ -304,8 +306,8 @@ impl<'a> RevertPlanner<'a> {
 /// The rate from which an agent gives a quick verdict: five items a second.
 const CLEAR_ITEMS_PER_MINUTE: u64 = 300;
 
-/// Orders agents by the data that a trial on them risks. First comes the quietest whose traffic gives a quick verdict,
-/// and after the busiest of those come the others, the busiest first.
+/// Orders agents by how well they suit a trial, which should give a quick verdict and risk little data. The agents with
+/// enough traffic for a quick verdict come first, the quietest first. The others follow, the busiest first.
 pub(crate) fn quietness(items_per_minute: u64) -> impl Ord {
     (items_per_minute < CLEAR_ITEMS_PER_MINUTE, items_per_minute.abs_diff(CLEAR_ITEMS_PER_MINUTE))
 }

@@ -32,12 +32,14 @@ impl Schedule {
     /// Evaluates a plan at a wall time.
     pub fn of(plan: &StagedPlan, wall_time: WallTime) -> Self {
         let earliest = wall_time.max(plan.start_at.unwrap_or_default());
-        let (from, until) = match plan.window.as_ref().map(|window| next_occurrence(window, earliest)) {
-            None => (earliest, None),
-            Some(Some((from, to))) => (from.max(earliest), Some(to)),
-            Some(None) => (WallTime::MAX, None),
+        let Some(window) = &plan.window else {
+            return if earliest > wall_time { Self::Closed { until: earliest } } else { Self::Open { until: None } };
         };
-        if from > wall_time { Self::Closed { until: from } } else { Self::Open { until } }
+        let Some((from, to)) = next_occurrence(window, earliest) else {
+            return Self::Closed { until: WallTime::MAX };
+        };
+        let opens_at = from.max(earliest);
+        if opens_at > wall_time { Self::Closed { until: opens_at } } else { Self::Open { until: Some(to) } }
     }
 
     /// Returns the time until which offers are held back.
@@ -76,7 +78,8 @@ fn next_occurrence(window: &ChangeWindow, wall_time: WallTime) -> Option<(WallTi
     yesterday.series(1.day()).take(SEARCHED_DAYS).find_map(|day| {
         let weekday = usize::try_from(day.weekday().to_monday_zero_offset()).ok()?;
         let end_day = if window.to_minute < window.from_minute { day.tomorrow().ok()? } else { day };
-        let (from, to) = (wall_time_at(day, window.from_minute)?, wall_time_at(end_day, window.to_minute)?);
+        let from = wall_time_at(day, window.from_minute)?;
+        let to = wall_time_at(end_day, window.to_minute)?;
         (*window.days.get(weekday)? && to > from.max(wall_time)).then_some((from, to))
     })
 }

@@ -376,7 +376,7 @@ impl<'a> Reader<'a> {
         let mut reports = BTreeMap::new();
         visit_members(after, group, |agent| {
             let gets_new_revision =
-                || AgentImpact::of(before, after, agent).release().is_some_and(|spec| spec.id == switch.to);
+                || AgentImpact::of(before, after, agent).revision().is_some_and(|spec| spec.id == switch.to);
             if agent.rollout_history.spec == switch.from && after.session_valid(agent) && gets_new_revision() {
                 reports.insert(agent.effective, agent.body_node);
             }

@@ -67,7 +67,9 @@ impl DataSample {
                 AfterRevert::Persists | AfterRevert::Worse => true,
                 AfterRevert::Waiting | AfterRevert::Idle => false,
             };
-            control.extend(is_control.then_some(evidence));
+            if is_control {
+                control.push(evidence);
+            }
         }
 
         let first_at = self.memory.first_at.unwrap_or(now);
@@ -103,7 +105,7 @@ impl DataSample {
             examples: losing().map(|(agent, _)| agent.uid).take(FAILURE_EXAMPLES_MAX).collect(),
             at: wall_time,
             at_fleet: now,
-            doubted_since: doubt.filter(|_| is_in_doubt).map(|doubt| doubt.since),
+            doubted_since: if is_in_doubt { doubt.map(|doubt| doubt.since) } else { None },
         };
         // After an operator has accepted a loss, the gate has nothing to say until further agents get the revision.
         let is_moot = !self.has_agents() || canaries.is_empty() && rollout.loss_accepted_at().is_some();

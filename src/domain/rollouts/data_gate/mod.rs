@@ -124,11 +124,12 @@ impl<'a> DataGate<'a> {
         let is_current = |reading: &&DataReading| {
             reading.resource_version == rollout.resource_version && now.ms_since(reading.at) < READING_AGE_MAX_MS
         };
-        let reading = census.data_reading.as_ref().filter(is_current).filter(|_| applies);
+        let reading = if applies { census.data_reading.as_ref().filter(is_current) } else { None };
         let reverts = RevertPlanner { rollout, reverts: &census.reverts, reading, members: census.present(), now };
         Self { rollout, reading, applies, reverts }
     }
 
+    /// Returns the current verdict, if there is one.
     pub(crate) fn check(&self) -> Option<&'a Arc<DataCheck>> {
         self.reading?.check.as_ref()
     }

@@ -11,7 +11,7 @@ use ampora_time::FleetTime;
 
 use super::{DataReading, Memory, Subject};
 use crate::kinds::Survey;
-use crate::standing::Standing;
+use crate::status::AgentStatus;
 
 /// The number of agents that the gate looks at on each of its lists.
 const SAMPLE_MAX: usize = 50;
@@ -56,7 +56,7 @@ pub(crate) struct Member<'a> {
     pub(crate) agent: &'a AgentRecord,
     /// Its attempt, if the rollout made it.
     pub(crate) attempt: Option<&'a Attempt>,
-    pub(crate) standing: Standing,
+    pub(crate) status: AgentStatus,
     pub(crate) is_guest: bool,
     /// Whether it belongs to the latest stage, or the rollout has no stages.
     pub(crate) is_in_stage: bool,
@@ -137,17 +137,17 @@ impl DataSample {
         self.subject.clone()
     }
 
-    /// Makes this the sample of one of so many `teams`.
+    /// Makes this the sample of one team, and shortens it to that team's share. `teams` is the number of all teams.
     pub(crate) fn narrow(&mut self, team: Option<Arc<str>>, teams: usize) {
         let size = (TEAMS_SAMPLE_MAX / teams).max(TEAM_SAMPLE_MIN);
-        self.subject.1 = Some(team);
+        self.subject = (self.rollout.id, Some(team));
         self.suspects.truncate(size);
         self.canaries.truncate(size);
         self.control.truncate(size);
         self.reverted.truncate(size);
     }
 
-    /// Takes over what the latest reading has handed on.
+    /// Takes over the memory of the latest reading.
     pub(crate) fn follow(&mut self, latest: Option<&DataReading>) {
         if let Some(latest) = latest {
             self.memory = latest.memory.clone();
@@ -159,23 +159,23 @@ impl DataSample {
 
     /// Considers a member of the group.
     pub(crate) fn add(&mut self, fleet: &Fleet, member: Member<'_>) {
-        let Member { agent, attempt, standing, .. } = member;
+        let Member { agent, attempt, status, .. } = member;
         let rollout = &self.rollout;
-        self.has_working_agent |= attempt.is_some() && standing == Standing::Works;
+        self.has_working_agent |= attempt.is_some() && status == AgentStatus::Works;
         if member.is_guest || !rollout.to.flow || !agent.sent_telemetry() {
             return;
         }
         // Stages take agents by the high bits of their placement, and the sample should span all stages.
         let hash = placement(agent.uid, rollout.to.hash).reverse_bits();
         let revert = rollout.revert_of(agent);
-        match (attempt, standing) {
-            (None, Standing::Unsent | Standing::Dormant | Standing::Held) => {
+        match (attempt, status) {
+            (None, AgentStatus::Unsent | AgentStatus::Dormant | AgentStatus::Held) => {
                 self.control.add((0, hash), || agent.uid);
                 if rollout.stages.is_empty() && rollout.plan != RolloutPlan::AllAtOnce && rollout.may_offer() {
                     self.surveyed.push(agent.uid);
                 }
             }
-            (_, Standing::Reverted) if fleet.session_valid(agent) && agent.runs_other_than(&rollout.to) => {
+            (_, AgentStatus::Reverted) if fleet.session_valid(agent) && agent.runs_other_than(&rollout.to) => {
                 let Some(revert) = revert else { return };
                 let priority = match revert.outcome {
                     None => 0,
@@ -184,10 +184,10 @@ impl DataSample {
                 };
                 self.reverted.add((priority, hash), || (agent.uid, Arc::clone(revert)));
             }
-            (Some(attempt), Standing::Works | Standing::Pending | Standing::Suspect | Standing::Excused)
-                if attempt.failure.is_none()
-                    && rollout.loss_accepted_at().is_none_or(|at| attempt.offered_at >= at) =>
-            {
+            (
+                Some(attempt),
+                AgentStatus::Works | AgentStatus::Pending | AgentStatus::Suspect | AgentStatus::Excused,
+            ) if attempt.failure.is_none() && rollout.loss_accepted_at().is_none_or(|at| attempt.offered_at >= at) => {
                 let reports_often = rollout.asks_for_frequent_metrics(agent);
                 let offered = || Offered {
                     uid: agent.uid,

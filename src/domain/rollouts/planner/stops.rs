@@ -1,7 +1,5 @@
 //! Decides when a gate stops a rollout, and when only an operator can decide how it goes on.
 
-use std::sync::Arc;
-
 use ampora_api_types::sentences::enumerated;
 use ampora_comparison::Answer;
 use ampora_fleet::proposal::Step;
@@ -10,11 +8,14 @@ use ampora_text::counted;
 use ampora_time::FleetTime;
 
 use super::{Next, Planner};
+use crate::census::StuckQueues;
 use crate::data_gate::PATIENCE_MS;
-use crate::gates::{Outlook, Reading};
-use crate::illnesses::Outage;
+use crate::gates::{GateCounts, Problems};
+use crate::health::Outage;
 use crate::reverts::agreeing_agents_min;
-use crate::standing::Standing::*;
+use crate::status::AgentStatus::{
+    Displaced, Excused, Failed, Guest, Held, Missing, Pending, Reverted, Unhealthy, Works,
+};
 
 impl Planner<'_> {
     /// Iterates over the steps with which the gates would stop or pause the rollout. One that has succeeded can only be
@@ -31,7 +32,7 @@ impl Planner<'_> {
     fn stop_for_harm(&self) -> Option<Step> {
         let Rollout { from, to, gate, .. } = self.rollout;
         let harmed = self.census.reverts.harmed();
-        let limit = self.reading(None, Outlook::Now).usual_failed.min(self.census.reached()[Works]);
+        let limit = self.gate_counts(Problems::Confirmed).usual_limits.failed.min(self.census.reached()[Works]);
         // Agents that arrive from another group cannot block the revision on which the members depend.
         let may_roll_back = from.as_ref().is_none_or(|from| from.id != to.id);
         let is_due =
@@ -69,71 +70,84 @@ impl Planner<'_> {
         })
     }
 
-    /// Returns the step that stops the rollout for failures, ill health or departures.
+    /// Returns the step that stops the rollout for failures, bad health or departures.
     fn stop(&self) -> Option<Step> {
-        let (rollout, reading) = (self.rollout, self.reading(None, Outlook::Now));
+        let rollout = self.rollout;
+        // A gate that only pauses has nothing to add to an earlier pause, and protects no agent once all have the revision.
         if rollout.on_gate() == GateAction::Pause && (rollout.gate.is_some() || rollout.settled_at.is_some()) {
             return None;
         }
-        let stage = self.census.stages.last().unwrap_or(&self.census.unstaged);
-        let failed = stage.sum(&[Failed, Unhealthy]);
-        // One agent that claims to work cannot protect a release on which the others have failed.
-        let others = stage.present() - failed - stage.sum(&[Excused, Guest, Held, Reverted]);
-        let have_all_failed = failed > others && others <= 1;
-        let is_hopeless = have_all_failed && self.now >= self.deadline && rollout.may_offer();
-        let Some(gate) = reading.exceeded().or_else(|| is_hopeless.then(|| reading.prevailing())) else {
-            return self.stop_for_departures(reading);
+        let gates = self.gate_counts(Problems::Confirmed);
+        let Some(gate) = gates.exceeded().or_else(|| self.has_stage_failed().then(|| gates.prevailing())) else {
+            return self.stop_for_departures(gates);
         };
         Some(Step::Stop { gate, agents: self.census.reached().shown.failed_or_unhealthy() })
     }
 
-    fn stop_for_departures(&self, reading: Reading) -> Option<Step> {
-        let (found, [leaving, others]) = (self.departures, self.departures.counts);
-        let agents = leaving.max(reading.counted.disconnected);
-        let are_lost = reading.has_reached(Gate::Disconnected);
-        let is_worse = found.answer == Answer::Worse && agents >= reading.limits.disconnected;
-        let may_roll_back = is_worse || are_lost && found.is_unprecedented;
-        let is_due = may_roll_back || (are_lost || self.are_departures_spreading()) && self.rollout.gate.is_none();
-        is_due.then(|| {
-            let control = match found.answer {
-                Answer::NoControl => "no agent on the old revision gives a comparison".to_owned(),
-                Answer::Worse | Answer::Unproven | Answer::Same => format!("the old one {others} times"),
-            };
-            let cause = if self.census.departures.lost >= leaving {
-                "They disconnected and did not return."
-            } else {
-                "An eviction, for memory or disk, looks like a clean shutdown: read the events of the pods."
-            };
-            let weakness = if may_roll_back { "" } else { " The cause may lie elsewhere, so the rollout only pauses." };
-            let reason = format!("Agents have left the new revision {agents} times, and {control}. {cause}{weakness}");
-            Step::Halt { gate: Gate::Disconnected, agents, reason: reason.into(), may_roll_back }
-        })
+    /// Returns `true` if the time for answers is over, and the revision has failed on all agents of the stage, or on all
+    /// but one. One agent that claims to work cannot protect a revision on which several others have failed.
+    fn has_stage_failed(&self) -> bool {
+        let stage = self.census.current_stage();
+        let failed = stage.sum(&[Failed, Unhealthy]);
+        let others = stage.present() - failed - stage.sum(&[Excused, Guest, Held, Reverted]);
+        failed > others && others <= 1 && self.now >= self.deadline && self.rollout.may_offer()
     }
 
-    /// Returns `true` if replacing the agents that leave would only spread the release.
+    /// Returns the step that stops the rollout for departures. It only pauses unless the control proves the difference.
+    fn stop_for_departures(&self, gates: GateCounts) -> Option<Step> {
+        let departures = self.departures;
+        let agents = departures.from_new.max(gates.counted.disconnected);
+        let are_too_many_lost = gates.has_reached(Gate::Disconnected);
+        let is_worse = departures.answer == Answer::Worse && agents >= gates.limits.disconnected;
+        let may_roll_back = is_worse || are_too_many_lost && departures.are_unprecedented;
+        let should_pause = (are_too_many_lost || self.are_departures_spreading()) && self.rollout.gate.is_none();
+        if !may_roll_back && !should_pause {
+            return None;
+        }
+        let control = if departures.answer == Answer::NoControl {
+            "no agent on the old revision gives a comparison".to_owned()
+        } else {
+            format!("the old one {} times", departures.from_control)
+        };
+        let cause = if self.census.departures.lost >= departures.from_new {
+            "They disconnected and did not return."
+        } else {
+            "An eviction, for memory or disk, looks like a clean shutdown: read the events of the pods."
+        };
+        let caveat = if may_roll_back { "" } else { " The cause may lie elsewhere, so the rollout only pauses." };
+        let reason = format!("Agents have left the new revision {agents} times, and {control}. {cause}{caveat}");
+        Some(Step::Halt { gate: Gate::Disconnected, agents, reason: reason.into(), may_roll_back })
+    }
+
+    /// Returns `true` if replacing the agents that leave would only spread the revision.
     pub(super) fn are_departures_spreading(&self) -> bool {
-        self.departures.answer != Answer::Same && self.departures.is_worn_out
+        self.departures.answer != Answer::Same && self.departures.are_replacements_exhausted
     }
 
-    /// Returns the fleet time until which departures that the control does not explain hold a stage back.
-    pub(super) fn quiet_at(&self) -> Option<FleetTime> {
-        let is_doubted = self.departures.answer != Answer::Same && self.departures.is_suspicious;
-        is_doubted.then(|| self.census.departures.last_at + self.rules.confirm_timeout_ms.saturating_mul(2))
+    /// Returns the fleet time until which departures that the control does not explain keep a stage from passing.
+    pub(super) fn departures_delay_until(&self) -> Option<FleetTime> {
+        let are_unexplained = self.departures.answer != Answer::Same && self.departures.are_suspicious;
+        are_unexplained.then(|| self.census.departures.last_at + self.rules.confirm_timeout_ms.saturating_mul(2))
     }
 
-    /// Returns the fleet time from which an outage that blocks the rollout pauses it.
-    pub(super) fn patience_ends_at(&self) -> Option<FleetTime> {
-        Some(self.outage.as_ref()?.since.max(self.rollout.counted_since) + PATIENCE_MS)
+    /// Returns the fleet time from which an outage that holds the rollout up pauses it.
+    pub(super) fn outage_pauses_at(&self) -> Option<FleetTime> {
+        Some(self.health.outage.as_ref()?.since.max(self.rollout.counted_since) + PATIENCE_MS)
     }
 
-    /// Pauses instead of `next`, if the rollout cannot go on without a risk that only an operator can accept.
-    pub(super) fn ask_operator(&self, next: Next) -> Next {
+    /// Returns `next`, or else a more exact obstacle, or a pause if going on has a risk that only an operator can accept.
+    pub(super) fn check_risks(&self, next: Next) -> Next {
+        let census = self.census;
+        let stage = census.current_stage();
         let is_running = self.rollout.state == RolloutState::Running;
+        let is_final = matches!(next, Next::Take(Step::Settle | Step::End));
+        let moves_forward = is_final || matches!(next, Next::Take(Step::Soak | Step::Pass));
         let lacks_agents = matches!(next, Next::Blocked(Obstacle::NoAgent | Obstacle::NoWorkingAgent));
-        let (stage, takers) = (self.census.stages.last().unwrap_or(&self.census.unstaged), &self.census.takers);
-        let ends = matches!(next, Next::Take(Step::Settle | Step::End));
-        let moves_on = ends || matches!(next, Next::Take(Step::Soak | Step::Pass));
-        if let Some(obstacle) = takers.obstacle(ends).filter(|_| moves_on) {
+        let lacks_healthy_agents =
+            matches!(next, Next::Blocked(Obstacle::NoWorkingAgent | Obstacle::Outnumbered | Obstacle::GateAtRisk));
+        let has_only_held_agents = lacks_agents && stage.present() == stage[Held];
+
+        if moves_forward && let Some(obstacle) = census.upgradable.obstacle(is_final) {
             return Next::Blocked(obstacle);
         }
         // The only canary of a stage with a selector cannot block the revision, and no other can take its place.
@@ -144,40 +158,44 @@ impl Planner<'_> {
         {
             return Next::Take(step);
         }
-        if takers.failed > 0 && lacks_agents && stage.present() == stage[Held] {
+        if has_only_held_agents && census.upgradable.failed > 0 {
             return Next::Blocked(Obstacle::DownloadFailed);
         }
-        let lacks_health =
-            matches!(next, Next::Blocked(Obstacle::NoWorkingAgent | Obstacle::Outnumbered | Obstacle::GateAtRisk));
-        if let Some(Outage { text, .. }) = self.outage.as_ref().filter(|_| lacks_health) {
-            // A restart leaves a small stage without a working agent for a moment, and that is no outage.
-            let restarting = self.census.reached().sum(&[Missing, Pending, Displaced]) + self.census.illnesses.starting;
-            let may_recover = restarting >= self.census.illnesses.agents();
-            let is_early = self.patience_ends_at().is_some_and(|at| self.now < at);
-            if !is_running || may_recover || is_early {
-                return Next::Blocked(Obstacle::Outage);
-            }
-            let reason = "Agents are unhealthy in a way that may be an outage, so the version is not blamed";
-            let reason = format!("{reason}: {}", text.lines().next().unwrap_or_default()).into();
-            return Next::Take(Step::Halt { gate: Gate::Unhealthy, agents: 0, reason, may_roll_back: false });
+        if lacks_healthy_agents && let Some(outage) = &self.health.outage {
+            return self.wait_for_end_of(outage);
         }
-        let has_selector = self.planned_stage().is_some_and(|planned| planned.selector().is_some());
-        let are_only_held_left =
-            ends || lacks_agents && stage.present() == stage[Held] && (stage[Held] > 0 || !has_selector);
-        match &self.census.held {
-            (count @ 1.., names) if are_only_held_left && is_running => {
-                Next::Take(Step::AskToRestart(held_reason(*count, names).into()))
-            }
-            _ => next,
+        // Held agents outside the stage are of no use to a stage with a selector.
+        let needs_held_agents = is_final || has_only_held_agents && (stage[Held] > 0 || !self.stage_has_selector());
+        if needs_held_agents && is_running && census.stuck_queues.agents > 0 {
+            return Next::Take(Step::AskToRestart(describe_stuck_queues(&census.stuck_queues).into()));
         }
+        next
+    }
+
+    /// Waits for an outage to end, and pauses the rollout if that takes too long.
+    fn wait_for_end_of(&self, outage: &Outage) -> Next {
+        let unhealthy = &self.census.unhealthy;
+        // A restart leaves a small stage without a working agent for a moment, and that is no outage.
+        let restarting = self.census.reached().sum(&[Missing, Pending, Displaced]) + unhealthy.starting;
+        let may_recover = restarting >= unhealthy.with_errors();
+        let is_early = self.outage_pauses_at().is_some_and(|at| self.now < at);
+        if self.rollout.state != RolloutState::Running || may_recover || is_early {
+            return Next::Blocked(Obstacle::Outage);
+        }
+        let error = outage.text.lines().next().unwrap_or_default();
+        let reason =
+            format!("Agents are unhealthy in a way that may be an outage, so the version is not blamed: {error}");
+        Next::Take(Step::Halt { gate: Gate::Unhealthy, agents: 0, reason: reason.into(), may_roll_back: false })
     }
 }
 
-fn held_reason(count: u32, names: &[Arc<str>]) -> String {
+fn describe_stuck_queues(stuck: &StuckQueues) -> String {
+    let mut names = stuck.names.clone();
+    let unnamed = (stuck.agents as usize).saturating_sub(names.len());
+    if unnamed > 0 {
+        names.push(format!("{unnamed} more").into());
+    }
     // A reason is cut at 512 bytes, so the names come last.
-    let more =
-        (count as usize).checked_sub(names.len()).filter(|more| *more > 0).map(|more| format!("{more} more").into());
-    let names: Vec<_> = names.iter().cloned().chain(more).collect();
     format!(
         "Only agents with a stuck queue in memory remain. Resuming restarts them, which discards that data unless their \
          backend is back. The flow shows where their data stops. They are {}.",

@@ -1,12 +1,15 @@
 //! Plans a rollout in a group of several teams.
 //!
-//! Each team is planned by itself, with its own agents as the control, so no team can alter the evidence of another. A
-//! step that would stop or pause the rollout only stops the team, until several teams agree. A step forward needs all
-//! teams that have agents in the stage, and a team that keeps the others waiting is stopped.
+//! Each team is planned by itself, with its own agents as the control, so no team can alter the evidence of another.
+//! The results are combined by three rules:
+//!
+//! - A step that would stop or pause the rollout only stops the team, until several teams agree.
+//! - A step forward needs all teams that have agents in the stage.
+//! - A team that keeps the others waiting for too long is stopped.
 
 use ampora_fleet::proposal::Step;
 use ampora_fleet::records::{
-    BlockedRevision, Gate, GateAction, NO_REASON, Obstacle, PauseCause, RolloutState, StageState, StoppedTeam,
+    BlockedRevision, Gate, GateAction, NO_REASON, Obstacle, RolloutState, StageState, StoppedTeam,
 };
 use ampora_fleet::state::limits::{FAILED_STEP, STOPPED_TEAMS_MAX};
 use ampora_flow::Verdict;
@@ -15,30 +18,35 @@ use ampora_time::{FleetTime, WallTime};
 use super::{Next, Now, Planner};
 use crate::data_gate::PATIENCE_MS;
 use crate::phase::{soaks_until, watched_until};
-use crate::standing::Standing::*;
+use crate::status::AgentStatus::Absent;
 
-/// The time after the end of a soak or of the watch at which a team that still holds the others back is stopped. It
-/// exceeds the patience of the gates, which give a better reason.
+/// How long a team may keep the others waiting after a stage or the rollout could have ended. It is longer than the
+/// waits of the gates, so that a gate, which gives a better reason, stops the team first.
 const WAIT_MS: u64 = 2 * PATIENCE_MS;
 
-/// After the end of a soak, canaries are replaced only in the first part of each period. Every step voids the readings
-/// of the data gate, so a team could otherwise keep the others from getting a verdict.
-const REPLACING_MS: (u64, u64) = (10_000, 60_000);
+/// After the end of a soak time, canaries are replaced only at the start of each such period. Every step invalidates the
+/// readings of the data gate, so a team could otherwise keep the others from getting a verdict.
+const REPLACEMENT_PERIOD_MS: u64 = 60_000;
+
+/// The part of each period in which canaries are replaced.
+const REPLACEMENT_WINDOW_MS: u64 = 10_000;
 
 /// The planners of the teams of one rollout.
-pub(super) struct Teams<'a> {
+pub(super) struct TeamPlanners<'a> {
+    /// The planner of the whole group.
     whole: &'a Planner<'a>,
-    /// The teams that were not returned.
+    /// The teams that were not rolled back.
     teams: Vec<Team<'a>>,
-    /// The fleet time from which the teams have had their turn.
-    since: FleetTime,
+    /// The fleet time from which the waits for slow teams are measured.
+    waiting_since: FleetTime,
 }
 
+/// One team, with the decisions that it would make if it were alone in the group.
 struct Team<'a> {
     planner: Planner<'a>,
-    /// The next step of the team by itself. It is idle once its offers have ended.
+    /// Its next step forward. A stopped team has none.
     next: Next,
-    /// The step that would stop or pause the rollout, unless the team has been stopped in that way.
+    /// The step that would stop or pause the rollout. For a stopped team, only a rollback counts.
     objection: Option<Step>,
 }
 
@@ -46,247 +54,288 @@ impl<'a> Team<'a> {
     fn new(planner: Planner<'a>) -> Self {
         let is_stopped = planner.census.stop().is_some();
         let next = if is_stopped { Next::Idle } else { planner.next() };
-        // The others may keep the soak time running, and an outage of this team must be named all the same.
-        let is_suspended = matches!(next, Next::Take(Step::Suspend));
-        let asked =
-            if is_suspended { planner.ask_operator(Next::Blocked(Obstacle::NoWorkingAgent)) } else { next.clone() };
-        let pause =
-            if let Next::Take(it @ (Step::Halt { .. } | Step::AskToRestart(_))) = asked { Some(it) } else { None };
+        // The other teams may keep the soak time running, so this team's stage may never be suspended. Its outage must
+        // be found all the same.
+        let after_suspension = if matches!(next, Next::Take(Step::Suspend)) {
+            planner.check_risks(Next::Blocked(Obstacle::NoWorkingAgent))
+        } else {
+            next.clone()
+        };
+        let pause = if let Next::Take(step @ (Step::Halt { .. } | Step::AskToRestart(_))) = after_suspension {
+            Some(step)
+        } else {
+            None
+        };
         let objection = planner.stops().chain(pause).find(|step| !is_stopped || planner.rolls_back(step));
         Self { planner, next, objection }
     }
 
-    /// Returns `true` if the team gets offers, and has members that did not run the release before.
-    fn has_work(&self) -> bool {
-        let census = self.planner.census;
-        census.stop().is_none() && census.reached().members() + census.waiting.members() > 0
+    fn is_stopped(&self) -> bool {
+        self.planner.census.stop().is_some()
     }
 
+    /// Returns `true` if the team gets offers, and has members that did not run the revision before.
+    fn has_work(&self) -> bool {
+        let census = self.planner.census;
+        !self.is_stopped() && census.reached().members() + census.waiting.members() > 0
+    }
+
+    /// Returns `true` if the team has the evidence that it needs at this point.
     fn is_ready(&self) -> bool {
         matches!(self.next, Next::Take(Step::Soak | Step::Pass | Step::End) | Next::Until(_))
     }
 
-    /// Returns `true` if the team lacks nothing but agents in the stage, and cannot get any.
+    /// Returns `true` if the others do not wait for the team: it was stopped, or it has no agents in the stage and cannot
+    /// get any.
     fn abstains(&self) -> bool {
         let census = self.planner.census;
-        let stage = census.stages.last().filter(|_| census.rollout.settled_at.is_none());
-        let stage = stage.copied().unwrap_or_else(|| census.reached());
+        let stage = if census.rollout.settled_at.is_none() { *census.current_stage() } else { census.reached() };
         let lacks_agents = matches!(
             self.next,
             Next::Idle | Next::Take(Step::Suspend) | Next::Blocked(Obstacle::NoAgent | Obstacle::NoWorkingAgent)
         );
-        let has_lost_them = stage.members() > stage[Absent] && census.coverage.connected() > 0;
-        census.stop().is_some() || lacks_agents && stage.present() == 0 && !has_lost_them
+        let has_lost_its_canaries = stage.members() > stage[Absent] && census.coverage.connected() > 0;
+        self.is_stopped() || lacks_agents && stage.present() == 0 && !has_lost_its_canaries
     }
 
+    /// Returns the step that ends the offers to this team. With `is_returned`, its agents are also rolled back.
     fn stop(&self, gate: Option<Gate>, reason: &str, is_returned: bool) -> Step {
-        let Planner { census, rollout, now: at, .. } = self.planner;
-        let (team, release) = (census.team.clone(), rollout.to.id);
-        Step::StopTeam(StoppedTeam { team, spec: release, gate, reason: reason.into(), is_returned, at, kept: None })
+        Step::StopTeam(StoppedTeam {
+            team: self.planner.census.team.clone(),
+            spec: self.planner.rollout.to.id,
+            gate,
+            reason: reason.into(),
+            is_returned,
+            at: self.planner.now,
+            kept: None,
+        })
+    }
+
+    /// Turns a step that would stop or pause the rollout into one that only stops this team.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the only other objection is to restarts")]
+    fn stop_instead_of(&self, objection: &Step) -> Step {
+        let rolls_back = self.planner.rolls_back(objection);
+        match objection {
+            Step::Stop { gate, agents } => self.stop(Some(*gate), &self.describe_failures(*gate, *agents), rolls_back),
+            Step::Halt { gate, reason, .. } => self.stop(Some(*gate), reason, rolls_back),
+            _ => self.stop(None, "a restart would discard a stuck queue on each agent that remains", rolls_back),
+        }
+    }
+
+    /// Words the team's failures like the reason of a blocked revision.
+    fn describe_failures(&self, gate: Gate, failures: u32) -> String {
+        let most_frequent = self.planner.census.failures.first();
+        let message = most_frequent.map_or(NO_REASON, |failure| &failure.message);
+        let blocked = BlockedRevision {
+            spec: self.planner.rollout.to.clone(),
+            twin: None,
+            gate,
+            message: message.into(),
+            failures,
+            since: WallTime::ZERO,
+            error_class: most_frequent.map(|failure| failure.error_class).unwrap_or_default(),
+        };
+        blocked.reason()
+    }
+
+    /// Ranks the team's verdict on the data, a worse one higher; `None` if it has no verdict that counts.
+    fn data_severity(&self) -> Option<u8> {
+        if self.is_stopped() {
+            return None;
+        }
+        let check = self.planner.data_gate.check()?;
+        Some(2 * u8::from(check.indicates_loss()) + u8::from(check.judgment.verdict != Verdict::Ok))
     }
 }
 
 impl Planner<'_> {
     /// Returns `true` if a step would roll the rollout back.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "no other step rolls back")]
     fn rolls_back(&self, step: &Step) -> bool {
-        let is_proven = match step {
-            Step::Stop { .. } => true,
-            Step::Halt { may_roll_back, .. } => *may_roll_back,
-            _ => false,
-        };
-        is_proven && self.rollout.on_gate() == GateAction::RollBack
-    }
-
-    /// Returns the gate and the reason of a step that would stop or pause the rollout.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the only other objection is to restarts")]
-    fn explain(&self, step: &Step) -> (Option<Gate>, String) {
-        match *step {
-            Step::Stop { gate, agents: failures } => {
-                let message = self.census.failures.first().map_or(NO_REASON, |failure| &failure.message);
-                let (release, message) = (self.rollout.to.clone(), message.into());
-                let error_class = self.census.failures.first().map(|failure| failure.error_class).unwrap_or_default();
-                (
-                    Some(gate),
-                    BlockedRevision {
-                        spec: release,
-                        twin: None,
-                        gate,
-                        message,
-                        failures,
-                        since: WallTime::ZERO,
-                        error_class,
-                    }
-                    .reason(),
-                )
-            }
-            Step::Halt { gate, ref reason, .. } => (Some(gate), reason.to_string()),
-            _ => (None, "a restart would discard a stuck queue on each agent that remains".to_owned()),
-        }
+        matches!(step, Step::Stop { .. } | Step::Halt { may_roll_back: true, .. })
+            && self.rollout.on_gate() == GateAction::RollBack
     }
 }
 
-impl<'a> Teams<'a> {
+impl<'a> TeamPlanners<'a> {
     /// Returns `None` unless the teams of the rollout are judged apart.
     pub(super) fn of(whole: &'a Planner<'a>, now: Now) -> Option<Self> {
-        let teams = whole.census.teams.iter().filter(|team| team.stop().is_none_or(|stop| !stop.is_returned));
-        let teams = teams.map(|census| Team::new(Planner::new(census, whole.rules, now))).collect();
-        let since = whole.rollout.offering_since.max(now.planning_since);
-        (!whole.census.teams.is_empty()).then_some(Self { whole, teams, since })
+        if whole.census.teams.is_empty() {
+            return None;
+        }
+        let censuses = whole.census.teams.iter().filter(|team| team.stop().is_none_or(|stop| !stop.is_returned));
+        let teams = censuses.map(|census| Team::new(Planner::new(census, whole.rules, now))).collect();
+        Some(Self { whole, teams, waiting_since: whole.rollout.offering_since.max(now.planning_since) })
     }
 
     /// Returns the fleet times at which a step may become due.
-    pub(super) fn checks(&self) -> impl Iterator<Item = Option<FleetTime>> {
-        let limits = [Some(self.soaks_anyway_at()), self.ends_at(), self.ends_at().map(|at| at + WAIT_MS)];
-        self.teams.iter().flat_map(|team| team.planner.checks()).chain(limits)
-    }
-
-    /// Returns the planner whose verdict on the data is shown: that of the team which objects, or the least favorable.
-    pub(super) fn gravest(&self) -> &Planner<'a> {
-        let gravity = |team: &&Team<'a>| {
-            let check = team.planner.data_gate.check().filter(|_| team.planner.census.stop().is_none());
-            check.map(|check| (check.indicates_loss(), check.judgment.verdict != Verdict::Ok))
-        };
-        let judged = self.teams.iter().filter(|team| gravity(team).is_some());
-        self.objector().or_else(|| judged.max_by_key(gravity)).map_or(self.whole, |team| &team.planner)
-    }
-
-    fn objector(&self) -> Option<&Team<'a>> {
-        self.teams.iter().find(|team| team.objection.is_some())
-    }
-
-    /// Returns the step that stops a team or the rollout, or that records failures.
-    pub(super) fn urgent(&self) -> Option<Step> {
-        if let Some((team, step)) = self.objector().and_then(|team| Some((team, team.objection.as_ref()?))) {
-            let (is_returned, (gate, reason)) = (team.planner.rolls_back(step), team.planner.explain(step));
-            let is_for_all = self.speaks_for_all(team, is_returned);
-            return Some(if is_for_all { step.clone() } else { team.stop(gate, &reason, is_returned) });
+    pub(super) fn check_times(&self) -> Vec<FleetTime> {
+        let mut times: Vec<_> = self.teams.iter().flat_map(|team| team.planner.check_times()).collect();
+        times.push(self.soaks_anyway_at());
+        if let Some(at) = self.could_end_at() {
+            times.extend([at, at + WAIT_MS]);
         }
-        if let Some(step) = self.teams.iter().find_map(|team| team.planner.data_gate.reverts.step()) {
-            return Some(step);
-        }
-        let due = self.teams.iter().map(|team| &team.planner.due).filter(|due| !due.is_empty());
-        let share = (FAILED_STEP / due.clone().count().max(1)).max(1);
-        let due: Vec<_> = due.flat_map(|due| due.iter().take(share)).take(FAILED_STEP).copied().collect();
-        (!due.is_empty()).then_some(Step::MarkFailed(due))
+        times
     }
 
-    /// Returns `true` if enough teams agree with one that objects, or if no other team has anything to lose. Only
-    /// returned teams agree with one that `is_returned`.
-    fn speaks_for_all(&self, team: &Team<'a>, is_returned: bool) -> bool {
+    /// Returns the planner whose verdict on the data is shown: that of a team which objects, or else the one with the
+    /// worst verdict.
+    pub(super) fn with_worst_data(&self) -> &Planner<'a> {
+        let objecting = self.teams.iter().find(|team| team.objection.is_some());
+        let judged = self.teams.iter().filter(|team| team.data_severity().is_some());
+        objecting.or_else(|| judged.max_by_key(|team| team.data_severity())).map_or(self.whole, |team| &team.planner)
+    }
+
+    /// Returns the step that stops a team or the rollout, or that concerns single agents.
+    pub(super) fn urgent_step(&self) -> Option<Step> {
+        for team in &self.teams {
+            if let Some(objection) = &team.objection {
+                let stops_all = self.may_stop_all(team, team.planner.rolls_back(objection));
+                return Some(if stops_all { objection.clone() } else { team.stop_instead_of(objection) });
+            }
+        }
+        self.teams.iter().find_map(|team| team.planner.data_gate.reverts.step()).or_else(|| self.mark_failed())
+    }
+
+    /// Returns the step that marks agents as failed. Each team gets an equal share of it.
+    fn mark_failed(&self) -> Option<Step> {
+        let failing = self.teams.iter().map(|team| &team.planner.health.failing).filter(|agents| !agents.is_empty());
+        let share = (FAILED_STEP / failing.clone().count().max(1)).max(1);
+        let agents: Vec<_> = failing.flat_map(|agents| agents.iter().take(share)).take(FAILED_STEP).copied().collect();
+        (!agents.is_empty()).then_some(Step::MarkFailed(agents))
+    }
+
+    /// Returns `true` if the objection of a team applies to the whole rollout: enough teams were stopped before it, or
+    /// no other team has anything to lose. For an objection that `rolls_back`, only teams that were rolled back count.
+    fn may_stop_all(&self, team: &Team<'a>, rolls_back: bool) -> bool {
         let rollout = self.whole.rollout;
-        let stopped = || rollout.teams_left_out().filter(|it| it.team != team.planner.census.team);
-        let votes = stopped().filter(|it| it.at >= rollout.counted_since && (it.is_returned || !is_returned)).count();
+        let stopped = || rollout.teams_left_out().filter(|stop| stop.team != team.planner.census.team);
+        let agreeing = stopped().filter(|stop| stop.at >= rollout.counted_since && (stop.is_returned || !rolls_back));
+        let teams_needed = (self.whole.rules.block_after_failures as usize).max(2);
         let mut others = self.teams.iter().filter(|other| !std::ptr::eq(*other, team));
-        votes + 1 >= (self.whole.rules.block_after_failures as usize).max(2)
+        agreeing.count() + 1 >= teams_needed
             || stopped().count() >= STOPPED_TEAMS_MAX
-            || others.all(|other| !is_returned && !other.has_work())
+            || others.all(|other| !rolls_back && !other.has_work())
     }
 
-    /// Returns the fleet time from which the soak time passes although teams are not ready.
+    /// Returns the fleet time from which the soak time counts although some teams are not ready.
     fn soaks_anyway_at(&self) -> FleetTime {
-        self.since + PATIENCE_MS + self.whole.rollout.stages.last().map_or(0, |stage| stage.soaked_ms)
+        self.waiting_since + PATIENCE_MS + self.whole.rollout.stages.last().map_or(0, |stage| stage.soaked_ms)
     }
 
-    /// Returns the fleet time at which the soak time or the watch ends.
-    fn ends_at(&self) -> Option<FleetTime> {
-        let Planner { rollout, rules, .. } = *self.whole;
-        watched_until(rollout, rules).or_else(|| soaks_until(rollout)).map(|at| at.max(self.since))
+    /// Returns the fleet time at which the stage, or the rollout of a settled revision, could end if all teams were ready.
+    fn could_end_at(&self) -> Option<FleetTime> {
+        let rollout = self.whole.rollout;
+        watched_until(rollout, self.whole.rules).or_else(|| soaks_until(rollout)).map(|at| at.max(self.waiting_since))
     }
 
-    /// Returns the step forward on which the teams agree.
-    pub(super) fn advance(&self) -> Next {
-        let Planner { rollout, now, .. } = *self.whole;
+    /// Returns the time that has passed since [`Self::could_end_at`].
+    fn overdue_ms(&self) -> u64 {
+        self.could_end_at().map_or(0, |at| self.whole.now.ms_since(at))
+    }
+
+    /// Iterates over the teams that must agree on a step forward.
+    fn voters(&self) -> impl Iterator<Item = &Team<'a>> {
+        self.teams.iter().filter(|team| !team.abstains())
+    }
+
+    /// Returns what the rollout does next if no step is urgent.
+    pub(super) fn next(&self) -> Next {
+        let rollout = self.whole.rollout;
         if !rollout.is_active() {
-            return Next::Idle;
-        } else if rollout.pause_cause == Some(PauseCause::StuckQueues) && self.whole.census.held.0 == 0 {
-            return Next::Take(Step::Continue);
-        } else if self.teams.iter().all(|team| team.planner.census.stop().is_some()) {
-            return self.pause_without_teams();
+            Next::Idle
+        } else if self.whole.have_queues_recovered() {
+            Next::Take(Step::Continue)
+        } else if self.teams.iter().all(Team::is_stopped) {
+            self.pause_without_teams()
         } else if rollout.settled_at.is_none() && rollout.is_between_stages() {
-            return self.open_stage();
+            self.open_stage()
+        } else if let Some(slow_team) = self.voters().find(|team| !team.is_ready()) {
+            self.wait_for(slow_team)
+        } else {
+            let first = self.voters().next().or_else(|| self.teams.iter().find(|team| !team.is_stopped()));
+            first.map_or(Next::Idle, |team| team.next.clone())
         }
-        let voters = || self.teams.iter().filter(|team| !team.abstains());
-        let ready = voters().find(|team| team.is_ready());
-        let mut laggards = voters().filter(|team| !team.is_ready());
-        let Some(laggard) = laggards.clone().next() else {
-            let first = ready.or_else(|| self.teams.iter().find(|team| team.planner.census.stop().is_none()));
-            return first.map_or(Next::Idle, |team| team.next.clone());
-        };
-        let overdue_ms = self.ends_at().map_or(0, |at| now.ms_since(at));
-        let is_awaited = rollout.may_offer() && voters().any(|team| team.is_ready() && team.has_work());
-        if let Some(late) = laggards.find(|team| !team.planner.data_gate.awaits_reading())
-            && is_awaited
-            && overdue_ms >= WAIT_MS
-            && rollout.teams_left_out().count() < STOPPED_TEAMS_MAX
-        {
-            let reason = "they did not show in time that the version works, while another team waited";
-            return Next::Take(late.stop(None, reason, false));
+    }
+
+    /// Returns what the rollout does while a team is not ready.
+    fn wait_for(&self, slow_team: &Team<'a>) -> Next {
+        let rollout = self.whole.rollout;
+        let now = self.whole.now;
+        if let Some(step) = self.stop_overdue_team() {
+            return Next::Take(step);
         }
         let soaking_since = rollout.stages.last().and_then(|stage| match stage.state {
             StageState::Soaking { since } => Some(since),
             StageState::Running | StageState::Waiting | StageState::Closed { .. } => None,
         });
-        let soaks_anyway = ready.is_some() && soaking_since.unwrap_or(now) >= self.soaks_anyway_at();
+        let soaks_anyway = self.voters().any(Team::is_ready) && soaking_since.unwrap_or(now) >= self.soaks_anyway_at();
         if soaks_anyway && soaking_since.is_none() && rollout.settled_at.is_none() {
             return Next::Take(Step::Soak);
         }
-        if let Some(step) = self.replace() {
-            let into_period = overdue_ms % REPLACING_MS.1;
-            let is_due = into_period < REPLACING_MS.0;
-            return if is_due { Next::Take(step) } else { Next::Until(now + (REPLACING_MS.1 - into_period)) };
+        if let Some(step) = self.replace_canaries() {
+            let elapsed_ms = self.overdue_ms() % REPLACEMENT_PERIOD_MS;
+            let next_period_at = now + (REPLACEMENT_PERIOD_MS - elapsed_ms);
+            return if elapsed_ms < REPLACEMENT_WINDOW_MS { Next::Take(step) } else { Next::Until(next_period_at) };
         }
-        if !soaks_anyway && voters().any(|team| matches!(team.next, Next::Take(Step::Suspend))) {
+        if !soaks_anyway && self.voters().any(|team| matches!(team.next, Next::Take(Step::Suspend))) {
             return Next::Take(Step::Suspend);
         }
-        if matches!(laggard.next, Next::Take(_)) {
+        if matches!(slow_team.next, Next::Take(_)) {
             Next::Blocked(Obstacle::NoWorkingAgent)
         } else {
-            laggard.next.clone()
+            slow_team.next.clone()
         }
     }
 
-    /// Leaves a rollout to an operator once it is stopped for all teams, although not all of them were returned.
+    /// Returns the step that stops a team which has kept another one waiting for too long.
+    fn stop_overdue_team(&self) -> Option<Step> {
+        let rollout = self.whole.rollout;
+        // A team whose reading is missing waits for the task, which is not its fault.
+        let slow_team = self.voters().find(|team| !team.is_ready() && !team.planner.data_gate.awaits_reading())?;
+        let is_another_waiting = rollout.may_offer() && self.voters().any(|team| team.is_ready() && team.has_work());
+        let has_room = rollout.teams_left_out().count() < STOPPED_TEAMS_MAX;
+        let reason = "they did not show in time that the version works, while another team waited";
+        (is_another_waiting && has_room && self.overdue_ms() >= WAIT_MS).then(|| slow_team.stop(None, reason, false))
+    }
+
+    /// Leaves a rollout to an operator once it is stopped for all teams, although not all of them were rolled back.
     fn pause_without_teams(&self) -> Next {
         let rollout = self.whole.rollout;
         if rollout.state != RolloutState::Running {
             return Next::Idle;
         }
-        let gate = rollout.teams_left_out().find_map(|it| it.gate).unwrap_or(Gate::Failed);
+        let gate = rollout.teams_left_out().find_map(|stop| stop.gate).unwrap_or(Gate::Failed);
         let reason = "The version is stopped for every team".into();
         Next::Take(Step::Halt { gate, agents: 0, reason, may_roll_back: false })
     }
 
-    /// Combines the canaries that teams replace with those that the others keep.
-    fn replace(&self) -> Option<Step> {
-        let replaced = |team: &Team<'a>| match &team.next {
-            Next::Take(Step::Replace(named)) => Some(named.clone()),
-            Next::Take(_) | Next::Until(_) | Next::Blocked(_) | Next::Idle => None,
-        };
-        let named = self.teams.iter().flat_map(|team| {
+    /// Combines the new canaries of the teams that replace some with the canaries that the other teams keep.
+    fn replace_canaries(&self) -> Option<Step> {
+        let mut named = Vec::new();
+        let mut has_changes = false;
+        for team in &self.teams {
             let census = team.planner.census;
-            let named = replaced(team).unwrap_or_else(|| census.named.iter().map(|(uid, _)| *uid).collect());
-            named.into_iter().take(census.named_max)
-        });
-        self.teams.iter().any(|team| replaced(team).is_some()).then(|| Step::Replace(named.collect()))
+            if let Next::Take(Step::Replace(agents)) = &team.next {
+                has_changes = true;
+                named.extend(agents.iter().copied().take(census.named_max));
+            } else {
+                named.extend(census.named.iter().map(|agent| agent.uid).take(census.named_max));
+            }
+        }
+        has_changes.then_some(Step::Replace(named))
     }
 
-    /// Opens the next stage if any team needs one, and settles the release otherwise.
+    /// Opens the next stage if any team needs one, and settles the revision otherwise.
     fn open_stage(&self) -> Next {
-        let wants = |is_wanted: fn(&Step) -> bool| {
-            self.teams.iter().any(|team| matches!(&team.next, Next::Take(step) if is_wanted(step)))
-        };
         let rollout = self.whole.rollout;
+        let needs_stage = self.teams.iter().any(|team| matches!(team.next, Next::Take(Step::Open { .. })));
+        let may_settle = self.teams.iter().any(|team| matches!(team.next, Next::Take(Step::Settle)));
         let has_covered_all = rollout.stages.last().is_some_and(|stage| stage.threshold == u64::MAX);
         if self.whole.census.survey().is_none() {
             Next::Idle
-        } else if wants(|step| matches!(step, Step::Open { .. })) {
-            if has_covered_all && rollout.staged_plan().is_none() {
-                Next::Take(Step::Settle)
-            } else {
-                self.whole.open_stage()
-            }
-        } else if wants(|step| *step == Step::Settle) {
+        } else if needs_stage && (!has_covered_all || rollout.staged_plan().is_some()) {
+            self.whole.open_stage()
+        } else if needs_stage || may_settle {
             Next::Take(Step::Settle)
         } else if rollout.may_offer() {
             Next::Blocked(Obstacle::NoAgent)

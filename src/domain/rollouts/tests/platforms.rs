@@ -91,7 +91,7 @@ fn the_past_is_only_as_long_as_the_retention_of_the_members() {
             let server_labels = vec![(FORGET_AFTER_LABEL.into(), seconds.into())];
             let agent = agent.with_server_labels(server_labels);
             let attempt = agent.attempt().filter(|attempt| attempt.offered_at >= rollout.counted_since);
-            departures.add(&world.fleet, rollout, (&agent, attempt), now);
+            departures.add(&world.fleet, rollout, &agent, attempt, now);
         }
         departures.judge(rollout, now).answer
     };

@@ -6,7 +6,7 @@ use super::agent::Files;
 use super::*;
 use crate::census::Censuses;
 use crate::planner::{self, Now};
-use crate::standing::Standing;
+use crate::status::AgentStatus;
 
 /// Returns the version that the fleet wants an agent to run.
 fn desired(world: &World, agent: usize) -> Option<u8> {
@@ -282,8 +282,8 @@ fn a_huge_rollback_waits_longer_for_its_agents() {
     let began = world.rollout("prod").changed_at_fleet;
     for (agents, limit_ms) in [(10, 300_000), (200_000, 600_000)] {
         let mut census = Censuses::new(&world.fleet, began, Default::default(), &[].into()).finish().next().unwrap();
-        (0..agents).for_each(|_| census.unstaged.add(Standing::Works, None, true));
-        census.returns.pending = 1;
+        (0..agents).for_each(|_| census.unstaged.add(AgentStatus::Works, None, true));
+        census.rollback.pending = 1;
         let step_after = |ms: u64| {
             let now = Now { fleet_time: began + ms, wall_time: None, planning_since: began };
             planner::plan(&census, world.fleet.rollout_rules(), now).rollout_move.and_then(|it| it.step)

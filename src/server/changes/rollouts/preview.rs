@@ -57,7 +57,7 @@ pub(crate) async fn agents_by_stage(fleet: &Fleet, record: &Rollout) -> Vec<Vec<
     })
     .await;
     coverage.divide_among_teams();
-    stages.iter().enumerate().map(|(index, stage)| coverage.open(index, stage).1).collect()
+    stages.iter().enumerate().map(|(index, stage)| coverage.open(index, stage).added).collect()
 }
 
 fn stage_preview(fleet: &Fleet, stage: &Stage, mut added_agents: Vec<UncoveredAgent>) -> StagePreview {

@@ -8,25 +8,23 @@ use ampora_fleet::state::limits::{FREQUENT_REPORTERS_MAX, STAGE_NAMED_MAX};
 use ampora_ids::InstanceUid;
 
 use super::{Next, Planner};
-use crate::coverage::{share_of_range, tighten};
+use crate::coverage::{StageMembers, share_of_range, tighten};
 use crate::kinds::{Chooser, Survey};
-use crate::standing::Standing::Works;
+use crate::status::AgentStatus::Works;
 
 /// The number of the busiest agents that export their own metrics often. They hold much of a group's data.
 const BUSIEST_REPORTERS: usize = 32;
-
-/// The fewest agents in the first stage of slow start, each with the size of the group from which it applies. From two
-/// agents on, one cannot pass the stage alone. From three on, one cannot stop it by reporting a failure.
-const FIRST_STAGE_SIZES: [(u32, usize); 3] = [(20, 3), (4, 2), (0, 1)];
 
 /// The share of a group's traffic at which the first stage stops adding kinds. The others lead the next stage.
 const FIRST_STAGE_TRAFFIC_PERCENT: u64 = 20;
 
 /// The agents that a stage adds.
 struct NewStage {
+    /// The stage covers the agents whose placement is below this value.
     threshold: u64,
+    /// The further agents that it covers.
     named: Vec<InstanceUid>,
-    /// The number of those that are connected.
+    /// The number of all added agents that are connected.
     size: u32,
 }
 
@@ -58,7 +56,7 @@ impl Planner<'_> {
         if census.coverage.is_empty() && census.unchanged.members() == 0 {
             return Next::Blocked(Obstacle::NoAgent);
         }
-        let (threshold, mut added) = census.coverage.clone().open(index, stage);
+        let StageMembers { threshold, mut added } = census.coverage.clone().open(index, stage);
         let size = added.iter().map(|agent| u32::from(agent.is_connected)).sum();
         let (threshold, named) =
             stage.percent().map(|percent| tighten(percent, threshold, &mut added)).unwrap_or_default();
@@ -80,12 +78,17 @@ impl Planner<'_> {
         let members = reached + remaining;
         let tenth = members.div_ceil(10);
         let half = members / 2;
-        let stage = match census.stages.len() {
-            0 => self.first_stage(members, survey),
-            // A stage that would not even double the agents is not worth its time.
-            1 if tenth >= 2 * reached && tenth > reached => self.later_stage(tenth - reached, 10, survey),
-            1 | 2 if remaining > half => self.later_stage(remaining - half, 50, survey),
-            _ => NewStage { threshold: u64::MAX, named: Vec::new(), size: remaining },
+        let opened = census.stages.len();
+        // A stage of a tenth that would not even double the agents is not worth its time.
+        let is_tenth_worthwhile = tenth >= 2 * reached && tenth > reached;
+        let stage = if opened == 0 {
+            self.first_stage(members, survey)
+        } else if opened == 1 && is_tenth_worthwhile {
+            self.later_stage(tenth - reached, 10, survey)
+        } else if opened <= 2 && remaining > half {
+            self.later_stage(remaining - half, 50, survey)
+        } else {
+            NewStage { threshold: u64::MAX, named: Vec::new(), size: remaining }
         };
         self.open(stage, std::iter::empty(), survey)
     }
@@ -93,7 +96,7 @@ impl Planner<'_> {
     /// Names the first agents. A threshold would also cover any number of agents that connect later.
     fn first_stage(&self, members: u32, survey: &Survey) -> NewStage {
         let count_max = (members as usize / 2).clamp(1, STAGE_NAMED_MAX);
-        let count_min = FIRST_STAGE_SIZES.iter().find(|(from, _)| members >= *from).map_or(1, |(_, count)| *count);
+        let count_min = first_stage_size_min(members);
         let mut candidates = self.census.coverage.candidates();
         let chooser = Chooser::new(survey, &[]);
         chooser.sort(&mut candidates);
@@ -111,7 +114,8 @@ impl Planner<'_> {
             let threshold = share_of_range(percent);
             let named = NewStage::of_named(coverage.one_of_each_team(threshold));
             return NewStage { threshold, size: named.size + coverage.connected_below(threshold), ..named };
-        } else if count as usize > STAGE_NAMED_MAX {
+        }
+        if count as usize > STAGE_NAMED_MAX {
             return NewStage { threshold: coverage.threshold_for_connected(count), named: Vec::new(), size: count };
         }
         let mut candidates = coverage.candidates();
@@ -119,7 +123,7 @@ impl Planner<'_> {
         chooser.sort(&mut candidates);
         let mut named = chooser.cover(&candidates, 0..=count as usize, 100);
         // The others are taken by chance, so that busy agents get the revision while there is still a control.
-        fill_up(&mut named, count as usize, coverage.pick(count, |_| true));
+        fill_up(&mut named, count as usize, coverage.pick(count as usize, |_| true));
         NewStage::of_named(named)
     }
 
@@ -138,12 +142,23 @@ impl Planner<'_> {
     }
 }
 
+/// Returns the fewest agents in the first stage of slow start, for a group of this size. Among two agents, one cannot
+/// pass the stage alone. Among three, one cannot stop it by reporting a failure.
+fn first_stage_size_min(members: u32) -> usize {
+    match members {
+        0..4 => 1,
+        4..20 => 2,
+        20.. => 3,
+    }
+}
+
 /// Adds candidates to `agents` until it has `count` different ones.
 fn fill_up(agents: &mut Vec<InstanceUid>, count: usize, candidates: impl IntoIterator<Item = InstanceUid>) {
     for uid in candidates {
         if agents.len() >= count {
             return;
-        } else if !agents.contains(&uid) {
+        }
+        if !agents.contains(&uid) {
             agents.push(uid);
         }
     }

@@ -1,0 +1,69 @@
+//! Follows the upgrade of collectors, if the revision of a rollout has a collector.
+//!
+//! Only agents with `ampora-supervisor` are *upgradable*. The others keep their own collector, so they cannot show
+//! whether the new one works.
+
+use ampora_fleet::records::{AgentRecord, Obstacle, Rollout};
+
+use crate::status::AgentStatus;
+
+/// The counts of the upgradable members of a group.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct UpgradableAgents {
+    /// Whether the collector is new, and any member is upgradable, even one that is away or whose platform has no file.
+    needs_evidence: bool,
+    /// The members that are not gone, and for whose platform the package has a file.
+    present: u32,
+    /// The present ones that have failed to store the file.
+    pub(crate) failed: u32,
+    /// The other present ones that a stage covers.
+    reached: u32,
+    /// The present ones that work with the revision.
+    working: u32,
+}
+
+impl UpgradableAgents {
+    /// Counts a member. Returns `true` if it has yet to switch to the collector.
+    pub(crate) fn add(
+        &mut self,
+        rollout: &Rollout,
+        agent: &AgentRecord,
+        status: AgentStatus,
+        is_covered: bool,
+    ) -> bool {
+        if rollout.to.collector().is_none() || agent.package_platform().is_none() || agent.has_left() {
+            return false;
+        }
+        self.needs_evidence = rollout.changes_collector() && !rollout.is_group_rollback;
+        if agent.package_in(&rollout.to).is_none() || AgentStatus::GONE.contains(&status) {
+            return false;
+        }
+        let has_failed = agent.download_error(&rollout.to).is_some();
+        self.present += 1;
+        self.failed += u32::from(has_failed);
+        self.reached += u32::from(is_covered && !has_failed);
+        self.working += u32::from(status == AgentStatus::Works);
+        status == AgentStatus::Unsent && (rollout.changes_collector() || agent.missing_package(&rollout.to).is_some())
+    }
+
+    /// Returns `true` if the stages so far have no member that could try the new collector.
+    pub(crate) fn lacks_canary(&self) -> bool {
+        self.is_untried() && self.reached == 0
+    }
+
+    /// Returns `true` if the revision has a new collector, and no agent works with it yet.
+    pub(crate) fn is_untried(&self) -> bool {
+        self.needs_evidence && self.working == 0
+    }
+
+    /// Returns the reason why the rollout must not take a step forward. `is_final` says whether that step would settle
+    /// the revision or end the rollout.
+    pub(crate) fn obstacle(&self, is_final: bool) -> Option<Obstacle> {
+        let have_all_failed = self.failed > 0 && self.failed == self.present;
+        let have_many_failed = self.failed.saturating_mul(10) > self.present;
+        if have_all_failed || is_final && have_many_failed {
+            return Some(Obstacle::DownloadFailed);
+        }
+        self.is_untried().then_some(Obstacle::CollectorUntried)
+    }
+}
