@@ -107,7 +107,7 @@ fn evidence() -> Value {
     });
     let past = json!({
         "components": [{"kind": "Receiver", "signal": "logs", "id": "r", "items": 3, "active": true, "steady": false}],
-        "suffered": per_signal(|n| json!(n == 1)), "per_minute": per_signal(outcomes),
+        "had_loss": per_signal(|n| json!(n == 1)), "per_minute": per_signal(outcomes),
         "is_even": per_signal(|n| json!(n == 2)), "is_brief": true,
     });
     let process = json!({

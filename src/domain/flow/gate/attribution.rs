@@ -16,7 +16,7 @@ const GAIN_FACTOR: f64 = 1.05;
 
 /// Returns the verdict on each canary.
 pub(super) fn judge_agents(comparison: &Comparison<'_>, observations: &[Observation]) -> Vec<AgentVerdict> {
-    let attribution = Attribution { comparison, observations, control: Control(comparison.control) };
+    let attribution = Attribution { comparison, observations, control: Control::new(comparison.control) };
     attribution.canaries().map(|(canary, observation)| attribution.judge(canary, observation)).collect()
 }
 
@@ -50,7 +50,7 @@ impl Attribution<'_> {
         let findings = match observation {
             Observation::Exported(findings) => findings,
             Observation::Awaited => return AgentVerdict::Waiting,
-            Observation::Stopped | Observation::Mute => return AgentVerdict::NoEvidence,
+            Observation::Stopped | Observation::NeverReported => return AgentVerdict::NoEvidence,
         };
         if findings.iter().all(|(_, finding)| *finding == Finding::Quiet) {
             // Without a past, a dry source shows only after all intervals.
@@ -86,8 +86,8 @@ impl Attribution<'_> {
         let is_minority = u64::from(affected.signs) * 2 < affected.exposure;
         let delivering_control = u32::try_from(control.exposure).unwrap_or(u32::MAX) - control.signs;
         let has_outage_ended =
-            delivering_control > 0 && self.control.mostly(|agent| agent.suffered_before(loss.signal));
-        if !loss.cause.may_be_intended() && evidence.suffered_before(loss.signal) && !has_outage_ended {
+            delivering_control > 0 && self.control.mostly(|agent| agent.had_loss_before(loss.signal));
+        if !loss.cause.may_be_intended() && evidence.had_loss_before(loss.signal) && !has_outage_ended {
             return AgentVerdict::Excused(loss.clone());
         }
 
@@ -97,8 +97,8 @@ impl Attribution<'_> {
         } else {
             !is_source && self.is_shared_with_control(affected, control)
         };
-        // An exporter that has worked and then stops or slows down has most likely lost its backend, and a restart would discard
-        // its queue. It gets the time for which it retries.
+        // An exporter that has worked and then stops or slows down has most likely lost its backend, and a restart would
+        // discard its queue. So the gate waits for as long as the exporter retries.
         let is_doubtful = !is_confirmed || is_interrupted;
         let is_overdue = self.comparison.is_doubt_overdue;
         if is_overdue && is_minority && (is_outage || !is_confirmed) {

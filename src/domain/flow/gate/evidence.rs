@@ -1,16 +1,15 @@
 //! The facts about one agent that its owner gives to the data gate.
 
-use std::{ops::Range, sync::Arc};
-
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
+use super::past::Past;
 use crate::{
     export::Kind,
     hour::MINUTE_MS,
     loss::{Cause, Loss, SUFFERING_PERCENT},
-    process::{Component, INTERVALS, Process},
-    signal::{Counts, PerSignal, Signal},
+    process::{Component, Process},
+    signal::{Counts, Signal},
 };
 
 /// The time between exports, unless the operator has changed it.
@@ -19,10 +18,6 @@ pub(crate) const DEFAULT_INTERVAL_MS: u64 = 60_000;
 pub const FREQUENT_INTERVAL_MS: u64 = 10_000;
 /// Fewer items in an interval are no evidence.
 pub(super) const MIN_ITEMS: u64 = 10;
-/// An agent was idle if it counted nothing in these intervals, the last eight.
-const RECENT: u32 = 0xff;
-/// This many busy intervals show steady traffic. As many again excuse each interval of a lull.
-const STEADY_INTERVALS: u32 = 5;
 
 /// Returns the time without an export after which an agent has stopped reporting.
 pub(crate) const fn overdue_ms(interval_ms: u64) -> u64 {
@@ -107,6 +102,7 @@ impl Evidence {
         self.past.as_ref().map(|past| past.per_minute[signal]).unwrap_or_default()
     }
 
+    /// Returns `true` if the past is unknown, or too short to show the agent's usual traffic.
     pub(super) fn lacks_past(&self) -> bool {
         self.past.as_ref().is_none_or(|past| past.is_brief)
     }
@@ -116,15 +112,17 @@ impl Evidence {
         self.lacks_past() || Signal::ALL.into_iter().any(|signal| self.past_per_minute(signal).traffic() >= MIN_ITEMS)
     }
 
-    pub(super) fn suffered_before(&self, signal: Signal) -> bool {
-        self.past.as_ref().is_some_and(|past| past.suffered[signal])
+    /// Returns `true` if the agent was losing the signal just before the offer.
+    pub(super) fn had_loss_before(&self, signal: Signal) -> bool {
+        self.past.as_ref().is_some_and(|past| past.had_loss[signal])
     }
 
     /// Returns the exporter at which items are lost, if the loss is one of delivery.
     fn losing_exporter(&self, loss: &Loss) -> Option<&Component> {
-        let id =
-            loss.component.as_ref().filter(|_| matches!(loss.cause, Cause::Failing | Cause::Stuck | Cause::Backlog))?;
-        self.process.find(Kind::Exporter, loss.signal, id)
+        if !matches!(loss.cause, Cause::Failing | Cause::Stuck | Cause::Backlog) {
+            return None;
+        }
+        self.process.find(Kind::Exporter, loss.signal, loss.component.as_ref()?)
     }
 
     /// Returns `true` if the exporter of a loss has worked in this process, so that its backend is the likelier cause:
@@ -141,12 +139,12 @@ impl Evidence {
     /// Returns `true` if a receiver that was dry got at least half of its past items before the latest export.
     pub(super) fn has_source_returned(&self, loss: &Loss) -> bool {
         let has_returned = || {
-            let id = loss.component.as_ref().filter(|_| loss.cause.source() == Some(Kind::Receiver))?;
+            let id = loss.component.as_ref()?;
             let past = self.past.as_ref()?;
             let expected = past.expected(past.find(Kind::Receiver, loss.signal, id)?, self.process.lengths_ms[0]);
             Some(f64::from(self.process.find(Kind::Receiver, loss.signal, id)?.steps[0].passed) * 2.0 >= expected)
         };
-        has_returned().unwrap_or(false)
+        loss.cause.source() == Some(Kind::Receiver) && has_returned().unwrap_or(false)
     }
 
     /// Returns the items per minute that the agent accepted before other agents could hand senders over to it; `None` if
@@ -161,10 +159,12 @@ impl Evidence {
         self.past.as_ref().filter(|past| past.is_even[signal]).map(|past| past.per_minute[signal].accepted)
     }
 
+    /// Returns `true` if the agent has exported recently, so that its next export is not overdue.
     pub(super) fn is_fresh(&self) -> bool {
         self.age_ms.is_some_and(|age_ms| age_ms < overdue_ms(self.interval_ms))
     }
 
+    /// Returns `true` if a recent gap between exports was more than half as long again as the usual interval.
     pub(super) fn has_missed_an_export(&self) -> bool {
         let lengths_ms = &self.process.lengths_ms[..self.process.intervals()];
         lengths_ms.iter().chain(&self.age_ms).any(|gap_ms| gap_ms / 3 > self.interval_ms / 2)
@@ -206,137 +206,8 @@ fn lasted_in(process: &Process, loss: &Loss) -> u64 {
         Cause::Failing | Cause::Refusing => process.loss(loss.signal, 2, SUFFERING_PERCENT).is_some(),
         Cause::Stuck => process.of(Kind::Exporter, loss.signal).any(is_silent),
         Cause::Backlog => true,
-        // No outage of a backend looks like these under irregular traffic.
+        // An outage of a backend cannot cause these losses, so it does not matter when the control has delivered.
         Cause::Filtered | Cause::Missing | Cause::Silent | Cause::Fallen | Cause::Unmade => return u64::MAX,
     };
     process.lengths_ms[..=usize::from(in_all_intervals)].iter().fold(0, |sum, ms| sum.saturating_add(*ms))
-}
-
-/// The summary of a process that ran before the offer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Past {
-    pub(crate) components: Box<[PastComponent]>,
-    /// Whether the signal was being lost at the end.
-    pub(super) suffered: PerSignal<bool>,
-    /// The items per minute in the time that the components count.
-    pub(super) per_minute: PerSignal<Counts>,
-    /// Whether the signal had about the same traffic in each of the last intervals.
-    is_even: PerSignal<bool>,
-    /// Whether the owner saw too few intervals to tell steady traffic from a burst.
-    pub(crate) is_brief: bool,
-}
-
-/// A receiver or an exporter in the past.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PastComponent {
-    pub(super) kind: Kind,
-    pub(super) signal: Signal,
-    pub(super) id: Arc<str>,
-    /// The items that a receiver accepted, or an exporter sent or failed to send: in the last intervals if the
-    /// traffic was even, and otherwise in the life of the process.
-    pub(super) items: u64,
-    /// Whether it counted items recently, or may have.
-    pub(super) active: bool,
-    pub(super) steady: bool,
-}
-
-impl Past {
-    /// Like [`Self::of`], for a process that may also have minutes.
-    pub(crate) fn with_minutes(process: &Process, minutes: Option<&Minutes>) -> Self {
-        Self { suffered: suffered_at_end(process), ..Self::of(Minutes::baseline(minutes, process)) }
-    }
-
-    pub(crate) fn of(process: &Process) -> Self {
-        let known = 0..process.intervals();
-        // The export at shutdown can end an interval that is too short for a rate.
-        let whole = usize::from(known.len() > 1 && process.lengths_ms[0] < process.lengths_ms[1] / 2)..known.end;
-        let is_even = PerSignal::from_fn(|signal| {
-            let traffic = |interval| process.counts(signal, interval).traffic();
-            whole.len() > 1
-                && whole.clone().all(|it| traffic(it) >= MIN_ITEMS)
-                && process.is_even(whole.clone(), traffic)
-        });
-        let per_minute_in = |signal, intervals: Range<usize>| {
-            let elapsed_ms =
-                process.lengths_ms[intervals.clone()].iter().fold(1, |sum: u64, ms| sum.saturating_add(*ms));
-            process
-                .sum(signal, |component| component.items(intervals.clone()))
-                .map(|items| items * MINUTE_MS / elapsed_ms)
-        };
-        // If the traffic has just fallen, the higher level before that is no longer to be expected.
-        let recent = PerSignal::from_fn(|signal| {
-            let latest = 0..(whole.start + 1).min(known.end);
-            let [now, usual] = [&latest, &known].map(|intervals| per_minute_in(signal, intervals.clone()).exported());
-            if now > 0 && now < usual - usual / 3 { latest } else { known.clone() }
-        });
-        let components = process.components.iter().filter(|component| component.kind != Kind::Processor);
-        let components = components.map(|component| {
-            let life = (component.passed, component.dropped);
-            let (passed, dropped) =
-                if is_even[component.signal] { component.items(recent[component.signal].clone()) } else { life };
-            PastComponent {
-                kind: component.kind,
-                signal: component.signal,
-                id: Arc::clone(&component.id),
-                items: passed + if component.kind == Kind::Exporter { dropped } else { 0 },
-                active: component.activity & RECENT != 0 || (known.len() < 2 && component.passed > 0),
-                steady: is_steady(component, process.seen_intervals),
-            }
-        });
-        let suffered = suffered_at_end(process);
-        let per_minute = PerSignal::from_fn(|signal| per_minute_in(signal, recent[signal].clone()));
-        Self { components: components.collect(), suffered, per_minute, is_even, is_brief: known.len() < INTERVALS }
-    }
-
-    pub(super) fn find(&self, kind: Kind, signal: Signal, id: &str) -> Option<&PastComponent> {
-        self.of_kind(kind, signal).find(|component| &*component.id == id)
-    }
-
-    /// Returns the items that a component would count in `elapsed_ms` at its past rate.
-    pub(super) fn expected(&self, component: &PastComponent, elapsed_ms: u64) -> f64 {
-        let all = self.per_minute[component.signal];
-        let per_minute = if component.kind == Kind::Exporter { all.exported() } else { all.accepted };
-        let share = component.items as f64 / self.items(component.kind, component.signal).max(1) as f64;
-        share * per_minute as f64 * elapsed_ms as f64 / MINUTE_MS as f64
-    }
-
-    pub(super) fn of_kind(&self, kind: Kind, signal: Signal) -> impl Iterator<Item = &PastComponent> {
-        self.components.iter().filter(move |component| component.kind == kind && component.signal == signal)
-    }
-
-    pub(super) fn items(&self, kind: Kind, signal: Signal) -> u64 {
-        self.of_kind(kind, signal).map(|component| component.items).sum()
-    }
-
-    /// Returns the items that exporters got for each accepted one. Sampling lowers this share, and copies raise it.
-    pub(super) fn share(&self, signal: Signal) -> Option<f64> {
-        let accepted = self.items(Kind::Receiver, signal);
-        (accepted >= MIN_ITEMS).then(|| self.items(Kind::Exporter, signal) as f64 / accepted as f64)
-    }
-
-    pub(super) fn was_active(&self, signal: Signal) -> bool {
-        self.components.iter().any(|component| component.signal == signal && component.active)
-    }
-}
-
-/// Returns the signals that a process lost in its last two intervals. The very last one may be cut short by a shutdown.
-fn suffered_at_end(process: &Process) -> PerSignal<bool> {
-    let last_two = 0..process.intervals().min(2);
-    PerSignal::from_fn(|signal| {
-        last_two.clone().any(|interval| process.loss(signal, interval, SUFFERING_PERCENT).is_some())
-    })
-}
-
-/// Returns whether a component has counted items in every interval since its traffic began, as far as 32 intervals
-/// back, apart from one short lull, such as a restart of the senders. The latest interval may be empty, because a
-/// shutdown can cut it short.
-pub(super) fn is_steady(component: &Component, seen: u32) -> bool {
-    let skipped = u32::from(component.activity & 1 == 0);
-    let activity = component.activity >> skipped;
-    let (run, busy) = (activity.trailing_ones(), activity.count_ones());
-    let empty = u32::BITS - activity.leading_zeros() - busy;
-    let runs = (activity & !(activity << 1)).count_ones();
-    // A short run after a long silence is a burst.
-    let is_whole_life = runs == 1 && run + skipped + 1 >= seen;
-    run >= 2 && runs <= 2 && (busy >= STEADY_INTERVALS * (1 + empty) || is_whole_life)
 }

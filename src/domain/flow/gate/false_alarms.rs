@@ -1,10 +1,10 @@
-//! Checks that irregular traffic, lulls and outages do not make the gate blame a harmless release.
+//! Checks that irregular traffic, lulls and outages do not make the gate blame a harmless revision.
 
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use super::{
     AgentVerdict, Assessment, Verdict,
-    simulation::{Backend, DEADLINE, END, OFFER, Release, Rollout, Traffic},
+    simulation::{Backend, DEADLINE, END, OFFER, Revision, Rollout, Traffic},
 };
 
 const SITUATIONS: [&str; 10] = [
@@ -36,21 +36,33 @@ fn harmless(seed: u64) -> (usize, Rollout) {
     let mut rollout = Rollout { canaries, others, traffic: traffic[rng.random_range(0..6)], ..Rollout::default() };
     rollout.change.difference.is_incomplete.logs = true;
     let down = if rng.random() { Backend::Unreachable } else { Backend::Rejecting };
-    let two =
-        |first, second| Release { exporters: vec![(first, Backend::Up), (second, Backend::Up)], ..Release::default() };
+    let two = |first, second| Revision {
+        exporters: vec![(first, Backend::Up), (second, Backend::Up)],
+        ..Revision::default()
+    };
     let situation = usize::try_from(seed).unwrap() % SITUATIONS.len();
     match situation {
         0 => {}
         1 => rollout.outage = (moment..END + 1, down),
         2 => rollout.outage = (moment..moment + rng.random_range(20..=180), down),
         3 => {
-            (rollout.old, rollout.new, rollout.outage) =
-                (two(0..100, 0..100), two(0..100, 0..100), (moment..END + 1, down))
+            rollout.old = two(0..100, 0..100);
+            rollout.new = two(0..100, 0..100);
+            rollout.outage = (moment..END + 1, down);
         }
-        4 => (rollout.new.kept_percent, rollout.change.expected_drop.logs) = (10, 90),
-        5 => (rollout.old.kept_percent, rollout.new.kept_percent) = (10, 10),
-        6 => rollout.new = Release { routes_by_filter: rng.random(), ..two(0..30, 30..100) },
-        7 => (rollout.new.receives, rollout.change.difference.is_incomplete.logs) = (false, false),
+        4 => {
+            rollout.new.kept_percent = 10;
+            rollout.change.expected_drop.logs = 90;
+        }
+        5 => {
+            rollout.old.kept_percent = 10;
+            rollout.new.kept_percent = 10;
+        }
+        6 => rollout.new = Revision { routes_by_filter: rng.random(), ..two(0..30, 30..100) },
+        7 => {
+            rollout.new.receives = false;
+            rollout.change.difference.is_incomplete.logs = false;
+        }
         8 => rollout.node_killed = Some(moment),
         _ => rollout.exports_dropped = moment..moment + rng.random_range(20..=300),
     }
@@ -69,18 +81,24 @@ fn harmless_with_lulls(seed: u64) -> (usize, Rollout) {
 /// Like [`harmless_with_lulls`], but the backend begins to take only two thirds of the steady traffic of both versions.
 fn slow_for_all(seed: u64) -> (usize, Rollout) {
     let (situation, mut rollout) = harmless_with_lulls(seed * SITUATIONS.len() as u64 + 1);
-    (rollout.old.kept_percent, rollout.new.kept_percent) = (78, 78);
-    (rollout.traffic, rollout.outage.1) = (Traffic::Steady, Backend::Slow);
+    rollout.old.kept_percent = 78;
+    rollout.new.kept_percent = 78;
+    rollout.traffic = Traffic::Steady;
+    let (_, backend) = &mut rollout.outage;
+    *backend = Backend::Slow;
     (situation, rollout)
 }
 
 /// Returns a table of harmless rollouts, and the seeds of those that were blamed at any time of their soak: the
 /// gate found that an agent loses data which the old revision delivers.
 fn false_alarms(rollouts: u64, draw: fn(u64) -> (usize, Rollout)) -> (String, Vec<u64>) {
-    let (mut rows, mut blamed_seeds) = ([[0; 3]; SITUATIONS.len()], Vec::new());
+    let mut rows = [[0; 3]; SITUATIONS.len()];
+    let mut blamed_seeds = Vec::new();
     for seed in 0..rollouts {
         let (situation, rollout) = draw(seed);
-        let (mut blamed, mut decided, mut paused) = (false, false, false);
+        let mut blamed = false;
+        let mut decided = false;
+        let mut paused = false;
         for (now, Assessment { judgment, agents }) in rollout.assessments(seed) {
             let is_blamed =
                 |agent: &AgentVerdict| matches!(agent, AgentVerdict::Losing { delivering_control: 1.., .. });
@@ -112,7 +130,8 @@ fn no_harmless_rollout_of_a_few_hundred_is_blamed() {
 
 #[test]
 fn a_backend_that_is_slow_for_all_blames_no_version() {
-    assert_eq!(false_alarms(100, slow_for_all).1, [0; 0]);
+    let (table, blamed) = false_alarms(100, slow_for_all);
+    assert!(blamed.is_empty(), "{table}");
 }
 
 mod nightly {
@@ -132,6 +151,7 @@ mod nightly {
 
     #[test]
     fn a_backend_that_is_slow_for_all_blames_none_of_3_000_versions() {
-        assert_eq!(false_alarms(3_000, slow_for_all).1, [0; 0]);
+        let (table, blamed) = false_alarms(3_000, slow_for_all);
+        assert!(blamed.is_empty(), "{table}");
     }
 }

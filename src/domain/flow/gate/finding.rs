@@ -5,7 +5,8 @@ use std::sync::Arc;
 use super::{
     Difference,
     control::UsualShare,
-    evidence::{Evidence, MIN_ITEMS, Past, PastComponent},
+    evidence::{Evidence, MIN_ITEMS},
+    past::{Past, PastComponent},
 };
 use crate::{
     export::Kind,
@@ -15,8 +16,8 @@ use crate::{
     signal::Signal,
 };
 
-/// A release loses items if more than this percentage is refused or fails. The distance to [`SUFFERING_PERCENT`]
-/// keeps a rate of failures that both releases share from falling on different sides by chance.
+/// A revision loses items if more than this percentage is refused or fails. The distance to [`SUFFERING_PERCENT`]
+/// keeps a rate of failures that both revisions share from falling on different sides by chance.
 const LOSING_PERCENT: u64 = 5;
 /// Senders may take this long to find a restarted collector, however short the interval between exports is.
 const RECONNECT_MS: u64 = 10_000;
@@ -25,6 +26,7 @@ const PATIENCE_MS: u64 = 270_000;
 /// An exporter that got this share of the accepted items gets a copy of all, and is not the end of one route.
 const COPY_SHARE: f64 = 0.9;
 
+/// What the counters of one agent show about one signal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Finding {
     /// Two successive intervals show the loss.
@@ -59,26 +61,27 @@ pub(super) enum Gap {
 }
 
 /// One signal of one agent, and the expectations for it.
-pub(super) struct Case<'a> {
+pub(super) struct SignalCheck<'a> {
     pub(super) evidence: &'a Evidence,
     /// The intervals that are judged: those between the agent's exports, or its whole minutes.
     pub(super) process: &'a Process,
     pub(super) signal: Signal,
-    /// The number of latest intervals in which the agent ran the release that is judged.
+    /// The number of latest intervals in which the agent ran the revision that is judged.
     pub(super) intervals: usize,
-    /// The share of [`Past::share`] among the agents on the old release.
+    /// The usual value of [`Past::share`] among the agents on the old revision.
     pub(super) usual_share: Option<UsualShare>,
-    /// The past of the agents on the old release, for an agent whose own past is not known well.
+    /// The past of the agents on the old revision, for an agent whose own past is not known well.
     pub(super) usual_past: Option<&'a Past>,
     /// Whether that past is taken from too few agents to show how much they differ.
     pub(super) has_small_control: bool,
     /// The share of items that the change is declared to keep.
-    pub(super) kept: f64,
-    /// The difference between the releases; `None` for an agent on the old one.
+    pub(super) kept_share: f64,
+    /// The difference between the revisions; `None` for an agent on the old one.
     pub(super) difference: Option<&'a Difference>,
 }
 
-impl<'a> Case<'a> {
+impl<'a> SignalCheck<'a> {
+    /// Returns the check of an agent on the old revision.
     pub(super) fn of_control(evidence: &'a Evidence, process: &'a Process, signal: Signal) -> Self {
         Self {
             evidence,
@@ -88,7 +91,7 @@ impl<'a> Case<'a> {
             usual_share: None,
             usual_past: None,
             has_small_control: false,
-            kept: 1.0,
+            kept_share: 1.0,
             difference: None,
         }
     }
@@ -97,57 +100,91 @@ impl<'a> Case<'a> {
         self.evidence.past.as_ref()
     }
 
-    /// Judges an agent on the new release.
+    /// Judges an agent on the new revision. The finding allows for components whose counters are missing or misleading.
     pub(super) fn finding(&self) -> Finding {
-        let (process, signal) = (self.process, self.signal);
-        let Some(Difference { old, new: wiring, .. }) = self.difference else { return self.by_counters() };
-        let mut unknown = wiring.unknown[signal].iter().filter(|(kind, id)| process.find(*kind, signal, id).is_none());
-        let added = unknown.clone().find(|component| !old.unknown[signal].contains(component));
+        let finding = self.by_counters();
+        let Some(difference) = self.difference else {
+            return finding;
+        };
+        let Self { process, signal, .. } = *self;
+        let mut unknown =
+            difference.new.unknown[signal].iter().filter(|(kind, id)| process.find(*kind, signal, id).is_none());
+        let added = unknown.clone().find(|component| !difference.old.unknown[signal].contains(component));
         let unknown = added.or(unknown.next()).map(|(_, id)| Gap::Unknown(Arc::clone(id)));
-        let unconfirmed = process.of(Kind::Exporter, signal).find_map(|exporter| {
-            let reason = wiring.unconfirmed.get(&exporter.id).filter(|_| exporter.passed > 0)?;
-            Some(Gap::Unconfirmed(Arc::clone(&exporter.id), reason))
-        });
-        let is_uncounted = process.of(Kind::Exporter, signal).next().is_none()
-            && !process.sum(signal, |component| (component.passed, component.dropped)).is_accounted_for();
-        match (self.by_counters(), unknown) {
-            (Finding::Loses(loss) | Finding::Suspect(loss), Some(gap)) if loss.cause == Cause::Missing => {
-                // The past share allows for a component that was there before. It may still be innocent.
-                if added.is_some() { Finding::Unjudged(gap) } else { Finding::Suspect(loss) }
-            }
-            (Finding::Delivers, unknown) if is_uncounted => Finding::Unjudged(unknown.unwrap_or(Gap::Uncounted)),
-            (Finding::Delivers, _) => unconfirmed.map_or(Finding::Delivers, Finding::Unjudged),
-            (finding, _) => finding,
+        if finding == Finding::Delivers {
+            let gap = if self.is_uncounted() {
+                Some(unknown.unwrap_or(Gap::Uncounted))
+            } else {
+                self.unconfirmed_exporter(difference)
+            };
+            return gap.map_or(Finding::Delivers, Finding::Unjudged);
         }
+        if let Some(loss) = finding.loss()
+            && loss.cause == Cause::Missing
+            && let Some(gap) = unknown
+        {
+            // A new unknown component may keep items on purpose. If it was there before, the expected share allows for
+            // it, so the loss is suspicious, but still not certain.
+            return if added.is_some() { Finding::Unjudged(gap) } else { Finding::Suspect(loss.clone()) };
+        }
+        finding
+    }
+
+    /// Returns `true` if items arrive, and neither an exporter nor a processor accounts for them.
+    fn is_uncounted(&self) -> bool {
+        self.process.of(Kind::Exporter, self.signal).next().is_none()
+            && !self.process.sum(self.signal, |component| (component.passed, component.dropped)).is_accounted_for()
+    }
+
+    /// Finds an exporter with traffic that counts items as sent before it has delivered them.
+    fn unconfirmed_exporter(&self, difference: &Difference) -> Option<Gap> {
+        let mut busy = self.process.of(Kind::Exporter, self.signal).filter(|exporter| exporter.passed > 0);
+        busy.find_map(|exporter| {
+            let reason = difference.new.unconfirmed.get(&exporter.id)?;
+            Some(Gap::Unconfirmed(Arc::clone(&exporter.id), reason))
+        })
     }
 
     /// Judges the agent as if every counter meant what it says.
     fn by_counters(&self) -> Finding {
+        let previous_loss = self.loss(1, LOSING_PERCENT);
+        if let Some(loss) = self.loss(0, LOSING_PERCENT) {
+            // A short outage can leave a backlog in one interval and stop the exporter in the other, so these two do not
+            // confirm each other.
+            let is_backlog = loss.cause == Cause::Backlog;
+            let is_confirmed = previous_loss.is_some_and(|previous| (previous.cause == Cause::Backlog) == is_backlog);
+            return if is_confirmed { Finding::Loses(loss) } else { Finding::Suspect(loss) };
+        }
         let is_complete = self.intervals == INTERVALS && self.evidence.uptime_ms >= RECONNECT_MS;
-        let (latest, before) = (self.loss(0, LOSING_PERCENT), self.loss(1, LOSING_PERCENT));
-        let is_backlog = |loss: &Loss| loss.cause == Cause::Backlog;
-        // Without later traffic, nothing contradicts a loss.
+        if self.intervals > 1
+            && let Some(loss) = self.dry_source(0)
+        {
+            let is_confirmed = is_complete && self.dry_source(1).is_some();
+            return if is_confirmed { Finding::Loses(loss) } else { Finding::Suspect(loss) };
+        }
+        // Without later traffic, nothing contradicts a loss in the last busy interval.
         let last_busy = (0..self.intervals).find(|interval| self.had_traffic(*interval));
-        let lingering = last_busy.and_then(|interval| self.process.loss(self.signal, interval, LOSING_PERCENT));
-        match (latest, before, self.dry_source(0)) {
-            // A short outage can leave a backlog in one interval and stop the exporter in the other.
-            (Some(loss), Some(before), _) if is_backlog(&loss) == is_backlog(&before) => Finding::Loses(loss),
-            (Some(loss), _, _) => Finding::Suspect(loss),
-            (None, _, Some(loss)) if is_complete && self.dry_source(1).is_some() => Finding::Loses(loss),
-            (None, _, Some(loss)) if self.intervals > 1 => Finding::Suspect(loss),
-            _ if let Some(loss) = lingering => Finding::Suspect(loss),
-            _ if self.had_traffic(1) => Finding::Delivers,
-            (None, Some(loss), _) => Finding::Suspect(loss),
-            _ if self.had_traffic(0) && self.evidence.uptime_ms < PATIENCE_MS => Finding::Waiting,
-            _ if self.had_traffic(2) => Finding::Delivers,
-            _ if !is_complete && self.past().is_some_and(|past| past.was_active(self.signal)) => Finding::Waiting,
-            _ => Finding::Quiet,
+        if let Some(loss) = last_busy.and_then(|interval| self.process.loss(self.signal, interval, LOSING_PERCENT)) {
+            return Finding::Suspect(loss);
+        }
+        if self.had_traffic(1) {
+            Finding::Delivers
+        } else if let Some(loss) = previous_loss {
+            Finding::Suspect(loss)
+        } else if self.had_traffic(0) && self.evidence.uptime_ms < PATIENCE_MS {
+            Finding::Waiting
+        } else if self.had_traffic(2) {
+            Finding::Delivers
+        } else if !is_complete && self.past().is_some_and(|past| past.was_active(self.signal)) {
+            Finding::Waiting
+        } else {
+            Finding::Quiet
         }
     }
 
     /// Returns whether an agent on the old revision fails, refuses or falls behind. It is judged by the rules for a
     /// canary, with a lower limit for failures. Filtering is no loss.
-    pub(super) fn suffers(&self) -> bool {
+    pub(super) fn has_loss(&self) -> bool {
         (0..self.intervals).any(|interval| {
             self.process.loss(self.signal, interval, SUFFERING_PERCENT).is_some()
                 || self.loss(interval, SUFFERING_PERCENT).is_some_and(|loss| loss.cause == Cause::Backlog)
@@ -163,27 +200,31 @@ impl<'a> Case<'a> {
         if interval + 1 >= self.intervals {
             return None;
         }
+        let has_traffic = self.had_traffic(interval) || self.had_traffic(interval + 1);
         let counted = self.process.loss(self.signal, interval, percent);
-        let is_evidence =
-            |loss: &Loss| loss.cause == Cause::Stuck || (interval..=interval + 1).any(|i| self.had_traffic(i));
-        (counted.filter(is_evidence)).or_else(|| self.backlog(interval)).or_else(|| {
-            let by_share = self.shortfall(interval).or_else(|| self.missing_copy(interval));
-            by_share.filter(|_| !self.delivers_as_before(interval))
-        })
+        if let Some(loss) = counted.filter(|loss| has_traffic || loss.cause == Cause::Stuck) {
+            return Some(loss);
+        }
+        if let Some(loss) = self.backlog(interval) {
+            return Some(loss);
+        }
+        let inferred = self.shortfall(interval).or_else(|| self.missing_copy(interval))?;
+        if self.delivers_as_before(interval) { None } else { Some(inferred) }
     }
 
-    /// Returns the items that should be sent for each accepted one. Giving up a copy is no loss.
+    /// Returns the items that should be sent for each accepted one. That is at most 1, because an exporter that got a copy
+    /// may be removed.
     fn expected_share(&self) -> f64 {
         // Without any comparison, only a collector that sends nothing at all is known to lose.
         let sends = || self.process.components.iter().any(|other| other.kind == Kind::Exporter && other.passed > 0);
         let own = self.past().and_then(|past| past.share(self.signal));
         let share = own.or_else(|| self.usual_share?.low).unwrap_or_else(|| if sends() { 0.0 } else { 1.0 });
-        share.min(self.usual_share.map_or(1.0, |usual| usual.high)).min(1.0) * self.kept
+        share.min(self.usual_share.map_or(1.0, |usual| usual.high)).min(1.0) * self.kept_share
     }
 
     /// Returns the accepted items to which the past share applies. A new receiver counts only in place of an old one.
     fn input(&self, interval: usize) -> u64 {
-        let (process, signal) = (self.process, self.signal);
+        let Self { process, signal, .. } = *self;
         let accepted = process.counts(signal, interval).accepted;
         let Some(past) = self.past().or(self.usual_past).filter(|past| past.share(signal).is_some()) else {
             return accepted;
@@ -204,24 +245,27 @@ impl<'a> Case<'a> {
 
     /// Returns whether every exporter that remains, and all of them together, deliver about as much as before.
     fn delivers_as_before(&self, interval: usize) -> bool {
-        let (process, signal) = (self.process, self.signal);
+        let Self { process, signal, .. } = *self;
         let Some(past) = self.past().or(self.usual_past) else { return false };
-        let expected = |earlier| past.expected(earlier, process.lengths_ms[interval]) * self.kept * 0.75;
-        let holds = |earlier| {
-            let (earlier, expected): (&PastComponent, _) = (earlier, expected(earlier));
-            let now =
-                process.find(Kind::Exporter, signal, &earlier.id).map(|now| u64::from(now.steps[interval].passed));
-            now.unwrap_or_else(|| process.counts(signal, interval).sent) as f64 >= expected
+        let expected =
+            |earlier: &PastComponent| past.expected(earlier, process.lengths_ms[interval]) * self.kept_share * 0.75;
+        let delivers_enough = |earlier: &PastComponent| {
+            // If the exporter was removed, the others together must deliver its items.
+            let sent = match process.find(Kind::Exporter, signal, &earlier.id) {
+                Some(exporter) => u64::from(exporter.steps[interval].passed),
+                None => process.counts(signal, interval).sent,
+            };
+            sent as f64 >= expected(earlier)
         };
         let before = || past.of_kind(Kind::Exporter, signal);
-        before().any(|earlier| earlier.steady && expected(earlier) >= MIN_ITEMS as f64) && before().all(holds)
+        before().any(|earlier| earlier.steady && expected(earlier) >= MIN_ITEMS as f64) && before().all(delivers_enough)
     }
 
     /// Returns the share of the accepted items that an exporter got in the past.
     fn past_share_of(&self, exporter: &str) -> Option<f64> {
         let past = self.past().filter(|past| past.share(self.signal).is_some())?;
         let items = past.find(Kind::Exporter, self.signal, exporter)?.items;
-        // Beyond that, connectors have made the items.
+        // An exporter that got more than all accepted items got the rest from connectors.
         Some((items as f64 / past.items(Kind::Receiver, self.signal) as f64).min(1.0))
     }
 
@@ -234,7 +278,8 @@ impl<'a> Case<'a> {
 
     /// Finds a queue that grows under steady traffic. Under bursts, a growing queue is doing its job.
     fn backlog(&self, interval: usize) -> Option<Loss> {
-        self.lagging_exporter(interval).filter(|_| self.is_steady()).map(|exporter| Loss::at(exporter, Cause::Backlog))
+        let exporter = self.lagging_exporter(interval)?;
+        self.is_steady().then(|| Loss::at(exporter, Cause::Backlog))
     }
 
     /// Returns whether a queue has grown like a backlog, even if the traffic is not known to be steady, or the agent was
@@ -249,12 +294,14 @@ impl<'a> Case<'a> {
             || (1..self.intervals).any(|before| self.lagging_exporter(before - 1).is_some())
     }
 
+    /// Finds an exporter whose queue grows, and that sends less than three quarters of the expected items.
     fn lagging_exporter(&self, interval: usize) -> Option<&Component> {
         let accepted = self.input(interval);
         self.process.of(Kind::Exporter, self.signal).find(|exporter| {
-            let (step, before) = (exporter.steps[interval], exporter.steps[interval + 1]);
+            let step = exporter.steps[interval];
+            let before = exporter.steps[interval + 1];
             let share =
-                self.past_share_of(&exporter.id).map_or_else(|| self.expected_share(), |share| share * self.kept);
+                self.past_share_of(&exporter.id).map_or_else(|| self.expected_share(), |share| share * self.kept_share);
             let grows = before.queue >= exporter.queue_capacity / 50 && before.queue > 0 && step.queue > before.queue;
             grows && falls_short(step.passed.into(), accepted, share, 0.75)
         })
@@ -262,27 +309,38 @@ impl<'a> Case<'a> {
 
     /// Finds that all exporters together have handled less than half of the expected items.
     fn shortfall(&self, interval: usize) -> Option<Loss> {
-        let (process, share) = (self.process, self.expected_share());
-        let [later, earlier] = [interval, interval + 1].map(|i| process.counts(self.signal, i));
-        let waiting = process.of(Kind::Exporter, self.signal).find(|exporter| exporter.steps[interval].queue > 0);
-        // Processors count at once. If they explain the gap and no burst is queued, there is no delay to allow for.
-        let explained = later.filtered > 0 && later.is_accounted_for();
-        let is_drained = waiting.is_none() || self.is_steady();
-        let filtered = explained && is_drained && falls_short(later.exported(), self.input(interval), share, 0.5);
-        if !filtered && !falls_short(later.exported() + earlier.exported(), self.input(interval + 1), share, 0.5) {
+        let Self { process, signal, .. } = *self;
+        let share = self.expected_share();
+        let later = process.counts(signal, interval);
+        let earlier = process.counts(signal, interval + 1);
+        let queuing = process.of(Kind::Exporter, signal).find(|exporter| exporter.steps[interval].queue > 0);
+        // Processors count at once. If they explain the gap and no burst is queued, one interval is enough. Otherwise the
+        // items of the earlier interval get until the end of the later one to leave.
+        let is_filtered = later.filtered > 0
+            && later.is_accounted_for()
+            && (queuing.is_none() || self.is_steady())
+            && falls_short(later.exported(), self.input(interval), share, 0.5);
+        if !is_filtered && !falls_short(later.exported() + earlier.exported(), self.input(interval + 1), share, 0.5) {
             return None;
         }
-        let both = interval..interval + 2;
-        let filter = process.of(Kind::Processor, self.signal).max_by_key(|processor| processor.items(both.clone()).1);
-        let filter = filter.filter(|filter| filtered || filter.items(both).1 * 2 >= earlier.accepted);
-        match (waiting.filter(|_| !filtered), filter) {
-            // A queue that drains after a burst has lost nothing.
-            (Some(exporter), _) if exporter.steps[interval].queue < exporter.steps[interval + 1].queue => None,
-            (_, Some(filter)) => Some(Loss::at(filter, Cause::Filtered)),
-            (Some(exporter), None) => Some(Loss::at(exporter, Cause::Backlog)),
-            (None, None) => {
-                Some(Loss { signal: self.signal, cause: Cause::Missing, component: None, destination: None })
-            }
+        // A queue that drains after a burst has lost nothing.
+        let is_draining =
+            queuing.is_some_and(|exporter| exporter.steps[interval].queue < exporter.steps[interval + 1].queue);
+        if is_draining && !is_filtered {
+            return None;
+        }
+        let dropped_by = |processor: &Component| {
+            let (_, dropped) = processor.items(interval..interval + 2);
+            dropped
+        };
+        if let Some(filter) = process.of(Kind::Processor, signal).max_by_key(|processor| dropped_by(processor))
+            && (is_filtered || dropped_by(filter) * 2 >= earlier.accepted)
+        {
+            Some(Loss::at(filter, Cause::Filtered))
+        } else if !is_filtered && let Some(exporter) = queuing {
+            Some(Loss::at(exporter, Cause::Backlog))
+        } else {
+            Some(Loss { signal, cause: Cause::Missing, component: None, destination: None })
         }
     }
 
@@ -297,8 +355,8 @@ impl<'a> Case<'a> {
             self.past_share_of(&exporter.id).is_some_and(|share| {
                 (COPY_SHARE..=total_share - 0.5).contains(&share)
                     && exporter.steps[interval].queue == 0
-                    && falls_short(sent + failed, self.input(interval + 1), share * self.kept, 0.5)
-                    && falls_short(exported, self.input(interval), (total_share - share / 2.0) * self.kept, 1.0)
+                    && falls_short(sent + failed, self.input(interval + 1), share * self.kept_share, 0.5)
+                    && falls_short(exported, self.input(interval), (total_share - share / 2.0) * self.kept_share, 1.0)
             })
         });
         starved.map(|exporter| Loss::at(exporter, Cause::Missing))

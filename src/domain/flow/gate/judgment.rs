@@ -12,7 +12,7 @@ use crate::{
     wiring::CounterSemantics,
 };
 
-/// The verdict on a release.
+/// The verdict on a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
@@ -20,15 +20,15 @@ pub enum Verdict {
     Pending,
     /// An agent on the new revision seems to lose data, but that is not confirmed.
     Suspect,
-    /// The new release delivers, even if the old one does not.
+    /// The new revision delivers, even if the old one does not.
     Ok,
     /// An agent on the new revision loses data, and nothing else explains that. Or most have stopped reporting.
     Losing,
     /// Data is lost in a way that looks like an outage, so the revision is not blamed.
     Backend,
-    /// The agents on the new release have too little traffic for a verdict.
+    /// The agents on the new revision have too little traffic for a verdict.
     TooLittleTraffic,
-    /// The agents on the new release do not report their metrics, and are not expected to.
+    /// The agents on the new revision do not report their metrics, and are not expected to.
     NotReporting,
     /// No loss is known, but the counters of a component would not show one.
     CannotBeJudged,
@@ -37,19 +37,18 @@ pub enum Verdict {
 /// A verdict with its reasons.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Judgment {
-    /// The verdict.
     pub verdict: Verdict,
     /// A few sentences for the operator, which name the signal and the place of a loss, and what to check.
     pub text: String,
     /// The loss that the text describes.
     pub loss: Option<Loss>,
-    /// The figures of the agents that have exported under the new release.
+    /// The figures of the agents that have exported under the new revision.
     pub new: Figures,
-    /// The figures of the agents on the old release.
+    /// The figures of the agents on the old revision.
     pub old: Figures,
 }
 
-/// The figures of the agents on one release, between their last two exports.
+/// The figures of the agents on one revision, between their last two exports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Figures {
     /// The agents that the gate was given.
@@ -62,7 +61,7 @@ pub struct Figures {
     pub memory_bytes: u64,
     /// The figures of each signal.
     pub signals: PerSignal<SignalFigures>,
-    /// Their items per minute before they restarted with the release; `None` unless that is known for each of them.
+    /// Their items per minute before they restarted with the revision; `None` unless that is known for each of them.
     pub before: Option<PerSignal<Counts>>,
 }
 
@@ -75,35 +74,41 @@ pub struct SignalFigures {
     pub queue_percent: u64,
 }
 
+/// An agent whose rates enter the [`Figures`].
+pub(super) struct ReportingAgent<'a> {
+    pub(super) evidence: &'a Evidence,
+    /// Whether the gate has found a loss, which the counters alone need not show.
+    pub(super) is_losing: bool,
+}
+
 impl Figures {
-    /// Sums up `reporting`, each with a flag that is set if the gate has found a loss that the counters do not show.
+    /// Sums up the agents that report. `agents` is the number of all agents on their revision.
     pub(super) fn of<'a>(
         agents: usize,
-        wiring: &CounterSemantics,
-        reporting: impl Iterator<Item = (&'a Evidence, bool)>,
+        semantics: &CounterSemantics,
+        reporting: impl Iterator<Item = ReportingAgent<'a>>,
     ) -> Self {
         let mut figures = Self { agents: u32::try_from(agents).unwrap_or(u32::MAX), ..Self::default() };
-        let (mut memory, mut before) = (Vec::new(), Some(PerSignal::<Counts>::default()));
-        for (evidence, loses) in reporting {
-            let Some(window) = Window::current(&evidence.process, wiring) else {
+        let mut memory = Vec::new();
+        let mut before = PerSignal::<Counts>::default();
+        let mut is_before_known = true;
+        for ReportingAgent { evidence, is_losing } in reporting {
+            let Some(window) = Window::current(&evidence.process, semantics) else {
                 continue;
             };
             figures.reporting += 1;
-            figures.losing += u32::from(loses || window.state() == State::Losing);
+            figures.losing += u32::from(is_losing || window.state() == State::Losing);
             memory.extend(evidence.memory_bytes);
-            let past = evidence.past.as_ref().filter(|_| evidence.restarted);
-            before = before.zip(past).map(|(mut sum, past)| {
-                Signal::ALL.into_iter().for_each(|signal| sum[signal] += past.per_minute[signal]);
-                sum
-            });
+            is_before_known &= evidence.restarted && evidence.past.is_some();
             let current = per_minute(window);
             for signal in Signal::ALL {
+                before[signal] += evidence.past_per_minute(signal);
                 let sum = &mut figures.signals[signal];
                 sum.per_minute += current[signal];
                 sum.queue_percent = sum.queue_percent.max(whole(evidence.process.queue_share(signal) * 100.0));
             }
         }
-        figures.before = before.filter(|_| figures.reporting > 0);
+        figures.before = (is_before_known && figures.reporting > 0).then_some(before);
         memory.sort_unstable();
         figures.memory_bytes = memory.get(memory.len() / 2).copied().unwrap_or(0);
         figures

@@ -2,7 +2,8 @@
 //!
 //! Each agent is judged by itself, so no majority hides the loss of a few. That takes three steps:
 //!
-//! 1. `observation` compares an agent's counters with its own past.
+//! 1. `observation` compares an agent's counters (`evidence`) with its own `past`. `finding` and `sources` have the rules
+//!    for one signal.
 //! 2. `attribution` asks whether a loss has another explanation, such as an outage that the *control* has too. The
 //!    control is the agents on the old revision.
 //! 3. `summary` turns the verdicts on all agents into one for the operator.
@@ -17,6 +18,7 @@ mod false_alarms;
 mod finding;
 mod judgment;
 mod observation;
+mod past;
 mod revert;
 #[cfg(test)]
 mod simulation;
@@ -27,10 +29,13 @@ mod tests;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-pub(crate) use self::evidence::{DEFAULT_INTERVAL_MS, Minutes, Past, overdue_ms};
 use self::{
     control::Control,
     observation::{Expectations, Observation},
+};
+pub(crate) use self::{
+    evidence::{DEFAULT_INTERVAL_MS, Minutes, overdue_ms},
+    past::Past,
 };
 pub use self::{
     evidence::{Evidence, FREQUENT_INTERVAL_MS},
@@ -95,10 +100,12 @@ pub struct Difference {
 }
 
 impl Difference {
+    /// Returns `true` if any receiver of the signal may have changed.
     fn touches(&self, signal: Signal) -> bool {
         self.is_incomplete[signal] || !self.changed_receivers[signal].is_empty()
     }
 
+    /// Returns `true` if this receiver may have changed.
     fn changes(&self, signal: Signal, receiver: &str) -> bool {
         self.is_incomplete[signal] || self.changed_receivers[signal].contains(receiver)
     }
@@ -157,7 +164,7 @@ impl Comparison<'_> {
     /// Judges each canary, and the revision.
     pub fn assess(&self) -> Assessment {
         let lacks_past = self.canaries.iter().any(|canary| canary.evidence.lacks_past());
-        let expectations = Expectations::new(self.change, Control(self.control), lacks_past);
+        let expectations = Expectations::new(self.change, Control::new(self.control), lacks_past);
         let observations: Vec<Observation> = self.canaries.iter().map(|canary| expectations.observe(canary)).collect();
         let agents = attribution::judge_agents(self, &observations);
         Assessment { judgment: summary::summarize(self, &observations, &agents), agents }
@@ -167,7 +174,7 @@ impl Comparison<'_> {
 /// Returns `true` if an agent may lose data because of a change, by its own counters alone. The agent's owner uses this
 /// to tell the rollout which agents need a [`Comparison`].
 pub fn needs_comparison(canary: &Canary, change: &Change) -> bool {
-    let observation = Expectations::new(change, Control(&[]), false).observe(canary);
+    let observation = Expectations::new(change, Control::new(&[]), false).observe(canary);
     let evidence = &canary.evidence;
-    observation.losses().any(|loss| !evidence.suffered_before(loss.signal) && !evidence.is_interrupted(loss))
+    observation.losses().any(|loss| !evidence.had_loss_before(loss.signal) && !evidence.is_interrupted(loss))
 }

@@ -3,8 +3,9 @@
 use super::{
     Canary, Change,
     control::{Control, UsualShare},
-    evidence::{DEFAULT_INTERVAL_MS, Evidence, FREQUENT_INTERVAL_MS, Past, overdue_ms},
-    finding::{Case, Finding},
+    evidence::{DEFAULT_INTERVAL_MS, Evidence, FREQUENT_INTERVAL_MS, overdue_ms},
+    finding::{Finding, SignalCheck},
+    past::Past,
 };
 use crate::{
     loss::{Cause, Loss},
@@ -27,7 +28,7 @@ pub(super) enum Observation {
     /// It reported before the offer or after it, and no longer does.
     Stopped,
     /// It did not report before, and has not since.
-    Mute,
+    NeverReported,
 }
 
 impl Observation {
@@ -81,14 +82,14 @@ impl<'a> Expectations<'a> {
         } else if evidence.past.is_some() || evidence.is_fresh() || evidence.is_awaited() {
             Observation::Awaited
         } else if evidence.taken_over_ms.is_none() {
-            Observation::Mute
+            Observation::NeverReported
         } else if is_overdue && self.control.mostly(Evidence::is_fresh) {
             // The past was lost with an owner, so the control shows whether the agent is likely to have reported.
             Observation::Stopped
         } else if self.control.mostly(|agent| agent.is_fresh() || agent.is_awaited()) {
             Observation::Awaited
         } else {
-            Observation::Mute
+            Observation::NeverReported
         }
     }
 
@@ -101,39 +102,46 @@ impl<'a> Expectations<'a> {
             return by_export;
         };
         let by_minute = self.finding_in(&minutes.process, canary.minutes(), canary, signal);
-        let may_hide_dry_source = self.change.difference.touches(signal);
-        match (&by_export, &by_minute) {
-            (Finding::Loses(loss), _) if is_counted(loss) => by_export,
-            (_, Finding::Loses(loss) | Finding::Suspect(loss)) if evidence.has_source_returned(loss) => {
-                Finding::Waiting
-            }
-            (_, Finding::Loses(_)) => by_minute,
-            (Finding::Suspect(loss), _) if is_counted(loss) => by_export,
-            (_, Finding::Suspect(_)) => by_minute,
-            (Finding::Delivers | Finding::Unjudged(_), _) if !may_hide_dry_source => by_export,
-            (Finding::Quiet, _) => by_minute,
-            (_, Finding::Quiet) if canary.minutes() < INTERVALS => Finding::Waiting,
-            _ => by_minute,
+        let is_counted_by_export = by_export.loss().is_some_and(is_counted);
+        if is_counted_by_export && matches!(by_export, Finding::Loses(_)) {
+            return by_export;
         }
+        if by_minute.loss().is_some_and(|loss| evidence.has_source_returned(loss)) {
+            return Finding::Waiting;
+        }
+        if is_counted_by_export && !matches!(by_minute, Finding::Loses(_)) {
+            return by_export;
+        }
+        if by_minute.loss().is_some() {
+            return by_minute;
+        }
+        // If a receiver has changed, only whole minutes can show that none has dried up.
+        let delivers = matches!(by_export, Finding::Delivers | Finding::Unjudged(_));
+        if delivers && !self.change.difference.touches(signal) {
+            return by_export;
+        }
+        let is_traffic_recent = by_minute == Finding::Quiet && by_export != Finding::Quiet;
+        if is_traffic_recent && canary.minutes() < INTERVALS { Finding::Waiting } else { by_minute }
     }
 
+    /// Judges one signal by the latest `intervals` of `process`.
     fn finding_in(&self, process: &Process, intervals: usize, canary: &Canary, signal: Signal) -> Finding {
         let evidence = &canary.evidence;
-        // The time between two tries is a brief past, but it has just shown what the agent gets on the old revision.
+        // The past of an agent on its second try is short, but it has just shown the agent's traffic on the old revision.
         let lacks_past = if canary.is_second_try { evidence.past.is_none() } else { evidence.lacks_past() };
         let difference = &self.change.difference;
-        let case = Case {
+        let check = SignalCheck {
             evidence,
             process,
             signal,
             intervals,
             usual_share: self.usual_shares[signal],
-            usual_past: self.usual_past.as_ref().filter(|_| lacks_past),
+            usual_past: if lacks_past { self.usual_past.as_ref() } else { None },
             has_small_control: self.control.reporting().count() < SMALL_CONTROL,
-            kept: f64::from(100u8.saturating_sub(self.change.expected_drop[signal])) / 100.0,
+            kept_share: f64::from(100u8.saturating_sub(self.change.expected_drop[signal])) / 100.0,
             difference: Some(difference),
         };
-        let finding = case.finding();
+        let finding = check.finding();
         // Without a past, only the old revision can show whether the signal should have traffic.
         let needs_control = finding == Finding::Quiet && difference.touches(signal) && lacks_past;
         if needs_control && self.control.is_awaited() { Finding::Waiting } else { finding }
@@ -171,7 +179,8 @@ impl Canary {
         if self.evidence.restarted {
             return process.intervals();
         }
-        // The old revision's last export follows the offer. A process that goes on exporting needed no restart.
+        // The process is older than the offer. Its first export after the offer may be the last one of the old revision.
+        // If it goes on exporting after the confirmation, the new revision needed no restart.
         let began_after_confirmation = |length_ms: &&u64| {
             age_ms = age_ms.saturating_add(**length_ms);
             age_ms < confirmed_ms_ago

@@ -64,16 +64,14 @@ impl MeasuredLoss {
         let change_back = Change { difference, ..Change::default() };
         let agent = Canary::new(evidence.clone(), Some(0));
         let now = Self::of(evidence, &self.loss);
-        match Expectations::new(&change_back, Control(control), evidence.lacks_past()).finding(&agent, signal) {
-            Finding::Loses(_) if now.sent_share() + WORSE_SHARE < self.sent_share() => AfterRevert::Worse,
+        let is_worse = now.sent_share() + WORSE_SHARE < self.sent_share();
+        let is_idle = agent.intervals() == INTERVALS && now.received_per_minute < MIN_ITEMS;
+        match Expectations::new(&change_back, Control::new(control), evidence.lacks_past()).finding(&agent, signal) {
+            Finding::Loses(_) if is_worse => AfterRevert::Worse,
             Finding::Loses(_) => AfterRevert::Persists,
             Finding::Delivers | Finding::Unjudged(_) => AfterRevert::Recovered,
             Finding::Quiet if agent.minutes() == INTERVALS => AfterRevert::Recovered,
-            Finding::Quiet | Finding::Waiting
-                if agent.intervals() == INTERVALS && now.received_per_minute < MIN_ITEMS =>
-            {
-                AfterRevert::Idle
-            }
+            Finding::Quiet | Finding::Waiting if is_idle => AfterRevert::Idle,
             Finding::Quiet | Finding::Waiting | Finding::Suspect(_) => AfterRevert::Waiting,
         }
     }

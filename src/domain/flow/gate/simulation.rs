@@ -13,7 +13,7 @@ use crate::{
 };
 
 const TICK: u64 = 10;
-/// The time at which the canaries are offered the release. They restart and confirm within two ticks.
+/// The time at which the canaries are offered the revision. They restart and confirm within two ticks.
 pub(super) const OFFER: u64 = 2100;
 /// The gate loses patience if the verdict is still `suspect` or `backend` at this time.
 pub(super) const DEADLINE: u64 = OFFER + 2 * TICK + 300;
@@ -41,9 +41,9 @@ pub(super) enum Backend {
     Slow,
 }
 
-/// The behavior of a collector under one release.
+/// The behavior of a collector under one revision.
 #[derive(Clone, Debug)]
-pub(super) struct Release {
+pub(super) struct Revision {
     pub(super) receives: bool,
     pub(super) refuses: bool,
     pub(super) reports: bool,
@@ -54,7 +54,7 @@ pub(super) struct Release {
     pub(super) exporters: Vec<(Range<u64>, Backend)>,
 }
 
-impl Default for Release {
+impl Default for Revision {
     fn default() -> Self {
         Self {
             receives: true,
@@ -76,10 +76,10 @@ pub(super) struct Rollout {
     pub(super) past: u64,
     /// The times in which no agent has traffic.
     pub(super) lulls: Vec<Range<u64>>,
-    pub(super) old: Release,
-    pub(super) new: Release,
+    pub(super) old: Revision,
+    pub(super) new: Revision,
     /// If set, only the first canary behaves like this.
-    pub(super) first_canary: Option<Release>,
+    pub(super) first_canary: Option<Revision>,
     pub(super) change: Change,
     /// The state of the last exporter's backend for all agents, for some time.
     pub(super) outage: (Range<u64>, Backend),
@@ -99,8 +99,8 @@ impl Default for Rollout {
             traffic: Traffic::Steady,
             past: 420,
             lulls: Vec::new(),
-            old: Release::default(),
-            new: Release::default(),
+            old: Revision::default(),
+            new: Revision::default(),
             first_canary: None,
             change: Change::default(),
             outage: (0..0, Backend::Up),
@@ -169,7 +169,7 @@ impl Rollout {
 struct Agent<'a> {
     rollout: &'a Rollout,
     number: usize,
-    release: &'a Release,
+    revision: &'a Revision,
     restart: u64,
     /// The time for which the agent's retries lag behind the end of an outage.
     backoff: u64,
@@ -186,7 +186,7 @@ impl<'a> Agent<'a> {
         let mut agent = Self {
             rollout,
             number,
-            release: &rollout.old,
+            revision: &rollout.old,
             restart: if number < rollout.canaries { OFFER + rng.random_range(0..=2) * TICK } else { u64::MAX },
             backoff: rng.random_range(0..=4) * TICK,
             start: 0,
@@ -198,10 +198,12 @@ impl<'a> Agent<'a> {
         agent
     }
 
-    fn run(&mut self, release: &'a Release, start: u64) {
-        (self.release, self.start, self.queues) = (release, start, vec![0; release.exporters.len()]);
+    fn run(&mut self, revision: &'a Revision, start: u64) {
+        self.revision = revision;
+        self.start = start;
+        self.queues = vec![0; revision.exporters.len()];
         self.readings = vec![reading(Kind::Receiver, "otlp", 0, 0), reading(Kind::Processor, "filter", 0, 0)];
-        self.readings.extend((0..release.exporters.len()).map(|n| Reading {
+        self.readings.extend((0..revision.exporters.len()).map(|n| Reading {
             destination: Some(format!("backend-{n}:443").into()),
             queue_capacity: 1000,
             ..reading(Kind::Exporter, &format!("otlp/{n}"), 0, 0)
@@ -220,33 +222,41 @@ impl<'a> Agent<'a> {
             self.export(now);
         }
         if now == self.restart {
-            let first = self.rollout.first_canary.as_ref().filter(|_| self.number == 0);
+            let first = if self.number == 0 { self.rollout.first_canary.as_ref() } else { None };
             self.run(first.unwrap_or(&self.rollout.new), now);
         }
     }
 
-    fn pass_items(&mut self, now: u64, rng: &mut SmallRng) {
-        let offered = match self.rollout.traffic {
-            _ if !self.release.receives || self.rollout.lulls.iter().any(|lull| lull.contains(&now)) => 0,
+    fn offered_items(&self, now: u64, rng: &mut SmallRng) -> u64 {
+        if !self.revision.receives || self.rollout.lulls.iter().any(|lull| lull.contains(&now)) {
+            return 0;
+        }
+        match self.rollout.traffic {
             Traffic::Until(end) if now > end => 0,
             Traffic::Steady | Traffic::Until(_) => rng.random_range(150..250),
             Traffic::Bursts(seconds) if rng.random_ratio(10, seconds) => rng.random_range(100..6000),
             Traffic::Bursts(_) => 0,
-        };
-        let accepted = if self.release.refuses { 0 } else { offered };
-        let kept = accepted * self.release.kept_percent / 100;
+        }
+    }
+
+    fn pass_items(&mut self, now: u64, rng: &mut SmallRng) {
+        let offered = self.offered_items(now, rng);
+        let accepted = if self.revision.refuses { 0 } else { offered };
+        let kept = accepted * self.revision.kept_percent / 100;
         for (reading, (incoming, passed)) in self.readings.iter_mut().zip([(offered, accepted), (accepted, kept)]) {
             reading.passed += passed;
             reading.dropped += incoming - passed;
         }
-        self.readings[1].dropped += if self.release.routes_by_filter { accepted } else { 0 };
+        self.readings[1].dropped += if self.revision.routes_by_filter { accepted } else { 0 };
         // A burst takes one route as a whole, and may arrive just before the export.
-        let (route, held_percent) = (rng.random_range(0..100), rng.random_range(0..=100));
+        let route = rng.random_range(0..100);
+        let held_percent = rng.random_range(0..=100);
         let (outage, during_outage) = &self.rollout.outage;
         let lag = if *during_outage == Backend::Unreachable { self.backoff } else { 0 };
-        for (n, (routes, backend)) in self.release.exporters.iter().enumerate() {
+        for (n, (routes, backend)) in self.revision.exporters.iter().enumerate() {
             let is_out = n + 1 == self.queues.len() && (outage.start..outage.end + lag).contains(&now);
-            let (exporter, queue) = (&mut self.readings[2 + n], &mut self.queues[n]);
+            let exporter = &mut self.readings[2 + n];
+            let queue = &mut self.queues[n];
             let incoming = if routes.contains(&route) { kept } else { 0 };
             *queue += incoming;
             let ready = *queue - incoming * held_percent / 100;
@@ -264,7 +274,7 @@ impl<'a> Agent<'a> {
     }
 
     fn export(&mut self, now: u64) {
-        if self.release.reports && !self.rollout.exports_dropped.contains(&now) {
+        if self.revision.reports && !self.rollout.exports_dropped.contains(&now) {
             let exists = |reading: &&Reading| reading.passed + reading.dropped > 0 || reading.queue_capacity > 0;
             let readings = self.readings.iter().filter(exists).cloned().collect();
             let sample = Export { start: second(self.start), at: second(now), readings, ..Export::default() };
@@ -276,9 +286,9 @@ impl<'a> Agent<'a> {
 
 /// Returns a rollout with each way of losing data, by name. Faults that move the same counters share an entry.
 pub(super) fn faults() -> Vec<(&'static str, Rollout)> {
-    let to = |backends: &[Backend]| Release {
+    let to = |backends: &[Backend]| Revision {
         exporters: backends.iter().map(|backend| (0..100, *backend)).collect(),
-        ..Release::default()
+        ..Revision::default()
     };
     let of = |new| {
         let mut rollout = Rollout { new, ..Rollout::default() };
@@ -289,12 +299,12 @@ pub(super) fn faults() -> Vec<(&'static str, Rollout)> {
     vec![
         ("wrong endpoint or TLS mismatch", of(to(&[Backend::Unreachable]))),
         ("backend answers 401", of(to(&[Backend::Rejecting]))),
-        ("filter drops all", of(Release { kept_percent: 0, ..Release::default() })),
-        ("receiver moved", of(Release { receives: false, ..Release::default() })),
-        ("pipeline removed", of(Release { receives: false, ..to(&[]) })),
+        ("filter drops all", of(Revision { kept_percent: 0, ..Revision::default() })),
+        ("receiver moved", of(Revision { receives: false, ..Revision::default() })),
+        ("pipeline removed", of(Revision { receives: false, ..to(&[]) })),
         ("one of two exporters is unreachable", one_of_two(Backend::Unreachable)),
         ("one of two exporters gets 401", one_of_two(Backend::Rejecting)),
-        ("memory limiter refuses all", of(Release { refuses: true, ..Release::default() })),
+        ("memory limiter refuses all", of(Revision { refuses: true, ..Revision::default() })),
         ("backend takes half of the steady traffic", of(to(&[Backend::Slow]))),
     ]
 }

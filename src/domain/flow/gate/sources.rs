@@ -1,10 +1,11 @@
-//! Finds a source that has dried up on one agent: a receiver whose settings have changed, or the connectors.
+//! Finds a source that has dried up on one agent: a receiver whose settings have changed, or a connector.
 
 use std::sync::Arc;
 
 use super::{
-    evidence::{MIN_ITEMS, Past, PastComponent},
-    finding::Case,
+    evidence::MIN_ITEMS,
+    finding::SignalCheck,
+    past::{Past, PastComponent},
 };
 use crate::{
     export::Kind,
@@ -12,54 +13,83 @@ use crate::{
     signal::Signal,
 };
 
-/// A wrong setting shows at once. After this many intervals, a lower rate is taken for the course of the day.
+/// A wrong setting shows at once. After this many intervals, a lower rate is put down to the time of day.
 const YOUNG_INTERVALS: u32 = 10;
 
-/// Agents differ in their traffic, so one must get this many times fewer items than a few others for that to be a sign.
-const STRANGERS_FACTOR: f64 = 8.0;
+/// A receiver has dried up if its rate has fallen by this factor.
+const FALL_FACTOR: f64 = 2.0;
+
+/// The factor if the expected rate is taken from a few other agents, because agents differ in their traffic.
+const SMALL_CONTROL_FALL_FACTOR: f64 = 8.0;
 
 /// A restarted connector makes fewer series until it has seen all kinds of spans again, but more than this share.
-const MADE_SHARE: f64 = 0.1;
+const CONNECTOR_SHARE_MIN: f64 = 0.1;
 
-impl<'a> Case<'a> {
+/// A receiver that gets far fewer items than in the past.
+struct DryReceiver<'a> {
+    earlier: &'a PastComponent,
+    cause: Cause,
+    /// The items that it lacks in one interval.
+    lost_items: f64,
+}
+
+impl SignalCheck<'_> {
     /// Returns a source that was steady before the restart, and is dry in this interval and since.
     pub(super) fn dry_source(&self, interval: usize) -> Option<Loss> {
-        let usual_past = self.usual_past.filter(|_| self.past().is_none_or(|past| past.was_active(self.signal)));
-        let past = usual_past.or(self.past()).filter(|_| self.evidence.restarted && interval < self.intervals)?;
-        let dry = self.dry_receivers(past, interval).or_else(|| self.unmade(past, interval));
-        let (source, cause) = dry?;
-        Some(Loss { signal: self.signal, cause, component: Some(Arc::clone(&source.id)), destination: None })
+        if !self.evidence.restarted || interval >= self.intervals {
+            return None;
+        }
+        // An agent that is known to have been idle is not compared with busier ones.
+        let was_idle = self.past().is_some_and(|past| !past.was_active(self.signal));
+        let past = if was_idle { self.past()? } else { self.usual_past.or(self.past())? };
+        self.dry_receivers(past, interval).or_else(|| self.dry_connector(past, interval))
     }
 
-    /// Finds the largest of the changed receivers that get less than half of their items, unless others get them now.
-    fn dry_receivers(&self, past: &'a Past, interval: usize) -> Option<(&'a PastComponent, Cause)> {
-        let (process, signal, difference) = (self.process, self.signal, self.difference?);
-        let expected = |earlier| past.expected(earlier, process.lengths_ms[interval]);
-        let (mut lost, mut largest) = (0.0, None::<(&PastComponent, Cause)>);
-        let factor = if self.usual_past.is_some() && self.has_small_control { STRANGERS_FACTOR } else { 2.0 };
-        let changed = past.of_kind(Kind::Receiver, signal).filter(|it| difference.changes(signal, &it.id));
-        for earlier in changed.filter(|earlier| earlier.steady && earlier.items >= MIN_ITEMS) {
-            let now = process.find(Kind::Receiver, signal, &earlier.id).filter(|now| now.passed + now.dropped > 0);
-            let items = |interval: usize| {
-                now.map_or(0, |now| u64::from(now.steps[interval].passed) + u64::from(now.steps[interval].dropped))
-            };
-            let remaining = (items(interval) + self.added_input(past, interval)) as f64;
-            let is_young = process.seen_intervals <= YOUNG_INTERVALS;
-            let is_silent = is_young && now.is_none() && self.has_no_new_receiver(past);
-            let has_fallen = is_young
-                && remaining * factor < expected(earlier)
-                && expected(earlier) >= MIN_ITEMS as f64
-                && process.is_even(0..interval + 1, |it| items(it) + self.added_input(past, it));
-            if is_silent || has_fallen {
-                lost += expected(earlier).max(1.0) - remaining;
-                let cause = if is_silent { Cause::Silent } else { Cause::Fallen };
-                largest = largest.filter(|(other, _)| other.items >= earlier.items).or(Some((earlier, cause)));
-            }
+    /// Finds the largest of the changed receivers that have dried up, unless the declared drop covers them all.
+    fn dry_receivers(&self, past: &Past, interval: usize) -> Option<Loss> {
+        let difference = self.difference?;
+        if self.process.seen_intervals > YOUNG_INTERVALS {
+            return None;
         }
-        // Like a filter, a source may leave half of what is declared to remain. It may not lose twice what is declared.
-        let excused = (2.0 * (1.0 - self.kept)).min(1.0 - self.kept / 2.0);
-        let all: f64 = past.of_kind(Kind::Receiver, signal).map(expected).sum();
-        largest.filter(|_| self.kept > 0.0 && lost > all * excused)
+        let receivers = || past.of_kind(Kind::Receiver, self.signal);
+        let changed = receivers().filter(|earlier| difference.changes(self.signal, &earlier.id));
+        let dry: Vec<_> = changed.filter_map(|earlier| self.dry_receiver(past, earlier, interval)).collect();
+        let largest = dry.iter().rev().max_by_key(|receiver| receiver.earlier.items)?;
+
+        let lost: f64 = dry.iter().map(|receiver| receiver.lost_items).sum();
+        let expected: f64 = receivers().map(|earlier| past.expected(earlier, self.process.lengths_ms[interval])).sum();
+        // A source may lose up to twice the declared drop, but like a filter, it must keep half of what is declared to
+        // remain.
+        let excused_share = (2.0 * (1.0 - self.kept_share)).min(1.0 - self.kept_share / 2.0);
+        (self.kept_share > 0.0 && lost > expected * excused_share).then(|| self.loss_at(largest.earlier, largest.cause))
+    }
+
+    /// Checks whether a receiver that was steady gets nothing or far less, while no new receiver gets its items.
+    fn dry_receiver<'p>(&self, past: &Past, earlier: &'p PastComponent, interval: usize) -> Option<DryReceiver<'p>> {
+        if !earlier.steady || earlier.items < MIN_ITEMS {
+            return None;
+        }
+        let process = self.process;
+        let receiver =
+            process.find(Kind::Receiver, self.signal, &earlier.id).filter(|now| now.passed + now.dropped > 0);
+        let items_in = |interval: usize| {
+            let step = receiver.map(|receiver| receiver.steps[interval]).unwrap_or_default();
+            u64::from(step.passed) + u64::from(step.dropped) + self.added_input(past, interval)
+        };
+        let expected = past.expected(earlier, process.lengths_ms[interval]);
+        let remaining = items_in(interval) as f64;
+        let factor =
+            if self.usual_past.is_some() && self.has_small_control { SMALL_CONTROL_FALL_FACTOR } else { FALL_FACTOR };
+        let has_fallen =
+            remaining * factor < expected && expected >= MIN_ITEMS as f64 && process.is_even(0..interval + 1, items_in);
+        let cause = if receiver.is_none() && self.has_no_new_receiver(past) {
+            Cause::Silent
+        } else if has_fallen {
+            Cause::Fallen
+        } else {
+            return None;
+        };
+        Some(DryReceiver { earlier, cause, lost_items: expected.max(1.0) - remaining })
     }
 
     fn has_no_new_receiver(&self, past: &Past) -> bool {
@@ -67,20 +97,28 @@ impl<'a> Case<'a> {
         busy.all(|now| past.find(Kind::Receiver, self.signal, &now.id).is_some())
     }
 
-    /// Finds an exporter that got far more items than receivers accepted, and no longer does although the signal from
-    /// which connectors made them still arrives.
-    fn unmade(&self, past: &'a Past, interval: usize) -> Option<(&'a PastComponent, Cause)> {
-        let (process, signal) = (self.process, self.signal);
-        let expected = |earlier| past.expected(earlier, process.lengths_ms[interval]);
+    /// Finds an exporter that no longer gets the items which connectors made for it, although their input still arrives.
+    ///
+    /// Connectors have no counters. Their output is what an exporter gets beyond the items that receivers accept.
+    fn dry_connector(&self, past: &Past, interval: usize) -> Option<Loss> {
+        let Self { process, signal, .. } = *self;
+        let expected = |earlier: &PastComponent| past.expected(earlier, process.lengths_ms[interval]);
         let largest = past.of_kind(Kind::Exporter, signal).max_by_key(|earlier| earlier.items)?;
-        let accepted: f64 = past.of_kind(Kind::Receiver, signal).map(expected).sum();
-        let made = expected(largest) - accepted;
+        let accepted_before: f64 = past.of_kind(Kind::Receiver, signal).map(expected).sum();
+        let made_before = expected(largest) - accepted_before;
+        let had_connector = largest.steady && made_before >= accepted_before.max(MIN_ITEMS as f64);
+
         let exported = process.of(Kind::Exporter, signal).map(|now| u64::from(now.steps[interval].passed)).max();
         let made_now = exported.unwrap_or(0).saturating_sub(process.counts(signal, interval).accepted);
-        let is_fed = Signal::ALL.into_iter().any(|other| {
-            other != signal && (interval..self.intervals).all(|it| process.counts(other, it).accepted >= MIN_ITEMS)
+        let is_dry = (made_now as f64) < made_before * self.kept_share * CONNECTOR_SHARE_MIN;
+        let has_input = Signal::ALL.into_iter().any(|other| {
+            other != signal
+                && (interval..self.intervals).all(|index| process.counts(other, index).accepted >= MIN_ITEMS)
         });
-        let was_made = largest.steady && made >= accepted.max(MIN_ITEMS as f64);
-        (was_made && is_fed && (made_now as f64) < made * self.kept * MADE_SHARE).then_some((largest, Cause::Unmade))
+        (had_connector && has_input && is_dry).then(|| self.loss_at(largest, Cause::Unmade))
+    }
+
+    fn loss_at(&self, source: &PastComponent, cause: Cause) -> Loss {
+        Loss { signal: self.signal, cause, component: Some(Arc::clone(&source.id)), destination: None }
     }
 }

@@ -6,7 +6,7 @@ use super::{
     AgentVerdict, Canary, Comparison,
     control::Control,
     finding::{Finding, Gap},
-    judgment::{Figures, Judgment, Verdict},
+    judgment::{Figures, Judgment, ReportingAgent, Verdict},
     observation::Observation,
 };
 use crate::{loss::Loss, signal::Signal};
@@ -21,8 +21,12 @@ pub(super) fn summarize(
     let Conclusion { verdict, text, loss } = summary.conclude();
     let difference = &comparison.change.difference;
     let exported = summary.canaries().filter(|agent| matches!(agent.observation, Observation::Exported(_)));
-    let new = exported.map(|agent| (&agent.canary.evidence, matches!(agent.verdict, AgentVerdict::Losing { .. })));
-    let old = Control(comparison.control).reporting().map(|evidence| (evidence, false));
+    let new = exported.map(|agent| ReportingAgent {
+        evidence: &agent.canary.evidence,
+        is_losing: matches!(agent.verdict, AgentVerdict::Losing { .. }),
+    });
+    let old =
+        Control::new(comparison.control).reporting().map(|evidence| ReportingAgent { evidence, is_losing: false });
     Judgment {
         verdict,
         text,
@@ -128,12 +132,12 @@ impl<'a> Summary<'a> {
     /// Objects if half of the agents that reported their metrics have stopped.
     fn on_stopped_metrics(&self) -> Option<Conclusion> {
         let stopped = self.observations.iter().filter(|agent| matches!(agent, Observation::Stopped)).count();
-        let expected = self.observations.iter().filter(|agent| !matches!(agent, Observation::Mute)).count();
+        let expected = self.observations.iter().filter(|agent| !matches!(agent, Observation::NeverReported)).count();
         if stopped == 0 || stopped * 2 < expected {
             return None;
         }
         let text = format!("Own metrics have stopped on {stopped} of {} with the new revision", agents(expected));
-        Some(if Control(self.comparison.control).stopped_reporting() {
+        Some(if Control::new(self.comparison.control).stopped_reporting() {
             Conclusion::without_loss(Verdict::Suspect, format!("{text}, and on the old revision too."))
         } else {
             let hint = "Its `service.telemetry.metrics` may have `readers` or `level: none`.";
@@ -147,7 +151,8 @@ impl<'a> Summary<'a> {
     /// none, it waits for most of its busy agents, or else for most of all its agents.
     fn awaits_data(&self) -> bool {
         let in_stage = self.canaries().filter(|agent| agent.canary.is_in_stage);
-        let mut awaited: Vec<_> = in_stage.filter(|agent| !matches!(agent.observation, Observation::Mute)).collect();
+        let mut awaited: Vec<_> =
+            in_stage.filter(|agent| !matches!(agent.observation, Observation::NeverReported)).collect();
         let is_busy = |agent: &JudgedCanary<'_>| agent.canary.evidence.may_be_busy();
         let is_chosen = |agent: &JudgedCanary<'_>| agent.canary.reports_often && is_busy(agent);
         let has_chosen = awaited.iter().any(is_chosen);
@@ -161,6 +166,7 @@ impl<'a> Summary<'a> {
         waiting > 0 && (has_chosen && !self.comparison.has_waited || waiting >= delivering)
     }
 
+    /// Concludes when no agent shows a loss that could be the fault of the revision.
     fn without_objection(&self) -> Conclusion {
         if self.agents.is_empty() || self.awaits_data() {
             return Conclusion::without_loss(
@@ -184,9 +190,9 @@ impl<'a> Summary<'a> {
     }
 
     /// Concludes about canaries that all lost data before the offer. The stage waits only if most other agents lose it
-    /// too, or one faulty host could hold every rollout.
+    /// too. Otherwise one faulty host could hold up every rollout.
     fn on_excused_loss(&self, loss: &Loss) -> Conclusion {
-        if !Control(self.comparison.control).mostly_works(loss.signal) {
+        if !Control::new(self.comparison.control).mostly_works(loss.signal) {
             return Conclusion::outage(loss);
         }
         let text =
@@ -199,7 +205,7 @@ impl<'a> Summary<'a> {
             |finding: &Finding| !matches!(finding, Finding::Unjudged(_) | Finding::Waiting | Finding::Quiet);
         let is_delivered = |signal: &Signal| self.findings(*signal).any(has_traffic);
         let signals: Vec<&str> = Signal::ALL.into_iter().filter(is_delivered).map(Signal::name).collect();
-        if let Some(text) = self.gap(signals.is_empty()) {
+        if let Some(text) = self.describe_gaps(signals.is_empty()) {
             return Conclusion::without_loss(Verdict::CannotBeJudged, text);
         }
         let signals = match signals.as_slice() {
@@ -215,16 +221,19 @@ impl<'a> Summary<'a> {
         Conclusion::without_loss(Verdict::Ok, text)
     }
 
-    /// Explains why half of the agents with a signal cannot show its loss. A signal that no exporter counts may only
-    /// feed a connector, so it matters only if it `is_alone`.
-    fn gap(&self, is_alone: bool) -> Option<String> {
+    /// Explains which signals cannot be judged on at least half of the agents that have them. A signal that no exporter
+    /// counts may only feed a connector, so it is mentioned only if nothing else is delivered.
+    fn describe_gaps(&self, delivers_nothing: bool) -> Option<String> {
         let sentences = Signal::ALL.into_iter().filter_map(|signal| {
             let gaps = self
                 .findings(signal)
                 .filter_map(|finding| if let Finding::Unjudged(gap) = finding { Some(gap) } else { None });
-            let gaps: Vec<_> = gaps.filter(|gap| is_alone || **gap != Gap::Uncounted).collect();
+            let gaps: Vec<_> = gaps.filter(|gap| delivers_nothing || **gap != Gap::Uncounted).collect();
             let delivering = self.findings(signal).filter(|finding| **finding == Finding::Delivers).count();
-            let reason = match commonest(&gaps).filter(|_| gaps.len() >= delivering)? {
+            if gaps.len() < delivering {
+                return None;
+            }
+            let reason = match commonest(&gaps)? {
                 Gap::Unconfirmed(id, reason) => format!("exporter `{id}` {reason}"),
                 Gap::Unknown(id) => format!("items vanish, and `{id}` is an unknown component without counters"),
                 Gap::Uncounted => "no exporter counts them".to_owned(),

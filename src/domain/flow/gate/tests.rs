@@ -3,7 +3,7 @@
 use ampora_time::WallTime;
 
 use super::{
-    simulation::{Backend, END, OFFER, Release, Rollout, Traffic, canary, faults, verdict},
+    simulation::{Backend, END, OFFER, Revision, Rollout, Traffic, canary, faults, verdict},
     *,
 };
 use crate::{
@@ -105,7 +105,8 @@ fn only_a_declared_drop_is_excused() {
         rollout.change.expected_drop.logs = declared;
         outcome(&rollout)
     };
-    let keeping = |kept_percent| Rollout { new: Release { kept_percent, ..Release::default() }, ..Rollout::default() };
+    let keeping =
+        |kept_percent| Rollout { new: Revision { kept_percent, ..Revision::default() }, ..Rollout::default() };
     assert_eq!([dropping(keeping(40), 0), dropping(keeping(0), 90)], [Verdict::Losing; 2]);
     assert_eq!([dropping(keeping(10), 90), dropping(keeping(0), 100)], [Verdict::Ok; 2]);
     assert_eq!(dropping(fault("removed"), 100), Verdict::TooLittleTraffic);
@@ -119,9 +120,9 @@ fn only_a_declared_drop_is_excused() {
 
 #[test]
 fn an_exporter_may_hand_its_items_over_but_not_starve() {
-    let routed = |routes: &[(u64, u64)]| Release {
+    let routed = |routes: &[(u64, u64)]| Revision {
         exporters: routes.iter().map(|(from, to)| (*from..*to, Backend::Up)).collect(),
-        ..Release::default()
+        ..Revision::default()
     };
     let changing = |old, new| Rollout { old: routed(old), new: routed(new), ..Rollout::default() };
     assert_eq!(outcome(&changing(&[(0, 100), (0, 0)], &[(0, 0), (0, 100)])), Verdict::Ok);
@@ -146,14 +147,14 @@ fn idle_agents_are_awaited_for_two_exports_and_mute_ones_not_at_all() {
     assert!(judgment.verdict == Verdict::TooLittleTraffic && (OFFER + 120..=OFFER + 140).contains(&at), "{at}");
     let at_once =
         |rollout: Rollout| Some(rollout.decision(0)).filter(|(at, _)| *at == OFFER).map(|(_, found)| found.verdict);
-    let mute = Release { reports: false, ..Release::default() };
+    let mute = Revision { reports: false, ..Revision::default() };
     assert_eq!(at_once(Rollout { old: mute, ..Rollout::default() }), Some(Verdict::NotReporting));
     assert_eq!(verdict(&[], &[], &Change::default()).verdict, Verdict::Pending);
 }
 
 #[test]
 fn agents_that_stop_reporting_pause_unless_flow_is_switched_off() {
-    let mut rollout = Rollout { new: Release { reports: false, ..Release::default() }, ..Rollout::default() };
+    let mut rollout = Rollout { new: Revision { reports: false, ..Revision::default() }, ..Rollout::default() };
     assert_eq!(outcome(&rollout), Verdict::Losing);
     rollout.change.flow_off = true;
     assert_eq!(outcome(&rollout), Verdict::NotReporting);
@@ -197,7 +198,7 @@ fn the_old_version_stands_in_for_a_past_that_was_lost_with_the_owner_of_all_cana
 
 #[test]
 fn a_killed_node_does_not_hide_that_the_new_version_never_exports() {
-    let mute = Release { reports: false, ..Release::default() };
+    let mute = Revision { reports: false, ..Revision::default() };
     for killed in [OFFER - 20, OFFER + 30, OFFER + 150] {
         // The last export of the old process goes to the dead node.
         let (node_killed, exports_dropped) = (Some(killed), OFFER - 20..OFFER + 30);
@@ -210,7 +211,7 @@ fn a_killed_node_does_not_hide_that_the_new_version_never_exports() {
     }
 }
 
-/// Returns a canary that is offered the release at second 1000, and whose owner has had it since second 950.
+/// Returns a canary that is offered the revision at second 1000, and whose owner has had it since second 950.
 fn moved_canary(samples: &[Export], now: u64) -> Canary {
     let mut track = Track::new(second(950));
     samples.iter().for_each(|sample| drop(track.record(sample, sample.at)));
