@@ -92,7 +92,8 @@ impl Fleet {
     /// to store.
     pub(super) fn roll_back(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, reason: &str) -> Option<Group> {
         let mut group = self.groups.get(&rollout.group).map(|group| (**group).clone());
-        if let (Some(group), Some(_)) = (&mut group, rollout.settled_at.take()) {
+        let had_settled = rollout.settled_at.take().is_some();
+        if had_settled && let Some(group) = &mut group {
             group.settled.clone_from(&rollout.from);
             group.previous.take_if(|previous| rollout.from.as_ref().is_some_and(|from| from.id == previous.id));
             group.admission = group.admission.max(rollout.admission);

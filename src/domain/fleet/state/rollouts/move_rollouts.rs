@@ -200,93 +200,122 @@ struct GateStop<'a> {
     message: &'a str,
     /// The classification of `message`, if that is an agent's own text.
     error_class: ErrorClass,
-    /// Whether the revision is blocked and rolled back. Otherwise the rollout pauses.
-    rolls_back: bool,
+    /// Whether the evidence is strong enough to block the revision. Otherwise the rollout pauses, whatever its plan says.
+    may_roll_back: bool,
 }
 
 impl Fleet {
     /// Takes a step, unless the state of the rollout forbids it.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "a step that fits no rule is dropped")]
     fn take_step(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, step: &Step) {
-        let may_widen = rollout.is_under_way() && rollout.may_offer();
         let is_in_watch = rollout.state == RolloutState::Succeeded && step.may_follow_success();
+        if !rollout.is_active() && !is_in_watch && *step != Step::End {
+            return;
+        }
         match *step {
-            Step::End => return self.end_rollout(cx, rollout),
-            _ if !rollout.is_active() && !is_in_watch => return,
-            Step::Stop { gate, agents } => {
-                let rolls_back = rollout.on_gate() == GateAction::RollBack;
-                if rolls_back || rollout.gate.is_none() {
-                    let most_frequent = rollout.progress.failures.first().cloned();
-                    let message = most_frequent.as_ref().map_or(NO_REASON, |failure| &failure.message);
-                    let error_class = most_frequent.as_ref().map(|failure| failure.error_class).unwrap_or_default();
-                    self.stop_at_gate(
-                        cx,
-                        rollout,
-                        GateStop { gate, failures: agents, message, error_class, rolls_back },
-                    );
-                }
-                return;
-            }
-            Step::Halt { gate, agents, ref reason, may_roll_back } => {
-                let rolls_back = may_roll_back && rollout.on_gate() == GateAction::RollBack;
-                if rolls_back || rollout.gate.is_none() {
-                    let error_class = ErrorClass::default();
-                    let stop = GateStop { gate, failures: agents, message: reason, error_class, rolls_back };
-                    self.stop_at_gate(cx, rollout, stop);
-                }
-                return;
-            }
-            Step::AskToRestart(ref reason) if rollout.state == RolloutState::Running => {
-                rollout.accepted_loss.get_or_insert(AcceptedLoss::StuckQueues);
-                return self.pause_for(cx, rollout, PauseCause::StuckQueues, truncate_bytes(reason, DETAIL_BYTES_MAX));
-            }
-            Step::Continue if rollout.pause_cause == Some(PauseCause::StuckQueues) => {
-                rollout.accepted_loss.take_if(|accepted| *accepted == AcceptedLoss::StuckQueues);
-                rollout.offering_since = cx.fleet_time;
-                return self.set_rollout_state(cx, rollout, RolloutState::Running, NO_EXPLANATION);
-            }
-            Step::Revert(ref agents) => return self.revert_agents(cx, &rollout, agents),
-            Step::NoteOutcomes(ref outcomes) => {
-                return outcomes
-                    .iter()
-                    .for_each(|(uid, outcome)| self.note_revert_outcome(cx, &rollout, *uid, *outcome));
-            }
-            Step::OfferAgain(ref agents) => return agents.iter().for_each(|uid| self.offer_again(cx, &rollout, *uid)),
-            Step::StopTeam(ref stop) => return self.stop_team(cx, rollout, stop),
-            Step::MarkFailed(ref agents) => return agents.iter().for_each(|uid| self.fail_if_due(cx, *uid)),
             Step::Hold(until) => {
                 rollout.held_until = until;
                 rollout.offering_since = cx.fleet_time;
+                self.put_rollout(cx, rollout);
             }
-            Step::Open { threshold, ref named, size, ref frequent_reporters }
-                if may_widen && rollout.is_between_stages() =>
-            {
-                let planned = rollout.staged_plan().map(|plan| plan.stages.len());
-                if planned.is_some_and(|planned| rollout.stages.len() >= planned) {
-                    return;
-                }
-                if rollout.stages.is_empty() {
-                    rollout.frequent_reporters = sorted(frequent_reporters);
-                }
+            Step::Open { threshold, ref named, size, ref frequent_reporters } => {
                 let stage = OpenedStage { threshold, named: sorted(named), size, ..OpenedStage::default() };
-                open_stage(cx, &mut rollout, stage);
-                if let Some(planned) = planned {
-                    let text = Json::Text(format!("stage {} of {planned}", rollout.stages.len()));
-                    self.record_rollout_event(cx, AuditAction::RolloutStageOpened, &rollout, [("reason", text)]);
+                self.open_next_stage(cx, rollout, stage, frequent_reporters);
+            }
+            Step::Replace(_) | Step::Soak | Step::Suspend | Step::Pass => {
+                if move_stage(cx, &mut rollout, step).is_some() {
+                    self.put_rollout(cx, rollout);
                 }
             }
-            Step::Settle if may_settle(&rollout) => {
-                let Some(mut group) = self.groups.get(&rollout.group).map(|group| (**group).clone()) else {
-                    return;
-                };
-                rollout.settle(&mut group, cx.fleet_time);
-                rollout.held_until = None;
-                self.put_group_record(cx, group);
+            Step::Settle => self.settle_rollout(cx, rollout),
+            Step::End => self.end_rollout(cx, rollout),
+            Step::Stop { gate, agents } => {
+                let most_frequent = rollout.progress.failures.first().cloned();
+                let message = most_frequent.as_ref().map_or(NO_REASON, |failure| &failure.message);
+                let error_class = most_frequent.as_ref().map(|failure| failure.error_class).unwrap_or_default();
+                let stop = GateStop { gate, failures: agents, message, error_class, may_roll_back: true };
+                self.stop_at_gate(cx, rollout, stop);
             }
-            _ if move_stage(cx, &mut rollout, step).is_some() => {}
-            _ => return,
+            Step::Halt { gate, agents, ref reason, may_roll_back } => {
+                let error_class = ErrorClass::default();
+                let stop = GateStop { gate, failures: agents, message: reason, error_class, may_roll_back };
+                self.stop_at_gate(cx, rollout, stop);
+            }
+            Step::StopTeam(ref stop) => self.stop_team(cx, rollout, stop),
+            Step::AskToRestart(ref reason) => self.pause_for_stuck_queues(cx, rollout, reason),
+            Step::Continue => self.continue_after_stuck_queues(cx, rollout),
+            Step::MarkFailed(ref agents) => {
+                for uid in agents {
+                    self.fail_if_due(cx, *uid);
+                }
+            }
+            Step::Revert(ref agents) => self.revert_agents(cx, &rollout, agents),
+            Step::NoteOutcomes(ref outcomes) => {
+                for (uid, outcome) in outcomes {
+                    self.note_revert_outcome(cx, &rollout, *uid, *outcome);
+                }
+            }
+            Step::OfferAgain(ref agents) => {
+                for uid in agents {
+                    self.offer_again(cx, &rollout, *uid);
+                }
+            }
+        }
+    }
+
+    fn open_next_stage(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut rollout: Rollout,
+        stage: OpenedStage,
+        frequent_reporters: &[InstanceUid],
+    ) {
+        let planned = rollout.staged_plan().map(|plan| plan.stages.len());
+        let has_stage_left = planned.is_none_or(|planned| rollout.stages.len() < planned);
+        let may_open = has_stage_left && rollout.is_under_way() && rollout.may_offer() && rollout.is_between_stages();
+        if !may_open {
+            return;
+        }
+        if rollout.stages.is_empty() {
+            rollout.frequent_reporters = sorted(frequent_reporters);
+        }
+        let threshold = rollout.stages.last().map_or(0, |last| last.threshold).max(stage.threshold);
+        rollout.stages.push(OpenedStage { threshold, opened_at: cx.wall_time, ..stage });
+        rollout.current_stage = rollout.current_stage.saturating_add(1);
+        rollout.offering_since = cx.fleet_time;
+        if let Some(planned) = planned {
+            let text = Json::Text(format!("stage {} of {planned}", rollout.stages.len()));
+            self.record_rollout_event(cx, AuditAction::RolloutStageOpened, &rollout, [("reason", text)]);
         }
         self.put_rollout(cx, rollout);
+    }
+
+    fn settle_rollout(&mut self, cx: &mut Context<'_>, mut rollout: Rollout) {
+        if !may_settle(&rollout) {
+            return;
+        }
+        let Some(mut group) = self.groups.get(&rollout.group).map(|group| (**group).clone()) else {
+            return;
+        };
+        rollout.settle(&mut group, cx.fleet_time);
+        rollout.held_until = None;
+        self.put_group_record(cx, group);
+        self.put_rollout(cx, rollout);
+    }
+
+    fn pause_for_stuck_queues(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, reason: &str) {
+        if rollout.state == RolloutState::Running {
+            // This takes effect when an operator resumes the rollout.
+            rollout.accepted_loss.get_or_insert(AcceptedLoss::StuckQueues);
+            self.pause_for(cx, rollout, PauseCause::StuckQueues, truncate_bytes(reason, DETAIL_BYTES_MAX));
+        }
+    }
+
+    fn continue_after_stuck_queues(&mut self, cx: &mut Context<'_>, mut rollout: Rollout) {
+        if rollout.pause_cause == Some(PauseCause::StuckQueues) {
+            rollout.accepted_loss.take_if(|accepted| *accepted == AcceptedLoss::StuckQueues);
+            rollout.offering_since = cx.fleet_time;
+            self.set_rollout_state(cx, rollout, RolloutState::Running, NO_EXPLANATION);
+        }
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "no other state can end")]
@@ -300,8 +329,12 @@ impl Fleet {
             RolloutState::RollingBack => (RolloutState::RolledBack, AuditAction::RolloutRolledBack),
             _ => return,
         };
-        let detail = if counts.stranded > 0 { ("stranded", counts.stranded) } else { ("confirmed", counts.confirmed) };
-        self.record_rollout_event(cx, action, &rollout, [(detail.0, Json::from(detail.1))]);
+        let detail = if counts.stranded > 0 {
+            ("stranded", Json::from(counts.stranded))
+        } else {
+            ("confirmed", Json::from(counts.confirmed))
+        };
+        self.record_rollout_event(cx, action, &rollout, [detail]);
         // The notice of a success must not hide the teams that were left out.
         let reason = if state == RolloutState::Succeeded {
             rollout.teams_left_out().map(StoppedTeam::sentence).reduce(|all, next| format!("{all}; {next}"))
@@ -318,12 +351,13 @@ impl Fleet {
         self.set_paused(cx, rollout, cause, reason);
     }
 
-    fn stop_at_gate(
-        &mut self,
-        cx: &mut Context<'_>,
-        mut rollout: Rollout,
-        GateStop { gate, failures, message, error_class, rolls_back }: GateStop<'_>,
-    ) {
+    /// Blocks the revision and rolls it back, or pauses the rollout unless a gate has paused it already.
+    fn stop_at_gate(&mut self, cx: &mut Context<'_>, mut rollout: Rollout, stop: GateStop<'_>) {
+        let GateStop { gate, failures, message, error_class, may_roll_back } = stop;
+        let rolls_back = may_roll_back && rollout.on_gate() == GateAction::RollBack;
+        if !rolls_back && rollout.gate.is_some() {
+            return;
+        }
         let message = truncate_bytes(message, DETAIL_BYTES_MAX).into();
         let twin = Some(rollout.to.twin()).filter(|twin| rollout.from.as_ref().is_none_or(|from| from.id != *twin));
         let blocked = BlockedRevision {
@@ -369,13 +403,6 @@ fn may_settle(rollout: &Rollout) -> bool {
     rollout.is_under_way() && rollout.state == RolloutState::Running && !has_stages_left
 }
 
-fn open_stage(cx: &Context<'_>, rollout: &mut Rollout, stage: OpenedStage) {
-    let threshold = rollout.stages.last().map_or(0, |last| last.threshold).max(stage.threshold);
-    rollout.stages.push(OpenedStage { threshold, opened_at: cx.wall_time, ..stage });
-    rollout.current_stage = rollout.current_stage.saturating_add(1);
-    rollout.offering_since = cx.fleet_time;
-}
-
 /// Takes a step within the current stage. Returns `None` if the step is not one, or is not valid in its state.
 fn move_stage(cx: &Context<'_>, rollout: &mut Rollout, step: &Step) -> Option<()> {
     let is_manual = rollout.planned_stage(rollout.stages.len().checked_sub(1)?).is_some_and(|stage| stage.is_manual);
@@ -399,8 +426,8 @@ fn move_stage(cx: &Context<'_>, rollout: &mut Rollout, step: &Step) -> Option<()
     Some(())
 }
 
-fn sorted<'a>(agents: impl IntoIterator<Item = &'a InstanceUid>) -> Vec<InstanceUid> {
-    let mut agents: Vec<_> = agents.into_iter().copied().collect();
+fn sorted(agents: &[InstanceUid]) -> Vec<InstanceUid> {
+    let mut agents = agents.to_vec();
     agents.sort_unstable();
     agents.dedup();
     agents

@@ -79,7 +79,8 @@ pub(in crate::state) fn inherited_stops(
     to: RevisionSpecId,
     is_retried: bool,
 ) -> Vec<StoppedTeam> {
-    let [settled, previous] = [&group.settled, &group.previous].map(|reference| reference.as_ref().map(|spec| spec.id));
+    let settled = group.settled.as_ref().map(|spec| spec.id);
+    let previous = group.previous.as_ref().map(|spec| spec.id);
     let keeps_spec = settled == Some(to) || latest.is_active() && latest.to.id == to;
     let inherit = |stop: &StoppedTeam| {
         if stop.spec == to {
