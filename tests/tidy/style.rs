@@ -5,8 +5,8 @@ use regex::Regex;
 use crate::code::code_of;
 use crate::tree::Tree;
 
-/// Generated code, and two folders that have yet to be rewritten.
-const EXEMPT: [&str; 3] = ["proto/src/wire.rs", "src/domain/rollouts/", "src/domain/flow/gate/"];
+/// The only file that the rules do not apply to, because it is generated.
+const GENERATED: &str = "proto/src/wire.rs";
 
 /// Each habit, with what to write instead.
 const HABITS: [(&str, &str); 3] = [
@@ -21,7 +21,7 @@ fn product_code(tree: &Tree) -> impl Iterator<Item = (&str, &str)> {
     let is_product = move |path: &str| {
         ["src/", "raft/", "storage/", "proto/"].iter().any(|folder| path.starts_with(folder))
             && !is_test.is_match(path)
-            && !EXEMPT.iter().any(|exempt| path.starts_with(exempt))
+            && path != GENERATED
     };
     let test_module = Regex::new(r"#\[cfg\(test\)\]\n(pub\S* )?mod \w+ \{").unwrap();
     let files = tree.rust().filter(move |(path, _)| is_product(path));
