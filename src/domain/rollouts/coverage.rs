@@ -7,15 +7,17 @@
 //! threshold were computed from the placements. In a group of several teams, the threshold is a fixed share of all
 //! possible placements instead, and the stage names an agent of each team that the threshold misses.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_fleet::records::{AgentRecord, Stage};
+use ampora_fleet::records::{AgentRecord, Rollout, Stage};
 use ampora_fleet::state::limits::{STAGE_NAMED_MAX, STAGES_MAX};
-use ampora_fleet::state::placement;
+use ampora_fleet::state::{Fleet, placement};
 use ampora_ids::{ConfigHash, InstanceUid};
 
-use crate::kinds::Kind;
+use crate::kinds::{Kind, kinds_of};
+use crate::status::AgentStatus;
 
 /// A group member that accepts remote configuration and is not yet covered by any stage.
 #[derive(Clone, Debug)]
@@ -28,8 +30,6 @@ pub struct UncoveredAgent {
     pub(crate) is_guest: bool,
     /// Whether it could return to an earlier revision.
     pub(crate) has_rollback_target: bool,
-    /// Whether it keeps its own collector while others get another, and so says nothing about that.
-    pub(crate) keeps_collector: bool,
     team: Option<Arc<str>>,
     pub(crate) placement: u64,
     /// The kinds that its record shows; empty unless the planner is about to choose agents by them.
@@ -48,8 +48,17 @@ pub struct Coverage {
     uncovered: Vec<UncoveredAgent>,
     /// Whether the members belong to several teams, each of which is judged by itself.
     pub(crate) has_several_teams: bool,
-    /// The covered members with their kinds; empty unless the planner is about to choose agents by them.
-    pub(crate) reached_kinds: Vec<(InstanceUid, Vec<Kind>)>,
+    /// The members of the stages that the rollout has opened.
+    pub(crate) canaries: Vec<CoveredAgent>,
+}
+
+/// A member of an opened stage.
+#[derive(Clone, Debug)]
+pub(crate) struct CoveredAgent {
+    pub(crate) uid: InstanceUid,
+    pub(crate) status: AgentStatus,
+    /// See [`UncoveredAgent::kinds`].
+    pub(crate) kinds: Vec<Kind>,
 }
 
 /// The members that a stage of an operator's plan adds.
@@ -61,10 +70,10 @@ pub struct StageMembers {
 }
 
 impl UncoveredAgent {
-    /// Orders the candidates for a stage. Agents without a rollback target or the new collector, guests and
-    /// unhealthy agents come last.
+    /// Orders the candidates for a stage. Unhealthy agents and guests come last. Of the others, those that cover more
+    /// kinds come first, and then those that have a rollback target.
     pub(crate) fn suitability(&self) -> impl Ord + use<> {
-        (!self.is_healthy, self.is_guest, self.keeps_collector, !self.has_rollback_target)
+        (!self.is_healthy, self.is_guest, Reverse(self.kinds.len()), !self.has_rollback_target)
     }
 
     /// Orders the candidates by their suitability, and then by chance.
@@ -80,8 +89,9 @@ impl Coverage {
     }
 
     /// Adds a member of an opened stage.
-    pub fn add_covered(&mut self) {
+    pub(crate) fn add_covered(&mut self, uid: InstanceUid, status: AgentStatus) {
         self.covered += 1;
+        self.canaries.push(CoveredAgent { uid, status, kinds: Vec::new() });
     }
 
     /// Adds a member that is not covered by any opened stage. `hash` identifies the revision that is rolled out.
@@ -92,7 +102,6 @@ impl Coverage {
             is_healthy: !record.is_unhealthy(),
             is_guest: false,
             has_rollback_target: false,
-            keeps_collector: false,
             team: record.team().cloned(),
             placement: placement(record.uid, hash),
             kinds: Vec::new(),
@@ -106,6 +115,17 @@ impl Coverage {
     /// Returns the uncovered member that was added last, so that the census can note the facts that rank it.
     pub(crate) fn last_added(&mut self) -> Option<&mut UncoveredAgent> {
         self.uncovered.last_mut()
+    }
+
+    /// Looks up the kinds of all members that matter for the choice of canaries.
+    pub(crate) fn load_kinds(&mut self, fleet: &Fleet, rollout: &Rollout) {
+        let kinds = |uid: InstanceUid| fleet.agent(uid).map(|record| kinds_of(rollout, record)).unwrap_or_default();
+        for agent in &mut self.canaries {
+            agent.kinds = kinds(agent.uid);
+        }
+        for agent in self.uncovered.iter_mut().filter(|agent| agent.is_connected) {
+            agent.kinds = kinds(agent.uid);
+        }
     }
 
     /// Returns the uncovered members that are connected.
@@ -131,10 +151,9 @@ impl Coverage {
         if !self.has_several_teams {
             return Vec::new();
         }
-        let mut agents = self.candidates();
+        let agents = self.ranked_candidates();
         let mut teams: BTreeSet<_> =
             agents.iter().filter(|agent| agent.placement < threshold).map(|agent| &agent.team).collect();
-        agents.sort_unstable_by_key(|agent| agent.rank());
         agents.iter().filter(|agent| teams.insert(&agent.team)).take(STAGE_NAMED_MAX).map(|agent| agent.uid).collect()
     }
 
@@ -158,12 +177,11 @@ impl Coverage {
         self.uncovered.iter().any(|agent| agent.is_connected && agent.is_healthy && !agent.is_guest)
     }
 
-    /// Returns up to `count` uncovered members that are connected and eligible, the best candidates first.
-    pub(crate) fn pick(&self, count: usize, is_eligible: impl Fn(&UncoveredAgent) -> bool) -> Vec<InstanceUid> {
-        let mut agents: Vec<_> =
-            self.uncovered.iter().filter(|agent| agent.is_connected && is_eligible(agent)).collect();
+    /// Returns the uncovered members that are connected, the most suitable first, and otherwise in a random order.
+    pub(crate) fn ranked_candidates(&self) -> Vec<&UncoveredAgent> {
+        let mut agents = self.candidates();
         agents.sort_unstable_by_key(|agent| agent.rank());
-        agents.iter().take(count).map(|agent| agent.uid).collect()
+        agents
     }
 
     /// Returns the lowest threshold that adds `count` connected members, or the highest one if that is all of them.
@@ -204,7 +222,7 @@ pub(crate) fn share_of_range(percent: u32) -> u64 {
 /// In a small group the highest placement among the added agents can be far above `percent` of the range. A threshold
 /// at that placement would cover too many of the agents that join later.
 pub(crate) fn tighten(percent: u32, threshold: u64, added: &mut [UncoveredAgent]) -> (u64, Vec<InstanceUid>) {
-    added.sort_unstable_by_key(|agent| std::cmp::Reverse(agent.placement));
+    added.sort_unstable_by_key(|agent| Reverse(agent.placement));
     // A stage can list only `STAGE_NAMED_MAX` agents, so the threshold must cover the rest.
     let threshold_min = added.get(STAGE_NAMED_MAX).map_or(0, |agent| agent.placement.saturating_add(1));
     let threshold = threshold.min(share_of_range(percent).max(threshold_min));
@@ -222,7 +240,6 @@ mod tests {
         let tightened = |first: u64| {
             let agents = (first..90).map(|at| UncoveredAgent {
                 uid: InstanceUid::from_u128(at.into()),
-                keeps_collector: false,
                 is_connected: true,
                 is_healthy: true,
                 is_guest: false,

@@ -1,7 +1,11 @@
 //! Chooses canaries so that they cover the kinds of agent in a group, with the least traffic.
 //!
 //! A revision often harms only some agents: those in one zone, or those that read a certain file. A *kind* is one value
-//! of one [`Trait`], so each agent is of several kinds.
+//! of one trait, such as the zone, so each agent is of several kinds.
+//!
+//! Each team is a *required* kind, and so are the agents that get a new collector. A rollout cannot go on without
+//! evidence from them, so they get a canary even if that makes a stage larger. Other kinds get one as far as a stage has
+//! room.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -26,7 +30,7 @@ pub type Survey = BTreeMap<InstanceUid, AgentTraffic>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Trait {
     Team,
-    /// Whether it takes the collector of the revision.
+    /// The agent gets a new collector with the revision. The other agents have no kind of this trait.
     Upgrade,
     Parts,
     /// A receiver or an exporter that has traffic.
@@ -39,6 +43,10 @@ enum Trait {
 impl Trait {
     const ALL: [Self; 7] =
         [Self::Team, Self::Upgrade, Self::Parts, Self::Component, Self::Zone, Self::Platform, Self::Collector];
+
+    fn is_required(self) -> bool {
+        matches!(self, Self::Team | Self::Upgrade)
+    }
 
     fn kind(self, value: impl Hash) -> Kind {
         let mut hasher = DefaultHasher::new();
@@ -59,30 +67,36 @@ pub(crate) struct Kind {
 pub(crate) fn kinds_of(rollout: &Rollout, agent: &AgentRecord) -> Vec<Kind> {
     let label = |key: &str| agent.label(key).flatten();
     let parts: Vec<bool> = rollout.to.parts().iter().map(|part| part.applies_to(agent)).collect();
-    let takes_collector = rollout.changes_collector() && agent.package_platform().is_some();
+    let package_platform = if rollout.changes_collector() { agent.package_platform() } else { None };
     let mut kinds = vec![
         Trait::Team.kind(agent.team()),
         Trait::Parts.kind(parts),
         Trait::Zone.kind(ZONE_KEYS.map(label)),
-        Trait::Platform.kind(PLATFORM_KEYS.map(label)),
+        Trait::Platform.kind((PLATFORM_KEYS.map(label), package_platform)),
         Trait::Collector.kind(COLLECTOR_KEYS.map(label)),
     ];
-    kinds.extend(takes_collector.then(|| Trait::Upgrade.kind(agent.package_platform())));
+    if package_platform.is_some() {
+        kinds.push(Trait::Upgrade.kind(true));
+    }
     kinds
 }
 
 /// Chooses agents for a stage.
 pub(crate) struct Chooser<'a> {
     survey: &'a Survey,
+    /// The kinds that have a canary.
     covered: BTreeSet<Kind>,
 }
 
 impl<'a> Chooser<'a> {
-    /// `reached` has the members of the earlier stages, each with the kinds that its record shows.
-    pub(crate) fn new(survey: &'a Survey, reached: &[(InstanceUid, Vec<Kind>)]) -> Self {
-        let mut chooser = Self { survey, covered: BTreeSet::new() };
-        chooser.covered = reached.iter().flat_map(|(uid, kinds)| chooser.all_kinds(*uid, kinds)).collect();
-        chooser
+    pub(crate) fn new(survey: &'a Survey) -> Self {
+        Self { survey, covered: BTreeSet::new() }
+    }
+
+    /// Notes that the kinds of an agent are covered. `recorded` are those that its record shows.
+    pub(crate) fn add_canary(&mut self, uid: InstanceUid, recorded: &[Kind]) {
+        let kinds = self.all_kinds(uid, recorded);
+        self.covered.extend(kinds);
     }
 
     fn all_kinds(&self, uid: InstanceUid, recorded: &[Kind]) -> Vec<Kind> {
@@ -99,6 +113,19 @@ impl<'a> Chooser<'a> {
     pub(crate) fn sort(&self, candidates: &mut [&UncoveredAgent]) {
         candidates
             .sort_by_key(|agent| (agent.suitability(), quietness(self.items_per_minute(agent.uid)), agent.placement));
+    }
+
+    /// Returns the first of the sorted candidates for each required kind that is not covered, at most `count_max`.
+    pub(crate) fn cover_required(&mut self, candidates: &[&UncoveredAgent], count_max: usize) -> Vec<InstanceUid> {
+        let mut chosen = Vec::new();
+        for agent in candidates {
+            let is_needed = agent.kinds.iter().any(|kind| kind.of.is_required() && !self.covered.contains(kind));
+            if is_needed && chosen.len() < count_max {
+                chosen.push(agent.uid);
+                self.add_canary(agent.uid, &agent.kinds);
+            }
+        }
+        chosen
     }
 
     /// Returns some of the sorted candidates, each of which is the first of a kind that is not covered. Beyond the start
@@ -121,7 +148,7 @@ impl<'a> Chooser<'a> {
                 let is_new = kinds.iter().any(|kind| kind.of == of && !self.covered.contains(kind));
                 let items = self.items_per_minute(agent.uid);
                 let is_affordable =
-                    of <= Trait::Upgrade || chosen.len() < *count.start() || chosen_items + items <= items_max;
+                    of.is_required() || chosen.len() < *count.start() || chosen_items + items <= items_max;
                 if gives_evidence && is_new && is_affordable && chosen.len() < *count.end() {
                     chosen_items += items;
                     chosen.push(agent.uid);

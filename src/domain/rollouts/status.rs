@@ -72,6 +72,9 @@ impl AgentStatus {
     pub(crate) const LEAVING: &[Self] = &[Stale, Missing];
     /// The agents whose answer is still to come.
     pub(crate) const AWAITED: &[Self] = &[Unsent, Expected, Pending, Suspect, Displaced];
+    /// The agents that keep their place in a stage in any case.
+    pub(crate) const NEVER_REPLACED: &[Self] =
+        &[Works, Unsent, Pending, Updating, Silent, Suspect, Displaced, Failed, Unhealthy];
     /// The agents that are no longer, or not yet, part of a stage.
     pub(crate) const GONE: &[Self] = &[Lost, Left, Absent];
 

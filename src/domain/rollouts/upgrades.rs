@@ -16,21 +16,13 @@ pub(crate) struct UpgradableAgents {
     present: u32,
     /// The present ones that have failed to store the file.
     pub(crate) failed: u32,
-    /// The other present ones that a stage covers.
-    reached: u32,
     /// The present ones that work with the revision.
     working: u32,
 }
 
 impl UpgradableAgents {
     /// Counts a member. Returns `true` if it has yet to switch to the collector.
-    pub(crate) fn add(
-        &mut self,
-        rollout: &Rollout,
-        agent: &AgentRecord,
-        status: AgentStatus,
-        is_covered: bool,
-    ) -> bool {
+    pub(crate) fn add(&mut self, rollout: &Rollout, agent: &AgentRecord, status: AgentStatus) -> bool {
         if rollout.to.collector().is_none() || agent.package_platform().is_none() || agent.has_left() {
             return false;
         }
@@ -41,14 +33,8 @@ impl UpgradableAgents {
         let has_failed = agent.download_error(&rollout.to).is_some();
         self.present += 1;
         self.failed += u32::from(has_failed);
-        self.reached += u32::from(is_covered && !has_failed);
         self.working += u32::from(status == AgentStatus::Works);
         status == AgentStatus::Unsent && (rollout.changes_collector() || agent.missing_package(&rollout.to).is_some())
-    }
-
-    /// Returns `true` if the stages so far have no member that could try the new collector.
-    pub(crate) fn lacks_canary(&self) -> bool {
-        self.is_untried() && self.reached == 0
     }
 
     /// Returns `true` if the revision has a new collector, and no agent works with it yet.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AgentRecord, Attempt, Failure, Gate, Rollout, RolloutFailure, RolloutPlan, Transport, normalized_words,
+    AgentRecord, Attempt, Failure, Gate, Rollout, RolloutFailure, Transport, normalized_words,
 };
 use ampora_fleet::state::limits::{FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX};
 use ampora_fleet::state::{Fleet, Reason};
@@ -12,7 +12,6 @@ use ampora_time::FleetTime;
 
 use super::{Census, NamedAgent, OwnerReports, Voter, is_unchanged};
 use crate::data_gate::Member;
-use crate::kinds::kinds_of;
 use crate::status::{AgentStatus, StatusCounts, TimedStatus};
 
 /// The time for which a stage without a selector waits for a polling agent to fetch its offer, if another agent works.
@@ -83,8 +82,7 @@ impl Census {
             self.rollback.add(inputs.fleet, &self.rollout, record, attempt);
         }
 
-        let is_downloading =
-            is_member && self.upgradable.add(&self.rollout, record, agent.status, agent.stage.is_some());
+        let is_downloading = is_member && self.upgradable.add(&self.rollout, record, agent.status);
         let runs_revision = record.runs(&self.rollout.to);
         let counts = self.counts_for(&agent);
         counts.add(agent.counted_status(), agent.failure().map(|failure| failure.gate), runs_revision);
@@ -238,10 +236,7 @@ impl Census {
         let status = agent.counted_status();
         let stage = &self.rollout.stages[index];
         let is_named = stage.named.binary_search(&uid).is_ok();
-        self.coverage.add_covered();
-        if is_named && self.needs_kinds() {
-            self.coverage.reached_kinds.push((uid, kinds_of(&self.rollout, agent.record)));
-        }
+        self.coverage.add_covered(uid, status);
         if !is_named {
             let was_there = status != AgentStatus::Absent && agent.record.first_seen <= stage.opened_at;
             self.initial_members[index] += u32::from(was_there);
@@ -258,18 +253,10 @@ impl Census {
         let is_available = is_reachable && agent.failure().is_none() && agent.counted_status() != AgentStatus::Held;
         let stages = self.rollout.staged_plan().map_or(&[][..], |plan| &plan.stages);
         self.coverage.add_uncovered(stages, self.rollout.to.hash, record, is_available);
-        let kinds = if self.needs_kinds() { kinds_of(&self.rollout, record) } else { Vec::new() };
         if let Some(added) = self.coverage.last_added() {
             added.is_guest = agent.is_guest;
             added.has_rollback_target = fleet.rollback_target_of(record).is_some();
-            added.keeps_collector = self.rollout.changes_collector() && record.package_platform().is_none();
-            added.kinds = kinds;
         }
-    }
-
-    /// Returns `true` if the planner may be about to choose agents by their kinds.
-    fn needs_kinds(&self) -> bool {
-        self.rollout.plan == RolloutPlan::SlowStart && self.rollout.is_between_stages() && self.rollout.may_offer()
     }
 }
 

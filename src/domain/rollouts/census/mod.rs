@@ -21,7 +21,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ampora_fleet::records::{AgentRecord, Gate, Rollout, RolloutFailure};
+use ampora_fleet::records::{AgentRecord, Gate, Rollout, RolloutFailure, RolloutPlan};
 use ampora_fleet::state::limits::STAGE_NAMED_MAX;
 use ampora_fleet::state::{Account, Fleet};
 use ampora_ids::{InstanceUid, RolloutId};
@@ -203,11 +203,13 @@ impl<'a> Censuses<'a> {
 
     /// Returns the censuses, the oldest rollout first.
     pub fn finish(self) -> impl Iterator<Item = Census> + use<> {
-        self.by_rollout.into_values().map(|UnfinishedCensus { whole, teams }| {
+        let mut censuses = Vec::new();
+        for UnfinishedCensus { whole, teams } in self.by_rollout.into_values() {
             let mut census = teams.finish(whole);
-            census.finish();
-            census
-        })
+            census.finish(self.fleet);
+            censuses.push(census);
+        }
+        censuses.into_iter()
     }
 }
 
@@ -257,9 +259,12 @@ impl Census {
     }
 
     /// Computes what depends on all agents, in this census and in those of its teams.
-    fn finish(&mut self) {
+    fn finish(&mut self, fleet: &Fleet) {
         for team in &mut self.teams {
-            team.finish();
+            team.finish(fleet);
+        }
+        if self.needs_kinds() {
+            self.coverage.load_kinds(fleet, &self.rollout);
         }
         self.failures.sort_by_key(|failure| (failure.message.is_empty(), Reverse(failure.agents)));
         let unrelated_drops = self.reverts.unrelated_drops(self.present());
@@ -267,6 +272,31 @@ impl Census {
             sample.last_offer_at = self.last_offer_at;
             sample.unrelated_drops = unrelated_drops;
         }
+    }
+
+    /// Returns `true` if the planner may be about to choose agents by their kinds. Looking those up in every census would
+    /// be too slow for a large group.
+    fn needs_kinds(&self) -> bool {
+        if !self.rollout.is_under_way() || !self.rollout.may_offer() || self.coverage.connected() == 0 {
+            return false;
+        }
+        if self.rollout.is_between_stages() {
+            return self.rollout.plan == RolloutPlan::SlowStart || self.coverage.has_several_teams;
+        }
+        let may_have_vacancy = (self.current_stage().sum(AgentStatus::NEVER_REPLACED) as usize) < self.places();
+        !self.stage_has_selector() && (may_have_vacancy || self.upgradable.is_untried())
+    }
+
+    /// Returns the number of agents that the current stage keeps by replacing those that leave.
+    pub(crate) fn places(&self) -> usize {
+        let size = self.rollout.stages.last().map_or(0, |stage| stage.size as usize);
+        self.named_max.min(size.max(1))
+    }
+
+    /// Returns `true` if an operator has chosen the agents of the current stage with a selector.
+    pub(crate) fn stage_has_selector(&self) -> bool {
+        let index = self.rollout.stages.len().checked_sub(1);
+        index.and_then(|index| self.rollout.planned_stage(index)).is_some_and(|stage| stage.selector().is_some())
     }
 
     /// Takes the latest readings of the data gate, and returns the samples for the next ones. Call it before planning.

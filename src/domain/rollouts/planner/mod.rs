@@ -270,10 +270,4 @@ impl<'a> Planner<'a> {
     fn is_offering(&self, agents: &StatusCounts) -> bool {
         agents.sum(&[Unsent, Pending]) > 0 && self.offers_end_at.is_some_and(|at| self.now < at)
     }
-
-    /// Returns `true` if an operator has chosen the agents of the current stage with a selector.
-    fn stage_has_selector(&self) -> bool {
-        let index = self.rollout.stages.len().checked_sub(1);
-        index.and_then(|index| self.rollout.planned_stage(index)).is_some_and(|stage| stage.selector().is_some())
-    }
 }

@@ -61,7 +61,7 @@ impl Planner<'_> {
         let (threshold, named) =
             stage.percent().map(|percent| tighten(percent, threshold, &mut added)).unwrap_or_default();
         let mut members: Vec<_> = added.iter().filter(|agent| agent.is_connected).collect();
-        Chooser::new(survey, &[]).sort(&mut members);
+        Chooser::new(survey).sort(&mut members);
         self.open(NewStage { threshold, named, size }, members.iter().map(|agent| agent.uid), survey)
     }
 
@@ -98,7 +98,7 @@ impl Planner<'_> {
         let count_max = (members as usize / 2).clamp(1, STAGE_NAMED_MAX);
         let count_min = first_stage_size_min(members);
         let mut candidates = self.census.coverage.candidates();
-        let chooser = Chooser::new(survey, &[]);
+        let chooser = Chooser::new(survey);
         chooser.sort(&mut candidates);
         let mut named = chooser.cover(&candidates, count_min..=count_max, FIRST_STAGE_TRAFFIC_PERCENT);
         fill_up(&mut named, count_min, candidates.iter().map(|agent| agent.uid));
@@ -119,11 +119,14 @@ impl Planner<'_> {
             return NewStage { threshold: coverage.threshold_for_connected(count), named: Vec::new(), size: count };
         }
         let mut candidates = coverage.candidates();
-        let chooser = Chooser::new(survey, &coverage.reached_kinds);
+        let mut chooser = Chooser::new(survey);
+        for canary in &coverage.canaries {
+            chooser.add_canary(canary.uid, &canary.kinds);
+        }
         chooser.sort(&mut candidates);
         let mut named = chooser.cover(&candidates, 0..=count as usize, 100);
         // The others are taken by chance, so that busy agents get the revision while there is still a control.
-        fill_up(&mut named, count as usize, coverage.pick(count as usize, |_| true));
+        fill_up(&mut named, count as usize, coverage.ranked_candidates().iter().map(|agent| agent.uid));
         NewStage::of_named(named)
     }
 
@@ -153,7 +156,7 @@ fn first_stage_size_min(members: u32) -> usize {
 }
 
 /// Adds candidates to `agents` until it has `count` different ones.
-fn fill_up(agents: &mut Vec<InstanceUid>, count: usize, candidates: impl IntoIterator<Item = InstanceUid>) {
+pub(super) fn fill_up(agents: &mut Vec<InstanceUid>, count: usize, candidates: impl IntoIterator<Item = InstanceUid>) {
     for uid in candidates {
         if agents.len() >= count {
             return;

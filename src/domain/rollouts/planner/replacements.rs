@@ -1,10 +1,15 @@
 //! Replaces the canaries that have left the current stage, or can give no evidence.
+//!
+//! The kinds that have no canary come first, so an agent is usually replaced by one of the same kind.
 
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::proposal::Step;
 use ampora_fleet::records::OpenedStage;
+use ampora_ids::InstanceUid;
 
 use super::Planner;
+use super::next_stage::fill_up;
+use crate::kinds::Chooser;
 use crate::status::AgentStatus::{self, Dormant, Excused, Expected, Guest, Held, Reverted};
 use crate::status::StatusCounts;
 
@@ -12,7 +17,8 @@ use crate::status::StatusCounts;
 const DORMANT_AGENTS_MIN: u32 = 3;
 
 impl Planner<'_> {
-    /// Returns the step that names other members for the vacant places of the current stage, if there are any.
+    /// Returns the step that names other members for the vacant places of the current stage, and for required kinds that
+    /// have no canary.
     pub(super) fn replace_canaries(&self, stage: &StatusCounts, opened: &OpenedStage) -> Option<Step> {
         if !self.may_replace(stage, opened) {
             return None;
@@ -27,24 +33,40 @@ impl Planner<'_> {
             // Most members have probably ended, so it takes many to find one that still polls.
             room
         } else {
-            (opened.size as usize).clamp(1, census.named_max).saturating_sub(remaining as usize)
+            census.places().saturating_sub(remaining as usize)
         };
-        let adds_upgradable = vacancies == 0 && census.upgradable.lacks_canary() && room > 0;
-        if vacancies == 0 && !adds_upgradable {
+        if vacancies == 0 && !census.upgradable.is_untried() {
             return None;
         }
-        // No gate would stop a bad revision that moves from guest to guest, or among agents that are unhealthy anyway.
-        // An empty stage takes unhealthy agents all the same, because the revision may repair them.
-        let chosen = census.coverage.pick(vacancies.max(1), |agent| {
-            (agent.is_healthy || stage.present() == 0)
-                && (!agent.is_guest || stage[Guest] == 0)
-                && !(adds_upgradable && agent.keeps_collector)
-        });
-        if chosen.is_empty() {
-            return None;
-        }
+        let chosen = self.choose_replacements(stage, &replaced, vacancies, room)?;
         named.extend(chosen);
         Some(Step::Replace(named))
+    }
+
+    /// Chooses an agent for each vacancy. Required kinds may take further places, up to `count_max` in all. Returns `None`
+    /// if no agent is chosen.
+    fn choose_replacements(
+        &self,
+        stage: &StatusCounts,
+        replaced: &[AgentStatus],
+        vacancies: usize,
+        count_max: usize,
+    ) -> Option<Vec<InstanceUid>> {
+        let coverage = &self.census.coverage;
+        let mut candidates = coverage.ranked_candidates();
+        // No gate would stop a bad revision that moves from guest to guest, or among agents that are unhealthy anyway.
+        // An empty stage takes unhealthy agents all the same, because the revision may repair them.
+        candidates.retain(|agent| (agent.is_healthy || stage.present() == 0) && (!agent.is_guest || stage[Guest] == 0));
+        let survey = self.census.survey().unwrap_or_default();
+        let mut chooser = Chooser::new(&survey);
+        for canary in coverage.canaries.iter().filter(|canary| !replaced.contains(&canary.status)) {
+            chooser.add_canary(canary.uid, &canary.kinds);
+        }
+        let mut chosen = chooser.cover_required(&candidates, count_max);
+        let left = vacancies.saturating_sub(chosen.len());
+        chosen.extend(chooser.cover(&candidates, 0..=left, 100));
+        fill_up(&mut chosen, vacancies, candidates.iter().map(|agent| agent.uid));
+        (!chosen.is_empty()).then_some(chosen)
     }
 
     fn may_replace(&self, stage: &StatusCounts, opened: &OpenedStage) -> bool {
@@ -54,7 +76,7 @@ impl Planner<'_> {
         let is_empty_on_purpose = opened.size == 0 && stage.members() == 0 && has_earlier_members;
         self.rollout.may_offer()
             && self.census.named_max > 0
-            && !self.stage_has_selector()
+            && !self.census.stage_has_selector()
             && !is_empty_on_purpose
             && !self.passes_by_time()
             && !self.are_departures_spreading()

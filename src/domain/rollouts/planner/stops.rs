@@ -165,7 +165,8 @@ impl Planner<'_> {
             return self.wait_for_end_of(outage);
         }
         // Held agents outside the stage are of no use to a stage with a selector.
-        let needs_held_agents = is_final || has_only_held_agents && (stage[Held] > 0 || !self.stage_has_selector());
+        let needs_held_agents =
+            is_final || has_only_held_agents && (stage[Held] > 0 || !self.census.stage_has_selector());
         if needs_held_agents && is_running && census.stuck_queues.agents > 0 {
             return Next::Take(Step::AskToRestart(describe_stuck_queues(&census.stuck_queues).into()));
         }

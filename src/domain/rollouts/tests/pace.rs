@@ -52,6 +52,23 @@ fn the_first_stages_cover_each_zone_and_platform() {
 }
 
 #[test]
+fn a_canary_is_replaced_by_an_agent_of_the_same_kind() {
+    let mut world = prod(0, 96);
+    let zone = world.join(4, Kind::Supervisor, "env=prod,cloud.availability_zone=b");
+    world.run(5);
+    world.edit(put("prod").version(2));
+    world.run(1);
+    let canaries_in_zone =
+        |world: &World| -> Vec<usize> { world.runners(2).into_iter().filter(|index| zone.contains(index)).collect() };
+    let leaving = canaries_in_zone(&world);
+    assert!(!leaving.is_empty());
+    world.disconnect(leaving, ReleaseReason::Revoked);
+    world.run(1);
+    assert_eq!((world.rollout("prod").stages.len(), world.running(2)), (1, 3));
+    assert!(!canaries_in_zone(&world).is_empty());
+}
+
+#[test]
 fn the_gates_watch_a_release_for_as_long_as_its_offers_go_out() {
     for edit in [put("prod").plan_preset(PlanPreset::AllAtOnce), put("prod").start(plan([percent(100, 10)]))] {
         let mut world = prod(0, 40);
