@@ -5,10 +5,10 @@
 //!
 //! An agent chooses its uid, and so its placement. One team could therefore fill a stage with its own agents if the
 //! threshold were computed from the placements. In a group of several teams, the threshold is a fixed share of all
-//! possible placements instead, and the stage names an agent of each team that the threshold misses.
+//! possible placements instead, and the stage names an agent of each required kind, such as a team, that the threshold
+//! misses.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_fleet::records::{AgentRecord, Rollout, Stage};
@@ -16,7 +16,7 @@ use ampora_fleet::state::limits::{STAGE_NAMED_MAX, STAGES_MAX};
 use ampora_fleet::state::{Fleet, placement};
 use ampora_ids::{ConfigHash, InstanceUid};
 
-use crate::kinds::{Kind, kinds_of};
+use crate::kinds::{Chooser, Kind, Survey, kinds_of};
 use crate::status::AgentStatus;
 
 /// A group member that accepts remote configuration and is not yet covered by any stage.
@@ -84,8 +84,11 @@ impl UncoveredAgent {
 
 impl Coverage {
     /// Lets the stages take agents of every team, if the uncovered members belong to several.
-    pub fn divide_among_teams(&mut self) {
+    pub fn divide_among_teams(&mut self, fleet: &Fleet, rollout: &Rollout) {
         self.has_several_teams = self.uncovered.windows(2).any(|pair| pair[0].team != pair[1].team);
+        if self.has_several_teams {
+            self.load_kinds(fleet, rollout);
+        }
     }
 
     /// Adds a member of an opened stage.
@@ -136,7 +139,11 @@ impl Coverage {
     /// Opens the stage with this index, and returns the members that it adds.
     pub fn open(&mut self, index: usize, stage: &Stage) -> StageMembers {
         let threshold = stage.percent().map_or(0, |percent| self.threshold(percent));
-        let named = if stage.percent().is_some() { self.one_of_each_team(threshold) } else { Vec::new() };
+        let named = if stage.percent().is_some() && self.has_several_teams {
+            self.required_beyond(threshold)
+        } else {
+            Vec::new()
+        };
         let is_added = |agent: &mut UncoveredAgent| {
             agent.placement < threshold || agent.matches_stage.get(index) == Some(&true) || named.contains(&agent.uid)
         };
@@ -145,16 +152,15 @@ impl Coverage {
         StageMembers { threshold, added }
     }
 
-    /// Returns a connected member of each team that has none below a threshold, as far as a stage can name them. Returns
-    /// none unless there are several teams.
-    pub(crate) fn one_of_each_team(&self, threshold: u64) -> Vec<InstanceUid> {
-        if !self.has_several_teams {
-            return Vec::new();
+    /// Returns a connected member of each required kind that has none below a threshold, as far as a stage can name them.
+    pub(crate) fn required_beyond(&self, threshold: u64) -> Vec<InstanceUid> {
+        let candidates = self.ranked_candidates();
+        let survey = Survey::new();
+        let mut chooser = Chooser::new(&survey);
+        for agent in candidates.iter().filter(|agent| agent.placement < threshold) {
+            chooser.add_canary(agent.uid, &agent.kinds);
         }
-        let agents = self.ranked_candidates();
-        let mut teams: BTreeSet<_> =
-            agents.iter().filter(|agent| agent.placement < threshold).map(|agent| &agent.team).collect();
-        agents.iter().filter(|agent| teams.insert(&agent.team)).take(STAGE_NAMED_MAX).map(|agent| agent.uid).collect()
+        chooser.cover_required(&candidates, STAGE_NAMED_MAX)
     }
 
     /// Returns whether the group has no members.

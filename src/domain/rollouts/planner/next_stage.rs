@@ -112,7 +112,7 @@ impl Planner<'_> {
         if coverage.has_several_teams {
             // No team must be able to fill the stage with its own agents.
             let threshold = share_of_range(percent);
-            let named = NewStage::of_named(coverage.one_of_each_team(threshold));
+            let named = NewStage::of_named(coverage.required_beyond(threshold));
             return NewStage { threshold, size: named.size + coverage.connected_below(threshold), ..named };
         }
         if count as usize > STAGE_NAMED_MAX {

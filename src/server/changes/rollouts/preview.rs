@@ -56,7 +56,7 @@ pub(crate) async fn agents_by_stage(fleet: &Fleet, record: &Rollout) -> Vec<Vec<
         }
     })
     .await;
-    coverage.divide_among_teams();
+    coverage.divide_among_teams(fleet, record);
     stages.iter().enumerate().map(|(index, stage)| coverage.open(index, stage).added).collect()
 }
 
