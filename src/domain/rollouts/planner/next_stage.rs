@@ -70,7 +70,9 @@ impl Planner<'_> {
     fn open_default_stage(&self, survey: &Survey) -> Next {
         let census = self.census;
         let remaining = census.coverage.connected();
-        if remaining == 0 || self.passes_by_time() && !census.stages.is_empty() {
+        // An agent can choose a uid whose placement no threshold exceeds. It must not cause further stages.
+        let was_last_stage = self.rollout.stages.last().is_some_and(|stage| stage.threshold == u64::MAX);
+        if remaining == 0 || was_last_stage || self.passes_by_time() && !census.stages.is_empty() {
             let is_proven = !census.stages.is_empty() || census.unchanged[Works] > 0;
             return if is_proven { Next::Take(Step::Settle) } else { Next::Blocked(Obstacle::NoAgent) };
         }

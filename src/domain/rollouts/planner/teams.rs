@@ -330,12 +330,11 @@ impl<'a> TeamPlanners<'a> {
         let rollout = self.whole.rollout;
         let needs_stage = self.teams.iter().any(|team| matches!(team.next, Next::Take(Step::Open { .. })));
         let may_settle = self.teams.iter().any(|team| matches!(team.next, Next::Take(Step::Settle)));
-        let has_covered_all = rollout.stages.last().is_some_and(|stage| stage.threshold == u64::MAX);
         if self.whole.census.survey().is_none() {
             Next::Idle
-        } else if needs_stage && (!has_covered_all || rollout.staged_plan().is_some()) {
+        } else if needs_stage {
             self.whole.open_stage()
-        } else if needs_stage || may_settle {
+        } else if may_settle {
             Next::Take(Step::Settle)
         } else if rollout.may_offer() {
             Next::Blocked(Obstacle::NoAgent)
