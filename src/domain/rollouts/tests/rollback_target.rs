@@ -73,6 +73,27 @@ fn a_rollback_without_a_rollback_target_ends_as_failed() {
 }
 
 #[test]
+fn only_an_agent_that_has_failed_returns_to_a_revision_that_its_group_has_blocked() {
+    let mut world = prod(0, 3);
+    let others = world.join(3, Kind::Supervisor, "env=test");
+    world.spoil_on(others, 1, Flaw::Rejected);
+    world.settle(put("test").selector("env=test").version(1));
+    assert_eq!(world.fleet.blocked_revisions("test").len(), 1);
+    let take_over = put("test").selector("*").priority(1).version(2).start(plan([percent(100, 60)]));
+
+    let mut failing = world.clone();
+    failing.spoil_on([0], 2, Flaw::Rejected);
+    failing.edit(take_over.clone());
+    failing.run(5);
+    assert_eq!(desired(&failing, 0), Some(1));
+
+    world.edit(take_over);
+    world.run(5);
+    world.steer("test", RolloutCommand::RollBack).unwrap();
+    assert_eq!((desired(&world, 0), world.running(2)), (None, 6));
+}
+
+#[test]
 fn a_rollback_fails_if_an_agent_rejects_or_ignores_its_rollback_target() {
     for flaw in [Flaw::Rejected, Flaw::Hangs] {
         let mut world = soaking(3, 3, 60);

@@ -300,13 +300,25 @@ impl Fleet {
     }
 
     /// Returns the revision that the agent has, or its rollback target if it must give that revision up.
+    ///
+    /// A blocked revision is refused, with two exceptions. An agent whose attempt has failed has nothing to lose by it.
+    /// And an agent can only lose its temporary parts through an offer of the revision that it has.
     pub(in crate::state) fn kept_spec(&self, agent: &AgentRecord) -> Option<&RevisionSpecRef> {
         let given_up = agent
             .attempt()
             .filter(|attempt| agent.rollout_history.spec == Some(attempt.spec) && self.is_given_up(agent, attempt));
         let spec =
             self.revision_spec(given_up.map_or(agent.rollout_history.spec, |attempt| attempt.rollback_target)?)?;
-        Some(&spec.reference).filter(|spec| self.may_return_to(agent, spec))
+        let has_failed = agent.attempt().is_some_and(|attempt| attempt.failure.is_some());
+        let needs_offer = has_failed || given_up.is_none() && agent.rollout_history.overlay.is_some();
+        Some(&spec.reference)
+            .filter(|spec| self.may_return_to(agent, spec) && (needs_offer || !self.is_blocked_for(agent, spec)))
+    }
+
+    /// Returns `true` if a revision is blocked in the agent's group, or in its last group if it has none now.
+    fn is_blocked_for(&self, agent: &AgentRecord, spec: &RevisionSpecRef) -> bool {
+        let group = self.group_of(agent).map(|group| &group.name).or(agent.rollout_history.group.as_ref());
+        group.is_some_and(|group| self.blocked_revisions(group).iter().any(|blocked| blocked.spec.id == spec.id))
     }
 
     /// Returns `true` if the agent may keep a revision that its group does not give it, or may return to that revision.
