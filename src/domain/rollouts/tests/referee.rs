@@ -101,9 +101,6 @@ impl Referee {
     }
 
     pub(super) fn note(&mut self, now: u64, event: impl std::fmt::Display) {
-        if std::env::var_os("TRACE").is_some() {
-            println!("{now:>5} s  {event}");
-        } // TEMP
         self.events.push(format!("{now:>5} s  {event}"));
     }
 

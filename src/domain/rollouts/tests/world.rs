@@ -357,16 +357,6 @@ impl World {
         if moves.is_empty() {
             return;
         }
-        if std::env::var_os("TRACE").is_some() {
-            for m in &moves {
-                if let Some(d) = &m.progress.data {
-                    println!(
-                        "{:>5}      {:?} {:?} {}",
-                        self.now, m.progress.obstacle, d.judgment.verdict, d.judgment.text
-                    );
-                }
-            }
-        } // TEMP
         self.commit(MoveRollouts { moves: moves.clone() }).check().unwrap();
         for it in moves {
             if let Some((step, rollout)) = it.step.zip(self.fleet.rollout(it.rollout)) {

@@ -116,20 +116,3 @@ mod nightly {
         assert_published(harmless::cases(), harmless::row);
     }
 }
-#[test]
-fn temp() {
-    let n = |k: &str| std::env::var(k).ok().map(|v| v.parse::<usize>().unwrap());
-    let runs = n("RUNS").unwrap_or(20) as u64;
-    if let Some(c) = n("F") {
-        match (faulty::cases()[c], n("SEED")) {
-            (faulty::Case::Group(_, g, f), Some(s)) => println!("{:?}", faulty::run(g, f, s as u64)),
-            (c, _) => print!("{}", faulty::row(c, runs)),
-        }
-    }
-    if let Some(c) = n("H") {
-        match n("SEED") {
-            Some(s) => println!("{:?}", harmless::run(harmless::cases()[c], s as u64)),
-            None => print!("{}", harmless::row(harmless::cases()[c], runs)),
-        }
-    }
-} // TEMP
