@@ -6,7 +6,7 @@ use super::agent::Files;
 use super::*;
 use crate::census::Censuses;
 use crate::planner::{self, Now};
-use crate::standing::Standing;
+use crate::status::AgentStatus;
 
 /// Returns the version that the fleet wants an agent to run.
 fn desired(world: &World, agent: usize) -> Option<u8> {
@@ -70,6 +70,27 @@ fn a_rollback_without_a_rollback_target_ends_as_failed() {
     world.settle(put("prod").selector("env=prod").version(2));
     let rollout = world.rollout("prod");
     assert_eq!((rollout.state, rollout.progress.counts.stranded), (RolloutState::Failed, 4));
+}
+
+#[test]
+fn only_an_agent_that_has_failed_returns_to_a_revision_that_its_group_has_blocked() {
+    let mut world = prod(0, 3);
+    let others = world.join(3, Kind::Supervisor, "env=test");
+    world.spoil_on(others, 1, Flaw::Rejected);
+    world.settle(put("test").selector("env=test").version(1));
+    assert_eq!(world.fleet.blocked_revisions("test").len(), 1);
+    let take_over = put("test").selector("*").priority(1).version(2).start(plan([percent(100, 60)]));
+
+    let mut failing = world.clone();
+    failing.spoil_on([0], 2, Flaw::Rejected);
+    failing.edit(take_over.clone());
+    failing.run(5);
+    assert_eq!(desired(&failing, 0), Some(1));
+
+    world.edit(take_over);
+    world.run(5);
+    world.steer("test", RolloutCommand::RollBack).unwrap();
+    assert_eq!((desired(&world, 0), world.running(2)), (None, 6));
 }
 
 #[test]
@@ -282,8 +303,8 @@ fn a_huge_rollback_waits_longer_for_its_agents() {
     let began = world.rollout("prod").changed_at_fleet;
     for (agents, limit_ms) in [(10, 300_000), (200_000, 600_000)] {
         let mut census = Censuses::new(&world.fleet, began, Default::default(), &[].into()).finish().next().unwrap();
-        (0..agents).for_each(|_| census.unstaged.add(Standing::Works, None, true));
-        census.returns.pending = 1;
+        (0..agents).for_each(|_| census.unstaged.add(AgentStatus::Works, None, true));
+        census.rollback.pending = 1;
         let step_after = |ms: u64| {
             let now = Now { fleet_time: began + ms, wall_time: None, planning_since: began };
             planner::plan(&census, world.fleet.rollout_rules(), now).rollout_move.and_then(|it| it.step)

@@ -56,8 +56,8 @@ pub(crate) async fn agents_by_stage(fleet: &Fleet, record: &Rollout) -> Vec<Vec<
         }
     })
     .await;
-    coverage.divide_among_teams();
-    stages.iter().enumerate().map(|(index, stage)| coverage.open(index, stage).1).collect()
+    coverage.divide_among_teams(fleet, record);
+    stages.iter().enumerate().map(|(index, stage)| coverage.open(index, stage).added).collect()
 }
 
 fn stage_preview(fleet: &Fleet, stage: &Stage, mut added_agents: Vec<UncoveredAgent>) -> StagePreview {
