@@ -70,6 +70,8 @@ pub(super) struct Offered {
     pub(super) uid: InstanceUid,
     /// The fleet time at which the offer was recorded.
     pub(super) offered_at: FleetTime,
+    /// A fleet time that is not later than the sending of the offer.
+    began_at: FleetTime,
     pub(super) confirmed_at: Option<FleetTime>,
     rollback_target: Option<RevisionSpecId>,
     pub(super) can_revert: bool,
@@ -189,9 +191,12 @@ impl DataSample {
                     && rollout.loss_accepted_at().is_none_or(|at| attempt.offered_at >= at) =>
             {
                 let reports_often = rollout.asks_for_frequent_metrics(agent);
+                // The process between two tries may be only seconds old, and must not count as the second try.
+                let released_at = revert.and_then(|revert| revert.offered_again_at).unwrap_or(FleetTime::ZERO);
                 let offered = || Offered {
                     uid: agent.uid,
                     offered_at: attempt.offered_at,
+                    began_at: start_of_attempt(rollout, attempt.offered_at).max(released_at),
                     confirmed_at: attempt.confirmed_at,
                     rollback_target: attempt.rollback_target,
                     can_revert: fleet.revert_target(rollout, agent).is_some(),
@@ -250,7 +255,7 @@ impl DataSample {
         if !self.has_agents() {
             return Vec::new();
         }
-        let offered = self.offered().map(|agent| (agent.uid, start_of_attempt(&self.rollout, agent.offered_at)));
+        let offered = self.offered().map(|agent| (agent.uid, agent.began_at));
         let control = self.control.iter().map(|uid| (*uid, self.rollout.offering_since));
         offered.chain(control).chain(self.reverted.iter().map(|(uid, revert)| (*uid, revert.at))).collect()
     }
