@@ -129,7 +129,13 @@ impl Watched {
     /// Returns the start of the current process, if it runs a revision that the agent was offered at `since` or later.
     fn restarted_at(&self, fleet: &Fleet, agent: &AgentRecord, since: FleetTime) -> Option<WallTime> {
         let process = self.process.as_ref().filter(|process| process.is_answered)?;
-        let runs_offer = agent.attempt()?.offered_at >= since && process.offer == fleet.given_offer(agent);
+        let attempt = agent.attempt()?;
+        // The offer of the rollback target follows the failure, and begins no attempt of its own.
+        let offered_at = match &attempt.failure {
+            Some(failure) if agent.rollout_history.spec != Some(attempt.spec) => failure.at,
+            Some(_) | None => attempt.offered_at,
+        };
+        let runs_offer = offered_at >= since && process.offer == fleet.given_offer(agent);
         if runs_offer { self.track.process_began() } else { None }
     }
 
