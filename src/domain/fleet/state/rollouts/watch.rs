@@ -17,7 +17,8 @@ const DATA_WATCH_MS: u64 = 24 * 3_600_000;
 const EXIT_WATCH_MS: u64 = 3_600_000;
 
 impl Fleet {
-    /// Returns the latest rollout of a group if it has succeeded, and the gates still watch its agents.
+    /// Returns the latest rollout of a group if it has succeeded, and the gates still watch its agents. That needs the
+    /// files of the previous revision, which an operator may delete.
     pub fn watched_rollout(&self, group: &Group, now: FleetTime) -> Option<&Arc<Rollout>> {
         let rollout = self.rollouts.get_own_or_teamless(&group.rollout?)?;
         let is_watched = rollout.state == RolloutState::Succeeded
@@ -25,7 +26,8 @@ impl Fleet {
             && rollout.on_gate() == GateAction::RollBack
             && !rollout.is_group_rollback
             && rollout.from.as_ref().is_some_and(|from| from.id != rollout.to.id)
-            && group.assigned.as_ref().is_some_and(|assigned| assigned.id == rollout.to.id);
+            && group.assigned.as_ref().is_some_and(|assigned| assigned.id == rollout.to.id)
+            && rollout.from.iter().all(|from| self.has_versions_of(from) && self.revision_spec(from.id).is_some());
         is_watched.then_some(rollout)
     }
 

@@ -150,8 +150,12 @@ fn the_restart_and_one_reboot_are_no_failure_but_a_third_period_of_bad_health_is
     log.report_health(1, false);
     assert_eq!((failure(&log), log.desired_version(1)), (Some(Gate::Unhealthy), 1));
     assert!(ended.step(Step::Settle) && ended.step(Step::End));
+    let mut an_hour_later = ended.clone();
     ended.report_health(1, false);
-    assert_eq!(failure(&ended), None, "the rollout no longer watches the agent");
+    assert_eq!((failure(&ended), ended.desired_version(1)), (Some(Gate::Unhealthy), 1), "the watch goes on");
+    an_hour_later.fleet_time += 3_600_000;
+    an_hour_later.report_health(1, false);
+    assert_eq!(failure(&an_hour_later), None, "the rollout no longer watches the agent");
 }
 
 #[test]

@@ -61,3 +61,15 @@ fn a_rollback_restores_only_the_revision_that_the_rollout_started_from() {
     log.steer(RolloutCommand::RollBack).unwrap();
     assert_eq!(log.desired(), [0; 4]);
 }
+
+#[test]
+fn a_gate_rolls_a_success_back_unless_the_previous_configuration_was_deleted() {
+    let mut log = Log::settled();
+    log.add_version("new", 200);
+    let assign = Assign::version("new", None);
+    log.put(PutGroup { assign, plan_preset: Some(PlanPreset::AllAtOnce), ..put(0) }).unwrap();
+    assert!(log.step(Step::End));
+    assert!(log.clone().step(STOP));
+    log.delete_configuration("edge").unwrap();
+    assert!(!log.step(STOP));
+}
