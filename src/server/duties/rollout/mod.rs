@@ -9,6 +9,7 @@
 
 mod blocked_log;
 mod data_readings;
+mod drained_queues;
 mod temporary_parts;
 mod transitions;
 
@@ -28,6 +29,7 @@ use ampora_time::FleetTime;
 use tokio::sync::watch;
 
 use self::blocked_log::BlockedRevisionTracker;
+use self::drained_queues::DrainedQueues;
 use self::transitions::Transitions;
 use crate::leases::LeaseGuard;
 
@@ -53,6 +55,7 @@ struct RolloutTask {
     /// The earliest fleet time at which a move that only records progress is proposed.
     progress_due_at: FleetTime,
     watch: Watch,
+    drained_queues: DrainedQueues,
 }
 
 /// Runs the task while the lease is held.
@@ -76,6 +79,7 @@ async fn run_rounds(
         started_at: node.consensus.fleet_time(),
         progress_due_at: FleetTime::ZERO,
         watch: Watch::default(),
+        drained_queues: DrainedQueues::default(),
     };
     let mut blocked_log = BlockedRevisionTracker::default();
     let mut overlay_planner = OverlayPlanner::default();
@@ -162,8 +166,10 @@ impl RolloutTask {
         let time = Now { fleet_time: now, wall_time: fleet.agreed_wall_time(now), planning_since: self.started_at };
         let mut moves = Vec::<RolloutMove>::new();
         let mut checks = Vec::new();
+        self.drained_queues.retain_open(fleet);
         for census in censuses {
-            let decision = plan(&census, fleet.rollout_rules(), time);
+            let mut decision = plan(&census, fleet.rollout_rules(), time);
+            self.drained_queues.delay(census.rollout.id, &census.rollout.progress, &mut decision, now);
             self.watch.note(&census, &decision);
             moves.extend(decision.rollout_move.map(with_redacted_losses));
             checks.extend(decision.check_at);
