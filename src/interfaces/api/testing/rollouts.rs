@@ -4,6 +4,7 @@ use ampora_fleet::proposal::{MoveRollouts, RolloutMove, Step};
 use ampora_fleet::records::{AgentUpdate, ConfigStatus};
 use ampora_ids::InstanceUid;
 use ampora_rollouts::census::{Censuses, OwnerReports};
+use ampora_rollouts::data_gate::{DataSample, Measurements, Readings};
 use ampora_rollouts::overlays::OverlayPlanner;
 use ampora_rollouts::planner::{Now, plan};
 
@@ -11,7 +12,8 @@ use super::TestApp;
 use crate::http::backend::Backend;
 
 impl TestApp {
-    /// Lets the planner record one census of each open rollout, and take the step that is due.
+    /// Lets the planner record one census of each open rollout, and take the step that is due. The data gate gets a
+    /// reading in which no agent has reported its metrics.
     pub(crate) fn plan_rollouts(&self) {
         self.plan_rollouts_since(self.memory.now().fleet_time);
     }
@@ -21,8 +23,15 @@ impl TestApp {
         let (fleet, now) = (self.memory.view().fleet, self.memory.now());
         let mut censuses = Censuses::new(&fleet, now.fleet_time, OwnerReports::default(), &[].into());
         fleet.agents(None).for_each(|agent| censuses.add(agent));
-        let now = Now { fleet_time: now.fleet_time, wall_time: Some(now.wall_time), planning_since };
-        let moves = censuses.finish().filter_map(|census| plan(&census, fleet.rollout_rules(), now).rollout_move);
+        let read = |sample: &DataSample| {
+            (sample.subject(), sample.judge(Measurements::default(), now.fleet_time, now.wall_time))
+        };
+        let time = Now { fleet_time: now.fleet_time, wall_time: Some(now.wall_time), planning_since };
+        let moves = censuses.finish().filter_map(|mut census| {
+            let readings: Readings = census.exchange_readings(&Readings::new()).iter().map(read).collect();
+            census.exchange_readings(&readings);
+            plan(&census, fleet.rollout_rules(), time).rollout_move
+        });
         self.apply(MoveRollouts { moves: moves.collect() }.into());
     }
 
