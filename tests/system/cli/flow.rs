@@ -47,6 +47,8 @@ fn the_data_and_the_log_of_an_agent_are_shown() {
 }
 
 mod nightly {
+    use ampora_test_kit::TIMEOUT;
+
     use super::*;
 
     #[test]
@@ -56,9 +58,9 @@ mod nightly {
         let started =
             json(&node, &format!("groups put prod --once --config edge@2 --plan 50,100 --soak 1h {replaces}"));
         let id = started["id"].as_str().unwrap();
-        node.until_rollout(id, "the rollback", |rollout| rollout.ended_at.is_some());
+        node.within(4 * TIMEOUT).until_rollout(id, "the rollback", |rollout| rollout.ended_at.is_some());
         let details = run_line(&node, &format!("rollouts show {id}")).ok();
-        assert_contains(&details, &["rolled back", "data          losing", "logs.example.com:443"]);
+        assert_contains(&details, &["rolled back", "data          losing", "logs.example.com:443", "second try"]);
         assert_eq!(details.matches("The new revision loses logs").count(), 1, "{details}");
     }
 }
