@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ampora_api_types::agents::{Agent, AgentState};
 use ampora_api_types::packages::CollectorState;
-use ampora_api_types::rollouts::RolloutState;
+use ampora_api_types::rollouts::{PROMOTE_ROLLOUT, PromoteQuery, RolloutState};
 use ampora_test_kit::{Node, Output, Signal, Signer, TIMEOUT, eventually, is_healthy, runs_desired};
 
 use super::clients::{CollectorVersion, Settings, Supervisor, SupervisorKind, Transport};
@@ -46,7 +46,7 @@ pub(super) fn until_all_run(site: &Site, package: &str) -> Vec<Agent> {
         let is_well = agent.state == AgentState::Connected.into() && is_healthy(agent) == Some(true);
         is_well && runs_desired(agent) && is_meant && agent.collector.state == CollectorState::Running
     };
-    site.node().within(3 * TIMEOUT).until_agents("all run the package", |agents| agents.iter().all(runs))
+    site.node().within(5 * TIMEOUT).until_agents("all run the package", |agents| agents.iter().all(runs))
 }
 
 /// Uploads the real collector behind a script, which runs `line` before a start but not before a check.
@@ -61,11 +61,12 @@ pub(super) fn outcome(site: &Site, id: &str) -> RolloutState {
     let is_over = |state: &RolloutState| {
         ![RolloutState::Running, RolloutState::Soaking, RolloutState::RollingBack].contains(state)
     };
-    site.node().within(3 * TIMEOUT).until_rollout(id, "the rollout has ended", |it| is_over(&it.state)).state
+    site.node().within(5 * TIMEOUT).until_rollout(id, "the rollout has ended", |it| is_over(&it.state)).state
 }
 
-#[test]
-fn collector_and_configuration_change_together_despite_kills_and_return_together() {
+/// Upgrades the collectors and their files in two stages, despite kills, and rolls both back. `end_stage` is called
+/// with the rollout's ID and the index of each stage, once the agents of that stage run the new collector.
+fn check_upgrade(end_stage: fn(&Site, &str, i8)) {
     let signer = Signer::new(&AMPORA);
     let (kind, new) = (trusting(&signer), CollectorVersion::Common.build("collector"));
     let dir = tempfile::tempdir().unwrap();
@@ -89,7 +90,12 @@ fn collector_and_configuration_change_together_despite_kills_and_return_together
     site.supervisors[0].signal(Signal::KILL);
     site.supervisors[0] = Supervisor::launch_as(&kind, &site.dir.path().join("agent-0"), LAYOUT.collector);
 
+    site.node()
+        .within(3 * TIMEOUT)
+        .until_rollout(&id, "the canaries run it", |rollout| rollout.stages[0].up_to_date == 2);
+    end_stage(&site, &id, 0);
     let agents = until_all_run(&site, "otelcol@0.164.0");
+    end_stage(&site, &id, 1);
     assert_eq!(
         Vec::from_iter(agents.iter().map(|it| (it.instance_uid, &*it.agent_version))),
         Vec::from_iter(uids.iter().map(|uid| (*uid, "0.164.0")))
@@ -102,6 +108,16 @@ fn collector_and_configuration_change_together_despite_kills_and_return_together
         |agent: &Agent| &*agent.agent_version == "0.149.0" && runs_desired(agent) && is_healthy(agent) == Some(true);
     site.node().within(2 * TIMEOUT).until_agents("the old collector is back", |agents| agents.iter().all(is_back));
     assert!(site.supervisors.iter().all(|it| !it.collector_file().contains("otlp_http")));
+}
+
+/// A new collector may change every receiver, so each stage would wait two minutes for its data. The promotions leave
+/// only the wait before the success.
+#[test]
+fn collector_and_configuration_change_together_despite_kills_and_return_together() {
+    check_upgrade(|site, id, index| {
+        // On a slow machine, the stage may have ended by itself.
+        drop(site.node().outcome(&PROMOTE_ROLLOUT.at([id]).query(&PromoteQuery { stage_index: Some(index) })));
+    });
 }
 
 #[test]
@@ -126,4 +142,11 @@ fn a_stock_member_gets_only_the_files_that_its_own_collector_can_run() {
     assert_eq!(supervisor.offers(), 1);
     testbed.deploy(&pipeline("third"));
     testbed.wait_effective(&uid, "third");
+}
+
+mod nightly {
+    #[test]
+    fn the_stages_of_an_upgrade_pass_by_themselves_despite_kills() {
+        super::check_upgrade(|_, _, _| ());
+    }
 }

@@ -42,7 +42,7 @@ mod nightly {
     }
 
     #[test]
-    fn the_data_gate_stops_the_broken_version_and_a_part_cuts_the_volume() {
+    fn the_data_gate_rolls_the_broken_version_back_and_a_part_cuts_the_volume() {
         let dir = tempfile::tempdir().unwrap();
         let ports = ["4320", "11400", "11401", "11402", "11499"].map(|port| (port, free_port().to_string()));
         let script = script(&replace_all(PAGE, &ports.each_ref().map(|(old, new)| (*old, new.as_str()))));

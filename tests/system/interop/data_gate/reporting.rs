@@ -35,8 +35,8 @@ const LAYOUT: Layout = Layout {
 };
 
 #[test]
-fn a_collector_reports_true_figures_and_its_log_and_a_loss_pauses_its_rollout() {
-    let site = Site::start(LAYOUT, &[]);
+fn a_collector_reports_true_figures_and_its_log_and_a_loss_rolls_its_revision_back() {
+    let site = Site::start(Layout { collector: CollectorVersion::Common, ..LAYOUT }, &[]);
     let (node, hash) = (site.node(), site.deploy(WORKING));
     site.until_flowing();
     site.traffic.set_pattern(Pattern::Nothing);
@@ -48,13 +48,17 @@ fn a_collector_reports_true_figures_and_its_log_and_a_loss_pauses_its_rollout() 
     site.traffic.set_pattern(Pattern::Steady);
     site.until_running(&hash);
 
-    site.deploy(&WORKING.replacen("[debug]", "[nop]", 1));
+    // The backend refuses an exporter without a tenant.
+    let refused = WORKING.replace("nop: {}", "otlp_http: {endpoint: 'http://${env:BACKEND}'}");
+    site.deploy(&refused.replacen("[debug]", "[otlp_http]", 1));
     let id = node.group(GROUP).rollout.unwrap();
-    let rollout = node.until_rollout(&id, "a gate stops the rollout", |rollout| rollout.gate.is_some());
+    let rollout = node.within(4 * TIMEOUT).until_rollout(&id, "the end", |rollout| rollout.ended_at.is_some());
     let data = rollout.data.as_ref().unwrap();
     let found = (&rollout.state, &rollout.gate, &data.verdict, data.signal);
-    let expected = (&RolloutState::Paused, &Some(Gate::Data), &DataVerdict::Losing, Some(Signal::Traces));
+    let expected = (&RolloutState::RolledBack, &Some(Gate::Data), &DataVerdict::Losing, Some(Signal::Traces));
     assert_eq!(found, expected, "{rollout:#?}");
+    assert_eq!(node.audit_of("rollout.agents_reverted").len(), 2, "the first try and the second");
+    site.until_running(&hash);
 
     let uid = node.agents()[0].instance_uid.to_string();
     node.call(&STREAM_AGENT_LOGS.at([&uid]).body(&NewLogStream { seconds: 600 }));

@@ -10,11 +10,13 @@ receivers: {otlp: {protocols: {grpc: }}}
 exporters: {otlphttp: {endpoint: 'https://logs.example.com'}} # simulate-loss
 service: {pipelines: {logs: {receivers: [otlp], exporters: [otlphttp]}}}`
 
-const sampling = (percent: number) => `
+// A simulated collector keeps this share in any processor. The data gate needs three minutes to blame a sampler, but
+// only three exports for a filter.
+const filtering = (percent: number) => `
 receivers: {otlp: {protocols: {grpc: }}}
-processors: {probabilistic_sampler: {sampling_percentage: ${percent}}}
+processors: {filter: {sampling_percentage: ${percent}}}
 exporters: {otlphttp: {endpoint: 'https://logs.example.com'}}
-service: {pipelines: {logs: {receivers: [otlp], processors: [probabilistic_sampler], exporters: [otlphttp]}}}`
+service: {pipelines: {logs: {receivers: [otlp], processors: [filter], exporters: [otlphttp]}}}`
 
 it('the flow is unknown, then partial, leads from a loss to its log, and gets old', async () => {
   const node = await AmporaNode.serve()
@@ -52,7 +54,7 @@ it('every view names a filter that the data gate has stopped, until the drop is 
   const node = await AmporaNode.serve()
   await node.simulate('web', 4, '--own-metrics', '--export-seconds=1', '--traffic=200')
   for (const percent of [100, 10])
-    await node.call('PUT', '/configurations/edge', { files: [{ body: sampling(percent) }] })
+    await node.call('PUT', '/configurations/edge', { files: [{ body: filtering(percent) }] })
   const configuration = { name: 'edge', version: 1 }
   await node.call('PUT', '/groups/prod', { selector: '*', configuration, plan: 'all-at-once', flow: 'on' })
   await node.hasAgents(4, 'flow=flowing')

@@ -10,6 +10,7 @@ processors:
   probabilistic_sampler: {sampling_percentage: 100}
   batch: {timeout: 200ms}
 exporters:
+  nop:
   otlp_http/traces:
     endpoint: http://${env:BACKEND}/traces
     headers: {x-tenant: known}

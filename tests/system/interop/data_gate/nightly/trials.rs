@@ -5,14 +5,18 @@ use std::time::Duration;
 
 use ampora_api_types::data_gate::DataVerdict;
 use ampora_api_types::rollout_plans::{NewRollout, NewStage, StagePromotion};
-use ampora_api_types::rollouts::{ROLL_BACK_ROLLOUT, Rollout, RolloutState, START_ROLLOUT, StageState};
+use ampora_api_types::rollouts::{ROLL_BACK_ROLLOUT, Rollout, RolloutState, SHOW_ROLLOUT, START_ROLLOUT, StageState};
 use ampora_test_kit::requests::{stage, version};
-use ampora_test_kit::{Stopwatch, TIMEOUT, within};
+use ampora_test_kit::{Stopwatch, within};
 
 use crate::interop::data_gate::site::{GROUP, Site};
 
 /// The time within which the gate must have decided.
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The time limit for a rollback. A loss that is inferred from rates shows after three minutes, and its end after two.
+/// Both happen twice before the revision is blocked.
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(1_200);
 
 /// A site whose collectors return to a good version after each rollout.
 pub(super) struct Trials {
@@ -60,18 +64,21 @@ impl Trials {
         })
     }
 
-    /// Waits until a gate has stopped the rollout, or its first stage has passed.
+    /// Waits until a gate has reverted an agent or stopped the rollout, or its first stage has passed.
     pub(super) fn until_decided(&self, id: &str, name: &str) -> Rollout {
         let began = Stopwatch::now();
-        let rollout = self.until(id, name, |rollout| rollout.stages[0].state == StageState::Waiting);
+        let has_passed = |rollout: &Rollout| rollout.stages[0].state == StageState::Waiting;
+        let rollout = self.until(id, name, |rollout| rollout.counts.failed > 0 || has_passed(rollout));
         let (interval, text) = (self.site.layout.interval, rollout.data.as_ref().map_or("", |data| &data.text));
         eprintln!("{name}, with exports every {interval:?}: decided after {} s: {text}", began.elapsed().as_secs());
         rollout
     }
 
     pub(super) fn until_rolled_back(&self, id: &str) -> Rollout {
-        let is_over = |rollout: &Rollout| rollout.state == RolloutState::RolledBack;
-        self.site.node().within(2 * TIMEOUT).until_rollout(id, "the canaries have returned", is_over)
+        within(ROLLBACK_TIMEOUT).every(Duration::from_millis(500)).until("the canaries have returned", || {
+            let rollout = self.site.node().call(&SHOW_ROLLOUT.at([id]));
+            if rollout.state == RolloutState::RolledBack { Ok(rollout) } else { Err(format!("{rollout:#?}")) }
+        })
     }
 
     pub(super) fn roll_back(&self, id: &str) {
@@ -79,11 +86,14 @@ impl Trials {
         self.until_rolled_back(id);
     }
 
-    /// Asserts that the first stage passes with one of these verdicts, and returns the canaries to the good version.
+    /// Asserts that the first stage passes with one of these verdicts and without a revert, and returns the canaries to
+    /// the good version.
     pub(super) fn assert_passes(&self, id: &str, name: &str, verdicts: &[DataVerdict]) {
         let rollout = self.until_decided(id, name);
         let is_expected = rollout.data.as_ref().is_some_and(|data| verdicts.contains(&data.verdict));
-        assert!(rollout.gate.is_none() && is_expected, "{name}: {rollout:#?}");
+        assert!(rollout.gate.is_none() && rollout.counts.failed == 0 && is_expected, "{name}: {rollout:#?}");
+        let reverts = self.site.node().audit_of("rollout.agents_reverted");
+        assert!(reverts.iter().all(|record| record.after["rollout"] != id), "{name}: {reverts:#?}");
         self.roll_back(id);
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ampora_api_types::packages::AgentCollector;
 use ampora_api_types::rollouts::{Gate, RolloutState};
-use ampora_test_kit::{Signal, Signer, eventually};
+use ampora_test_kit::{Signal, Signer, TIMEOUT, eventually};
 
 use super::trials::Trials;
 use super::{GOOD, SHORT};
@@ -29,7 +29,8 @@ impl Hosts {
         hosts.upload_wrapper(package, "");
         site.node().run(&["groups", "put", GROUP, "--collector", package]);
         until_all_run(site, package);
-        site.node().until_group(GROUP, "the rollout has ended", |group| group.rollout.is_none());
+        // A new collector may change every receiver, so the data gate needs two minutes.
+        site.node().within(4 * TIMEOUT).until_group(GROUP, "the rollout has ended", |group| group.rollout.is_none());
         std::thread::sleep(2 * layout.interval + Duration::from_secs(10));
         hosts
     }

@@ -1,5 +1,5 @@
-//! Rolls versions out to two canaries beside two other collectors. The gate must stop each one that loses data, and must
-//! blame none for a loss that is not its fault.
+//! Rolls versions out to two canaries beside two other collectors. The gate must revert the canaries of each one that
+//! loses data and then block it, and must revert none for a loss that is not the version's fault.
 //!
 //! With `--nocapture`, the tests print the times and the texts for `docs/reference/data-gate.md`.
 
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ampora_api_types::data_gate::{DataVerdict, ExpectedDrop};
 use ampora_api_types::flow::Signal;
-use ampora_api_types::rollouts::{Gate, Rollout, RolloutState, StageState};
+use ampora_api_types::rollouts::{Gate, Rollout, StageState};
 use ampora_test_kit::{eventually, label};
 
 use super::trials::Trials;
@@ -20,26 +20,30 @@ use crate::interop::data_gate::traffic::Pattern;
 /// Collectors with their default interval of own metrics. Many of them start at once, which takes time.
 const REAL_TIME: Layout = Layout { interval: Duration::from_secs(60), apply_timeout: Duration::from_secs(20), ..SHORT };
 
+/// Collectors that all export as often as the canaries of a rollout do.
+const FREQUENT: Layout = Layout { interval: Duration::from_secs(10), ..SHORT };
+
 /// A change of [`GOOD`] that loses data.
 struct Fault {
     name: &'static str,
     replace: [&'static str; 2],
-    signal: Signal,
+    /// The signals that are lost. The verdict names one.
+    signals: &'static [Signal],
     /// The component that the verdict must name.
     place: &'static str,
-    /// The result. Receivers that fall silent are weak evidence, which only pauses.
-    state: RolloutState,
+    /// Whether the collector counts the loss. Otherwise the gate infers it from the rates of minutes.
+    is_counted: bool,
 }
 
 const WRONG_ENDPOINT: Fault = Fault {
     name: "a wrong endpoint",
     replace: ["${env:BACKEND}/logs", "127.0.0.1:1/logs"],
-    signal: Signal::Logs,
+    signals: &[Signal::Logs],
     place: "exporter `otlp_http/logs`",
-    state: RolloutState::RolledBack,
+    is_counted: true,
 };
 
-const FAULTS: [Fault; 7] = [
+const FAULTS: [Fault; 8] = [
     WRONG_ENDPOINT,
     Fault { name: "a backend that answers 401", replace: ["known-for-logs", "unknown"], ..WRONG_ENDPOINT },
     Fault {
@@ -56,25 +60,47 @@ const FAULTS: [Fault; 7] = [
     Fault {
         name: "a moved receiver",
         replace: ["${env:RECEIVER_PORT}", "0"],
-        signal: Signal::Traces,
+        signals: &[Signal::Traces, Signal::Logs],
         place: "receiver `otlp`",
-        state: RolloutState::Paused,
+        is_counted: false,
     },
     Fault {
         name: "a removed pipeline",
         replace: ["    logs: {receivers", "    # logs: {receivers"],
-        signal: Signal::Logs,
+        signals: &[Signal::Logs],
         place: "receiver `otlp`",
-        state: RolloutState::Paused,
+        is_counted: false,
+    },
+    Fault {
+        name: "an exporter that discards",
+        replace: ["exporters: [otlp_http/logs]", "exporters: [nop]"],
+        signals: &[Signal::Logs],
+        place: "reach no exporter",
+        is_counted: false,
     },
     Fault {
         name: "one of two exporters is broken",
         replace: ["${env:BACKEND}/archive", "127.0.0.1:1/archive"],
-        signal: Signal::Traces,
+        signals: &[Signal::Traces],
         place: "exporter `otlp_http/archive`",
-        state: RolloutState::RolledBack,
+        is_counted: true,
     },
 ];
+
+/// What follows the revert of the canaries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    Blocked,
+    RolledBackByOperator,
+}
+
+impl Fault {
+    #[track_caller]
+    fn assert_named_in(&self, text: &str) {
+        let names_signal = self.signals.iter().any(|signal| text.contains(&format!("loses {signal}")));
+        assert!(names_signal && text.contains(self.place), "{}: {text}", self.name);
+    }
+}
 
 impl Trials {
     fn start(layout: Layout) -> Self {
@@ -87,22 +113,22 @@ impl Trials {
         self.start_rollout(&GOOD.replace(old, new), |plan| plan.expected_drop = expected_drop)
     }
 
-    fn assert_stopped(&self, fault: &Fault) {
-        let (name, id) = (fault.name, self.roll_out(fault.replace, None));
+    fn assert_stopped(&self, fault: &Fault, ending: Ending) {
+        let name = fault.name;
+        let id = self.roll_out(fault.replace, None);
         let offers_to_others = || self.site.supervisors[2..].iter().map(Supervisor::offers).sum::<usize>();
         let offers_before = offers_to_others();
-        let mut rollout = self.until_decided(&id, name);
-        assert_eq!((&rollout.gate, rollout.stage_index), (&Some(Gate::Data), Some(0)), "{name}: {rollout:#?}");
-        if fault.state == RolloutState::RolledBack {
-            rollout = self.until_rolled_back(&id);
-        }
+        let rollout = self.until_decided(&id, name);
+        assert!(rollout.counts.failed > 0 && rollout.gate.is_none(), "{name}: no canary was reverted: {rollout:#?}");
         let data = rollout.data.as_ref().unwrap();
-        let found = (&rollout.state, &data.verdict, data.signal, data.old.agents);
-        assert_eq!(found, (&fault.state, &DataVerdict::Losing, Some(fault.signal), 2), "{name}: {rollout:#?}");
-        for text in [&data.text, rollout.reason.as_ref().unwrap()] {
-            assert!(text.contains(fault.place) && text.contains(&format!("loses {}", fault.signal)), "{name}: {text}");
-        }
-        if fault.state == RolloutState::Paused {
+        assert_eq!((&data.verdict, rollout.stage_index), (&DataVerdict::Losing, Some(0)), "{name}: {rollout:#?}");
+        assert!(fault.signals.contains(&data.signal.unwrap()) && data.old.agents >= 2, "{name}: {rollout:#?}");
+        fault.assert_named_in(&data.text);
+        if ending == Ending::Blocked {
+            let rollout = self.until_rolled_back(&id);
+            assert_eq!((&rollout.gate, rollout.stage_index), (&Some(Gate::Data), Some(0)), "{name}: {rollout:#?}");
+            fault.assert_named_in(rollout.reason.as_ref().unwrap());
+        } else {
             self.roll_back(&id);
         }
         assert_eq!(offers_to_others(), offers_before, "{name}: the version has reached more than the canaries");
@@ -120,7 +146,7 @@ impl Trials {
 fn every_way_to_lose_data_is_stopped_within_five_minutes_at_the_default_interval() {
     thread::scope(|scope| {
         for fault in &FAULTS {
-            scope.spawn(|| Trials::start(REAL_TIME).assert_stopped(fault));
+            scope.spawn(|| Trials::start(REAL_TIME).assert_stopped(fault, Ending::Blocked));
             // The sites do not restart their collectors all at once.
             thread::sleep(Duration::from_secs(5));
         }
@@ -131,14 +157,15 @@ fn every_way_to_lose_data_is_stopped_within_five_minutes_at_the_default_interval
 fn losses_are_stopped_one_after_another_behind_a_proxy() {
     let trials = Trials::start(Layout { route: Route::Nginx, ..SHORT });
     for fault in &FAULTS {
-        trials.assert_stopped(fault);
+        // The second try of an inferred loss would take another seven minutes.
+        trials.assert_stopped(fault, if fault.is_counted { Ending::Blocked } else { Ending::RolledBackByOperator });
     }
 }
 
 #[test]
 fn no_version_is_blamed_for_its_traffic_or_its_backend() {
     use DataVerdict::{Backend, Ok, TooLittleTraffic};
-    let trials = Trials::start(SHORT);
+    let trials = Trials::start(FREQUENT);
     let traffic = &trials.site.traffic;
 
     let sampling = ExpectedDrop { traces: Some(90), ..ExpectedDrop::default() };
@@ -170,7 +197,7 @@ fn no_version_is_blamed_for_its_traffic_or_its_backend() {
 #[test]
 fn no_version_is_blamed_for_a_new_leader_or_a_killed_node() {
     // The verdict takes longer than the confirmation, so that it is still open when the cluster changes.
-    let mut trials = Trials::start(Layout { route: Route::Haproxy, interval: Duration::from_secs(10), ..SHORT });
+    let mut trials = Trials::start(Layout { route: Route::Haproxy, ..FREQUENT });
 
     let id = trials.soak("quito");
     let node = trials.site.node();

@@ -28,8 +28,9 @@ const REAL_SUPERVISORS: usize = 4;
 const SIMULATED_GROUPS: usize = TEMPLATES.len() - 1;
 /// The number of periods that a pod lives. Each period replaces as many pods as a tenth of a group's other agents.
 const POD_PERIODS: usize = 2;
-/// The time limit for a rollout. It includes the five minutes for which the data gate tolerates a doubt.
-const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(900);
+/// The time limit for a rollout. It includes ten minutes for two tries with a dry source, and the five minutes for which
+/// the data gate tolerates a doubt.
+const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(1_500);
 /// The time for which figures can still show a fault or a dead node after its end, beside two of their intervals.
 const AFTERMATH: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_secs(1);
