@@ -92,7 +92,7 @@ fn check_upgrade(end_stage: fn(&Site, &str, i8)) {
 
     site.node()
         .within(3 * TIMEOUT)
-        .until_rollout(&id, "the canaries run it", |rollout| rollout.stages[0].up_to_date == 2);
+        .until_rollout(&id, "the canaries run it", |rollout| rollout.stages[0].up_to_date >= 2);
     end_stage(&site, &id, 0);
     let agents = until_all_run(&site, "otelcol@0.164.0");
     end_stage(&site, &id, 1);

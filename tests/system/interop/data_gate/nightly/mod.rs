@@ -1,6 +1,7 @@
 //! The tests that take minutes.
 
 mod earlier_build;
+mod harm;
 mod outages;
 mod own_readers;
 mod pipelines;
