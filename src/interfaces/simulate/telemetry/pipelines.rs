@@ -15,6 +15,10 @@ use crate::plan::LOSS_MARKER;
 /// The signals, in the order of [`OwnMetrics::items_per_second`](crate::OwnMetrics::items_per_second).
 pub(super) const SIGNALS: [&str; 3] = ["traces", "metrics", "logs"];
 
+/// The condition of a filter that keeps only the logs of errors, and the percentage of those.
+const BELOW_ERROR: &str = "< SEVERITY_NUMBER_ERROR";
+const PERCENT_OF_ERRORS: f64 = 10.0;
+
 /// The index of a signal in [`SIGNALS`], and the ID of a component.
 pub(super) type Key = (usize, String);
 
@@ -69,6 +73,9 @@ impl Pipelines {
                     let mut kept_percent = settings["sampling_percentage"].as_f64().unwrap_or(100.0);
                     if signal == "logs" && result.cleaning.note(kind(id), settings) {
                         kept_percent = PERCENT_WITHOUT_HEALTH_CHECKS;
+                    }
+                    if signal == "logs" && kind(id) == "filter" && settings.to_string().contains(BELOW_ERROR) {
+                        kept_percent = PERCENT_OF_ERRORS;
                     }
                     *incoming += share;
                     share *= kept_percent.clamp(0.0, 100.0) / 100.0;

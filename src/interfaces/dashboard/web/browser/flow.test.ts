@@ -10,11 +10,10 @@ receivers: {otlp: {protocols: {grpc: }}}
 exporters: {otlphttp: {endpoint: 'https://logs.example.com'}} # simulate-loss
 service: {pipelines: {logs: {receivers: [otlp], exporters: [otlphttp]}}}`
 
-// A simulated collector keeps this share in any processor. The data gate needs three minutes to blame a sampler, but
-// only three exports for a filter.
-const filtering = (percent: number) => `
+// The data gate needs three exports to blame a filter, but three minutes for a sampler.
+const keepingFrom = (severity: string) => `
 receivers: {otlp: {protocols: {grpc: }}}
-processors: {filter: {sampling_percentage: ${percent}}}
+processors: {filter: {log_conditions: ['log.severity_number < SEVERITY_NUMBER_${severity}']}}
 exporters: {otlphttp: {endpoint: 'https://logs.example.com'}}
 service: {pipelines: {logs: {receivers: [otlp], processors: [filter], exporters: [otlphttp]}}}`
 
@@ -53,8 +52,8 @@ it('the flow is unknown, then partial, leads from a loss to its log, and gets ol
 it('every view names a filter that the data gate has stopped, until the drop is declared', async () => {
   const node = await AmporaNode.serve()
   await node.simulate('web', 4, '--own-metrics', '--export-seconds=1', '--traffic=200')
-  for (const percent of [100, 10])
-    await node.call('PUT', '/configurations/edge', { files: [{ body: filtering(percent) }] })
+  for (const severity of ['TRACE', 'ERROR'])
+    await node.call('PUT', '/configurations/edge', { files: [{ body: keepingFrom(severity) }] })
   const configuration = { name: 'edge', version: 1 }
   await node.call('PUT', '/groups/prod', { selector: '*', configuration, plan: 'all-at-once', flow: 'on' })
   await node.hasAgents(4, 'flow=flowing')
