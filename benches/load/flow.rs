@@ -57,6 +57,9 @@ pub(crate) struct Flow {
     /// Number of agents
     #[arg(long, default_value_t = 100_000)]
     agents: usize,
+    /// Number of groups among which the agents are divided
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    groups: u32,
     /// Number of exports of each agent, one a minute. The first is not measured
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(2..))]
     exports: u32,
@@ -70,14 +73,28 @@ impl Flow {
         // Under a low limit of open files, the default leaves none for the connections of exports.
         let server = Server::ampora(None, &["opamp.max_connections=1000"]).await?;
         server.call(requests::create_version("edge", "receivers: {nop: }\n")).await?;
-        server.call(requests::put_group("all", &requests::assigning_at_once("edge", "*"))).await?;
+        let without_flow = |name: &str| PutGroup {
+            flow: Some(Switch::Off),
+            ..requests::assigning_at_once("edge", &format!("site={name}"))
+        };
+        self.put_groups(&server, without_flow).await?;
         let credentials = Credentials::default();
         let numbers: Vec<_> = (1..=self.agents as u128).collect();
-        let gateways = numbers.chunks(AGENTS_PER_SOCKET).map(|agents| gateway(&server, agents, &credentials));
+        let gateways =
+            numbers.chunks(AGENTS_PER_SOCKET).map(|agents| gateway(&server, agents, self.groups, &credentials));
         tokio::select! {
             ended = try_join_all(gateways) => Err(ended.err().context("the sockets have closed")?),
             results = self.measure(&server, &credentials) => results,
         }
+    }
+
+    /// Creates or changes all groups. `change` gets the name of each.
+    async fn put_groups(&self, server: &Server, change: impl Fn(&str) -> PutGroup) -> anyhow::Result<()> {
+        for number in 0..self.groups {
+            let name = group_name(number.into());
+            server.call(requests::put_group(&name, &change(&name))).await?;
+        }
+        Ok(())
     }
 
     async fn measure(&self, server: &Server, credentials: &Credentials) -> anyhow::Result<Value> {
@@ -86,8 +103,11 @@ impl Flow {
         tokio::time::sleep(INTERVAL).await;
         let (idle_share, idle_bytes) = ((server.cpu_seconds()? - cpu_before) / INTERVAL.as_secs_f64(), server.memory());
 
-        server.call(requests::put_group("all", &PutGroup { flow: Some(Switch::On), ..PutGroup::default() })).await?;
+        self.put_groups(server, |_| PutGroup { flow: Some(Switch::On), ..PutGroup::default() }).await?;
         server.wait_until_quiet().await?;
+        // The rollouts succeed meanwhile. Their watch looks only at collectors that started after the offer, and the
+        // first exports are a minute old.
+        tokio::time::sleep(INTERVAL).await;
         let credentials: Vec<_> = credentials.lock().await.values().cloned().collect();
         ensure!(credentials.len() == self.agents, "only {} agents were asked for their metrics", credentials.len());
         let mut exports = Exports {
@@ -100,6 +120,7 @@ impl Flow {
         let (share, entries) = self.rounds(server, &exports, &credentials, 1).await?;
         let mut results = json!({
             "agents": self.agents,
+            "groups": self.groups,
             "reporting": server.call(SHOW_FLOW.call()).await?.agents.reporting,
             "processor_share": share - idle_share,
             "bytes_per_agent": server.memory().saturating_sub(idle_bytes) / self.agents.max(1) as u64,
@@ -113,7 +134,7 @@ impl Flow {
             plan: Some(Some(PlanPreset::AllAtOnce.into())),
             ..PutGroup::default()
         };
-        server.call(requests::put_group("all", &volume)).await?;
+        self.put_groups(server, |_| volume.clone()).await?;
         server.wait_until_quiet().await?;
         let names = Vec::from_iter((0..services).map(|number| format!("service-{number}")));
         exports.counts = Some(
@@ -157,17 +178,25 @@ impl Flow {
     }
 }
 
+/// Returns the name of a group, which is also the label `site` of its agents.
+fn group_name(number: u128) -> String {
+    format!("site-{number}")
+}
+
 /// Connects agents over one socket, and keeps the credentials that they are offered.
-async fn gateway(server: &Server, agents: &[u128], credentials: &Credentials) -> anyhow::Result<()> {
+async fn gateway(server: &Server, agents: &[u128], groups: u32, credentials: &Credentials) -> anyhow::Result<()> {
     let stream = tokio::net::TcpStream::connect(server.agents_address()?).await?;
     let (socket, _) = tokio_tungstenite::client_async(server.agents.as_str(), stream).await?;
     let (mut sink, mut stream) = socket.split();
     let describing = async {
         for number in agents {
+            let site = wire::any_value::Value::StringValue(group_name(number % u128::from(groups)));
+            let label = wire::KeyValue { key: "site".to_owned(), value: Some(wire::AnyValue { value: Some(site) }) };
+            let description = wire::AgentDescription { non_identifying_attributes: vec![label], ..Default::default() };
             let message = wire::AgentToServer {
                 instance_uid: number.to_be_bytes().to_vec().into(),
                 capabilities: REPORTS_STATUS | ACCEPTS_REMOTE_CONFIG | REPORTS_OWN_METRICS,
-                agent_description: Some(wire::AgentDescription::default()),
+                agent_description: Some(description),
                 ..Default::default()
             };
             sink.send(Message::binary([vec![0], message.encode_to_vec()].concat())).await?;
