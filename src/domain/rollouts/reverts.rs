@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use ampora_fleet::proposal::{LosingAgent, Step};
-use ampora_fleet::records::{AgentRecord, Revert, RevertOutcome, Rollout, RolloutState};
+use ampora_fleet::records::{AgentRecord, Revert, RevertOutcome, RevertSummary, Rollout, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::{FAILED_STEP, REVERTS_STEP_MAX};
 use ampora_flow::{AfterRevert, AgentVerdict, CROSS_CHECK_AGENTS, Loss};
@@ -28,6 +28,7 @@ const RESTART_WAIT_MS: u64 = 30_000;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reverts {
     agents: Vec<RevertedAgent>,
+    pub(crate) summary: RevertSummary,
 }
 
 #[derive(Clone, Debug)]
@@ -61,6 +62,7 @@ impl RevertedAgent {
 impl Reverts {
     /// Considers a member of the group.
     pub(crate) fn add(&mut self, fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord, now: FleetTime) {
+        self.summary.count(rollout, agent);
         if let Some(revert) = rollout.revert_of(agent) {
             self.agents.push(RevertedAgent {
                 uid: agent.uid,
@@ -144,6 +146,8 @@ pub(crate) struct RevertPlanner<'a> {
     pub(crate) reading: Option<&'a DataReading>,
     /// The number of the group's members that are present.
     pub(crate) members: u32,
+    /// Whether the change window allows offers now. The rollout records that only until its revision has settled.
+    pub(crate) is_window_open: bool,
     pub(crate) now: FleetTime,
 }
 
@@ -157,6 +161,11 @@ impl<'a> RevertPlanner<'a> {
     pub(crate) fn are_undecided(self) -> bool {
         self.agents().any(|agent| agent.awaits_outcome() || self.is_on_second_try(agent))
             || self.waiting_for_second_try().next().is_some()
+    }
+
+    /// Returns `true` if members that do not have the revision yet must go on waiting for it.
+    pub(crate) fn withhold_revision(self) -> bool {
+        self.are_undecided() || self.will_revert()
     }
 
     /// Returns `true` if an agent loses data, and will be reverted unless the loss turns out to have another cause.
@@ -245,8 +254,10 @@ impl<'a> RevertPlanner<'a> {
     }
 
     fn offer_again(self) -> Option<Step> {
+        let may_offer =
+            self.is_window_open && (self.rollout.may_offer() || self.rollout.state == RolloutState::Succeeded);
         // Agents that still lose data may need the reverted ones as their control.
-        if self.will_revert() || !self.rollout.may_offer() && self.rollout.state != RolloutState::Succeeded {
+        if self.will_revert() || !may_offer {
             return None;
         }
         // While an outage lasts, the agent is the control, and a restart would discard its queue.

@@ -40,6 +40,7 @@ mod member_note;
 mod node;
 mod notice;
 mod notification;
+mod one_way;
 mod package;
 mod peer;
 mod person;
@@ -107,13 +108,14 @@ pub use member_note::{MemberNote, NodeRole};
 pub use node::{FleetMeta, Node};
 pub use notice::{Notice, NoticeKind, Outbox, Subject};
 pub use notification::{MessageFormat, Notification, NotificationFailure, NotificationSettings};
+pub use one_way::{RefusalCause, RefusedTarget};
 pub use package::{AgentPackages, Collector, CollectorFile, Package, PackageFile, PackageState};
 pub use peer::Peer;
 pub use person::{Person, PersonName};
 pub use policy::{Policy, PolicyMode};
 pub use recipe::{LabelUse, LayerSource, Overlay, Part, Recipe, TemporaryPart, Unrenderable, UnrenderableCause};
 pub use region::{Grant, Invitation, Region, Regions, Roster};
-pub use revert::{Revert, RevertOutcome};
+pub use revert::{LatestRevert, RemainingWatch, Revert, RevertCounts, RevertOutcome, RevertSummary};
 pub use revision::{Explanation, Revision, RevisionName};
 pub use revision_spec::{
     BlockedRevision, BlockedRevisions, NO_REASON, RevisionSpec, RevisionSpecRef, UsedVersion, Variables,

@@ -12,8 +12,8 @@ use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Admission, Attempt, DataCheck, ErrorClass, ExpectedDrop, Gate, GateAction, Gates, PerGate, RevisionSpecRef, Stage,
-    StagedPlan,
+    Admission, Attempt, DataCheck, ErrorClass, ExpectedDrop, Gate, GateAction, Gates, PerGate, RefusedTarget,
+    RevertSummary, RevisionSpecRef, Stage, StagedPlan,
 };
 
 /// One group's move to a revision: its plan, its state and its progress.
@@ -93,6 +93,20 @@ pub struct Rollout {
     /// [`crate::state::limits::FREQUENT_REPORTERS_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub frequent_reporters: Vec<InstanceUid>,
+    /// The teams in which it is open whether the revision has made an agent lose data. Their members that do not have it
+    /// yet, such as new pods, get the previous one. At most [`crate::state::limits::STOPPED_TEAMS_MAX`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub withheld_from: Vec<Option<Arc<str>>>,
+    /// Whether an operator has declared that no gate may return agents from the revision.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_declared_one_way: bool,
+    /// The revisions to which no gate may return agents, at most [`crate::state::limits::ROLLBACK_TARGETS_MAX`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused_targets: Vec<RefusedTarget>,
+    /// Fleet time at which an operator accepted the revision after the success. That ends the watch, and gives the
+    /// revision to the agents that were reverted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepted_at: Option<FleetTime>,
 }
 
 /// The cause of a pause. New variants must be added at the end.
@@ -187,6 +201,9 @@ impl Rollout {
 
     /// The action when a gate reaches its limit.
     pub fn on_gate(&self) -> GateAction {
+        if self.is_one_way() {
+            return GateAction::Pause;
+        }
         self.staged_plan().map(|plan| plan.on_gate).unwrap_or_default()
     }
 
@@ -332,6 +349,8 @@ pub struct Progress {
     pub is_untried: bool,
     /// The verdict of the data gate; `None` if it has judged no agent.
     pub data: Option<Arc<DataCheck>>,
+    #[serde(default, skip_serializing_if = "RevertSummary::is_empty")]
+    pub reverts: RevertSummary,
 }
 
 /// The progress of one stage.

@@ -10,6 +10,8 @@ mod stages;
 mod stops;
 mod teams;
 
+use std::sync::Arc;
+
 use ampora_comparison::Answer;
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::proposal::{RolloutMove, Step};
@@ -99,6 +101,12 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
     let teams = Teams::of(&planner, now);
     let mut progress = planner.progress();
     let (hold, schedule_check) = check_schedule(rollout, now);
+    let withholds = |team: &Option<Arc<str>>| match &teams {
+        Some(teams) => teams.withhold_revision(team.as_ref()),
+        None => planner.data_gate.reverts.withhold_revision(),
+    };
+    let hold =
+        hold.or_else(|| rollout.withheld_from.iter().find(|team| !withholds(team)).cloned().map(Step::ResumeOffers));
     let next = if let Some(teams) = &teams {
         teams.urgent().or(hold).map_or_else(|| teams.advance(), Next::Take)
     } else if rollout.is_rolling_back() {
@@ -149,11 +157,18 @@ fn check_schedule(rollout: &Rollout, now: Now) -> (Option<Step>, Option<FleetTim
     (hold, schedule.next_change().map(|at| now.fleet_time + at.ms_since(wall_time).min(SCHEDULE_CHECK_MS)))
 }
 
+/// Returns `true` if a rollout has no change window, or that is known to be open.
+fn is_window_open(rollout: &Rollout, now: Now) -> bool {
+    let plan = rollout.staged_plan().filter(|plan| plan.window.is_some());
+    plan.is_none_or(|plan| now.wall_time.is_some_and(|wall_time| Schedule::of(plan, wall_time).held_until().is_none()))
+}
+
 impl<'a> Planner<'a> {
     fn new(census: &'a Census, rules: RolloutRules, now: Now) -> Self {
+        let is_window_open = is_window_open(&census.rollout, now);
         let (rollout, Now { fleet_time: now, planning_since, .. }) = (&*census.rollout, now);
         let deadline = rollout.offering_since.max(planning_since) + rules.confirm_timeout_ms;
-        let data_gate = DataGate::of(census, now);
+        let data_gate = DataGate::of(census, now, is_window_open);
         let offers_end_at = census.last_offer_at.map(|at| at.max(planning_since) + rules.confirm_timeout_ms);
         let departures = census.departures.judge(rollout, now);
         let (mut due, outage) = census.illnesses.judge(census.reached().present(), census.departures.control_agents());
@@ -212,10 +227,12 @@ impl<'a> Planner<'a> {
             failures: census.failures.clone(),
             is_untried: self.rollout.is_active() && census.is_untried(),
             obstacle: (self.rollout.is_active() && self.passes_by_time()).then_some(Obstacle::NoConfirmation),
+            reverts: census.reverts.summary.clone(),
             ..Progress::default()
         };
         // The numbers of a success stay as they were, unless agents have failed or were reverted since.
-        if self.rollout.state == RolloutState::Succeeded && progress.failures == stored.failures {
+        let is_unchanged = progress.failures == stored.failures && progress.reverts == stored.reverts;
+        if self.rollout.state == RolloutState::Succeeded && is_unchanged {
             return stored.clone();
         }
         // The numbers show how far the rollout came, so they do not fall while its agents return.

@@ -8,7 +8,7 @@ use ampora_ids::RolloutId;
 
 use super::{Change, Edit, PutGroup, RolloutCommand};
 use crate::outcome::{RegionRejection, Rejection};
-use crate::records::{AuditAction, Grant, Invitation, Regions, StageState};
+use crate::records::{AuditAction, Grant, Invitation, Regions, RolloutState, StageState};
 use crate::state::audit::Json;
 use crate::state::context::Context;
 use crate::state::{Fleet, limit_reached};
@@ -22,7 +22,7 @@ impl Fleet {
         let not_granted = || RegionRejection::UnknownInvitation(Arc::clone(name));
         let invitation = self.regions.invitations.get(name).filter(|invitation| invitation.grant == Grant::Rollouts);
         let invitation = invitation.ok_or_else(not_granted)?;
-        if change.skip_plan.is_some() || change.skip_approval.is_some() {
+        if change.skip_plan.is_some() || change.skip_approval.is_some() || change.is_one_way {
             return Err(not_granted().into());
         }
         let mut touched = change.replaces.clone();
@@ -42,14 +42,15 @@ impl Fleet {
         }
     }
 
-    /// Returns `true` if a command ends a stage early, or overrules a gate, in a group that has a standing plan.
+    /// Returns `true` if a command ends a stage or a watch early, or overrules a gate, in a group that has a standing plan.
     fn overrules_standing_plan(&self, id: RolloutId, command: &RolloutCommand) -> bool {
         self.rollout(id).is_some_and(|rollout| {
             let state = rollout.stages.last().map(|stage| stage.state);
             let is_in_stage = matches!(state, Some(StageState::Running | StageState::Soaking { .. }));
+            let is_held_by_gate = rollout.gate.is_some() || rollout.state == RolloutState::Succeeded;
             self.groups.get(&rollout.group).is_some_and(|group| group.plan.is_some())
                 && (matches!(command, RolloutCommand::Promote { .. }) && is_in_stage
-                    || matches!(command, RolloutCommand::Resume) && rollout.gate.is_some())
+                    || matches!(command, RolloutCommand::Resume) && is_held_by_gate)
         })
     }
 
@@ -111,6 +112,7 @@ fn starts_rollout(edit: &Edit) -> bool {
                 collector: None,
                 addresses: None,
                 temporary: None,
+                revision_options: None,
                 ..
             })
     )

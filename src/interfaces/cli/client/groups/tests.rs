@@ -69,6 +69,12 @@ fn unset_removes_several_settings() {
 }
 
 #[test]
+fn a_revision_from_which_agents_have_gone_back_is_marked() {
+    let latest_rollout_state = Some(ampora_api_types::rollouts::RolloutState::PartlyReverted);
+    assert!(assigned_text(&Group { latest_rollout_state, ..group() }).ends_with(" (partly reverted)"));
+}
+
+#[test]
 fn a_revision_without_a_number_is_named_by_its_version() {
     let plain = |it: RevisionRef| RevisionRef { revision_number: None, revision_summary: None, ..it };
     let group = rolling_out();
@@ -80,12 +86,12 @@ fn a_revision_without_a_number_is_named_by_its_version() {
 
 #[test]
 fn options_of_the_change_are_sent_in_the_query() {
-    let words = "groups put g --dry-run --max-affected 0 --skip-plan outage --replaces 7,8 --replaces 9";
+    let words = "groups put g --dry-run --max-affected 0 --skip-plan outage --replaces 7,8 --replaces 9 --one-way";
     let GroupsCommand::Put(args) = TestCli::parse_from(words.split(' ')).command else {
         panic!("expected `groups put`");
     };
     let query = json!({
-        "dry_run": true, "max_affected": 0, "skip_plan": "outage", "replaces": "7,8,9",
+        "dry_run": true, "max_affected": 0, "skip_plan": "outage", "replaces": "7,8,9", "one_way": true,
         "comment": null, "commit": null, "skip_approval": null,
     });
     assert_eq!(json!(args.overrides.query(&args.effect)), query);
@@ -189,6 +195,7 @@ fn group() -> Group {
         silence_after_seconds: 300,
         rollout: None,
         rollout_state: None,
+        latest_rollout_state: None,
         running: Vec::new(),
         selector: "env=prod".into(),
         settled: Some(version("edge", 2)),

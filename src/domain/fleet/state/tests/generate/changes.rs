@@ -12,7 +12,7 @@ use crate::proposal::{
 };
 use crate::records::{
     Approval, ChangeSummary, ExpectedDrop, Gate, GateAction, LabelUse, LayerSource, Part, PersonName, Progress,
-    RevertOutcome, RolloutRules, StagedPlan, StoppedTeam, TemporaryPart, Variables,
+    RefusalCause, RefusedTarget, RevertOutcome, RolloutRules, StagedPlan, StoppedTeam, TemporaryPart, Variables,
 };
 use crate::state::tests::changes::canary_plan;
 
@@ -124,6 +124,7 @@ fn put_group() -> impl Strategy<Value = PutGroup> {
                     samples: None,
                     silence_after_seconds: None,
                     collector: None,
+                    revision_options: None,
                 }
             },
         )
@@ -234,6 +235,10 @@ fn revert_step() -> impl Strategy<Value = Step> {
         2 => vec(losing, 0..4).prop_map(Step::Revert),
         1 => vec((member(), outcome), 0..4).prop_map(Step::NoteOutcomes),
         1 => vec(member(), 0..4).prop_map(Step::OfferAgain),
+        1 => name().prop_map(|policy| {
+            let spec = ampora_ids::RevisionSpecId([0; 16]);
+            Step::RefuseTarget(RefusedTarget { spec, cause: RefusalCause::Policy(policy) })
+        }),
     ]
     .boxed()
 }
@@ -253,6 +258,7 @@ pub(in crate::state::tests) fn rollouts() -> impl Strategy<Value = Proposal> {
         1 => (prop::sample::select(&Gate::ALL[..]), text(), any::<bool>())
             .prop_map(|(gate, reason, may_roll_back)| Step::Halt { gate, agents: 1, reason, may_roll_back }),
         1 => text().prop_map(Step::AskToRestart),
+        1 => option::of(name()).prop_map(Step::ResumeOffers),
         1 => (option::of(name()), text(), any::<bool>(), any::<u32>()).prop_map(|(team, reason, is_returned, at)| {
             let (spec, at) = (ampora_ids::RevisionSpecId([0; 16]), ampora_time::FleetTime::from_ms(at.into()));
             Step::StopTeam(StoppedTeam { team, spec, gate: None, reason, is_returned, at, kept: None })
