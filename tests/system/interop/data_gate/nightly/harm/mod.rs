@@ -52,7 +52,7 @@ fn a_wrong_endpoint_is_blocked_although_the_senders_leave_each_gateway_that_rest
 fn the_zone_that_cannot_reach_the_new_endpoint_goes_back_and_the_others_keep_it() {
     let hosts = Hosts::start(4, Routing::Fixed);
     let id = hosts.roll_out(&FIRST.replace("${env:BACKEND}", "${env:NEW_BACKEND}"));
-    let rollout = hosts.until_state(&id, &RolloutState::Succeeded, || ());
+    let rollout = hosts.until_state(&id, &RolloutState::PartlyReverted, || ());
     hosts.assert_loss_has_ended("one zone of four cannot reach the endpoint", 20);
     assert_eq!((rollout.counts.failed, hosts.revisions()), (1, vec![1, 2, 2, 2]), "{rollout:#?}");
 }
