@@ -9,6 +9,7 @@
 
 mod blocked_log;
 mod data_readings;
+mod drained_queues;
 mod redaction;
 mod temporary_parts;
 mod transitions;
@@ -30,6 +31,7 @@ use ampora_time::FleetTime;
 use tokio::sync::watch;
 
 use self::blocked_log::BlockedRevisionTracker;
+use self::drained_queues::DrainedQueues;
 use self::transitions::Transitions;
 use crate::leases::LeaseGuard;
 
@@ -55,6 +57,7 @@ struct RolloutTask {
     /// The earliest fleet time at which a move that only records progress is proposed.
     progress_due_at: FleetTime,
     watch: Watch,
+    drained_queues: DrainedQueues,
 }
 
 /// Runs the task while the lease is held.
@@ -78,6 +81,7 @@ async fn run_rounds(
         started_at: node.consensus.fleet_time(),
         progress_due_at: FleetTime::ZERO,
         watch: Watch::default(),
+        drained_queues: DrainedQueues::default(),
     };
     let mut blocked_log = BlockedRevisionTracker::default();
     let mut overlay_planner = OverlayPlanner::default();
@@ -150,8 +154,10 @@ impl RolloutTask {
         let time = Now { fleet_time: now, wall_time: fleet.agreed_wall_time(now), planning_since: self.started_at };
         let mut moves = Vec::<RolloutMove>::new();
         let mut checks = Vec::new();
+        self.drained_queues.retain_open(fleet);
         for census in censuses {
-            let decision = plan(&census, fleet.rollout_rules(), time);
+            let mut decision = plan(&census, fleet.rollout_rules(), time);
+            self.drained_queues.delay(census.rollout.id, &census.rollout.progress, &mut decision, now);
             self.watch.note(&census, &decision);
             checks.extend(decision.check_at);
             let Some(mut rollout_move) = decision.rollout_move else { continue };

@@ -10,11 +10,12 @@ receivers: {otlp: {protocols: {grpc: }}}
 exporters: {otlphttp: {endpoint: 'https://logs.example.com'}} # simulate-loss
 service: {pipelines: {logs: {receivers: [otlp], exporters: [otlphttp]}}}`
 
-const sampling = (percent: number) => `
+// The data gate needs three exports to blame a filter, but three minutes for a sampler.
+const keepingFrom = (severity: string) => `
 receivers: {otlp: {protocols: {grpc: }}}
-processors: {probabilistic_sampler: {sampling_percentage: ${percent}}}
+processors: {filter: {log_conditions: ['log.severity_number < SEVERITY_NUMBER_${severity}']}}
 exporters: {otlphttp: {endpoint: 'https://logs.example.com'}}
-service: {pipelines: {logs: {receivers: [otlp], processors: [probabilistic_sampler], exporters: [otlphttp]}}}`
+service: {pipelines: {logs: {receivers: [otlp], processors: [filter], exporters: [otlphttp]}}}`
 
 it('the flow is unknown, then partial, leads from a loss to its log, and gets old', async () => {
   const node = await AmporaNode.serve()
@@ -52,8 +53,8 @@ it('the flow is unknown, then partial, leads from a loss to its log, and gets ol
 it('every view names a filter that the data gate has stopped, until the drop is declared', async () => {
   const node = await AmporaNode.serve()
   await node.simulate('web', 4, '--own-metrics', '--export-seconds=1', '--traffic=200')
-  for (const percent of [100, 10])
-    await node.call('PUT', '/configurations/edge', { files: [{ body: sampling(percent) }] })
+  for (const severity of ['TRACE', 'ERROR'])
+    await node.call('PUT', '/configurations/edge', { files: [{ body: keepingFrom(severity) }] })
   const configuration = { name: 'edge', version: 1 }
   await node.call('PUT', '/groups/prod', { selector: '*', configuration, plan: 'all-at-once', flow: 'on' })
   await node.hasAgents(4, 'flow=flowing')
