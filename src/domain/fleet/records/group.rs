@@ -105,7 +105,7 @@ pub enum Admission {
 /// The plan of a group that has no standing plan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PlanPreset {
-    /// To ten agents first, then to twice as many each time they work.
+    /// To an agent of each kind first, then to a tenth, half and all of the group.
     #[default]
     SlowStart,
     /// To all agents at once.

@@ -44,7 +44,7 @@ impl<'a> WatchedAttempt<'a> {
     }
 
     /// Returns `true` if the agent may lose data. `offer_seen_at` is this node's earliest sign of the offer.
-    pub(super) fn is_suspect(self, track: &mut Track, offer_seen_at: Option<WallTime>, wall_time: WallTime) -> bool {
+    pub(super) fn may_lose_data(self, track: &mut Track, offer_seen_at: Option<WallTime>, wall_time: WallTime) -> bool {
         // Fleet time stands still while there is no leader, so the process could seem to be older than its offer.
         let elapsed_ms = offer_seen_at.map_or(0, |at| wall_time.ms_since(at));
         let now = self.now.max(self.attempt.offered_at + elapsed_ms);

@@ -158,7 +158,7 @@ impl Watched {
         let Some(attempt) = attempt else { return };
         let offered_at = attempt.offered_at();
         let offer_seen_at = self.offer_seen_at(fleet, uid, offered_at);
-        if attempt.is_suspect(&mut self.track, offer_seen_at, now) {
+        if attempt.may_lose_data(&mut self.track, offer_seen_at, now) {
             self.suspected_offer = Some(offered_at);
         }
     }

@@ -1,8 +1,9 @@
 //! The `rollout` task: counts the agents of each open rollout by their state (the *census*), and proposes the steps
-//! that the planner derives from the counts. A rollout that has succeeded gets a census only if one of its agents has
-//! failed or may lose data.
+//! that the planner derives from the counts.
 //!
-//! It also gives agents their temporary parts and taps (their *overlay*), and takes them away.
+//! A rollout that has succeeded gets a census only if one of its agents has failed or may lose data.
+//!
+//! The task also gives agents their temporary parts and taps (their *overlay*), and takes them away.
 //!
 //! The task is level-triggered, and its proposals are compare-and-set operations. Extra or concurrent rounds are
 //! harmless, so the lease only avoids duplicate work.

@@ -228,7 +228,10 @@ impl Fleet {
         let lacks_new_spec = agent.rollout_history.spec.map_or_else(|| !agent.runs(&rollout.to), |id| id == from.id);
         let has_tried = agent.attempt().is_some_and(|attempt| rollout.has_made(attempt));
         let is_due = from.id != rollout.to.id && lacks_new_spec && !has_tried;
-        (is_due && !is_restarted_bridge(agent) && self.check_may_give(agent, from).is_ok()).then_some(from)
+        // After the success, an operator may delete the replaced revision.
+        let is_stored = || self.has_versions_of(from) && self.revision_spec(from.id).is_some();
+        (is_due && !is_restarted_bridge(agent) && is_stored() && self.check_may_give(agent, from).is_ok())
+            .then_some(from)
     }
 
     /// Returns the revision for a member whose team was stopped from getting the settled revision. A new member gets

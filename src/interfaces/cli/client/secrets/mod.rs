@@ -52,7 +52,7 @@ Examples:
   printenv API_KEY | ampora secrets put vendor-key --host otlp.example.com
   ampora secrets put vendor-key -f new-key.txt --revoke-old --skip-plan 'the key has leaked'
   ampora secrets put --from tls/")]
-    Put(PutArgs),
+    Put(Box<PutArgs>),
     /// Delete a secret that no group uses
     Delete {
         /// Secret
@@ -115,7 +115,7 @@ pub(super) async fn run(context: &CommandContext, command: SecretsCommand) -> Re
             let call = SHOW_SECRET.at([&name]).query(&SecretQuery { team: team.team });
             context.show(&context.client.call(call).await?, DETAILS)
         }
-        SecretsCommand::Put(args) => put(context, args).await,
+        SecretsCommand::Put(args) => put(context, *args).await,
         SecretsCommand::Delete { name, team } => {
             context.delete(DELETE_SECRET.at([&name]).query(&SecretQuery { team: team.team }).request, &name).await
         }

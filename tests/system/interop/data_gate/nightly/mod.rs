@@ -3,7 +3,6 @@
 mod earlier_build;
 mod harm;
 mod outages;
-mod own_readers;
 mod pipelines;
 mod trials;
 mod upgrades;
