@@ -127,7 +127,7 @@ impl<A: AgentHandler> OpampListener<A> {
     /// For a client that recently failed to authenticate, admission is deferred until it sends a
     /// valid token.
     fn before_handshake(self: &Arc<Self>, client: IpAddr) -> Option<AdmissionState<A>> {
-        if self.handler.may_lose_data(client) {
+        if self.handler.is_suspect(client) {
             let now = SystemClock.boot_time();
             let is_allowed = self.admission.lock().try_suspect_handshake(now);
             return is_allowed.then_some(AdmissionState::Undecided);

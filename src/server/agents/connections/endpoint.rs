@@ -105,7 +105,7 @@ impl AgentHandler for AgentEndpoint {
 
     fn is_suspect(&self, client: IpAddr) -> bool {
         let now = self.server.node.clock.boot_time();
-        self.server.identities.attempts.may_lose_data(client, now)
+        self.server.identities.attempts.is_suspect(client, now)
     }
 
     async fn admit_socket(&self, peer: &ClientInfo) -> bool {

@@ -73,7 +73,7 @@ fn encode(issued: &Issued) -> Bytes {
 async fn serve(identities: &Identities, from: &CredentialRequest<'_>, request: Request) -> Result<Issued, Failure> {
     let proof = request.proof.ok_or(Failure::Refused(NO_TOKEN, String::new()))?;
     // The token may have been created on another node a moment ago. A renewal needs no quorum.
-    if request.token.is_some() && !identities.attempts.may_lose_data(from.client, identities.node.clock.boot_time()) {
+    if request.token.is_some() && !identities.attempts.is_suspect(from.client, identities.node.clock.boot_time()) {
         drop(tokio::time::timeout(CATCH_UP_WAIT, identities.node.consensus.read_barrier()).await);
     }
     let mut agent = request.instance_uid;
