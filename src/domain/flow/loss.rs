@@ -39,7 +39,7 @@ pub enum Cause {
 impl Cause {
     /// Returns the kind of component whose input has decreased; `None` if items are lost after they have arrived.
     ///
-    /// Less input may have a reason outside the collector, so it is only weak evidence.
+    /// Less input may have a reason outside the collector, such as senders that have moved to other agents.
     pub(crate) fn source(self) -> Option<Kind> {
         match self {
             Self::Silent | Self::Fallen => Some(Kind::Receiver),

@@ -13,7 +13,7 @@ use crate::members::visit_members;
 use crate::render::Renderer;
 
 /// Returns whether a new group with this revision gets flow if the request does not say. It does, unless the files
-/// would keep all metrics from Ampora, so that each stage would wait for them in vain.
+/// would keep all metrics from Ampora.
 pub(crate) async fn is_on_by_default(
     renderer: &mut Renderer<'_>,
     spec: Option<&RevisionSpecRef>,

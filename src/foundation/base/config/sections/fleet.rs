@@ -52,11 +52,11 @@ section! {
 section! {
     /// Rollout settings.
     RolloutSection {
-        /// Number of failing agents that blocks a revision in a group until an operator retries it. A
-        /// settled revision must also fail on 5 % of the connected agents.
+        /// Number of failing agents that blocks a revision in a group until an operator retries it. By default,
+        /// the revision must also fail on 5 % of the agents that it has reached.
         block_after_failures: u32 = 3 => integer("number", 1..=1_000);
-        /// Time that slow start waits for an agent to confirm. After it, the agent leaves the batch without enlarging
-        /// the next one.
+        /// Time that a stage waits for its agents to confirm a revision. Failures also count for up to this long
+        /// between the last stage and the success.
         confirm_timeout as confirm_timeout_seconds: Duration = Duration::from_secs(60) => seconds(1..=86_400);
     }
 }

@@ -1,7 +1,7 @@
 //! Rolls versions out to two canaries beside two other collectors. The gate must revert the canaries of each one that
 //! loses data and then block it, and must revert none for a loss that is not the version's fault.
 //!
-//! With `--nocapture`, the tests print the times and the texts for `docs/reference/data-gate.md`.
+//! With `--nocapture`, the tests print the times and the texts for `docs/internals/measurements.md`.
 
 use std::thread;
 use std::time::Duration;
