@@ -102,9 +102,12 @@ impl Reverts {
         self.agents.iter().filter(|agent| agent.has_recovered()).map(|agent| &*agent.revert).find(reproduces)
     }
 
-    /// Returns the number of agents that the revision is known to harm.
-    pub(crate) fn harmed(&self) -> u32 {
-        if self.reproduction().is_none() { 0 } else { count(self.agents.iter().filter(|agent| agent.has_recovered())) }
+    /// Returns the number of agents that the revision is known to harm, among those that were reverted at `since` or later.
+    pub(crate) fn harmed(&self, since: FleetTime) -> u32 {
+        if self.reproduction().is_none() {
+            return 0;
+        }
+        count(self.agents.iter().filter(|agent| agent.has_recovered() && agent.revert.at >= since))
     }
 
     /// Returns the number of agents that were reverted twice without showing whether the revision is the cause.

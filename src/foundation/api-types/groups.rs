@@ -330,7 +330,7 @@ pub struct Group {
     #[schema(nullable = false)]
     pub warnings: Option<Vec<String>>,
     /// The progress of a slow start, which offers a revision in growing stages.
-    pub slow_start: Option<SlowStartBatch>,
+    pub slow_start: Option<SlowStartStage>,
     /// Only with the query parameter `region`: the name of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -404,7 +404,7 @@ pub struct RunningRevision {
 
 /// The progress of a slow start, up to its current stage.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct SlowStartBatch {
+pub struct SlowStartStage {
     /// The number of agents that may receive the revision so far.
     pub agents: u32,
     pub failed: usize,

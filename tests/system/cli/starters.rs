@@ -76,7 +76,7 @@ fn no_key_is_stored_unless_all_are_valid_and_the_hint_creates_a_group() {
     assert_contains(&run_with_input(&node, &words(line), KEY).failed(1), &["a value must have"]);
     std::fs::write(node.home().join("key"), KEY).unwrap();
     let printed = run_with_input(&node, &words(line), KEY).ok();
-    assert_contains(&printed, &["ampora groups put a --selector 'KEY=VALUE' --config a --observe flow"]);
+    assert_contains(&printed, &["ampora groups put a --selector 'KEY=VALUE' --config a"]);
 }
 
 #[test]

@@ -140,7 +140,7 @@ impl<'a> Summary<'a> {
         Some(if Control::new(self.comparison.control).stopped_reporting() {
             Conclusion::without_loss(Verdict::Suspect, format!("{text}, and on the old revision too."))
         } else {
-            let hint = "Its `service.telemetry.metrics` may have `readers` or `level: none`.";
+            let hint = "Its `service.telemetry.metrics` may have `level: none`, or `readers` on the host.";
             Conclusion::without_loss(Verdict::Losing, format!("{text}, so a loss would not be seen. {hint}"))
         })
     }

@@ -194,7 +194,9 @@ impl<'a> DataGate<'a> {
         let check = reading.check.as_ref()?;
         let is_doubt_overdue = check.doubted_since.is_some_and(|since| check.at_fleet >= since + PATIENCE_MS);
         let is_in_doubt = match check.judgment.verdict {
-            Verdict::Ok if is_first_default_stage && reading.waited_ms < rules.first_stage_min_ms() => {
+            Verdict::Ok | Verdict::CannotBeJudged
+                if is_first_default_stage && reading.waited_ms < rules.first_stage_min_ms() =>
+            {
                 return Some(Obstacle::NoVerdict);
             }
             Verdict::Ok => false,

@@ -85,6 +85,9 @@ impl Planner<'_> {
         if mutants::is_active(Mutant::EvidenceIgnored) || self.passes_by_time() && self.now >= self.deadline {
             return Balance { working: 1, against: 0 };
         }
+        if self.has_lone_failure() {
+            return Balance { working: census.reached()[Works], against: 0 };
+        }
         let has_selector = self.census.stage_has_selector();
         let has_no_replacements = stage.members() == 0 || !has_selector && !census.coverage.can_give_evidence();
         if self.can_give_evidence(stage) || !has_no_replacements {

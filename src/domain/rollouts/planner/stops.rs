@@ -3,7 +3,7 @@
 use ampora_api_types::sentences::enumerated;
 use ampora_comparison::Answer;
 use ampora_fleet::proposal::Step;
-use ampora_fleet::records::{Gate, GateAction, Obstacle, Rollout, RolloutState};
+use ampora_fleet::records::{Gate, GateAction, Obstacle, Rollout, RolloutPlan, RolloutState};
 use ampora_text::counted;
 use ampora_time::FleetTime;
 
@@ -31,7 +31,7 @@ impl Planner<'_> {
     /// Two are enough if no more agents work, but one is not, unless the group has at most two.
     fn stop_for_harm(&self) -> Option<Step> {
         let Rollout { from, to, gate, .. } = self.rollout;
-        let harmed = self.census.reverts.harmed();
+        let harmed = self.census.reverts.harmed(self.rollout.counted_since);
         let limit = self.gate_counts(Problems::Confirmed).usual_limits.failed.min(self.census.reached()[Works]);
         // Agents that arrive from another group cannot block the revision on which the members depend.
         let has_new_revision = from.as_ref().is_none_or(|from| from.id != to.id);
@@ -44,7 +44,10 @@ impl Planner<'_> {
     /// Returns the step that stops the rollout for a loss that a second try has reproduced, if there is one.
     fn halt_for_harm(&self, may_roll_back: bool) -> Option<Step> {
         let loss = &self.census.reverts.reproduction()?.loss.loss;
-        let agents = self.census.reverts.harmed();
+        let agents = self.census.reverts.harmed(self.rollout.counted_since);
+        if agents == 0 {
+            return None;
+        }
         let reason = format!(
             "The new revision loses {} on {}: {loss}. The loss ended on the old revision, and came back in a second try. {}",
             loss.signal,
@@ -91,7 +94,24 @@ impl Planner<'_> {
         let stage = self.census.current_stage();
         let failed = stage.sum(&[Failed, Unhealthy]);
         let others = stage.present() - failed - stage.sum(&[Excused, Guest, Held, Reverted]);
-        failed > others && others <= 1 && self.now >= self.deadline && self.rollout.may_offer()
+        failed > others
+            && others <= 1
+            && self.now >= self.deadline
+            && self.rollout.may_offer()
+            && !self.has_lone_failure()
+    }
+
+    /// Returns `true` if one agent of a later stage of slow start has failed, and all other agents work. Such stages have
+    /// only one or two agents in a small group, and one of them must not decide against the earlier stages.
+    pub(super) fn has_lone_failure(&self) -> bool {
+        let stage = self.census.current_stage();
+        let reached = self.census.reached();
+        self.rollout.plan == RolloutPlan::SlowStart
+            && self.census.stages.len() > 1
+            && agreeing_agents_min(self.census.present()) > 1
+            && stage.sum(&[Failed, Unhealthy]) == 1
+            && reached[Works] > 0
+            && reached[Works] + 1 == reached.present()
     }
 
     /// Returns the step that stops the rollout for departures. It only pauses unless the control proves the difference.

@@ -252,3 +252,18 @@ fn a_resume_outside_the_window_makes_no_offer() {
     world.run(400);
     assert_eq!(world.reached(2), 2);
 }
+
+#[test]
+fn one_failure_in_a_later_stage_of_a_small_group_neither_blocks_nor_stalls_the_revision() {
+    for size in 3..=5 {
+        let mut origin = prod(0, size);
+        origin.edit(put("prod").version(2));
+        origin.run_until(10, "the first stage opens", |world| world.reached(2) > 0);
+        for failing in origin.runners(1) {
+            let mut world = origin.clone();
+            world.spoil_on([failing], 2, Flaw::Rejected);
+            world.finish();
+            assert_eq!((world.rollout("prod").state, world.runners(1)), (RolloutState::Succeeded, vec![failing]));
+        }
+    }
+}

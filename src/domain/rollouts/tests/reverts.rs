@@ -125,6 +125,10 @@ fn the_only_canary_of_a_selector_goes_back_and_the_rollout_asks_for_an_operator(
     until_stopped(&mut world);
     assert_eq!((world.rollout("prod").state, world.running(1)), (RolloutState::Paused, 8));
     assert!(world.rollout("prod").reason.contains("second try"), "{}", world.rollout("prod").reason);
+
+    world.steer("prod", RolloutCommand::Resume).unwrap();
+    world.run(60);
+    assert_eq!(world.rollout("prod").state, RolloutState::Running, "the same evidence pauses only once");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_api_types::groups::{self as rest, RevisionRef, RunningRevision, SlowStartBatch};
+use ampora_api_types::groups::{self as rest, RevisionRef, RunningRevision, SlowStartStage};
 use ampora_api_types::rollout_plans::GroupPlan;
 use ampora_changes::approval::approval_name;
 use ampora_changes::groups::{group_revision, preset_name, switch_name};
@@ -111,12 +111,12 @@ fn running_revision(revision: RevisionRef, agents: usize) -> RunningRevision {
 }
 
 /// Returns the progress of a slow start that is under way.
-fn slow_start_body(rollout: &Rollout) -> Option<SlowStartBatch> {
+fn slow_start_body(rollout: &Rollout) -> Option<SlowStartStage> {
     if rollout.plan != RolloutPlan::SlowStart || !rollout.is_under_way() {
         return None;
     }
     let current = rollout.stages.last()?;
-    Some(SlowStartBatch {
+    Some(SlowStartStage {
         agents: rollout.stages.iter().map(|stage| stage.size).fold(0, u32::saturating_add),
         failed: rollout.progress.counts.failed_or_unhealthy() as usize,
         opened_at: rfc3339(current.opened_at),

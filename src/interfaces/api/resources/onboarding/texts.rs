@@ -21,7 +21,7 @@ const ADOPT_TITLE: &str =
 const ADOPT_COMMANDS: &str = "\
 # To keep each ${env:NAME}, first add to the collector's file: extensions: {opamp: {reports_raw_config: true}}
 ampora agents adopt AGENT edge
-ampora groups put edge --selector host.name=AGENT --config edge --observe flow";
+ampora groups put edge --selector host.name=AGENT --config edge";
 
 const CLIENT_SETTINGS: &str = "\
 WebSocket    {{endpoint}}

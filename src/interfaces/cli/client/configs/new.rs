@@ -285,7 +285,7 @@ fn created_text(created: &CreatedVersion) -> String {
 /// Returns the command that does what `--selector` does.
 fn group_command(name: &str, selector: &str, team: Option<&str>) -> String {
     let team = team.map(|team| format!(" --team {team}")).unwrap_or_default();
-    format!("ampora groups put {name} --selector '{selector}' --config {name} --observe flow{team}")
+    format!("ampora groups put {name} --selector '{selector}' --config {name}{team}")
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use ampora_api_types::changes::{Effect, EndedRollout};
 use ampora_api_types::flow::Switch;
-use ampora_api_types::groups::{PlanPreset, SlowStartBatch};
+use ampora_api_types::groups::{PlanPreset, SlowStartStage};
 use ampora_api_types::packages::PackageVersion;
 use ampora_api_types::rollouts::RolloutState;
 use ampora_time::WallTime;
@@ -211,7 +211,7 @@ fn group() -> Group {
 }
 
 pub(in crate::client) fn rolling_out() -> Group {
-    let slow_start = Some(SlowStartBatch { agents: 10, failed: 1, opened_at: A_MINUTE_AGO.to_owned() });
+    let slow_start = Some(SlowStartStage { agents: 10, failed: 1, opened_at: A_MINUTE_AGO.to_owned() });
     let next = Some(version("edge", 3));
     Group { configuration: next.clone(), next, rollout: Some("42".to_owned()), slow_start, ..group() }
 }
