@@ -148,6 +148,7 @@ actions! {
         PartExpired = "part.expired": "The temporary part {target} ended",
         PartFailed = "part.failed": "The temporary part {target} failed and was removed",
         RolloutAgentsReverted = "rollout.agents_reverted": "The rollout of {target} reverted agents that lost data",
+        RolloutContinued = "rollout.continued": "The rollout of {target} went on, because no queue is stuck any more",
         RolloutFailed = "rollout.failed": "The rollout of {target} was rolled back, but left agents stranded",
         RolloutGatePaused = "rollout.gate_paused": "A gate paused the rollout of {target}",
         RolloutRolledBack = "rollout.rolled_back": "The rollout of {target} was rolled back",

@@ -22,8 +22,10 @@ impl Planner<'_> {
     /// rolled back.
     pub(super) fn stops(&self) -> impl Iterator<Item = Step> {
         let stops = [self.stop(), self.stop_for_harm(), self.data_gate.pause(), self.pause_for_inconclusive_reverts()];
-        let may_follow_success =
-            |step: &Step| matches!(step, Step::Stop { .. } | Step::Halt { gate: Gate::Data, may_roll_back: true, .. });
+        let may_follow_success = |step: &Step| {
+            matches!(step, Step::Halt { gate: Gate::Data, may_roll_back: true, .. })
+                || matches!(step, Step::Stop { .. }) && self.rollout.counts_late_failures(self.now)
+        };
         stops.into_iter().flatten().filter(move |step| self.rollout.is_active() || may_follow_success(step))
     }
 

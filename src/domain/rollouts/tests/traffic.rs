@@ -222,29 +222,30 @@ impl World {
             let Some(collector) = &mut agent.collector else { continue };
             let offers = agent.offers.len();
             let booted_at = agent.booted_at;
-            let record = || fleet.agent_record(agent.uid).unwrap();
+            // A restored backup may not know the agent.
+            let Some(record) = fleet.agent_record(agent.uid) else { continue };
             if collector.running.as_ref().is_some_and(|launch| (launch.offers, launch.booted_at) == (offers, booted_at))
             {
                 collector.work(traffic, files.version, is_down, &mut self.dice.0);
                 let uptime_ms = now.ms_since(collector.started);
                 if collector.running.as_ref().is_some_and(|launch| uptime_ms.is_multiple_of(launch.interval_ms)) {
-                    collector.export(fleet, record(), now);
-                    let is_suspect = watch::watched_attempt(fleet, record(), fleet_time).is_some_and(|watched| {
+                    collector.export(fleet, record, now);
+                    let is_suspect = watch::watched_attempt(fleet, record, fleet_time).is_some_and(|watched| {
                         watch::is_suspect(watched, &mut collector.track, traffic.difference(watched.0), fleet_time, now)
                     });
                     has_news |= std::mem::replace(&mut collector.is_suspect, is_suspect) != is_suspect;
                 }
                 continue;
             }
-            collector.export(fleet, record(), now);
+            collector.export(fleet, record, now);
             if let Some(ended) = &collector.running {
                 collector.ledger.discarded += ended.process.queued_items();
                 restarted.push(index);
             }
             let config = traffic.config(files.version);
             let exports_metrics = agent.has_telemetry;
-            let latest = fleet.group_of(record()).and_then(|group| fleet.rollout(group.rollout?));
-            let reports_often = latest.is_some_and(|rollout| rollout.asks_for_frequent_metrics(record()));
+            let latest = fleet.group_of(record).and_then(|group| fleet.rollout(group.rollout?));
+            let reports_often = latest.is_some_and(|rollout| rollout.asks_for_frequent_metrics(record));
             let interval_ms = if reports_often { FREQUENT_INTERVAL_MS } else { 60_000 };
             let process = Process::start(config);
             collector.running = Some(Launch { process, config, offers, booted_at, exports_metrics, interval_ms });

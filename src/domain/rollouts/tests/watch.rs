@@ -100,6 +100,21 @@ fn a_new_agent_gets_the_previous_revision_while_reverts_are_undecided() {
 }
 
 #[test]
+fn new_agents_that_refuse_the_revision_block_it_only_in_the_first_hour() {
+    for (seconds, is_blocked) in [(60, true), (3_600, false)] {
+        let mut world = prod(0, 6);
+        world.settle(put("prod").version(2));
+        world.run(seconds);
+        let pods = world.create(3, Kind::Supervisor, "env=prod");
+        world.spoil_on(pods.clone(), 2, Flaw::Rejected);
+        world.connect(pods);
+        world.run(400);
+        let rollout = world.rollout("prod");
+        assert_eq!(rollout.is_withdrawn(), is_blocked, "{:?}", rollout.state);
+    }
+}
+
+#[test]
 fn collectors_that_keep_exiting_after_the_success_roll_the_revision_back() {
     for size in [2, 30] {
         let mut world = prod(0, size);

@@ -14,7 +14,7 @@ use super::desired::Basis;
 use crate::effect::Effect;
 use crate::records::{
     Admission, AgentRecord, AgentUpdate, Attempt, ConfigStatus, ErrorFact, Gate, Offer, RevisionSpecRef, Rollout,
-    Unrenderable,
+    RolloutState, Unrenderable,
 };
 use crate::rows::RowKey;
 use crate::state::Fleet;
@@ -340,7 +340,10 @@ impl Fleet {
             attempt.timed_out_at = None;
         }
         self.follow_health(&mut attempt.bad_health, now, update, before, agent, is_confirmed);
-        let has_failed = update.config.is_some() && config.failed_hash == Some(hash);
+        // After the success, an agent that has run the revision refuses it only if its own labels or host have changed.
+        let has_succeeded = self.rollout_of(stored).is_some_and(|rollout| rollout.state == RolloutState::Succeeded);
+        let is_own_fault = has_succeeded && stored.confirmed_at.is_some() && !config.error_class.has(ErrorFact::Exited);
+        let has_failed = update.config.is_some() && config.failed_hash == Some(hash) && !is_own_fault;
         let may_recover = config.error_class.has(ErrorFact::TimedOut) || config.is_failure_retracted;
         if has_failed && config.reported() == Some(hash) && may_recover {
             attempt.timed_out_at = if is_unhealthy { attempt.timed_out_at.or(Some(now)) } else { None };

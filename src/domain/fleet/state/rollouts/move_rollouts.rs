@@ -330,6 +330,7 @@ impl Fleet {
         if rollout.pause_cause == Some(PauseCause::StuckQueues) {
             rollout.accepted_loss.take_if(|accepted| *accepted == AcceptedLoss::StuckQueues);
             rollout.offering_since = cx.fleet_time;
+            self.record_rollout_event(cx, AuditAction::RolloutContinued, &rollout, []);
             self.set_rollout_state(cx, rollout, RolloutState::Running, NO_EXPLANATION);
         }
     }

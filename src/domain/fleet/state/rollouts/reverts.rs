@@ -13,6 +13,7 @@ use ampora_time::FleetTime;
 use serde::{Deserialize, Serialize};
 
 use super::move_rollouts::Step;
+use crate::effect::Effect;
 use crate::records::{
     AgentRecord, Attempt, AuditAction, ErrorClass, Failure, Gate, GateAction, RefusedTarget, Revert, RevertOutcome,
     RevisionSpecRef, Rollout, RolloutState, StoppedTeam,
@@ -159,6 +160,7 @@ impl Fleet {
         let team = before.team().cloned();
         if !withheld_from.contains(&team) && withheld_from.len() < STOPPED_TEAMS_MAX {
             withheld_from.push(team);
+            cx.effect(Effect::RolloutChanged { rollout: rollout.id });
         }
         Some(())
     }

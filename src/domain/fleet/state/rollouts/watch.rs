@@ -18,6 +18,16 @@ const DATA_WATCH_MS: u64 = 24 * 3_600_000;
 /// The time for which the exits of collectors count against a revision that has succeeded.
 const EXIT_WATCH_MS: u64 = 3_600_000;
 
+impl Rollout {
+    /// Returns `true` if the rollout has succeeded, and failures still count against its revision as long as it is watched.
+    /// They never return a group to the old value of a secret, which may have been withdrawn at its source by now.
+    pub fn counts_late_failures(&self, now: FleetTime) -> bool {
+        self.state == RolloutState::Succeeded
+            && now < self.changed_at_fleet + EXIT_WATCH_MS
+            && self.renewed_secrets().is_empty()
+    }
+}
+
 impl Fleet {
     /// Returns the latest rollout of a group if it has succeeded, and the gates still watch its agents. That needs the
     /// files of the previous revision, which an operator may delete.
@@ -41,12 +51,8 @@ impl Fleet {
     }
 
     /// Returns `true` if a rollout has succeeded, and a collector that keeps exiting still returns from its revision.
-    /// It never returns to the old value of a secret, which may have been withdrawn at its source by now.
     pub(in crate::state) fn watches_exits(&self, rollout: &Rollout, now: FleetTime) -> bool {
-        rollout.state == RolloutState::Succeeded
-            && now < rollout.changed_at_fleet + EXIT_WATCH_MS
-            && self.is_watched(rollout, now)
-            && rollout.renewed_secrets().is_empty()
+        rollout.counts_late_failures(now) && self.is_watched(rollout, now)
     }
 
     /// Returns what is left of a rollout's watch; `None` if no agent goes back by itself any more.

@@ -124,7 +124,8 @@ async fn each_kind_of_resource_produces_events() {
     let mut client = Client::open(&app, "").await;
     let mut deliveries = Client::open(&app, "kinds=dispatch.*&dispatch=1").await;
     app.upload_version("edge", "a: 1\n").await;
-    app.set_group("all", json!({"selector": "*", "configuration": {"name": "edge"}})).await;
+    // Flow would change the state of the agent.
+    app.set_group("all", json!({"selector": "*", "configuration": {"name": "edge"}, "flow": "off"})).await;
     let restart = json!({"action": {"restart": {}}, "target": {"agent": uid}});
     app.write(Method::POST, "/dispatches").json(&restart).send().await.ok(202);
     publish(&app).await;

@@ -62,6 +62,7 @@ fn kind_of(action: AuditAction) -> EventKind {
         | RolloutRolledBack
         | RolloutStageOpened
         | RolloutSucceeded
+        | RolloutContinued
         | RolloutTargetRefused
         | RolloutTeamStopped
         | RolloutAgentsReverted
