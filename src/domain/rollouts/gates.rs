@@ -51,12 +51,13 @@ impl GateCounts {
         let usual_limits = PerGate::from_fn(|gate| usual_limit(&agents, gates.percent.get(gate), rules));
         let small_stage =
             stages.last().filter(|stage| stage.present() + stage[Lost].saturating_sub(1) < gates.min_agents);
+        let small_stage_limit_min = if census.tolerates_one_failure(stage_count) { 2 } else { 1 };
         let limits = PerGate::from_fn(|gate| {
             let mut limit = usual_limits.get(gate);
             // In a stage with few agents, the first of them that counts toward a gate reaches the limit.
             if let Some(stage) = small_stage {
                 let outside_stage = counted.get(gate) - counter.count(stage, gate);
-                limit = limit.min(outside_stage + 1);
+                limit = limit.min(small_stage_limit_min.max(outside_stage + 1));
             }
             if gate == Gate::Disconnected { limit.max(DISCONNECTED_LIMIT_MIN) } else { limit }
         });

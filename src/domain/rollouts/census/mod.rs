@@ -35,7 +35,7 @@ use crate::data_gate::{DataReading, DataSample, Readings};
 use crate::departures::Departures;
 use crate::health::UnhealthyAgents;
 use crate::kinds::Survey;
-use crate::reverts::Reverts;
+use crate::reverts::{Reverts, agreeing_agents_min};
 use crate::status::{AgentStatus, StatusCounts};
 use crate::upgrades::UpgradableAgents;
 
@@ -348,6 +348,12 @@ impl Census {
     /// Returns the number of agents that are not gone.
     pub(crate) fn present(&self) -> u32 {
         self.reached().present() + self.waiting.present() + self.unchanged.present()
+    }
+
+    /// Returns `true` if one failure cannot stop the rollout once this many stages have opened. The later stages of slow
+    /// start have only one or two agents in a small group, and one of them must not decide against the earlier stages.
+    pub(crate) fn tolerates_one_failure(&self, stage_count: usize) -> bool {
+        self.rollout.plan == RolloutPlan::SlowStart && stage_count > 1 && agreeing_agents_min(self.present()) > 1
     }
 
     /// Returns the number of tokens of guests, and of other teams, that count toward a gate.

@@ -3,7 +3,7 @@
 use ampora_api_types::sentences::enumerated;
 use ampora_comparison::Answer;
 use ampora_fleet::proposal::Step;
-use ampora_fleet::records::{Gate, GateAction, Obstacle, Rollout, RolloutPlan, RolloutState};
+use ampora_fleet::records::{Gate, GateAction, Obstacle, Rollout, RolloutState};
 use ampora_text::counted;
 use ampora_time::FleetTime;
 
@@ -103,14 +103,11 @@ impl Planner<'_> {
             && !self.has_lone_failure()
     }
 
-    /// Returns `true` if one agent of a later stage of slow start has failed, and all other agents work. Such stages have
-    /// only one or two agents in a small group, and one of them must not decide against the earlier stages.
+    /// Returns `true` if one agent of the stage has failed, the rollout tolerates that, and all other agents work.
     pub(super) fn has_lone_failure(&self) -> bool {
         let stage = self.census.current_stage();
         let reached = self.census.reached();
-        self.rollout.plan == RolloutPlan::SlowStart
-            && self.census.stages.len() > 1
-            && agreeing_agents_min(self.census.present()) > 1
+        self.census.tolerates_one_failure(self.census.stages.len())
             && stage.sum(&[Failed, Unhealthy]) == 1
             && reached[Works] > 0
             && reached[Works] + 1 == reached.present()
