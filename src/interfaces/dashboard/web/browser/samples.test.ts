@@ -276,8 +276,14 @@ it('a restart loses the sample, and a node without a collector shows only what w
   expect((await sent).postDataJSON().allow_restarts).toBe(true)
 
   await sees(page, /^ampora samples replay [0-9a-f]{8} --collector PATH$/)
-  await records().getByText('cache lookup finished').first().waitFor()
+  // The tap cuts the running traffic into batches of 500, so the sample may begin in the middle of a request.
+  await records()
+    .getByText(/cache lookup finished|receipt sent to/)
+    .first()
+    .waitFor()
+  await sees(page, 'These are the first 10 of 200 records.')
   await page.getByLabel('Only with personal data').check()
+  await sees(page, /These are the first 10 of (50|100) records/)
   await records().getByText('receipt sent to').first().waitFor()
   expect(await button(page, 'Find savings').count()).toBe(0)
 })
