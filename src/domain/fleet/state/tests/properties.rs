@@ -165,7 +165,7 @@ mod slow {
     fn any_log_preserves_the_invariants() {
         let (effective, audited) = (KindCounts::default(), KindCounts::default());
         let must_be_audited = Mutex::new(BTreeSet::from_iter(AUDITED_SYSTEM_KINDS.iter().copied()));
-        let config = Config { cases: 300, failure_persistence: None, ..Config::default() };
+        let config = Config { cases: 450, failure_persistence: None, ..Config::default() };
         // Nine entries in ten are adjusted by `aim` to refer to existing objects. Otherwise most would be rejected.
         let logs = prop::collection::vec((entry(), prop::bool::weighted(0.9)), 1..120);
         // The seed is fixed, because other random logs may lack a kind of proposal by chance.
