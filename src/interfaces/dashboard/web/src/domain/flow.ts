@@ -19,8 +19,7 @@ export const SIGNALS: Signal[] = ['traces', 'metrics', 'logs']
 export const ITEMS: Record<Signal, string> = { traces: 'spans', metrics: 'metric points', logs: 'log records' }
 
 /** The side effects of switching flow on. */
-export const FLOW_COST =
-  'Turning this on restarts each collector once. It follows the plan of the group.'
+export const FLOW_COST = 'Turning this on restarts each collector once. It follows the plan of the group.'
 
 export const VOLUME_COST =
   'Turning this on restarts each collector once. It needs flow, and follows the group’s plan. Bytes need samples too.'

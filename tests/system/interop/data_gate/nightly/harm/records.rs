@@ -156,7 +156,7 @@ fn exchange(mut connection: BufReader<TcpStream>, body: &str) -> io::Result<BufR
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         if let Some(value) = line.strip_prefix("Content-Length:") {
-            length = value.trim().parse().unwrap();
+            length = value.trim().parse().map_err(io::Error::other)?;
         }
     }
     connection.read_exact(&mut vec![0; length])?;
