@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
+use ampora_api_types::agents::Agent;
 use ampora_api_types::flow::Switch;
 use ampora_api_types::groups::PutGroup;
 use ampora_api_types::rollouts::{Rollout, RolloutState, SHOW_ROLLOUT};
@@ -89,7 +90,7 @@ impl Hosts {
     fn until_all_run_their_revision(&self) {
         WAIT.until("all collectors run their revision", || {
             let agents = self.node.agents();
-            let working = agents.iter().filter(|agent| runs_desired(agent) && is_healthy(agent) == Some(true));
+            let working = agents.iter().filter(|agent| runs_its_revision(agent) && is_healthy(agent) == Some(true));
             working.count() == self.supervisors.len()
         });
     }
@@ -128,6 +129,12 @@ impl Hosts {
         eprintln!("{name}: lost {lost} records, or {seconds} s of the group's data; the aim is {aim_seconds} s");
         assert!(lost <= MARGIN * aim_seconds * records.per_second(), "{name}: {lost} records are lost");
     }
+}
+
+/// The status of a reverted agent stays `failed`, although it runs the previous revision.
+fn runs_its_revision(agent: &Agent) -> bool {
+    let config = &agent.config;
+    runs_desired(agent) || config.withheld.is_some() && config.reported_hash == config.desired_hash
 }
 
 /// Returns the revision in the file of a collector.
