@@ -30,12 +30,15 @@ fn start(testbed: &Testbed, kind: SupervisorKind, version: CollectorVersion, por
 
 /// Rolls the files out with default settings. Checks that they give flow, and that `port` serves this series.
 fn check_flow_and_port(testbed: &Testbed, uid: &str, yaml: &str, port: u16, series: &str) {
-    testbed.node.create_version("edge", yaml);
-    let group = PutGroup { selector: Some("*".to_owned()), allow_missing: true, ..assigning("edge", None) };
-    testbed.node.call(&put_group("edge", &group));
-    testbed.wait_applied(uid, TIMEOUT);
-    let effective = testbed.wait_effective(uid, "interval: 10000");
-    assert!(!effective.contains("ampora_own_"), "{effective}");
+    // An agent without files may get a group's first revision before any stage has asked it for frequent metrics.
+    for files in [yaml.replace("timeout: 250ms", "timeout: 200ms"), yaml.to_owned()] {
+        testbed.node.create_version("edge", &files);
+        let group = PutGroup { selector: Some("*".to_owned()), allow_missing: true, ..assigning("edge", None) };
+        testbed.node.call(&put_group("edge", &group));
+        testbed.wait_applied(uid, TIMEOUT);
+    }
+    let effective = testbed.wait_effective(uid, "timeout: 250ms");
+    assert!(effective.contains("interval: 10000") && !effective.contains("ampora_own_"), "{effective}");
     let show = SHOW_AGENT_FLOW.at([uid]);
     testbed.node.call_until(&show, "the metrics arrive", |flow| flow.state == FlowState::Idle.into());
     let url = format!("http://localhost:{port}/metrics");
