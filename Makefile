@@ -208,7 +208,7 @@ nightly-browser: system-tools
 # Runs all tests of rollouts and the data gate, also the nightly ones, with new random cases.
 nightly-models:
 	PROPTEST_CASES=$(NIGHTLY_MODEL_CASES) PROPTEST_RNG_SEED=$(NIGHTLY_MODEL_SEED) \
-		cargo test --locked --no-fail-fast --profile sim --lib -p ampora-rollouts -p ampora-flow
+		cargo test --locked --no-fail-fast --profile study --lib -p ampora-rollouts -p ampora-flow
 
 nightly-mutants:
 	cargo test --locked --profile sim --lib -p ampora-rollouts --features mutants -- mutants::
