@@ -15,6 +15,7 @@ pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> ampora_api:
         cluster_name: config.cluster.name.as_deref().map(Into::into),
         event_batch_interval: config.live.coalesce,
         agents_enroll: config.opamp.auth == Some(Auth::Token),
+        requires_client_certificates: config.opamp.tls.client_ca_file.is_some(),
         certificate_lifetime_ms: ms(config.agents.certificate_lifetime),
         collector_image: config.agents.collector_image.clone(),
         ownership_ttl_ms: ms(config.dispatch.ownership_ttl),

@@ -72,6 +72,8 @@ pub struct ChangeContext<'a> {
     pub may_have_written_versions: bool,
     /// Whether agents need an enrollment token.
     pub agents_enroll: bool,
+    /// Whether the port for agents accepts only clients with a certificate.
+    pub requires_client_certificates: bool,
     /// Whether this node lacks the secrets key, and so cannot offer files that have a secret.
     pub lacks_secrets_key: bool,
     /// The decrypted secrets and their keys, as of a committed state of the fleet.

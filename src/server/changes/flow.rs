@@ -7,10 +7,10 @@ use ampora_fleet::records::{Group, HostReaders, RevisionSpecRef};
 use ampora_fleet::state::Fleet;
 use ampora_text::counted;
 
-use crate::ChangeError;
 use crate::effect::Comparison;
 use crate::members::visit_members;
 use crate::render::Renderer;
+use crate::{ChangeContext, ChangeError};
 
 /// Returns whether a new group with this revision gets flow if the request does not say. It does, unless the files
 /// would keep all metrics from Ampora.
@@ -24,25 +24,40 @@ pub(crate) async fn is_on_by_default(
 
 /// Returns notes about the new groups whose flow stays off, and about the agents that will not report after flow has
 /// been switched on.
-pub(crate) async fn notes(renderer: &mut Renderer<'_>, comparison: &Comparison<'_>) -> Vec<String> {
+pub(crate) async fn notes(
+    context: &ChangeContext<'_>,
+    renderer: &mut Renderer<'_>,
+    comparison: &Comparison<'_>,
+) -> Vec<String> {
     let mut notes = Vec::new();
     for name in &comparison.groups {
         let Some(group) = comparison.after.group(name) else { continue };
         let old = comparison.before.group(name);
         let had_flow = old.and_then(|old| old.assigned.as_ref()).is_some_and(|spec| spec.flow);
         if old.is_none() || group.flow && !had_flow {
-            notes.extend(note(renderer, comparison.after, group).await);
+            notes.extend(note(context, renderer, comparison.after, group).await);
         }
     }
     notes
 }
 
-async fn note(renderer: &mut Renderer<'_>, fleet: &Fleet, group: &Group) -> Option<String> {
+async fn note(
+    context: &ChangeContext<'_>,
+    renderer: &mut Renderer<'_>,
+    fleet: &Fleet,
+    group: &Group,
+) -> Option<String> {
     let name = &group.name;
     let readers = file_readers(renderer, group.assigned.as_ref()?).await.ok()?;
     if !group.flow {
         let FileReaders::Obstructed(obstacle) = readers else { return None };
         return Some(format!("flow stays off in {name}: in service::telemetry::metrics, {}", obstacle.message()));
+    }
+    if context.requires_client_certificates && readers != FileReaders::WithAmpora {
+        return Some(format!(
+            "flow will not work in {name}, so lost data will go unnoticed: `opamp.tls.client_ca_file` requires a client \
+             certificate, which the reader that Ampora adds lacks. Write that reader yourself, as the guide on flow shows"
+        ));
     }
     if readers != FileReaders::Unlisted {
         return None;

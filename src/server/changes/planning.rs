@@ -93,7 +93,7 @@ impl ChangeContext<'_> {
         effect.notes.extend(secrets::warnings(self, &comparison));
         effect.notes.extend(notes);
         effect.notes.extend(collectors::notes(&mut renderer, &comparison).await);
-        effect.notes.extend(flow::notes(&mut renderer, &comparison).await);
+        effect.notes.extend(flow::notes(self, &mut renderer, &comparison).await);
         effect.notes.extend(restarts::queue_notes(&view.fleet, &foreseen, &self.flow.statuses.stuck).await);
         effect.notes.extend(checks::check_files(self, &mut renderer, &request, &comparison, &impact).await?);
         // Another cluster must not learn the values of this one from a preview.

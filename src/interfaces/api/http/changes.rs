@@ -31,6 +31,7 @@ impl Api {
             hides_secrets: false,
             may_have_written_versions: false,
             agents_enroll: self.settings.agents_enroll,
+            requires_client_certificates: self.settings.requires_client_certificates,
             lacks_secrets_key: self.backend.vault().missing_key(&fleet).is_some(),
             secrets: self.decrypted_secrets(),
             flow: self.backend.flow(),

@@ -21,6 +21,8 @@ pub struct Settings {
     pub event_batch_interval: Duration,
     /// Whether `opamp.auth` is `token`, in which case agents enroll and get labels from their tokens.
     pub agents_enroll: bool,
+    /// Whether `opamp.tls.client_ca_file` is set.
+    pub requires_client_certificates: bool,
     /// `agents.certificate_lifetime_seconds`.
     pub certificate_lifetime_ms: u64,
     /// `agents.collector_image`.
@@ -67,6 +69,7 @@ impl Default for Settings {
             cluster_name: None,
             event_batch_interval: Duration::from_millis(250),
             agents_enroll: false,
+            requires_client_certificates: false,
             certificate_lifetime_ms: 30 * 86_400_000,
             collector_image: None,
             own_cluster: OwnCluster::default(),

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::put_group;
 use crate::http::backend::Backend;
+use crate::http::settings::Settings;
 use crate::testing::{TestApp, TestResponse};
 
 pub(super) const BASE: &str = "\
@@ -133,6 +134,17 @@ async fn flow_stays_off_in_a_new_group_whose_files_defeat_it() {
     assert_eq!(put_group(&app, "quiet", body).await.ok(201)["flow"], "off");
     let changed = put_group(&app, "quiet", json!({"configuration": null})).await.ok(200);
     assert_eq!(changed["flow"], "off");
+}
+
+#[tokio::test]
+async fn under_mutual_tls_a_dry_run_says_that_flow_needs_a_reader_with_a_certificate() {
+    for requires_client_certificates in [false, true] {
+        let app = TestApp::with(Settings { requires_client_certificates, ..Settings::default() });
+        app.upload_version("base", BASE).await;
+        let body = json!({"selector": "env=prod", "configuration": {"name": "base"}});
+        let notes = put_group(&app, "prod?dry_run=true", body).await.json()["effect"]["notes"].to_string();
+        assert_eq!(notes.contains("flow will not work in prod"), requires_client_certificates, "{notes}");
+    }
 }
 
 #[tokio::test]
