@@ -418,7 +418,7 @@ fn details_text(rollout: &Rollout, options: &RenderOptions) -> String {
     lines.extend(rollout.one_way_reason.as_ref().map(|reason| ("one-way", cell(reason))));
     lines.push(("started", format!("{} by {}", age(&rollout.started_at, options.now), cell(&rollout.started_by))));
     lines.extend(rollout.ended_at.as_ref().map(|at| ("ended", age(at, options.now))));
-    lines.extend(rollout.watch.as_ref().map(|watch| ("watch", steps::watch_text(watch))));
+    lines.extend(rollout.watch.as_ref().map(|watch| ("watch", steps::watch_text(rollout, watch))));
     lines.extend(count_lines(&rollout.counts));
     lines.extend(data::lines(rollout));
     lines.extend(hints(rollout).into_iter().map(|hint| ("hint", hint)));

@@ -111,7 +111,7 @@ impl StepLog {
             let counts = &rollout.counts;
             let watch = rollout.watch.as_ref().map_or_else(
                 || "no agent goes back by itself from now on".to_owned(),
-                |watch| format!("watched {}", watch_text(watch)),
+                |watch| format!("watched {}", watch_text(rollout, watch)),
             );
             let agents = agents(counts.agents);
             lines.push(format!("{} with {} of {agents} up to date{reason}; {watch}", spaced(state), counts.up_to_date));
@@ -128,7 +128,15 @@ fn agents(count: u32) -> String {
 }
 
 /// Says until when a rollout is watched, and for what.
-pub(super) fn watch_text(watch: &RolloutWatch) -> String {
+pub(super) fn watch_text(rollout: &Rollout, watch: &RolloutWatch) -> String {
+    let lacks_metrics = rollout.data.as_ref().is_some_and(|data| data.verdict == DataVerdict::NotReporting);
+    if watch.covers_data && lacks_metrics {
+        return format!(
+            "until {} UTC: an agent whose collector keeps exiting goes back by itself. Lost data goes unnoticed while the \
+             collectors send no metrics; `ampora flow` says why they do not",
+            clock_time(&watch.until)
+        );
+    }
     let subject = if watch.covers_data { "loses data or keeps exiting" } else { "keeps exiting" };
     format!("until {} UTC: an agent whose collector {subject} goes back by itself", clock_time(&watch.until))
 }

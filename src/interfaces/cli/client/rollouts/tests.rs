@@ -75,11 +75,10 @@ fn details_say_why_a_rollout_is_one_way() {
     assert!(text.contains("the change is declared one-way"), "{text}");
 }
 
-#[test]
-fn details_compare_the_data_of_both_versions() {
+fn losing_check() -> DataCheck {
     let old = DataSide { agents: 4, active: 4, signals: signals(0.0), ..DataSide::default() };
     let examples = vec![Uuid::from_u128(1)];
-    let data = DataCheck {
+    DataCheck {
         verdict: DataVerdict::Losing,
         text: "The new revision loses logs.".to_owned(),
         at: A_MINUTE_AGO.to_owned(),
@@ -95,7 +94,12 @@ fn details_compare_the_data_of_both_versions() {
             ..old.clone()
         },
         old,
-    };
+    }
+}
+
+#[test]
+fn details_compare_the_data_of_both_versions() {
+    let data = losing_check();
     let expected_drop = Some(ExpectedDrop { traces: Some(75), ..ExpectedDrop::default() });
     let counts = RolloutCounts { failed: 0, unhealthy: 0, ..rollout().counts };
     let rollout = Rollout { data: Some(data), expected_drop, counts, failures: Vec::new(), reason: None, ..rollout() };
@@ -332,6 +336,13 @@ fn a_watch_names_planned_stages_and_each_pause() {
         assert_eq!(log.new_lines(&paused), ["paused: paused by ada"]);
         assert_eq!(log.new_lines(&soaking), ["resumed", wait]);
     }
+}
+
+#[test]
+fn the_watch_promises_nothing_about_the_data_of_collectors_that_send_no_metrics() {
+    let data = DataCheck { verdict: DataVerdict::NotReporting, ..losing_check() };
+    let text = steps::watch_text(&Rollout { data: Some(data), ..rollout() }, &a_day_of_watch());
+    assert!(text.contains("Lost data goes unnoticed") && !text.contains("loses data"), "{text}");
 }
 
 #[test]
