@@ -34,8 +34,8 @@ pub use self::{
     },
     export::{Buffer, Export, Kind, LogCounters, MAX_COMPONENTS, MAX_NAME_BYTES, Reading},
     gate::{
-        AfterRevert, AgentVerdict, Assessment, CROSS_CHECK_AGENTS, Canary, Change, Comparison, Difference, Evidence,
-        FREQUENT_INTERVAL_MS, Figures, Judgment, MeasuredLoss, SignalFigures, Verdict, needs_comparison,
+        AfterRevert, AgentVerdict, Assessment, Canary, Change, Comparison, Difference, Evidence, FREQUENT_INTERVAL_MS,
+        Figures, Judgment, MeasuredLoss, SignalFigures, Verdict, agreeing_agents_min, needs_comparison,
     },
     hour::AgentPoint,
     loss::{Cause, Loss},

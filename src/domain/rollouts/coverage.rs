@@ -28,6 +28,8 @@ pub struct UncoveredAgent {
     pub(crate) is_healthy: bool,
     /// Whether it is a guest of the group; see [`crate::census`].
     pub(crate) is_guest: bool,
+    /// Whether a rollout that was replaced had reached it.
+    pub(crate) was_canary: bool,
     /// Whether it could return to an earlier revision.
     pub(crate) has_rollback_target: bool,
     team: Option<Arc<str>>,
@@ -104,6 +106,7 @@ impl Coverage {
             is_connected,
             is_healthy: !record.is_unhealthy(),
             is_guest: false,
+            was_canary: false,
             has_rollback_target: false,
             team: record.team().cloned(),
             placement: placement(record.uid, hash),
@@ -168,7 +171,7 @@ impl Coverage {
         self.covered == 0 && self.uncovered.is_empty()
     }
 
-    /// Returns the number of uncovered members that are connected.
+    /// Returns the number of uncovered members that a stage can take: they are reachable, have not failed, and are not held.
     pub(crate) fn connected(&self) -> u32 {
         self.uncovered.iter().map(|agent| u32::from(agent.is_connected)).sum()
     }
@@ -249,6 +252,7 @@ mod tests {
                 is_connected: true,
                 is_healthy: true,
                 is_guest: false,
+                was_canary: false,
                 has_rollback_target: true,
                 team: None,
                 placement: at * percent,

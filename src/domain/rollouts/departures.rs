@@ -136,7 +136,7 @@ impl Departures {
         attempt: Option<&Attempt>,
         departed_at: Option<FleetTime>,
     ) {
-        let since = counted_since(rollout);
+        let since = departures_counted_since(rollout);
         let was_lost = agent.released().is_some_and(|end| end.reason == ReleaseReason::Lost);
         let earlier_stages_ms = since.ms_since(rollout.counted_since);
         let recorded_ms = fleet.own_retention_ms(agent).map_or(PAST_MS, |ms| PAST_MS.min(ms + earlier_stages_ms));
@@ -172,7 +172,7 @@ impl Departures {
         attempt: Option<&Attempt>,
         departed_at: Option<FleetTime>,
     ) {
-        let since = counted_since(rollout);
+        let since = departures_counted_since(rollout);
         let is_old_member = agent.first_seen <= rollout.started_at;
         let had_left = agent.released().is_some_and(|end| end.at < rollout.counted_since);
         self.initial_members += u32::from(is_old_member && !had_left);
@@ -193,7 +193,7 @@ impl Departures {
     /// Counts whether a member of the control has confirmed any revision, or has ended before it could.
     fn add_confirmation(&mut self, fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord) {
         let session_end = agent.released();
-        if session_end.is_some_and(|end| end.at + PAST_MS < counted_since(rollout)) {
+        if session_end.is_some_and(|end| end.at + PAST_MS < departures_counted_since(rollout)) {
             return;
         }
         let has_confirmed =
@@ -294,7 +294,7 @@ impl DepartureComparison {
         let is_new_group = rollout.from.is_none() && control.exposure == 0 && departures.past_ms < PAST_MIN_MS;
         Self {
             places,
-            elapsed_ms: now.ms_since(counted_since(rollout)),
+            elapsed_ms: now.ms_since(departures_counted_since(rollout)),
             from_new: departures.new.departures.discounted(places, min_agents),
             lost: departures.lost,
             from_control,
@@ -323,12 +323,26 @@ impl DepartureComparison {
             return Answer::Same;
         }
 
+        if are_lost_as_usual && self.has_stage_taken_short_lived_agents(departures) {
+            return Answer::Same;
+        }
+
         // A few departures from the control cannot explain far more than the group has ever had.
         let is_above_control = compare(Sign::Fault, rate, self.control) != Answer::Same;
         if against_control == Answer::Same && against_past == Answer::Worse && is_above_control {
             return Answer::Unproven;
         }
         against_control
+    }
+
+    /// Returns `true` if the group has at most one and a half times its usual departures, while the control has less
+    /// than a third of its usual ones. A group can mix hosts and short-lived pods, and a stage may take all the pods.
+    fn has_stage_taken_short_lived_agents(self, departures: u32) -> bool {
+        let usual_per_agent = f64::from(self.past.signs) * self.elapsed_ms as f64 / self.past.exposure.max(1) as f64;
+        let usual_in_control = usual_per_agent * self.control.exposure as f64;
+        let usual_in_group = usual_in_control + usual_per_agent * f64::from(self.places);
+        f64::from(self.from_control) * 3.0 < usual_in_control
+            && f64::from(departures + self.from_control) <= usual_in_group * 1.5
     }
 
     fn compare_with_past(self, signs: u32, past: Rate) -> Answer {
@@ -338,7 +352,7 @@ impl DepartureComparison {
 
 /// Returns the fleet time from which departures count. In an operator's plan, each stage counts its own. Slow start
 /// counts those of all its stages together.
-fn counted_since(rollout: &Rollout) -> FleetTime {
+fn departures_counted_since(rollout: &Rollout) -> FleetTime {
     if rollout.staged_plan().is_some() {
         rollout.offering_since.max(rollout.counted_since)
     } else {

@@ -32,7 +32,7 @@ pub(crate) struct UnhealthyAgents {
     preexisting_outage: Option<Outage>,
     /// The number of agents that have no error to compare, usually because they are starting.
     pub(crate) starting: u32,
-    /// The agents among those that are due to fail.
+    /// The agents counted in `starting` that are due to fail.
     due: Vec<InstanceUid>,
 }
 

@@ -48,7 +48,7 @@ fn have_all_answered(counts: RolloutCounts) -> bool {
 }
 
 /// Returns the fleet time until which a rollout usually waits for late failures, once its revision has settled.
-pub fn watched_until(rollout: &Rollout, rules: RolloutRules) -> Option<FleetTime> {
+pub fn late_failures_until(rollout: &Rollout, rules: RolloutRules) -> Option<FleetTime> {
     Some(rollout.settled_at? + rules.confirm_timeout_ms)
 }
 

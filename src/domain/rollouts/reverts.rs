@@ -12,10 +12,10 @@
 use std::sync::Arc;
 
 use ampora_fleet::proposal::{LosingAgent, Step};
-use ampora_fleet::records::{AgentRecord, Revert, RevertOutcome, RevertSummary, Rollout, RolloutState};
+use ampora_fleet::records::{AgentRecord, Revert, RevertOutcome, Rollout, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::{FAILED_STEP, REVERTS_STEP_MAX};
-use ampora_flow::{AfterRevert, AgentVerdict, CROSS_CHECK_AGENTS, Loss};
+use ampora_flow::{AfterRevert, AgentVerdict, Loss, agreeing_agents_min};
 use ampora_ids::InstanceUid;
 use ampora_time::FleetTime;
 
@@ -28,7 +28,6 @@ const RESTART_WAIT_MS: u64 = 30_000;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reverts {
     agents: Vec<RevertedAgent>,
-    pub(crate) summary: RevertSummary,
 }
 
 #[derive(Clone, Debug)]
@@ -37,11 +36,22 @@ struct RevertedAgent {
     revert: Arc<Revert>,
     /// Whether it has confirmed other files than those of the rollout.
     runs_old_revision: bool,
-    /// Whether it has shut down or stayed away, so that it will show nothing more.
-    has_departed: bool,
+    /// The fleet time at which it shut down or stayed away, so that it will show nothing more.
+    departed_at: Option<FleetTime>,
 }
 
 impl RevertedAgent {
+    fn has_departed(&self) -> bool {
+        self.departed_at.is_some()
+    }
+
+    /// Returns `true` if it has departed before its second try could show anything.
+    fn has_missed_second_try(&self) -> bool {
+        let is_early =
+            |at: FleetTime| self.revert.offered_again_at.is_none_or(|offered_at| at < offered_at + PATIENCE_MS);
+        self.departed_at.is_some_and(is_early) && !self.has_persisted()
+    }
+
     fn has_recovered(&self) -> bool {
         self.revert.is_in_effect() && self.revert.outcome == Some(RevertOutcome::Recovered)
     }
@@ -51,26 +61,30 @@ impl RevertedAgent {
     }
 
     fn awaits_outcome(&self) -> bool {
-        self.revert.outcome.is_none() && !self.has_departed
+        self.revert.outcome.is_none() && !self.has_departed()
     }
 
     fn can_be_offered_again(&self) -> bool {
-        self.revert.allows_second_try() && self.runs_old_revision && !self.has_departed
+        self.revert.allows_second_try() && self.runs_old_revision && !self.has_departed()
     }
 }
 
 impl Reverts {
     /// Considers a member of the group.
     pub(crate) fn add(&mut self, fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord, now: FleetTime) {
-        self.summary.count(rollout, agent);
         if let Some(revert) = rollout.revert_of(agent) {
             self.agents.push(RevertedAgent {
                 uid: agent.uid,
                 revert: Arc::clone(revert),
                 runs_old_revision: agent.runs_other_than(&rollout.to),
-                has_departed: fleet.departed_at(agent, now).is_some() || fleet.silence(agent).is_some(),
+                departed_at: fleet.departed_at(agent, now).or(fleet.silence(agent).map(|_| now)),
             });
         }
+    }
+
+    /// Returns the fleet time of the latest revert.
+    pub(crate) fn latest_at(&self) -> Option<FleetTime> {
+        self.agents.iter().map(|agent| agent.revert.at).max()
     }
 
     /// Returns the drops that have persisted on so many reverted agents that the revision is not their cause.
@@ -90,10 +104,10 @@ impl Reverts {
         count(self.agents.iter().filter(|agent| agent.has_persisted() && agent.revert.loss.loss.is_like(loss)))
     }
 
-    /// Returns the agent's revert that has reproduced the loss. An agent that departs cannot have its second try, so an
-    /// agent that gets the revision after its revert has it instead.
+    /// Returns a revert that has reproduced the loss: its agent has recovered for the second time. One recovery is enough
+    /// if the agent got the revision after the revert of another that has missed its second try, as pods do.
     pub(crate) fn reproduction(&self) -> Option<&Revert> {
-        let departed = self.agents.iter().filter(|agent| agent.has_departed && !agent.has_persisted());
+        let departed = self.agents.iter().filter(|agent| agent.has_missed_second_try());
         let first_departed_at = departed.map(|agent| agent.revert.at).min();
         let reproduces = |revert: &&Revert| {
             revert.first_outcome == Some(RevertOutcome::Recovered)
@@ -130,12 +144,6 @@ impl Reverts {
     }
 }
 
-/// Returns the number of agents that must show the same in order to decide about a revision. One agent's word is not
-/// enough, unless it has at most one other beside it.
-pub(crate) fn agreeing_agents_min(members: u32) -> u32 {
-    if members as usize >= CROSS_CHECK_AGENTS { 2 } else { 1 }
-}
-
 fn count<T>(items: impl Iterator<Item = T>) -> u32 {
     u32::try_from(items.count()).unwrap_or(u32::MAX)
 }
@@ -145,9 +153,13 @@ fn count<T>(items: impl Iterator<Item = T>) -> u32 {
 pub(crate) struct RevertPlanner<'a> {
     pub(crate) rollout: &'a Rollout,
     pub(crate) reverts: &'a Reverts,
+    /// Whether `reverts` has a [reproduction](Reverts::reproduction).
+    pub(crate) is_reproduced: bool,
     /// The current reading of the data gate.
     pub(crate) reading: Option<&'a DataReading>,
-    /// The number of the group's members that are present.
+    /// Whether there is no current reading, but the task will take one.
+    pub(crate) awaits_reading: bool,
+    /// The number of present agents that are judged together.
     pub(crate) members: u32,
     /// Whether the change window allows offers now. The rollout records that only until its revision has settled.
     pub(crate) is_window_open: bool,
@@ -173,7 +185,7 @@ impl<'a> RevertPlanner<'a> {
 
     /// Returns `true` if an agent loses data, and will be reverted unless the loss turns out to have another cause.
     pub(crate) fn will_revert(self) -> bool {
-        self.losing().any(|losing| self.may_go_at_once(losing) || self.may_go_first(losing))
+        self.losing().any(|losing| self.may_revert_at_once(losing) || self.may_revert_as_control(losing))
     }
 
     /// Returns the fleet time at which a step may become due without a new reading.
@@ -204,13 +216,15 @@ impl<'a> RevertPlanner<'a> {
         reading.and_then(|reading| reading.after_reverts.get(&agent.uid).copied()).unwrap_or(AfterRevert::Waiting)
     }
 
-    fn may_go_at_once(self, losing: &Revertible) -> bool {
-        losing.has_control || self.revert_of(losing.agent.uid).is_some() || self.reverts.reproduction().is_some()
+    /// Returns `true` if an agent need not wait for a control: it has one, it is on its second try, or the loss is
+    /// reproduced.
+    fn may_revert_at_once(self, losing: &Revertible) -> bool {
+        losing.has_control || self.revert_of(losing.agent.uid).is_some() || self.is_reproduced
     }
 
     /// Returns `true` if an agent may be reverted in order to get a control. That is pointless once the loss has persisted
     /// on other agents.
-    fn may_go_first(self, losing: &Revertible) -> bool {
+    fn may_revert_as_control(self, losing: &Revertible) -> bool {
         self.reverts.persisted_like(&losing.agent.loss.loss) < agreeing_agents_min(self.members)
     }
 
@@ -223,19 +237,20 @@ impl<'a> RevertPlanner<'a> {
         let is_restarting = |agent: &RevertedAgent| {
             let changed_at = agent.revert.offered_again_at.unwrap_or(agent.revert.at);
             let has_switched = agent.runs_old_revision == agent.revert.is_in_effect();
-            !has_switched && !agent.has_departed && self.now < changed_at + RESTART_WAIT_MS
+            !has_switched && !agent.has_departed() && self.now < changed_at + RESTART_WAIT_MS
         };
         (self.members.div_ceil(10) as usize).saturating_sub(self.agents().filter(|agent| is_restarting(agent)).count())
     }
 
     fn revert(self) -> Option<Step> {
         let mut agents: Vec<&LosingAgent> =
-            self.losing().filter(|losing| self.may_go_at_once(losing)).map(|losing| &losing.agent).collect();
+            self.losing().filter(|losing| self.may_revert_at_once(losing)).map(|losing| &losing.agent).collect();
         agents.sort_by_key(|agent| std::cmp::Reverse(agent.loss.received_per_minute));
         let is_control_coming =
             self.agents().any(|agent| agent.awaits_outcome() && self.after_revert(agent) != AfterRevert::Idle);
         if agents.is_empty() && !is_control_coming {
-            let candidates = self.losing().filter(|losing| self.may_go_first(losing)).map(|losing| &losing.agent);
+            let candidates =
+                self.losing().filter(|losing| self.may_revert_as_control(losing)).map(|losing| &losing.agent);
             agents.extend(candidates.min_by_key(|agent| quietness(agent.loss.received_per_minute)));
         }
         agents.truncate(self.restarts_max().min(REVERTS_STEP_MAX));
@@ -263,22 +278,22 @@ impl<'a> RevertPlanner<'a> {
         if self.will_revert() || !may_offer {
             return None;
         }
-        // While an outage lasts, the agent is the control, and a restart would discard its queue.
-        let is_cleared = |agent: &&RevertedAgent| {
+        // An agent whose loss has persisted stays back while the outage lasts: it is the control, and a restart would
+        // discard its queue. It need not wait if the loss is a drop or a dry source, or is worse on the old revision.
+        let may_leave_old_revision = |agent: &&RevertedAgent| {
             agent.revert.loss.loss.cause.may_be_intended()
                 || matches!(self.after_revert(agent), AfterRevert::Recovered | AfterRevert::Worse)
         };
         let persisted = self.agents().filter(|agent| agent.has_persisted() && agent.can_be_offered_again());
         let mut agents: Vec<_> =
-            persisted.filter(is_cleared).chain(self.next_second_tries()).map(|agent| agent.uid).collect();
+            persisted.filter(may_leave_old_revision).chain(self.next_second_tries()).map(|agent| agent.uid).collect();
         agents.truncate(self.restarts_max().min(FAILED_STEP));
         (!agents.is_empty()).then_some(Step::OfferAgain(agents))
     }
 
     /// Iterates over the agents whose loss has not persisted, as long as no second try has reproduced it.
     fn waiting_for_second_try(self) -> impl Iterator<Item = &'a RevertedAgent> {
-        let is_reproduced = self.reverts.reproduction().is_some();
-        self.agents().filter(move |agent| !is_reproduced && agent.can_be_offered_again() && !agent.has_persisted())
+        self.agents().filter(move |agent| !self.is_reproduced && agent.can_be_offered_again() && !agent.has_persisted())
     }
 
     /// Returns the agents whose second try is due: all that were reverted before a second try which has passed, or else
@@ -289,7 +304,8 @@ impl<'a> RevertPlanner<'a> {
         if self.agents().any(|agent| self.is_on_second_try(agent) || is_second_revert_open(agent)) {
             return Vec::new();
         }
-        let passed = self.agents().filter(|agent| !agent.has_persisted() && !agent.has_departed);
+        // No second try is open here, so each one that did not end in a revert has passed.
+        let passed = self.agents().filter(|agent| !agent.has_persisted() && !agent.has_departed());
         let passed_at = passed.filter_map(|agent| agent.revert.offered_again_at).max();
         let cleared: Vec<_> = self.waiting_for_second_try().filter(|agent| Some(agent.revert.at) < passed_at).collect();
         if !cleared.is_empty() {
@@ -305,14 +321,14 @@ impl<'a> RevertPlanner<'a> {
         let Some(offered_at) = agent.revert.offered_again_at else {
             return false;
         };
-        if agent.has_persisted() || agent.has_departed {
+        if agent.has_persisted() || agent.has_departed() {
             return false;
         }
         let reading = self.reading.filter(|reading| reading.at > offered_at);
         match reading.and_then(|reading| reading.second_tries.get(&agent.uid)) {
             Some(AgentVerdict::Delivers | AgentVerdict::NoEvidence | AgentVerdict::Excused(_)) => false,
             Some(AgentVerdict::Suspect(_) | AgentVerdict::Outage(_) | AgentVerdict::Losing { .. }) => true,
-            Some(AgentVerdict::Waiting) | None => self.now < offered_at + PATIENCE_MS,
+            Some(AgentVerdict::Waiting) | None => self.awaits_reading || self.now < offered_at + PATIENCE_MS,
         }
     }
 }

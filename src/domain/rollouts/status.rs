@@ -18,7 +18,7 @@ const RETURN_MS: u64 = 8_000;
 /// successful restart. A supervisor gives its collector five seconds.
 const RESTART_MS: u64 = 6_000;
 
-/// What is known about one agent and the revision of a rollout.
+/// The status of one agent with respect to the revision of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AgentStatus {
     /// It is a member, is connected, has confirmed the revision, and is not unhealthy.

@@ -44,7 +44,9 @@ impl Watch {
     /// Notes the decision about a census.
     pub fn note(&mut self, census: &Census, decision: &Decision) {
         let rollout = &census.rollout;
-        if rollout.state == RolloutState::Succeeded && decision.rollout_move.is_none() && !census.has_open_reverts() {
+        // Agents are kept from the revision until a census finds that the last second try has passed.
+        let is_decided = !census.has_open_reverts() && rollout.withheld_from.is_empty();
+        if rollout.state == RolloutState::Succeeded && decision.rollout_move.is_none() && is_decided {
             self.at_rest.insert(rollout.id, rollout.failures_seen);
         }
     }

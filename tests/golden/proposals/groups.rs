@@ -112,7 +112,12 @@ pub(super) fn proposals() -> Vec<Proposal> {
         Step::AskToRestart("stuck".into()),
         Step::StopTeam(stopped_team()),
         Step::Continue,
-        Step::Revert(vec![LosingAgent { uid: uid(1), offered_at: FleetTime::from_ms(4), loss: measured_loss() }]),
+        Step::Revert(vec![LosingAgent {
+            uid: uid(1),
+            offered_at: FleetTime::from_ms(4),
+            loss: measured_loss(),
+            is_guest: true,
+        }]),
         Step::NoteOutcomes(vec![
             (uid(1), RevertOutcome::Recovered),
             (uid(2), RevertOutcome::Persisted),

@@ -49,6 +49,12 @@ impl Rollout {
             || self.refused_targets.len() >= ROLLBACK_TARGETS_MAX
     }
 
+    /// Returns `true` if a newer change has replaced this one-way rollout before its revision settled. Its agents keep
+    /// that revision until the newer one reaches them.
+    pub fn leaves_agents_in_place(&self) -> bool {
+        self.is_replaced_early() && self.is_one_way()
+    }
+
     /// Returns `true` if a revision is among the [refused targets](Self::refused_targets).
     pub fn refuses(&self, target: RevisionSpecId) -> bool {
         self.refused_targets.iter().any(|refused| refused.spec == target)

@@ -232,6 +232,11 @@ impl Rollout {
         !self.is_active() && self.settled_at.is_none()
     }
 
+    /// Returns `true` if a newer change has replaced the rollout before its revision settled.
+    pub fn is_replaced_early(&self) -> bool {
+        self.state == RolloutState::Replaced && self.is_withdrawn()
+    }
+
     /// Returns `true` if neither a pause nor the schedule stops offers.
     pub fn may_offer(&self) -> bool {
         self.state == RolloutState::Running && self.held_until.is_none()

@@ -161,7 +161,7 @@ fn verdict(track: &mut Track, seconds: u64, is_exporter_changed: bool) -> AgentV
         canaries: &canaries,
         control: &[],
         change: &change,
-        is_whole_group: true,
+        unsampled_per_minute: Some(0),
         has_waited: false,
         is_doubt_overdue: false,
     };

@@ -3,11 +3,11 @@
 use ampora_comparison::{Answer, Rate, Sign, compare};
 
 use super::{
-    AgentVerdict, CROSS_CHECK_AGENTS, Canary, Comparison,
+    AgentVerdict, Canary, Comparison,
     control::Control,
     evidence::{Evidence, MIN_ITEMS},
     finding::Finding,
-    observation::Observation,
+    observation::{Observation, rate_of_loss},
     revert::MeasuredLoss,
 };
 use crate::{loss::Loss, process::INTERVALS, signal::Signal};
@@ -89,7 +89,7 @@ impl Attribution<'_> {
             return AgentVerdict::NoEvidence;
         }
 
-        let affected = self.rate_among_canaries(loss.signal);
+        let affected = rate_of_loss(self.observations, loss.signal);
         let is_minority = u64::from(affected.signs) * 2 < affected.exposure;
         let delivering_control = u32::try_from(control.exposure).unwrap_or(u32::MAX) - control.signs;
         let has_outage_ended =
@@ -119,22 +119,9 @@ impl Attribution<'_> {
         }
     }
 
-    /// Counts the canaries that lose a signal or seem to, among those with traffic.
-    fn rate_among_canaries(&self, signal: Signal) -> Rate {
-        let findings = || self.observations.iter().filter_map(|observation| observation.finding(signal));
-        let affected = findings().filter(|finding| finding.loss().is_some()).count();
-        let active = findings().filter(|finding| !matches!(finding, Finding::Waiting | Finding::Quiet)).count();
-        Rate { signs: u32::try_from(affected).unwrap_or(u32::MAX), exposure: active as u64 }
-    }
-
-    /// Returns the number of agents whose metrics must agree in order to explain the loss of another.
-    fn agreeing_agents_min(&self) -> usize {
-        let agents = self.comparison.canaries.len() + self.comparison.control.len();
-        if agents >= CROSS_CHECK_AGENTS { 2 } else { 1 }
-    }
-
     fn is_shared_with_control(&self, canaries: Rate, control: Rate) -> bool {
-        control.signs as usize >= self.agreeing_agents_min() && compare(Sign::Fault, canaries, control) == Answer::Same
+        control.signs >= self.comparison.agreeing_agents_min()
+            && compare(Sign::Fault, canaries, control) == Answer::Same
     }
 
     /// Returns `true` if the exporter has delivered on other canaries, and has stopped there too.
@@ -142,7 +129,7 @@ impl Attribution<'_> {
         let is_interrupted = |(canary, observation): &(&Canary, &Observation)| {
             observation.losses().any(|other| other.component == loss.component && canary.evidence.is_interrupted(other))
         };
-        self.canaries().filter(is_interrupted).count() >= self.agreeing_agents_min()
+        self.canaries().filter(is_interrupted).count() >= self.comparison.agreeing_agents_min() as usize
     }
 
     /// Returns `true` if a drop is declared for the signal, and the group as a whole keeps to it. A cut of 30 % can remove
@@ -157,17 +144,20 @@ impl Attribution<'_> {
         };
         let exceeding = || self.canaries().filter(|(_, observation)| exceeds(observation));
         let drops_all = exceeding().all(|(canary, _)| canary.evidence.per_minute(signal).exported() == 0);
-        let is_majority = exceeding().count() as u64 * 2 > self.rate_among_canaries(signal).exposure;
+        let is_majority = exceeding().count() as u64 * 2 > rate_of_loss(self.observations, signal).exposure;
         let exported_before = |evidence: &Evidence| evidence.past_per_minute(signal).exported();
         let exceeding_rates: Vec<_> = exceeding().map(|(canary, _)| exported_before(&canary.evidence)).collect();
         let other_canaries = self.canaries().filter(|(_, observation)| !exceeds(observation));
         let others = other_canaries.map(|(canary, _)| &canary.evidence).chain(self.comparison.control);
         let other_rates: Vec<_> = others.map(exported_before).collect();
-        // What most canaries show will be true of the group, unless they are the agents that the cut aims at.
+        // Most canaries stand for the whole group, unless they are the agents that the cut aims at.
         if is_majority && (drops_all || exceeding_rates.len() > 1 && !are_flooding(&exceeding_rates, &other_rates)) {
             return false;
         }
-        let before: u64 = exceeding_rates.iter().chain(&other_rates).sum();
+        let Some(unsampled) = self.comparison.unsampled_per_minute else {
+            return true;
+        };
+        let before = unsampled.saturating_add(exceeding_rates.iter().chain(&other_rates).sum());
         let lost = self.canaries().map(|(canary, observation)| {
             let now = canary.evidence.per_minute(signal);
             let decrease = exported_before(&canary.evidence).saturating_sub(now.exported());
@@ -176,7 +166,7 @@ impl Attribution<'_> {
         });
         // As for a single agent, half of what is declared to remain is enough.
         let kept_percent = u64::from(100u8.saturating_sub(declared_percent));
-        !self.comparison.is_whole_group || (before - lost.sum::<u64>()) * 200 >= before * kept_percent
+        (before - lost.sum::<u64>()).saturating_mul(200) >= before.saturating_mul(kept_percent)
     }
 
     /// Returns `true` if most other agents have gained the items that an agent no longer receives. Senders with long

@@ -31,7 +31,7 @@ const STILL_PROVISIONAL: &str = "has not yet shown that the items in its buffer 
 /// An exporter that got this share of the accepted items gets a copy of all, and is not the end of one route.
 const COPY_SHARE: f64 = 0.9;
 
-/// What the counters of one agent show about one signal.
+/// The result of reading the counters of one agent for one signal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Finding {
     /// Two successive intervals show the loss.

@@ -48,8 +48,11 @@ use crate::{
     wiring::CounterSemantics,
 };
 
-/// From this number of agents on, the metrics of a single agent decide nothing about the others.
-pub const CROSS_CHECK_AGENTS: usize = 3;
+/// Returns the number of agents that must show the same in order to decide about the others, in a group of this size. One
+/// agent's word is enough only if it has at most one other beside it.
+pub fn agreeing_agents_min(agents: u32) -> u32 {
+    if agents >= 3 { 2 } else { 1 }
+}
 
 /// A connected agent that was offered the new revision and has not failed to apply it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,6 +87,13 @@ pub struct Change {
     pub flow_off: bool,
     /// Drops that have persisted on reverted agents, so that the change is not their cause.
     pub unrelated_drops: Vec<Loss>,
+}
+
+impl Change {
+    /// Returns `true` if the change drops items of any signal on purpose.
+    pub fn declares_drop(&self) -> bool {
+        self.expected_drop.iter().any(|(_, percent)| *percent > 0)
+    }
 }
 
 /// The difference between the files of two revisions, as far as it matters to the gate.
@@ -121,8 +131,8 @@ pub struct Comparison<'a> {
     /// The agents on the old revision, or a sample of them.
     pub control: &'a [Evidence],
     pub change: &'a Change,
-    /// Whether neither side is a sample, so that their sums are those of the group.
-    pub is_whole_group: bool,
+    /// The items per minute of the group's agents that are on neither side, before the change; `None` if that is unknown.
+    pub unsampled_per_minute: Option<u64>,
     /// Whether the stage has waited long enough for single agents, so that the data of most agents is enough.
     pub has_waited: bool,
     /// Whether the verdict has been [`Verdict::Suspect`] or [`Verdict::Backend`] for as long as a rollout waits for a
@@ -170,6 +180,10 @@ impl Comparison<'_> {
         let observations: Vec<Observation> = self.canaries.iter().map(|canary| expectations.observe(canary)).collect();
         let agents = attribution::judge_agents(self, &observations);
         Assessment { judgment: summary::summarize(self, &observations, &agents), agents }
+    }
+
+    fn agreeing_agents_min(&self) -> u32 {
+        agreeing_agents_min(u32::try_from(self.canaries.len() + self.control.len()).unwrap_or(u32::MAX))
     }
 }
 

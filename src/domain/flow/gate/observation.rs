@@ -1,5 +1,7 @@
 //! Finds out what the counters of one agent show, before any explanation of a loss is considered.
 
+use ampora_comparison::Rate;
+
 use super::{
     Canary, Change,
     control::{Control, UsualShare},
@@ -19,7 +21,7 @@ const SMALL_CONTROL: usize = 10;
 /// The type of the processor that drops items at once. Others, such as a tail sampler, may only be holding them.
 const FILTER_PROCESSOR: &str = "filter";
 
-/// What is known about the data of one agent on the new revision.
+/// The knowledge about the data of one agent on the new revision.
 pub(super) enum Observation {
     /// It has exported under the revision.
     Exported(Box<PerSignal<Finding>>),
@@ -46,7 +48,17 @@ impl Observation {
     }
 }
 
-/// What the gate expects of every agent under a change.
+/// Counts the agents that lose a signal or seem to, among those with traffic.
+pub(super) fn rate_of_loss(observations: &[Observation], signal: Signal) -> Rate {
+    let mut rate = Rate::default();
+    for finding in observations.iter().filter_map(|observation| observation.finding(signal)) {
+        rate.signs += u32::from(finding.loss().is_some());
+        rate.exposure += u64::from(!matches!(finding, Finding::Waiting | Finding::Quiet));
+    }
+    rate
+}
+
+/// The expectations that every agent must meet under a change.
 pub(super) struct Expectations<'a> {
     change: &'a Change,
     control: Control<'a>,
@@ -71,15 +83,16 @@ impl<'a> Expectations<'a> {
         if canary.intervals() > 0 && evidence.is_fresh() {
             return Observation::Exported(Box::new(PerSignal::from_fn(|signal| self.finding(canary, signal))));
         }
-        // An agent that has reported often may have the usual interval with the new revision.
-        let is_interval_known = evidence.restarted || evidence.interval_ms < FREQUENT_INTERVAL_MS / 2;
+        // A frequent reporter gets as much time as the others. It may have the usual interval with the new revision, and
+        // a polling agent that has ended seems to be connected for more than a minute.
+        let has_own_interval = evidence.interval_ms < FREQUENT_INTERVAL_MS / 2;
         let interval_ms =
-            if is_interval_known { evidence.interval_ms } else { evidence.interval_ms.max(DEFAULT_INTERVAL_MS) };
-        let is_overdue = !evidence.is_fresh()
-            && canary.confirmed_ms_ago.is_some_and(|confirmed_ms| confirmed_ms >= overdue_ms(interval_ms));
+            if has_own_interval { evidence.interval_ms } else { evidence.interval_ms.max(DEFAULT_INTERVAL_MS) };
+        let has_passed = |ms: u64| ms >= overdue_ms(interval_ms);
+        let is_overdue = evidence.age_ms.is_none_or(has_passed) && canary.confirmed_ms_ago.is_some_and(has_passed);
         if is_overdue && (evidence.past.is_some() || evidence.restarted) {
             Observation::Stopped
-        } else if evidence.past.is_some() || evidence.is_fresh() || evidence.is_awaited() {
+        } else if evidence.past.is_some() || evidence.restarted || evidence.is_fresh() || evidence.is_awaited() {
             Observation::Awaited
         } else if evidence.taken_over_ms.is_none() {
             Observation::NeverReported

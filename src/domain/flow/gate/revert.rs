@@ -1,5 +1,7 @@
 //! Tells whether the return to the old revision has ended an agent's loss.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -9,7 +11,7 @@ use super::{
     finding::Finding,
     observation::Expectations,
 };
-use crate::{loss::Loss, process::INTERVALS};
+use crate::{export::Kind, loss::Loss, process::INTERVALS};
 
 /// An agent does worse than before if the share of its items that it delivers is lower by this much.
 const WORSE_SHARE: f64 = 0.1;
@@ -24,7 +26,7 @@ pub struct MeasuredLoss {
     pub sent_per_minute: u64,
 }
 
-/// What an agent shows on the old revision, after it has lost data on the new one.
+/// The state of an agent on the old revision, after it has lost data on the new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterRevert {
     /// More exports are needed.
@@ -61,7 +63,12 @@ impl MeasuredLoss {
             if self.loss.cause.source().is_some() { change.difference.clone() } else { Difference::default() };
         difference.old = change.difference.old.clone();
         difference.new = change.difference.old.clone();
-        difference.changed_exporters.extend(self.loss.component.clone());
+        // The exporter of the loss may have another ID on the old revision.
+        if self.loss.cause.source().is_none() {
+            difference
+                .changed_exporters
+                .extend(evidence.process.of(Kind::Exporter, signal).map(|exporter| Arc::clone(&exporter.id)));
+        }
         let change_back = Change { difference, ..Change::default() };
         let agent = Canary::new(evidence.clone(), Some(0));
         let now = Self::of(evidence, &self.loss);

@@ -118,7 +118,8 @@ pub(super) fn canary(evidence: Evidence, confirmed_ms_ago: Option<u64>) -> Canar
 
 /// Judges a whole group, at a time at which the gate's patience has not run out.
 fn assess(canaries: &[Canary], control: &[Evidence], change: &Change) -> Assessment {
-    Comparison { canaries, control, change, is_whole_group: true, has_waited: false, is_doubt_overdue: false }.assess()
+    Comparison { canaries, control, change, unsampled_per_minute: Some(0), has_waited: false, is_doubt_overdue: false }
+        .assess()
 }
 
 pub(super) fn verdict(canaries: &[Canary], control: &[Evidence], change: &Change) -> Judgment {

@@ -19,8 +19,8 @@ const YOUNG_INTERVALS: u32 = 10;
 /// A receiver has dried up if its rate has fallen by this factor.
 const FALL_FACTOR: f64 = 2.0;
 
-/// The factor if the expected rate is taken from a few other agents, because agents differ in their traffic.
-const SMALL_CONTROL_FALL_FACTOR: f64 = 8.0;
+/// The factor if chance could explain a smaller fall.
+const STEEP_FALL_FACTOR: f64 = 8.0;
 
 /// A restarted connector makes fewer series until it has seen all kinds of spans again, but more than this share.
 const CONNECTOR_SHARE_MIN: f64 = 0.1;
@@ -78,8 +78,7 @@ impl SignalCheck<'_> {
         };
         let expected = past.expected(earlier, process.lengths_ms[interval]);
         let remaining = items_in(interval) as f64;
-        let factor =
-            if self.usual_past.is_some() && self.has_small_control { SMALL_CONTROL_FALL_FACTOR } else { FALL_FACTOR };
+        let factor = if self.may_fall_by_chance(past, earlier) { STEEP_FALL_FACTOR } else { FALL_FACTOR };
         let has_fallen =
             remaining * factor < expected && expected >= MIN_ITEMS as f64 && process.is_even(0..interval + 1, items_in);
         let cause = if receiver.is_none() && self.has_no_new_receiver(past) {
@@ -90,6 +89,18 @@ impl SignalCheck<'_> {
             return None;
         };
         Some(DryReceiver { earlier, cause, lost_items: expected.max(1.0) - remaining })
+    }
+
+    /// Returns `true` if a moderate fall of a receiver says little: its past rate was uneven or is that of a few other
+    /// agents, or it has had more than half of that rate since the restart. A wrong setting would have shown at once.
+    fn may_fall_by_chance(&self, past: &Past, earlier: &PastComponent) -> bool {
+        let receivers = self.evidence.process.of(Kind::Receiver, self.signal);
+        let successors =
+            receivers.filter(|now| now.id == earlier.id || past.find(Kind::Receiver, self.signal, &now.id).is_none());
+        let since_restart: f64 = successors.map(|now| now.passed as f64 + now.dropped as f64).sum();
+        !past.is_even[self.signal]
+            || self.usual_past.is_some() && self.has_small_control
+            || since_restart * FALL_FACTOR >= past.expected(earlier, self.evidence.uptime_ms)
     }
 
     fn has_no_new_receiver(&self, past: &Past) -> bool {

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use ampora_text::counted;
+
 use super::{
     AgentVerdict, Canary, Comparison,
     control::Control,
     finding::{Finding, Gap},
     judgment::{Figures, Judgment, ReportingAgent, Verdict},
-    observation::Observation,
+    observation::{Observation, rate_of_loss},
 };
 use crate::{loss::Loss, signal::Signal};
 
@@ -96,9 +98,8 @@ impl<'a> Summary<'a> {
 
     /// Says on how many of the agents with traffic a signal is lost, and where.
     fn place(&self, loss: &Loss) -> String {
-        let affected = self.findings(loss.signal).filter_map(Finding::loss).count();
-        let active = self.findings(loss.signal).filter(|finding| !matches!(finding, Finding::Waiting | Finding::Quiet));
-        format!("on {affected} of {}, {loss}", agents(active.count()))
+        let rate = rate_of_loss(self.observations, loss.signal);
+        format!("on {} of {}, {loss}", rate.signs, counted(rate.exposure, "agent", "agents"))
     }
 
     fn on_loss(&self) -> Option<Conclusion> {
@@ -129,7 +130,8 @@ impl<'a> Summary<'a> {
         Some(Conclusion { verdict: Verdict::Suspect, text, loss: Some(loss.clone()) })
     }
 
-    /// Objects if half of the agents that reported their metrics have stopped.
+    /// Concludes if half of the agents that reported their metrics have stopped. It objects only if the control goes on
+    /// reporting, because the network is otherwise as likely a cause as the revision.
     fn on_stopped_metrics(&self) -> Option<Conclusion> {
         let stopped = self.observations.iter().filter(|agent| matches!(agent, Observation::Stopped)).count();
         let expected = self.observations.iter().filter(|agent| !matches!(agent, Observation::NeverReported)).count();
@@ -137,12 +139,19 @@ impl<'a> Summary<'a> {
             return None;
         }
         let text = format!("Own metrics have stopped on {stopped} of {} with the new revision", agents(expected));
-        Some(if Control::new(self.comparison.control).stopped_reporting() {
-            Conclusion::without_loss(Verdict::Suspect, format!("{text}, and on the old revision too."))
+        let control = Control::new(self.comparison.control);
+        if control.stopped_reporting() {
+            let text = format!("{text}, and on the old revision too. Check that the collectors can reach Ampora.");
+            return Some(Conclusion::without_loss(Verdict::Suspect, text));
+        }
+        let hint =
+            "Check that the collectors can reach Ampora, and that `service.telemetry.metrics` has no `level: none`.";
+        let text = format!("{text}, so a loss would not be seen. {hint}");
+        if control.reporting().next().is_some() {
+            Some(Conclusion::without_loss(Verdict::Losing, text))
         } else {
-            let hint = "Its `service.telemetry.metrics` may have `level: none`, or `readers` on the host.";
-            Conclusion::without_loss(Verdict::Losing, format!("{text}, so a loss would not be seen. {hint}"))
-        })
+            (stopped == expected).then(|| Conclusion::without_loss(Verdict::NotReporting, text))
+        }
     }
 
     /// Returns `true` while the stage waits for its data.
@@ -212,8 +221,7 @@ impl<'a> Summary<'a> {
             [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
             _ => signals.concat(),
         };
-        let is_declared = Signal::ALL.into_iter().any(|signal| self.comparison.change.expected_drop[signal] > 0);
-        let drop = if is_declared { ", apart from the expected drop" } else { "" };
+        let drop = if self.comparison.change.declares_drop() { ", apart from the expected drop" } else { "" };
         let mut text = format!("The new revision delivers {signals} as expected on {}{drop}.", agents(delivering));
         if excused > 0 {
             text += &format!(" Data is lost on {}, for which the revision is not blamed.", agents(excused));
@@ -254,5 +262,5 @@ fn commonest<'a, T: Ord>(findings: &[&'a T]) -> Option<&'a T> {
 }
 
 fn agents(count: usize) -> String {
-    if count == 1 { "1 agent".into() } else { format!("{count} agents") }
+    counted(count, "agent", "agents")
 }

@@ -211,6 +211,13 @@ fn a_killed_node_does_not_hide_that_the_new_version_never_exports() {
     }
 }
 
+#[test]
+fn metrics_that_stop_count_against_the_revision_only_if_the_control_still_reports() {
+    let mute = Rollout { new: Revision { reports: false, ..Revision::default() }, ..Rollout::default() };
+    assert_eq!(outcome(&Rollout { canaries: 1, others: 1, ..mute.clone() }), Verdict::Losing);
+    assert_eq!(outcome(&Rollout { canaries: 1, others: 0, ..mute }), Verdict::NotReporting);
+}
+
 /// Returns a canary that is offered the revision at second 1000, and whose owner has had it since second 950.
 fn moved_canary(samples: &[Export], now: u64) -> Canary {
     let mut track = Track::new(second(950));

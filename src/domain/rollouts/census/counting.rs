@@ -198,18 +198,19 @@ impl Census {
     fn note_member(&mut self, inputs: Inputs<'_>, agent: &ClassifiedAgent<'_>) {
         let Inputs { fleet, reports, now } = inputs;
         let record = agent.record;
-        self.reverts.add(fleet, &self.rollout, record, now);
-        if let Some(sample) = &mut self.data_sample {
-            let member = Member {
-                agent: record,
-                attempt: agent.attempt,
-                status: agent.status,
-                is_guest: agent.is_guest,
-                is_in_stage: agent.stage == current_stage_index(&self.rollout),
-                is_suspect: reports.suspects.contains(&record.uid),
-            };
-            sample.add(fleet, member);
+        let member = Member {
+            agent: record,
+            attempt: agent.attempt,
+            status: agent.status,
+            is_in_stage: agent.stage == current_stage_index(&self.rollout),
+            may_lose_data: reports.suspects.contains(&record.uid),
+        };
+        self.revert_summary.count(&self.rollout, record);
+        if let Some(sample) = &mut self.data.sample {
+            sample.note_working(member);
         }
+        let data = if agent.is_guest { &mut self.data_of_guests } else { &mut self.data };
+        data.add(fleet, &self.rollout, member, now);
         if agent.is_comparable() {
             self.departures.add(fleet, &self.rollout, record, agent.attempt, now);
         }
@@ -223,8 +224,7 @@ impl Census {
     }
 
     fn note_unchanged(&mut self, agent: &ClassifiedAgent<'_>) {
-        let selector =
-            current_stage_index(&self.rollout).and_then(|index| self.rollout.planned_stage(index)?.selector());
+        let selector = self.selector_of_stage();
         if agent.status == AgentStatus::Works && selector.is_some_and(|selector| selector.matches(agent.record)) {
             self.unchanged_in_stage += 1;
         }
@@ -254,13 +254,17 @@ impl Census {
         let stages = self.rollout.staged_plan().map_or(&[][..], |plan| &plan.stages);
         self.coverage.add_uncovered(stages, self.rollout.to.hash, record, is_available);
         if let Some(added) = self.coverage.last_added() {
+            let earlier = record.attempt().and_then(|attempt| fleet.rollout_of(attempt));
+            added.was_canary = earlier.is_some_and(|rollout| rollout.is_replaced_early());
+            // Such an agent is restarting with its rollback target, which says nothing about its health.
+            added.is_healthy |= added.was_canary;
             added.is_guest = agent.is_guest;
             added.has_rollback_target = fleet.rollback_target_of(record).is_some();
         }
     }
 }
 
-fn current_stage_index(rollout: &Rollout) -> Option<usize> {
+pub(super) fn current_stage_index(rollout: &Rollout) -> Option<usize> {
     rollout.stages.len().checked_sub(1)
 }
 

@@ -2,16 +2,18 @@
 //!
 //! A [`Census`] holds everything that the planner needs to know about the agents of one rollout. `counting` adds one
 //! agent to it. `teams` keeps a separate census for each team of a shared group, so that no team can alter the evidence
-//! of another. `rollback` counts the agents that a rollback still waits for.
+//! of another. `data` collects what the data gate needs, and `rollback` counts the agents that a rollback still waits for.
 //!
 //! # Guests
 //!
 //! Most groups select agents by labels that the agents report themselves. An enrollment token is *dedicated* to a group
 //! if its labels put its agents into that group. If a group has such a token, members that merely report those labels
 //! are *guests*. All guests with the same token count as one agent toward a gate. Otherwise three fake agents could take
-//! a working revision away from the whole group.
+//! a working revision away from the whole group. A guest that loses data is reverted, but that says nothing about the
+//! revision.
 
 mod counting;
+mod data;
 mod rollback;
 mod teams;
 
@@ -21,25 +23,27 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ampora_fleet::records::{AgentRecord, Gate, Rollout, RolloutFailure, RolloutPlan};
+use ampora_fleet::records::{AgentRecord, Gate, RevertSummary, Rollout, RolloutFailure, RolloutPlan};
+use ampora_fleet::selector::Selector;
 use ampora_fleet::state::limits::STAGE_NAMED_MAX;
 use ampora_fleet::state::{Account, Fleet};
+use ampora_flow::agreeing_agents_min;
 use ampora_ids::{InstanceUid, RolloutId};
 use ampora_time::FleetTime;
 
-use self::counting::Inputs;
+use self::counting::{Inputs, current_stage_index};
+pub(crate) use self::data::DataCensus;
 use self::rollback::RollbackCounts;
 use self::teams::TeamCensuses;
 use crate::coverage::Coverage;
-use crate::data_gate::{DataReading, DataSample, Readings};
+use crate::data_gate::{DataSample, Readings};
 use crate::departures::Departures;
 use crate::health::UnhealthyAgents;
 use crate::kinds::Survey;
-use crate::reverts::{Reverts, agreeing_agents_min};
 use crate::status::{AgentStatus, StatusCounts};
 use crate::upgrades::UpgradableAgents;
 
-/// What the owners of the agents report outside the Raft log.
+/// The reports that the owners of the agents make outside the Raft log.
 #[derive(Clone, Debug, Default)]
 pub struct OwnerReports {
     /// The agents from which an offer is withheld, because a restart would discard a stuck queue.
@@ -100,16 +104,16 @@ pub struct Census {
     pub(crate) upgradable: UpgradableAgents,
     /// The errors of the agents that have failed, the most frequent first.
     pub(crate) failures: Vec<RolloutFailure>,
-    pub(crate) reverts: Reverts,
+    /// The reverts of all members, including the guests.
+    pub(crate) revert_summary: RevertSummary,
     pub(crate) rollback: RollbackCounts,
     /// The earliest fleet time at which the status of an agent changes without a new report.
     pub(crate) changes_at: Option<FleetTime>,
     /// The fleet time of the latest offer to an agent that was known before the rollout.
     pub(crate) last_offer_at: Option<FleetTime>,
-    /// The latest reading of the data gate.
-    pub(crate) data_reading: Option<DataReading>,
-    /// The agents for the next reading; `None` if the data gate has no part in the rollout.
-    pub(crate) data_sample: Option<DataSample>,
+    /// The members whose data decides about the revision, which are all but the guests.
+    pub(crate) data: DataCensus,
+    pub(crate) data_of_guests: DataCensus,
     has_dedicated_token: bool,
 }
 
@@ -194,7 +198,7 @@ impl<'a> Censuses<'a> {
         let inputs = Inputs { fleet: self.fleet, reports: &self.reports, now: self.now };
         if let Some(team) = teams.census_of(&whole.rollout, agent.team()) {
             team.add(inputs, agent, is_member);
-            if team.stop().is_some() {
+            if team.team_stop().is_some() {
                 return;
             }
         }
@@ -248,12 +252,12 @@ impl Census {
             stuck_queues: StuckQueues::default(),
             upgradable: UpgradableAgents::default(),
             failures: Vec::new(),
-            reverts: Reverts::default(),
+            revert_summary: RevertSummary::default(),
             rollback: RollbackCounts::default(),
             changes_at: None,
             last_offer_at: None,
-            data_reading: None,
-            data_sample: DataSample::of(rollout),
+            data: DataCensus::new(rollout, false),
+            data_of_guests: DataCensus::new(rollout, true),
             has_dedicated_token,
         }
     }
@@ -267,11 +271,8 @@ impl Census {
             self.coverage.load_kinds(fleet, &self.rollout);
         }
         self.failures.sort_by_key(|failure| (failure.message.is_empty(), Reverse(failure.agents)));
-        let unrelated_drops = self.reverts.unrelated_drops(self.present());
-        if let Some(sample) = &mut self.data_sample {
-            sample.last_offer_at = self.last_offer_at;
-            sample.unrelated_drops = unrelated_drops;
-        }
+        self.data.finish(self.last_offer_at);
+        self.data_of_guests.finish(self.last_offer_at);
     }
 
     /// Returns `true` if the planner may be about to choose agents by their kinds. Looking those up in every census would
@@ -295,20 +296,18 @@ impl Census {
 
     /// Returns `true` if an operator has chosen the agents of the current stage with a selector.
     pub(crate) fn stage_has_selector(&self) -> bool {
-        let index = self.rollout.stages.len().checked_sub(1);
-        index.and_then(|index| self.rollout.planned_stage(index)).is_some_and(|stage| stage.selector().is_some())
+        self.selector_of_stage().is_some()
     }
 
-    /// Takes the latest readings of the data gate, and returns the samples for the next ones. Call it before planning.
+    fn selector_of_stage(&self) -> Option<&Selector> {
+        self.rollout.planned_stage(current_stage_index(&self.rollout)?)?.selector()
+    }
+
+    /// Takes the latest readings of the data gate, and returns the samples for the next ones in the order of their
+    /// subjects. Call it before planning.
     pub fn exchange_readings(&mut self, readings: &Readings) -> Vec<DataSample> {
-        let mut samples = Vec::new();
-        if let Some(sample) = &mut self.data_sample {
-            self.data_reading = readings.get(&sample.subject()).cloned();
-            sample.follow(self.data_reading.as_ref());
-            if sample.needs_reading() {
-                samples.push(sample.clone());
-            }
-        }
+        let mut samples = Vec::from_iter(self.data.exchange_reading(readings));
+        samples.extend(self.data_of_guests.exchange_reading(readings));
         for team in &mut self.teams {
             samples.extend(team.exchange_readings(readings));
         }
@@ -317,7 +316,7 @@ impl Census {
 
     /// Returns the traffic of the members, as far as it is known; `None` while the first stage waits for it.
     pub(crate) fn survey(&self) -> Option<Cow<'_, Survey>> {
-        let samples = || self.teams.iter().chain([self]).filter_map(|census| census.data_sample.as_ref());
+        let samples = || self.teams.iter().chain([self]).filter_map(|census| census.data.sample.as_ref());
         if samples().any(DataSample::awaits_survey) {
             return None;
         }
@@ -330,7 +329,9 @@ impl Census {
 
     /// Returns `true` if an agent of any team was reverted, and needs to be looked at again.
     pub(crate) fn has_open_reverts(&self) -> bool {
-        self.reverts.need_readings() || self.teams.iter().any(Self::has_open_reverts)
+        self.data.reverts.need_readings()
+            || self.data_of_guests.reverts.need_readings()
+            || self.teams.iter().any(Self::has_open_reverts)
     }
 
     /// Returns the counts of all agents that the rollout has reached.

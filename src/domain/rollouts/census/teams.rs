@@ -42,7 +42,7 @@ impl TeamCensuses {
     /// was not stopped, its census stands for the group.
     pub(super) fn finish(self, mut whole: Census) -> Census {
         let mut teams: Vec<_> = self.censuses.into_iter().flat_map(BTreeMap::into_values).collect();
-        if teams.len() <= 1 && teams.iter().all(|team| team.stop().is_none()) {
+        if teams.len() <= 1 && teams.iter().all(|team| team.team_stop().is_none()) {
             let has_unrenderable = whole.has_unrenderable;
             return teams.pop().map_or(whole, |only| Census { has_unrenderable, ..only });
         }
@@ -51,14 +51,16 @@ impl TeamCensuses {
         for team in &mut teams {
             team.resize_stages();
             team.count_rolled_back_teams();
-            if team.stop().is_some_and(|stop| stop.is_returned) {
-                team.data_sample = None;
-            } else if let Some(sample) = &mut team.data_sample {
+            if team.team_stop().is_some_and(|stop| stop.is_returned) {
+                team.drop_samples();
+            }
+            for sample in team.data.sample.iter_mut().chain(&mut team.data_of_guests.sample) {
                 sample.narrow(team.team.clone(), team_count);
             }
         }
         whole.coverage.has_several_teams = true;
-        Census { teams, data_sample: None, ..whole }
+        whole.drop_samples();
+        Census { teams, ..whole }
     }
 }
 
@@ -68,7 +70,7 @@ fn divide_named_agents(teams: &mut [Census]) {
     let mut sharing: Vec<&mut Census> = Vec::new();
     for team in teams {
         team.named_max = 0;
-        if team.stop().is_none() && (!team.named.is_empty() || team.coverage.connected() > 0) {
+        if team.team_stop().is_none() && (!team.named.is_empty() || team.coverage.connected() > 0) {
             sharing.push(team);
         }
     }
@@ -82,8 +84,13 @@ fn divide_named_agents(teams: &mut [Census]) {
 
 impl Census {
     /// Returns the record that has ended the offers to the team of this census.
-    pub(crate) fn stop(&self) -> Option<&StoppedTeam> {
+    pub(crate) fn team_stop(&self) -> Option<&StoppedTeam> {
         self.rollout.stop_of(self.team.as_ref(), self.rollout.to.id)
+    }
+
+    fn drop_samples(&mut self) {
+        self.data.sample = None;
+        self.data_of_guests.sample = None;
     }
 
     /// Sets the size of each stage to the number of the team's agents in it, in this census's copy of the rollout. A size

@@ -16,7 +16,7 @@ use ampora_time::{FleetTime, WallTime};
 use super::{DataReading, DataSample, Doubt, Memory, PATIENCE_MS, Revertible, STAGE_WAIT_MS};
 use crate::kinds::Survey;
 
-/// What the owners of the agents have answered about a [`DataSample`].
+/// The answers of the owners of the agents about a [`DataSample`].
 #[derive(Clone, Debug, Default)]
 pub struct Measurements {
     /// The evidence of [`DataSample::agents`]. The gate waits for an agent whose evidence is missing.
@@ -78,7 +78,7 @@ impl DataSample {
             canaries: &canaries,
             control: &control,
             change: &change,
-            is_whole_group: self.is_whole_group(),
+            unsampled_per_minute: if change.declares_drop() { self.unsampled_per_minute() } else { None },
             has_waited: waited_ms >= STAGE_WAIT_MS,
             is_doubt_overdue: false,
         };
@@ -88,13 +88,14 @@ impl DataSample {
             assessment = Comparison { is_doubt_overdue: true, ..comparison }.assess();
         }
         let Assessment { judgment, agents } = assessment;
-        let judgment = self.in_context(judgment, &change, waited_ms);
+        let judgment = self.in_context(judgment, &change, self.is_patience_over(waited_ms, now));
 
         let verdicts = || self.offered().zip(&agents);
         let losing = || verdicts().filter(|(_, verdict)| matches!(verdict, AgentVerdict::Losing { .. }));
         let revertible = losing().filter(|(agent, _)| agent.can_revert).filter_map(|(agent, verdict)| {
             let AgentVerdict::Losing { loss, delivering_control } = verdict else { return None };
-            let agent = LosingAgent { uid: agent.uid, offered_at: agent.offered_at, loss: loss.clone() };
+            let is_guest = self.subject.is_of_guests;
+            let agent = LosingAgent { uid: agent.uid, offered_at: agent.offered_at, loss: loss.clone(), is_guest };
             Some(Revertible { agent, has_control: *delivering_control > 0 })
         });
         let second_tries = verdicts().filter(|(agent, _)| agent.is_second_try);
@@ -130,8 +131,14 @@ impl DataSample {
         matches!(verdict, Verdict::Suspect | Verdict::Backend).then(|| earlier.unwrap_or(Doubt { verdict, since: now }))
     }
 
+    /// Returns `true` if a stage no longer waits for a verdict. The outcome of a revert can take the whole usual time, and
+    /// the canary that then replaces the reverted agent needs as much again.
+    fn is_patience_over(&self, waited_ms: u64, now: FleetTime) -> bool {
+        waited_ms >= PATIENCE_MS && self.last_revert_at.is_none_or(|at| now >= at + 2 * PATIENCE_MS)
+    }
+
     /// Replaces a verdict that the metrics alone get wrong, or leave open for too long.
-    fn in_context(&self, judgment: Judgment, change: &Change, waited_ms: u64) -> Judgment {
+    fn in_context(&self, judgment: Judgment, change: &Change, is_patience_over: bool) -> Judgment {
         let Rollout { from, to, .. } = &*self.rollout;
         let only_switches_flow_on = from.as_ref().is_some_and(|from| from.hash == to.hash && !from.flow);
         let has_no_agent = self.offered().next().is_none() && self.reverted.iter().next().is_none();
@@ -143,7 +150,7 @@ impl DataSample {
             let text = "The change only switches flow on. The agents seem to lose data, but they reported nothing \
                         before, so the change is not blamed.";
             (Verdict::NotReporting, text)
-        } else if judgment.verdict == Verdict::Pending && waited_ms >= PATIENCE_MS {
+        } else if judgment.verdict == Verdict::Pending && is_patience_over {
             let text = "The data cannot be judged: the agents have not reported their metrics twice in five minutes, or \
                         they end before that.";
             (Verdict::CannotBeJudged, text)

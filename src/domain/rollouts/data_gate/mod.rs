@@ -20,7 +20,7 @@ pub use self::judge::Measurements;
 pub(crate) use self::judge::change_of;
 pub use self::sample::DataSample;
 pub(crate) use self::sample::{Member, start_of_attempt};
-use crate::census::Census;
+use crate::census::DataCensus;
 use crate::kinds::Survey;
 use crate::reverts::RevertPlanner;
 
@@ -43,8 +43,14 @@ const PERIOD_MAX_MS: u64 = 10_000;
 /// The age at which a reading no longer counts.
 const READING_AGE_MAX_MS: u64 = 3 * PERIOD_MAX_MS;
 
-/// The rollout that a sample is about, and the team if its teams are judged apart.
-pub type Subject = (RolloutId, Option<Option<Arc<str>>>);
+/// The agents from which a sample is drawn.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Subject {
+    rollout: RolloutId,
+    /// Their team, if the teams of the rollout are judged apart.
+    team: Option<Arc<str>>,
+    is_of_guests: bool,
+}
 
 /// The latest reading of each subject.
 pub type Readings = BTreeMap<Subject, DataReading>;
@@ -52,7 +58,8 @@ pub type Readings = BTreeMap<Subject, DataReading>;
 /// The result of judging a sample. It lives in the memory of the task, and a new holder of the lease takes another.
 #[derive(Clone, Debug)]
 pub struct DataReading {
-    /// The resource version of the rollout from which the sample was drawn. A step of the rollout makes the reading void.
+    /// The resource version of the rollout from which the sample was drawn. A step that changes it makes the reading
+    /// void. Steps that only concern single agents, such as reverts, do not.
     resource_version: u64,
     pub(crate) at: FleetTime,
     /// `None` if there is no agent to judge, as after an operator has accepted a loss.
@@ -63,7 +70,7 @@ pub struct DataReading {
     is_loss_widespread: bool,
     /// The time for which the stage has waited since its latest offer.
     waited_ms: u64,
-    /// What the reverted agents show on the old revision.
+    /// The state of the reverted agents on the old revision.
     pub(crate) after_reverts: BTreeMap<InstanceUid, AfterRevert>,
     /// The verdicts on the agents that run the revision for the second time.
     pub(crate) second_tries: BTreeMap<InstanceUid, AgentVerdict>,
@@ -78,7 +85,7 @@ pub(crate) struct Revertible {
     pub(crate) has_control: bool,
 }
 
-/// What each reading hands on to the next.
+/// The facts that each reading hands on to the next.
 #[derive(Clone, Debug, Default)]
 struct Memory {
     /// The fleet time of the first reading. Agents get their time to report again after a change of the leader.
@@ -118,18 +125,19 @@ pub(crate) struct DataGate<'a> {
 }
 
 impl<'a> DataGate<'a> {
-    pub(crate) fn of(census: &'a Census, now: FleetTime, is_window_open: bool) -> Self {
-        let rollout = &*census.rollout;
-        let applies = census.data_sample.as_ref().is_some_and(DataSample::has_agents);
+    pub(crate) fn of(rollout: &'a Rollout, census: &'a DataCensus, now: FleetTime, is_window_open: bool) -> Self {
+        let applies = census.sample.as_ref().is_some_and(DataSample::has_agents);
         let is_current = |reading: &&DataReading| {
             reading.resource_version == rollout.resource_version && now.ms_since(reading.at) < READING_AGE_MAX_MS
         };
-        let reading = if applies { census.data_reading.as_ref().filter(is_current) } else { None };
+        let reading = if applies { census.reading.as_ref().filter(is_current) } else { None };
         let reverts = RevertPlanner {
             rollout,
             reverts: &census.reverts,
+            is_reproduced: census.reverts.reproduction().is_some(),
             reading,
-            members: census.present(),
+            awaits_reading: applies && reading.is_none(),
+            members: census.present,
             is_window_open,
             now,
         };
@@ -143,7 +151,7 @@ impl<'a> DataGate<'a> {
 
     /// Returns `true` if the gate waits for the task, and not for the agents.
     pub(crate) fn awaits_reading(&self) -> bool {
-        self.applies && self.reading.is_none()
+        self.reverts.awaits_reading
     }
 
     /// Returns the verdict to store with the census. `step` is the step that the planner takes.

@@ -1,6 +1,6 @@
 //! Chooses the agents whose data the gate compares.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_fleet::records::{AgentRecord, Attempt, Revert, RevertOutcome, Rollout, RolloutPlan};
@@ -30,7 +30,7 @@ const RECORDING_DELAY_MS: u64 = 5_000;
 pub struct DataSample {
     /// The rollout.
     pub rollout: Arc<Rollout>,
-    subject: Subject,
+    pub(super) subject: Subject,
     /// Agents on the new revision that their owners have reported, or that run it for the second time.
     suspects: Shortlist<Offered>,
     /// Other agents on the new revision.
@@ -45,6 +45,7 @@ pub struct DataSample {
     has_working_agent: bool,
     /// The fleet time of the latest offer to an agent that was known before the rollout.
     pub(crate) last_offer_at: Option<FleetTime>,
+    pub(crate) last_revert_at: Option<FleetTime>,
     /// See [`ampora_flow::Change::unrelated_drops`].
     pub(crate) unrelated_drops: Vec<Loss>,
     pub(super) memory: Memory,
@@ -57,11 +58,10 @@ pub(crate) struct Member<'a> {
     /// Its attempt, if the rollout made it.
     pub(crate) attempt: Option<&'a Attempt>,
     pub(crate) status: AgentStatus,
-    pub(crate) is_guest: bool,
     /// Whether it belongs to the latest stage, or the rollout has no stages.
     pub(crate) is_in_stage: bool,
     /// Whether its owner has reported that it may lose data.
-    pub(crate) is_suspect: bool,
+    pub(crate) may_lose_data: bool,
 }
 
 /// An agent on the new revision.
@@ -85,13 +85,13 @@ pub(super) struct Offered {
 #[derive(Clone, Debug)]
 pub(super) struct Shortlist<T> {
     agents: BTreeMap<(u8, u64), T>,
-    /// Whether an agent was left out.
-    is_truncated: bool,
+    /// The number of agents that were left out.
+    left_out: usize,
 }
 
 impl<T> Shortlist<T> {
     fn new() -> Self {
-        Self { agents: BTreeMap::new(), is_truncated: false }
+        Self { agents: BTreeMap::new(), left_out: 0 }
     }
 
     fn add(&mut self, rank: (u8, u64), agent: impl FnOnce() -> T) {
@@ -99,14 +99,14 @@ impl<T> Shortlist<T> {
             self.agents.insert(rank, agent());
             self.truncate(SAMPLE_MAX);
         } else {
-            self.is_truncated = true;
+            self.left_out += 1;
         }
     }
 
     fn truncate(&mut self, count: usize) {
         while self.agents.len() > count {
             self.agents.pop_last();
-            self.is_truncated = true;
+            self.left_out += 1;
         }
     }
 
@@ -117,11 +117,11 @@ impl<T> Shortlist<T> {
 
 impl DataSample {
     /// Returns an empty sample; `None` if the data gate has no part in the rollout.
-    pub(crate) fn of(rollout: &Arc<Rollout>) -> Option<Self> {
+    pub(crate) fn of(rollout: &Arc<Rollout>, is_of_guests: bool) -> Option<Self> {
         let has_flow = rollout.to.flow || rollout.from.as_ref().is_some_and(|from| from.flow);
         (!rollout.is_rolling_back() && (has_flow || rollout.gates().requires_data)).then(|| Self {
             rollout: Arc::clone(rollout),
-            subject: (rollout.id, None),
+            subject: Subject { rollout: rollout.id, team: None, is_of_guests },
             suspects: Shortlist::new(),
             canaries: Shortlist::new(),
             control: Shortlist::new(),
@@ -129,20 +129,21 @@ impl DataSample {
             surveyed: Vec::new(),
             has_working_agent: false,
             last_offer_at: None,
+            last_revert_at: None,
             unrelated_drops: Vec::new(),
             memory: Memory::default(),
         })
     }
 
     /// Returns the key of the sample's readings.
-    pub fn subject(&self) -> Subject {
-        self.subject.clone()
+    pub fn subject(&self) -> &Subject {
+        &self.subject
     }
 
     /// Makes this the sample of one team, and shortens it to that team's share. `teams` is the number of all teams.
     pub(crate) fn narrow(&mut self, team: Option<Arc<str>>, teams: usize) {
         let size = (TEAMS_SAMPLE_MAX / teams).max(TEAM_SAMPLE_MIN);
-        self.subject = (self.rollout.id, Some(team));
+        self.subject.team = team;
         self.suspects.truncate(size);
         self.canaries.truncate(size);
         self.control.truncate(size);
@@ -159,15 +160,19 @@ impl DataSample {
         }
     }
 
-    /// Considers a member of the group.
+    /// Notes whether the revision works on a member, which may be a guest.
+    pub(crate) fn note_working(&mut self, member: Member<'_>) {
+        // Flow is on by default, also for agents that have no own metrics. The gate does not wait for those.
+        if member.agent.reports_own_metrics() || self.rollout.gates().requires_data {
+            self.has_working_agent |= member.attempt.is_some() && member.status == AgentStatus::Works;
+        }
+    }
+
+    /// Considers an agent for the sample.
     pub(crate) fn add(&mut self, fleet: &Fleet, member: Member<'_>) {
         let Member { agent, attempt, status, .. } = member;
         let rollout = &self.rollout;
-        // Flow is on by default, also for agents that have no own metrics. The gate does not wait for those.
-        if agent.reports_own_metrics() || rollout.gates().requires_data {
-            self.has_working_agent |= attempt.is_some() && status == AgentStatus::Works;
-        }
-        if member.is_guest || !rollout.to.flow || !agent.sent_telemetry() {
+        if !rollout.to.flow || !agent.sent_telemetry() {
             return;
         }
         // Stages take agents by the high bits of their placement, and the sample should span all stages.
@@ -176,7 +181,9 @@ impl DataSample {
         match (attempt, status) {
             (None, AgentStatus::Unsent | AgentStatus::Dormant | AgentStatus::Held) => {
                 self.control.add((0, hash), || agent.uid);
-                if rollout.stages.is_empty() && rollout.plan != RolloutPlan::AllAtOnce && rollout.may_offer() {
+                let awaits_first_stage =
+                    rollout.stages.is_empty() && rollout.plan != RolloutPlan::AllAtOnce && rollout.may_offer();
+                if awaits_first_stage && !self.subject.is_of_guests {
                     self.surveyed.push(agent.uid);
                 }
             }
@@ -207,8 +214,8 @@ impl DataSample {
                     is_second_try: revert.is_some(),
                     reports_often,
                 };
-                if member.is_suspect || revert.is_some() {
-                    self.suspects.add((u8::from(!member.is_suspect), hash), offered);
+                if member.may_lose_data || revert.is_some() {
+                    self.suspects.add((u8::from(!member.may_lose_data), hash), offered);
                 } else {
                     let priority = 2 * u8::from(!member.is_in_stage) + u8::from(!reports_often);
                     self.canaries.add((priority, hash), offered);
@@ -223,9 +230,17 @@ impl DataSample {
         self.suspects.iter().chain(self.canaries.iter())
     }
 
-    /// Returns `true` if the sample has every agent that reports its metrics.
-    pub(super) fn is_whole_group(&self) -> bool {
-        !(self.suspects.is_truncated || self.canaries.is_truncated || self.control.is_truncated)
+    /// Returns the items per minute that the agents outside the sample had before the first stage; `None` unless the
+    /// survey knows nine in ten of them.
+    pub(super) fn unsampled_per_minute(&self) -> Option<u64> {
+        let left_out = self.suspects.left_out + self.canaries.left_out + self.control.left_out;
+        if left_out == 0 {
+            return Some(0);
+        }
+        let sampled: BTreeSet<_> = self.agents().into_iter().map(|(uid, _)| uid).collect();
+        let unsampled = self.survey()?.iter().filter(|(uid, _)| !sampled.contains(uid));
+        let rates: Vec<_> = unsampled.map(|(_, traffic)| traffic.items_per_minute).collect();
+        (rates.len() * 10 >= left_out * 9).then(|| rates.into_iter().fold(0, u64::saturating_add))
     }
 
     /// Returns `true` if the rollout has reached an agent, so that there is something to say about its data.
@@ -263,7 +278,8 @@ impl DataSample {
         offered.chain(control).chain(self.reverted.iter().map(|(uid, revert)| (*uid, revert.at))).collect()
     }
 
-    /// Returns the agents on the new revision, each with the revision that it ran before, if any.
+    /// Returns the agents on the new revision, each with the revision that it ran before, if any. The reverted
+    /// agents follow, each with `None`.
     pub fn earlier_revisions(&self) -> Vec<(InstanceUid, Option<RevisionSpecId>)> {
         let reverted = self.reverted.iter().map(|(uid, _)| (*uid, None));
         self.offered().map(|agent| (agent.uid, agent.rollback_target)).chain(reverted).collect()

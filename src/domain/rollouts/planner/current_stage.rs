@@ -89,8 +89,8 @@ impl Planner<'_> {
             return Balance { working: census.reached()[Works], against: 0 };
         }
         let has_selector = self.census.stage_has_selector();
-        let has_no_replacements = stage.members() == 0 || !has_selector && !census.coverage.can_give_evidence();
-        if self.can_give_evidence(stage) || !has_no_replacements {
+        let may_rely_on_others = stage.members() == 0 || !has_selector && !census.coverage.can_give_evidence();
+        if self.can_give_evidence(stage) || !may_rely_on_others {
             return Balance { working: stage[Works], against: self.against(stage) };
         }
         let all_stages = StatusCounts::total(&census.stages);

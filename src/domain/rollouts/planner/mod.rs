@@ -11,6 +11,7 @@
 //! 4. The schedule stops or allows offers, or those that waited for undecided reverts go on.
 //! 5. The rollout moves forward: a stage opens (`next_stage`), replaces canaries (`replacements`), soaks or passes
 //!    (`current_stage`), or the rollout ends (`ending`).
+//! 6. A guest is reverted, or offered the revision again. That comes last, so that guests cannot hold a rollout up.
 //!
 //! In a group of several teams, `teams` does this for each team, and combines the results. `progress` computes the
 //! numbers that are stored with the step.
@@ -33,7 +34,8 @@ use crate::data_gate::DataGate;
 use crate::departures::DepartureVerdict;
 use crate::gates::{GateCounts, Problems};
 use crate::health::HealthVerdict;
-use crate::phase::watched_until;
+use crate::phase::late_failures_until;
+use crate::reverts::RevertPlanner;
 use crate::schedule::Schedule;
 use crate::status::AgentStatus::{Failed, Pending, Suspect, Unhealthy, Unsent, Works};
 use crate::status::StatusCounts;
@@ -64,7 +66,7 @@ pub struct Decision {
     pub check_at: Option<FleetTime>,
 }
 
-/// What a rollout does next.
+/// The next move of a rollout.
 #[derive(Clone)]
 enum Next {
     /// It takes this step now.
@@ -83,6 +85,7 @@ struct Planner<'a> {
     rollout: &'a Rollout,
     rules: RolloutRules,
     data_gate: DataGate<'a>,
+    reverts_of_guests: RevertPlanner<'a>,
     departures: DepartureVerdict,
     health: HealthVerdict,
     now: FleetTime,
@@ -128,6 +131,10 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
         progress.data = shown.data_gate.to_store(step.as_ref());
     }
 
+    if step.is_none() && !rollout.is_rolling_back() {
+        step = teams.as_ref().map_or_else(|| planner.reverts_of_guests.step(), TeamPlanners::step_for_guests);
+    }
+
     let has_changes = step.is_some() || progress != rollout.progress;
     let Rollout { id, resource_version, failures_seen, .. } = *rollout;
     let rollout_move = RolloutMove { rollout: id, resource_version, failures_seen, progress, step };
@@ -152,7 +159,7 @@ fn is_window_open(rollout: &Rollout, now: Now) -> bool {
     plan.is_none_or(|plan| now.wall_time.is_some_and(|wall_time| Schedule::of(plan, wall_time).held_until().is_none()))
 }
 
-/// What the start time and the change window of a plan ask for.
+/// The consequences of a plan's start time and change window.
 #[derive(Default)]
 struct ScheduleCheck {
     /// The step that stops or allows offers.
@@ -189,11 +196,13 @@ impl<'a> Planner<'a> {
         if !rollout.is_active() {
             health.failing.clear();
         }
+        let data_gate_of = |agents| DataGate::of(rollout, agents, now.fleet_time, is_window_open(rollout, now));
         Self {
             census,
             rollout,
             rules,
-            data_gate: DataGate::of(census, now.fleet_time, is_window_open(rollout, now)),
+            data_gate: data_gate_of(&census.data),
+            reverts_of_guests: data_gate_of(&census.data_of_guests).reverts,
             departures: census.departures.judge(rollout, now.fleet_time),
             health,
             now: now.fleet_time,
@@ -211,6 +220,7 @@ impl<'a> Planner<'a> {
             self.outage_pauses_at(),
             self.departures_delay_until(),
             self.data_gate.reverts.check_at(),
+            self.reverts_of_guests.check_at(),
         ];
         times.into_iter().flatten().collect()
     }
@@ -244,7 +254,7 @@ impl<'a> Planner<'a> {
     /// Returns the next step of the plan.
     fn advance(&self) -> Next {
         let rollout = self.rollout;
-        if let Some(until) = watched_until(rollout, self.rules) {
+        if let Some(until) = late_failures_until(rollout, self.rules) {
             if rollout.state == RolloutState::Paused { Next::Idle } else { self.finish_settled(until) }
         } else if !rollout.is_between_stages() {
             self.run_stage()

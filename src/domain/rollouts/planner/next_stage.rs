@@ -96,13 +96,26 @@ impl Planner<'_> {
     }
 
     /// Names the first agents. A threshold would also cover any number of agents that connect later.
+    ///
+    /// The canaries of a replaced rollout come first. They restart in any case, and may be waiting for a repair.
     fn first_stage(&self, members: u32, survey: &Survey) -> NewStage {
         let count_max = (members as usize / 2).clamp(1, STAGE_NAMED_MAX);
         let count_min = first_stage_size_min(members);
         let mut candidates = self.census.coverage.candidates();
-        let chooser = Chooser::new(survey);
+        let mut chooser = Chooser::new(survey);
         chooser.sort(&mut candidates);
-        let mut named = chooser.cover(&candidates, count_min..=count_max, FIRST_STAGE_TRAFFIC_PERCENT);
+        let earlier: Vec<_> = candidates.extract_if(.., |agent| agent.was_canary).collect();
+        let mut named = Vec::new();
+        if earlier.len() > count_max {
+            candidates = earlier;
+        } else {
+            for agent in earlier {
+                chooser.add_canary(agent.uid, &agent.kinds);
+                named.push(agent.uid);
+            }
+        }
+        let further = count_min.saturating_sub(named.len())..=count_max - named.len();
+        named.extend(chooser.cover(&candidates, further, FIRST_STAGE_TRAFFIC_PERCENT));
         fill_up(&mut named, count_min, candidates.iter().map(|agent| agent.uid));
         NewStage::of_named(named)
     }

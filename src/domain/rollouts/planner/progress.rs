@@ -13,7 +13,7 @@ impl Planner<'_> {
         let census = self.census;
         let stored = &self.rollout.progress;
         // The numbers of a success stay as they were, unless agents have failed or were reverted since.
-        let is_unchanged = census.failures == stored.failures && census.reverts.summary == stored.reverts;
+        let is_unchanged = census.failures == stored.failures && census.revert_summary == stored.reverts;
         if self.rollout.state == RolloutState::Succeeded && is_unchanged {
             return stored.clone();
         }
@@ -24,7 +24,7 @@ impl Planner<'_> {
             failures: census.failures.clone(),
             obstacle: (is_active && self.passes_by_time()).then_some(Obstacle::NoConfirmation),
             is_untried: is_active && census.is_untried(),
-            reverts: census.reverts.summary.clone(),
+            reverts: census.revert_summary.clone(),
             ..Progress::default()
         };
         if self.rollout.is_rolling_back() {

@@ -4,6 +4,7 @@ use ampora_api_types::sentences::enumerated;
 use ampora_comparison::Answer;
 use ampora_fleet::proposal::Step;
 use ampora_fleet::records::{Gate, GateAction, Obstacle, Rollout, RolloutState};
+use ampora_flow::agreeing_agents_min;
 use ampora_text::counted;
 use ampora_time::FleetTime;
 
@@ -12,7 +13,6 @@ use crate::census::StuckQueues;
 use crate::data_gate::PATIENCE_MS;
 use crate::gates::{GateCounts, Problems};
 use crate::health::Outage;
-use crate::reverts::agreeing_agents_min;
 use crate::status::AgentStatus::{
     Displaced, Excused, Failed, Guest, Held, Missing, Pending, Reverted, Unhealthy, Works,
 };
@@ -21,32 +21,38 @@ impl Planner<'_> {
     /// Iterates over the steps with which the gates would stop or pause the rollout. One that has succeeded can only be
     /// rolled back.
     pub(super) fn stops(&self) -> impl Iterator<Item = Step> {
-        let stops = [self.stop(), self.stop_for_harm(), self.data_gate.pause(), self.pause_for_inconclusive_reverts()];
-        let may_follow_success = |step: &Step| {
+        let stops = [
+            self.stop_for_failures_or_departures(),
+            self.stop_for_harm(),
+            self.data_gate.pause(),
+            self.pause_for_inconclusive_reverts(),
+        ];
+        let is_watched_for = |step: &Step| {
             matches!(step, Step::Halt { gate: Gate::Data, may_roll_back: true, .. })
                 || matches!(step, Step::Stop { .. }) && self.rollout.counts_late_failures(self.now)
         };
-        stops.into_iter().flatten().filter(move |step| self.rollout.is_active() || may_follow_success(step))
+        stops.into_iter().flatten().filter(move |step| self.rollout.is_active() || is_watched_for(step))
     }
 
-    /// Returns the step that blocks a revision which has made enough agents lose data. Their limit is that of failures.
-    /// Two are enough if no more agents work, but one is not, unless the group has at most two.
+    /// Returns the step that blocks a revision which has harmed enough agents, or pauses if it may not roll back. The limit
+    /// is that of the gate `failed`, or the number of working agents if that is lower. It is at least two, unless the group
+    /// has at most two agents.
     fn stop_for_harm(&self) -> Option<Step> {
         let Rollout { from, to, gate, .. } = self.rollout;
-        let harmed = self.census.reverts.harmed(self.rollout.counted_since);
+        let harmed = self.census.data.reverts.harmed(self.rollout.counted_since);
         let limit = self.gate_counts(Problems::Confirmed).usual_limits.failed.min(self.census.reached()[Works]);
         // Agents that arrive from another group cannot block the revision on which the members depend.
         let has_new_revision = from.as_ref().is_none_or(|from| from.id != to.id);
         let may_roll_back = has_new_revision && self.rollout.refused_targets.is_empty();
         let is_due =
-            harmed >= limit.max(agreeing_agents_min(self.census.present())) && (may_roll_back || gate.is_none());
+            harmed >= limit.max(agreeing_agents_min(self.census.data.present)) && (may_roll_back || gate.is_none());
         if is_due { self.halt_for_harm(may_roll_back) } else { None }
     }
 
     /// Returns the step that stops the rollout for a loss that a second try has reproduced, if there is one.
     fn halt_for_harm(&self, may_roll_back: bool) -> Option<Step> {
-        let loss = &self.census.reverts.reproduction()?.loss.loss;
-        let agents = self.census.reverts.harmed(self.rollout.counted_since);
+        let loss = &self.census.data.reverts.reproduction()?.loss.loss;
+        let agents = self.census.data.reverts.harmed(self.rollout.counted_since);
         if agents == 0 {
             return None;
         }
@@ -62,8 +68,8 @@ impl Planner<'_> {
     /// Returns the step that pauses a rollout whose agents have used up their restarts. Going on would revert one agent
     /// after the other.
     fn pause_for_inconclusive_reverts(&self) -> Option<Step> {
-        let agents = self.census.reverts.inconclusive(self.rollout.counted_since);
-        let is_due = agents >= agreeing_agents_min(self.census.present())
+        let agents = self.census.data.reverts.inconclusive(self.rollout.counted_since);
+        let is_due = agents >= agreeing_agents_min(self.census.data.present)
             && self.rollout.gate.is_none()
             && !self.data_gate.reverts.are_undecided();
         is_due.then(|| {
@@ -77,7 +83,7 @@ impl Planner<'_> {
     }
 
     /// Returns the step that stops the rollout for failures, bad health or departures.
-    fn stop(&self) -> Option<Step> {
+    fn stop_for_failures_or_departures(&self) -> Option<Step> {
         let rollout = self.rollout;
         // A gate that only pauses has nothing to add to an earlier pause, and protects no agent once all have the revision.
         if rollout.on_gate() == GateAction::Pause && (rollout.gate.is_some() || rollout.settled_at.is_some()) {
@@ -205,7 +211,7 @@ impl Planner<'_> {
         }
         let error = outage.text.lines().next().unwrap_or_default();
         let reason =
-            format!("Agents are unhealthy in a way that may be an outage, so the version is not blamed: {error}");
+            format!("Agents are unhealthy in a way that may be an outage, so the revision is not blamed: {error}");
         Next::Take(Step::Halt { gate: Gate::Unhealthy, agents: 0, reason: reason.into(), may_roll_back: false })
     }
 }

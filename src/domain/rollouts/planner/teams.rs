@@ -19,15 +19,15 @@ use ampora_time::{FleetTime, WallTime};
 
 use super::{Next, Now, Planner};
 use crate::data_gate::PATIENCE_MS;
-use crate::phase::{soaks_until, watched_until};
+use crate::phase::{late_failures_until, soaks_until};
 use crate::status::AgentStatus::Absent;
 
 /// How long a team may keep the others waiting after a stage or the rollout could have ended. It is longer than the
 /// waits of the gates, so that a gate, which gives a better reason, stops the team first.
 const WAIT_MS: u64 = 2 * PATIENCE_MS;
 
-/// After the end of a soak time, canaries are replaced only at the start of each such period. Every step invalidates the
-/// readings of the data gate, so a team could otherwise keep the others from getting a verdict.
+/// After the end of a soak time, canaries are replaced only at the start of each such period. Each replacement
+/// invalidates the readings of the data gate, so a team could otherwise keep the others from getting a verdict.
 const REPLACEMENT_PERIOD_MS: u64 = 60_000;
 
 /// The part of each period in which canaries are replaced.
@@ -54,7 +54,7 @@ struct Team<'a> {
 
 impl<'a> Team<'a> {
     fn new(planner: Planner<'a>) -> Self {
-        let is_stopped = planner.census.stop().is_some();
+        let is_stopped = planner.census.team_stop().is_some();
         let next = if is_stopped { Next::Idle } else { planner.next() };
         // The other teams may keep the soak time running, so this team's stage may never be suspended. Its outage must
         // be found all the same.
@@ -73,7 +73,7 @@ impl<'a> Team<'a> {
     }
 
     fn is_stopped(&self) -> bool {
-        self.planner.census.stop().is_some()
+        self.planner.census.team_stop().is_some()
     }
 
     /// Returns `true` if the team gets offers, and has members that did not run the revision before.
@@ -164,7 +164,7 @@ impl<'a> TeamPlanners<'a> {
         if whole.census.teams.is_empty() {
             return None;
         }
-        let censuses = whole.census.teams.iter().filter(|team| team.stop().is_none_or(|stop| !stop.is_returned));
+        let censuses = whole.census.teams.iter().filter(|team| team.team_stop().is_none_or(|stop| !stop.is_returned));
         let teams = censuses.map(|census| Team::new(Planner::new(census, whole.rules, now))).collect();
         Some(Self { whole, teams, waiting_since: whole.rollout.offering_since.max(now.planning_since) })
     }
@@ -196,6 +196,11 @@ impl<'a> TeamPlanners<'a> {
             }
         }
         self.teams.iter().find_map(|team| team.planner.data_gate.reverts.step()).or_else(|| self.mark_failed())
+    }
+
+    /// Returns the step that concerns the guests of any team.
+    pub(super) fn step_for_guests(&self) -> Option<Step> {
+        self.teams.iter().find_map(|team| team.planner.reverts_of_guests.step())
     }
 
     /// Returns `true` if the members of a team that do not have the revision yet must go on waiting for it.
@@ -233,7 +238,9 @@ impl<'a> TeamPlanners<'a> {
     /// Returns the fleet time at which the stage, or the rollout of a settled revision, could end if all teams were ready.
     fn could_end_at(&self) -> Option<FleetTime> {
         let rollout = self.whole.rollout;
-        watched_until(rollout, self.whole.rules).or_else(|| soaks_until(rollout)).map(|at| at.max(self.waiting_since))
+        late_failures_until(rollout, self.whole.rules)
+            .or_else(|| soaks_until(rollout))
+            .map(|at| at.max(self.waiting_since))
     }
 
     /// Returns the time that has passed since [`Self::could_end_at`].
@@ -302,7 +309,7 @@ impl<'a> TeamPlanners<'a> {
         let slow_team = self.voters().find(|team| !team.is_ready() && !team.planner.data_gate.awaits_reading())?;
         let is_another_waiting = rollout.may_offer() && self.voters().any(|team| team.is_ready() && team.has_work());
         let has_room = rollout.teams_left_out().count() < STOPPED_TEAMS_MAX;
-        let reason = "they did not show in time that the version works, while another team waited";
+        let reason = "they did not show in time that the revision works, while another team waited";
         (is_another_waiting && has_room && self.overdue_ms() >= WAIT_MS).then(|| slow_team.stop(None, reason, false))
     }
 
@@ -313,7 +320,7 @@ impl<'a> TeamPlanners<'a> {
             return Next::Idle;
         }
         let gate = rollout.teams_left_out().find_map(|stop| stop.gate).unwrap_or(Gate::Failed);
-        let reason = "The version is stopped for every team".into();
+        let reason = "The revision is stopped for every team".into();
         Next::Take(Step::Halt { gate, agents: 0, reason, may_roll_back: false })
     }
 

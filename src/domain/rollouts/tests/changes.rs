@@ -309,3 +309,27 @@ fn cancel_keeps_the_variables_that_were_changed_since() {
     assert_eq!(world.rollout("prod").state, RolloutState::Cancelled);
     assert_eq!(&*world.fleet.variables("prod")["gateway"], "2");
 }
+
+#[test]
+fn a_block_that_agents_bring_along_also_holds_for_the_settled_revision_of_their_new_group() {
+    let mut world = prod(2, 4);
+    world.edit(put("new").selector("env=none").version(2).plan_preset(PlanPreset::AllAtOnce));
+    world.spoil(2, Flaw::Rejected);
+    world.edit(put("prod").version(2).plan_preset(PlanPreset::AllAtOnce));
+    world.run(60);
+    world.edit(put("new").selector("canary=yes").priority(1).version(3).plan_preset(PlanPreset::SlowStart));
+    world.run(2);
+    assert_eq!(world.running(3), 1);
+    world.edit(put("new").version(4));
+    assert_eq!((world.running(1), world.running(2)), (6, 0));
+}
+
+#[test]
+fn a_group_keeps_its_rollout_when_it_takes_the_name_of_one_that_was_just_deleted() {
+    let mut world = prod(0, 4);
+    world.edit(put("old").selector("env=none").version(3));
+    world.apply([put("prod").version(2).into(), delete("old")]);
+    world.apply([put("old").selector("env=prod").version(2).into(), delete("prod")]);
+    world.finish();
+    assert_eq!((world.rollout("old").state, world.running(2)), (RolloutState::Succeeded, 4));
+}

@@ -354,8 +354,27 @@ fn guests_cannot_stop_a_rollout_with_their_metrics() {
     enroll(&mut world, 4, "other");
     let mut world = with_a_past(world);
     world.traffic.edits.insert(2, Leak::Rejected);
-    world.settle(put("prod").version(2).start(plan([percent(50, 300), percent(100, 0)])));
-    assert_eq!(status(&world), (RolloutState::Succeeded, None, Some(Verdict::NotReporting)));
+    world.edit(put("prod").version(2).start(plan([percent(50, 300), percent(100, 0)])));
+    world.run(1_200);
+    assert_eq!((world.rollout("prod").gate, world.reached(2) > 0), (None, true));
+    assert!(world.fleet.blocked_revisions("prod").is_empty());
+}
+
+#[test]
+fn guests_that_lose_data_go_back_and_the_other_members_get_the_revision() {
+    let mut world = with_tokens(&[("env", "prod")]);
+    world.has_collectors = true;
+    let members = enroll(&mut world, 4, "own");
+    let guests = enroll(&mut world, 8, "other");
+    let mut world = with_a_past(world);
+    world.edit(put("prod").version(2));
+    for index in guests.clone() {
+        world.collector(index).outages_by_version.insert(2, Outage::Rejecting);
+    }
+    world.finish();
+    world.run(900);
+    assert_eq!((status(&world), world.runners(2)), (SUCCEEDED, Vec::from_iter(members)));
+    assert_eq!(world.rollout("prod").progress.reverts.kept as usize, guests.len());
 }
 
 #[test]

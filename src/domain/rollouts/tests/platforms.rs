@@ -254,3 +254,14 @@ fn short_jobs_get_the_first_version_at_once_and_later_ones_by_time() {
     run_jobs(&mut world, 200, 2);
     assert_eq!((world.rollout("prod").state, run_jobs(&mut world, 10, 2)), (RolloutState::Succeeded, 10));
 }
+
+#[test]
+fn a_stage_with_all_short_lived_pods_of_a_group_of_hosts_is_not_taken_for_evictions() {
+    let mut world = World::new();
+    world.join(3, Kind::Pod, "env=prod,canary=yes");
+    world.join(9, Kind::Supervisor, "env=prod");
+    world.settle(put("prod").selector("env=prod").version(1));
+    world.run(900);
+    world.edit(put("prod").version(2).start(canaries_first(300)));
+    assert_succeeds(&mut world);
+}

@@ -12,6 +12,7 @@ use ampora_fleet::state::{Fleet, Reason};
 use ampora_ids::{InstanceUid, RolloutId};
 
 use super::agent::{Agent, Files, Kind, Wellness};
+use super::world::index_of;
 use crate::impact::{AgentImpact, Impact};
 
 pub(super) const ANNOUNCED: &str = "no agent is offered what the preview did not announce";
@@ -93,7 +94,7 @@ fn releases_of(group: Option<&Arc<Group>>) -> impl Iterator<Item = Files> {
 }
 
 fn name(uid: InstanceUid) -> String {
-    format!("agent {}", u128::from_be_bytes(*uid.as_bytes()) - 1)
+    format!("agent {}", index_of(uid))
 }
 
 impl Referee {

@@ -159,3 +159,21 @@ fn a_rollout_that_has_paused_for_stuck_queues_goes_on_when_they_drain() {
     world.finish();
     assert_eq!((world.rollout("prod").state, world.running(2)), (RolloutState::Succeeded, 10));
 }
+
+#[test]
+fn a_second_change_begins_with_the_canaries_of_the_first_and_judges_them_afresh() {
+    for seconds in [5, 25, 45] {
+        let mut world = misdirected(4);
+        world.run(seconds);
+        let canaries: Vec<_> = (0..4).filter(|index| !versions(&world, *index).is_empty()).collect();
+        let mut repaired = world.clone();
+        repaired.edit(put("prod").version(3));
+        repaired.run(10);
+        assert_eq!(repaired.runners(3), canaries, "after {seconds} s");
+
+        world.traffic.edits.insert(3, Edited::DeadPort);
+        world.edit(put("prod").version(3));
+        world.finish();
+        assert_eq!((status(&world), world.reached(3)), (ROLLED_BACK, canaries.len()), "after {seconds} s");
+    }
+}

@@ -89,3 +89,24 @@ fn a_closed_window_holds_the_second_try_after_the_success_too() {
     assert!(world.running(1) > 0);
     assert!((0..6).all(|index| versions(&world, index).len() <= 2));
 }
+
+#[test]
+fn a_second_change_returns_no_agent_from_a_one_way_change() {
+    let mut world = reporting(2, 4);
+    let first = put("prod").version(2).start(plan([percent(50, 600), percent(100, 0)]));
+    world.change(Change { is_one_way: true, ..Edit::from(first).into() }).unwrap();
+    world.run(25);
+    assert_eq!(world.running(2), 3);
+    assert_eq!(world.edit(put("prod").version(3)).at_once, 0);
+    world.run(25);
+    world.edit(put("prod").version(4));
+
+    let mut withdrawn = world.clone();
+    withdrawn.steer("prod", RolloutCommand::RollBack).unwrap();
+    withdrawn.finish();
+    assert_eq!(withdrawn.running(1), 6, "an operator can still go back");
+
+    world.finish();
+    assert_eq!(world.running(4), 6);
+    assert!((0..6).all(|index| !versions(&world, index).contains(&1)));
+}

@@ -12,7 +12,7 @@ use ampora_time::{FleetTime, WallTime};
 use rand::Rng;
 use rand::rngs::SmallRng;
 
-use super::world::World;
+use super::world::{World, index_of};
 use crate::census::Census;
 use crate::data_gate::{DataReading, DataSample, Measurements, Readings};
 use crate::watch;
@@ -298,32 +298,32 @@ impl World {
 
     fn take_readings(&mut self) -> bool {
         let is_due = |sample: &&DataSample| {
-            let last = self.traffic.readings.get(&sample.subject());
+            let last = self.traffic.readings.get(sample.subject());
             last.is_none_or(|last| last.next_at(&sample.rollout) <= self.fleet_time())
         };
         let due: Vec<_> = self.traffic.samples.iter().filter(is_due).cloned().collect();
         for sample in &due {
             let reading = self.read(sample);
-            self.traffic.readings.insert(sample.subject(), reading);
+            self.traffic.readings.insert(sample.subject().clone(), reading);
         }
         !due.is_empty()
     }
 
     fn read(&mut self, sample: &DataSample) -> DataReading {
         let (now, wall_time) = (self.fleet_time(), self.wall_time_in(0));
-        let ask = |(uid, offered): (_, FleetTime)| {
-            let agent = self.agents.iter_mut().find(|agent| agent.uid == uid && !self.traffic.are_owners_silent)?;
-            let collector = agent.collector.as_mut()?;
+        let difference = self.traffic.difference(&sample.rollout);
+        if self.traffic.are_owners_silent {
+            return sample.judge(Measurements { difference, ..Measurements::default() }, now, wall_time);
+        }
+        let evidence_of = |(uid, offered): (_, FleetTime)| {
+            let collector = self.agents[index_of(uid)].collector.as_mut()?;
             collector.follow(&self.fleet, self.fleet.agent_record(uid)?);
             Some((uid, collector.track.evidence(wall_time - now.ms_since(offered), wall_time)))
         };
-        let evidence = sample.agents().into_iter().filter_map(ask).collect();
-        let answering = self.agents.iter().filter(|_| !self.traffic.are_owners_silent);
-        let surveyed = answering.filter(|agent| sample.surveyed_agents().contains(&agent.uid));
-        let survey =
-            surveyed.filter_map(|agent| Some((agent.uid, agent.collector.as_ref()?.track.traffic(wall_time)?)));
-        let difference = self.traffic.difference(&sample.rollout);
-        sample.judge(Measurements { evidence, survey: survey.collect(), difference }, now, wall_time)
+        let evidence = sample.agents().into_iter().filter_map(evidence_of).collect();
+        let traffic_of = |uid| Some((uid, self.agents[index_of(uid)].collector.as_ref()?.track.traffic(wall_time)?));
+        let survey = sample.surveyed_agents().iter().copied().filter_map(traffic_of).collect();
+        sample.judge(Measurements { evidence, survey, difference }, now, wall_time)
     }
 
     /// Takes the samples of the censuses, and gives them the latest readings.
@@ -331,7 +331,7 @@ impl World {
         self.traffic.samples =
             censuses.iter_mut().flat_map(|it| it.exchange_readings(&self.traffic.readings)).collect();
         let Traffic { samples, readings, .. } = &mut self.traffic;
-        readings.retain(|subject, _| samples.iter().any(|sample| sample.subject() == *subject));
+        readings.retain(|subject, _| samples.iter().any(|sample| sample.subject() == subject));
     }
 
     /// Forgets the tracks and the readings, which live in the memory of the node.

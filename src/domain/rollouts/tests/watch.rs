@@ -129,3 +129,42 @@ fn collectors_that_keep_exiting_after_the_success_roll_the_revision_back() {
         );
     }
 }
+
+/// Returns a group after the success of a harmless version 2, in which agent 0 was reverted and has passed its second try.
+fn after_a_needless_revert() -> World {
+    let mut world = at_night(Edited::Nothing, None);
+    world.collector(0).outages_by_version.insert(2, Outage::Rejecting);
+    dawn(&mut world);
+    world.run_until(200, "the agent is reverted", |world| world.running(1) == 1);
+    world.collector(0).outages_by_version.clear();
+    world.run(600);
+    assert_eq!(versions(&world, 0), [2, 1, 2]);
+    world
+}
+
+#[test]
+fn new_agents_get_the_revision_once_a_second_try_has_passed() {
+    let mut world = after_a_needless_revert();
+    world.join(1, Kind::Supervisor, "env=prod");
+    world.run(5);
+    assert_eq!(world.running(2), 21);
+}
+
+#[test]
+fn an_agent_that_leaves_after_passing_its_second_try_leaves_no_proof_against_the_revision() {
+    let mut world = after_a_needless_revert();
+    world.disconnect([0], ReleaseReason::Goodbye);
+    let newcomers = world.join(3, Kind::Supervisor, "env=prod");
+    for index in newcomers.clone() {
+        world.collector(index).outages_by_version.insert(2, Outage::Rejecting);
+    }
+    // Each has an outage that happens to end when it is reverted.
+    for _ in 0..1_200 {
+        world.run(1);
+        for index in world.runners(1) {
+            world.collector(index).outages_by_version.clear();
+        }
+    }
+    assert!(newcomers.into_iter().any(|index| versions(&world, index).contains(&1)));
+    assert_eq!((world.rollout("prod").state, world.running(2)), (RolloutState::Succeeded, 22));
+}

@@ -14,7 +14,7 @@ use ampora_fleet::proposal::{
 };
 use ampora_fleet::records::{ReleaseReason, Rollout, Silence, Synopsis, Transport};
 use ampora_fleet::state::{Fleet, Restore};
-use ampora_ids::{Epoch, NodeId};
+use ampora_ids::{Epoch, InstanceUid, NodeId};
 use ampora_time::{FleetTime, WallTime};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -71,6 +71,11 @@ pub(super) struct World {
     watch: Watch,
 }
 
+/// Returns the position of an agent in [`World::agents`].
+pub(super) fn index_of(uid: InstanceUid) -> usize {
+    usize::try_from(u128::from_be_bytes(*uid.as_bytes()) - 1).unwrap()
+}
+
 impl World {
     pub(super) fn new() -> Self {
         let mut world = Self { now: 1, ..Self::default() };
@@ -113,7 +118,7 @@ impl World {
         let applied = self.fleet.apply(self.index, &self.entry(proposal));
         for effect in &applied.effects {
             let concerned = if let Effect::AgentChanged { uid, may_change_desired: true } = effect {
-                let index = usize::try_from(u128::from_be_bytes(*uid.as_bytes()) - 1).unwrap();
+                let index = index_of(*uid);
                 &mut self.agents[index..=index]
             } else if matches!(effect, Effect::GroupChanged { .. }) {
                 &mut self.agents[..]

@@ -24,7 +24,7 @@ impl TestApp {
         let mut censuses = Censuses::new(&fleet, now.fleet_time, OwnerReports::default(), &[].into());
         fleet.agents(None).for_each(|agent| censuses.add(agent));
         let read = |sample: &DataSample| {
-            (sample.subject(), sample.judge(Measurements::default(), now.fleet_time, now.wall_time))
+            (sample.subject().clone(), sample.judge(Measurements::default(), now.fleet_time, now.wall_time))
         };
         let time = Now { fleet_time: now.fleet_time, wall_time: Some(now.wall_time), planning_since };
         let moves = censuses.finish().filter_map(|mut census| {

@@ -521,7 +521,7 @@ mod tests {
                     canaries: &[Canary { is_in_stage: true, ..Canary::new(evidence, Some(0)) }],
                     control: &[],
                     change: &Change::default(),
-                    is_whole_group: true,
+                    unsampled_per_minute: Some(0),
                     has_waited: false,
                     is_doubt_overdue: false,
                 };

@@ -26,9 +26,9 @@ pub(super) async fn keep_current(
             let samples = samples.borrow_and_update();
             let mut schedule = Vec::new();
             readings.send_if_modified(|readings| {
-                readings.retain(|subject, _| samples.binary_search_by_key(subject, DataSample::subject).is_ok());
+                readings.retain(|subject, _| samples.binary_search_by_key(&subject, DataSample::subject).is_ok());
                 let next_at =
-                    |sample: &DataSample| readings.get(&sample.subject()).map(|last| last.next_at(&sample.rollout));
+                    |sample: &DataSample| readings.get(sample.subject()).map(|last| last.next_at(&sample.rollout));
                 schedule.extend(samples.iter().map(|sample| (next_at(sample), sample)));
                 false
             });
@@ -56,5 +56,5 @@ async fn take(flow: &Arc<Flow>, sample: &DataSample) -> (Subject, DataReading) {
     let now = flow.node.consensus.fleet_time();
     let wall_time = flow.node.clock.wall_time();
     let evidence = evidence(flow, &sample.agents()).await;
-    (sample.subject(), sample.judge(Measurements { evidence, survey, difference }, now, wall_time))
+    (sample.subject().clone(), sample.judge(Measurements { evidence, survey, difference }, now, wall_time))
 }

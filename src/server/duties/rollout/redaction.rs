@@ -76,7 +76,12 @@ mod tests {
         };
         for step in [
             None,
-            Some(Step::Revert(vec![LosingAgent { uid: InstanceUid::from_u128(1), offered_at: at_fleet, loss }])),
+            Some(Step::Revert(vec![LosingAgent {
+                uid: InstanceUid::from_u128(1),
+                offered_at: at_fleet,
+                loss,
+                is_guest: false,
+            }])),
             Some(Step::Halt { gate: Gate::Data, agents: 1, reason: Arc::clone(&reason), may_roll_back: true }),
             Some(Step::AskToRestart(reason)),
             Some(Step::StopTeam(stop)),

@@ -257,8 +257,11 @@ impl Fleet {
             rollout_history.is_native = false;
         }
         // An agent that is sent back from a withdrawn rollout keeps that attempt, so that the rollback can count it.
+        // The files to which it returns may be those of a rollout that is over.
+        let is_over = |rollout: &Arc<Rollout>| !rollout.is_open() && !rollout.is_withdrawn();
+        let is_from_rollout = rollout.is_some_and(|id| !self.rollout(id).is_some_and(is_over));
         let is_withdrawn = rollout_history.attempt.as_ref().is_some_and(|attempt| self.is_rolling_back(attempt));
-        let is_new = is_new && (rollout.is_some() || !is_withdrawn);
+        let is_new = is_new && (is_from_rollout || !is_withdrawn);
         if is_new {
             rollout_history.attempt = Some(Attempt {
                 spec,

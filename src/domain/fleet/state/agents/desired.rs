@@ -139,8 +139,12 @@ impl Fleet {
         let given = match of_rollout {
             Some(Ok(given)) => Ok(given),
             // 4. A restarted bridge waits for the rollout. The settled revision would delete the collectors that the
-            // rollout has added.
-            Some(Err(reason)) if is_coming && is_restarted_bridge(agent) => Err(reason),
+            // rollout has added. So does an agent that has a one-way change, which the settled revision would undo.
+            Some(Err(reason))
+                if is_coming && (is_restarted_bridge(agent) || self.has_replaced_one_way_change(agent)) =>
+            {
+                Err(reason)
+            }
             // 5. Other agents get the settled revision, if the group admits them.
             Some(Err(_)) | None => self.settled_spec(group, open.map(Arc::as_ref), agent),
         };
@@ -167,6 +171,7 @@ impl Fleet {
         let (spec, basis) = match given {
             Ok((spec, basis)) => (Some(spec), basis),
             Err(Reason::RevisionBlocked) => (self.spec_for_stopped_team(group, agent), Basis::Kept),
+            Err(Reason::Held) if under_way.is_none() && self.is_return_outdated(group, agent) => (None, Basis::Kept),
             Err(_) if agent.can_run(assigned) || self.must_return(agent) => (self.kept_spec(agent), Basis::Kept),
             Err(_) => (None, Basis::Kept),
         };
@@ -264,6 +269,10 @@ impl Fleet {
         if self.stop_for(group, agent, settled.id).is_some() {
             return Err(Reason::RevisionBlocked);
         }
+        // Arriving agents can bring a block of the settled revision with them. It is then only a last resort.
+        if self.blocked_revision(&group.name, settled.id).is_some() && self.has_alternative_to(agent, settled) {
+            return Err(Reason::Held);
+        }
         // The bridge may have collectors that are newer than the backup.
         if group.admission == Admission::Restored && is_restarted_bridge(agent) {
             return Err(Reason::Held);
@@ -282,6 +291,24 @@ impl Fleet {
             || agent.is_unconfigured()
             || agent.attempt().is_some_and(is_rollback_target);
         if is_admitted { Ok(settled) } else { Err(Reason::Held) }
+    }
+
+    /// Returns `true` if a restore holds back the revision that has replaced the one that the agent tried. The agent then
+    /// waits for it like the other members, instead of returning to a revision that the group has left.
+    fn is_return_outdated(&self, group: &Group, agent: &AgentRecord) -> bool {
+        let is_outdated = |attempt: &Attempt| {
+            attempt.failure.is_none()
+                && self.rollout_of(attempt).is_some_and(|rollout| rollout.is_replaced_early())
+                && group.settled.as_ref().is_some_and(|settled| attempt.rollback_target != Some(settled.id))
+        };
+        group.admission == Admission::Restored && agent.attempt().is_some_and(is_outdated)
+    }
+
+    /// Returns `true` if the agent has another revision that has not failed on it, or can return to one.
+    fn has_alternative_to(&self, agent: &AgentRecord, spec: &RevisionSpecRef) -> bool {
+        let has_failed = agent.attempt().is_some_and(|attempt| attempt.failure.is_some());
+        let other = if has_failed { self.kept_spec(agent).map(|kept| kept.id) } else { agent.rollout_history.spec };
+        other.is_some_and(|other| other != spec.id)
     }
 
     /// Returns `true` if the agent must give up a revision or temporary parts, whatever its group gives it.
@@ -364,10 +391,18 @@ impl Fleet {
 
     /// Returns `true` if an agent's attempt has failed, or its rollout was withdrawn from the agent's team.
     pub fn is_given_up(&self, agent: &AgentRecord, attempt: &Attempt) -> bool {
-        let is_returned =
-            |rollout: &Rollout| rollout.stop_of(agent.team(), attempt.spec).is_some_and(|stop| stop.is_returned);
-        attempt.failure.is_some()
-            || self.rollout_of(attempt).is_some_and(|rollout| rollout.is_withdrawn() || is_returned(rollout))
+        let takes_it_back = |rollout: &Arc<Rollout>| {
+            rollout.is_withdrawn() && !rollout.leaves_agents_in_place()
+                || rollout.stop_of(agent.team(), attempt.spec).is_some_and(|stop| stop.is_returned)
+        };
+        attempt.failure.is_some() || self.rollout_of(attempt).is_some_and(takes_it_back)
+    }
+
+    /// Returns `true` if the agent has the revision of a one-way rollout that a newer change has replaced.
+    fn has_replaced_one_way_change(&self, agent: &AgentRecord) -> bool {
+        let attempt = agent.attempt().filter(|attempt| agent.rollout_history.spec == Some(attempt.spec));
+        let working = attempt.filter(|attempt| attempt.failure.is_none());
+        working.and_then(|attempt| self.rollout_of(attempt)).is_some_and(|rollout| rollout.leaves_agents_in_place())
     }
 }
 

@@ -82,7 +82,13 @@ impl Fleet {
         for (name, intent) in kept.into_iter().chain(deleted) {
             let arrival = session.arrivals.get(&**name).copied();
             let renamed = intent.renames.as_ref().and_then(|old| session.before.open_rollout(&old.name));
-            let open = self.open_rollout(name).or(renamed).cloned();
+            // A deleted group with the new name may still be rolling back.
+            if renamed.is_some()
+                && let Some(of_deleted) = self.open_rollout(name).cloned()
+            {
+                self.mark_replaced(cx, &of_deleted);
+            }
+            let open = renamed.or(self.open_rollout(name)).cloned();
             let situation = Situation { change: session.change, intent, arrival, open };
             match self.groups.get(name).map(|group| (**group).clone()) {
                 Some(group) => self.roll_out_to(cx, &situation, group)?,
@@ -199,6 +205,17 @@ impl Fleet {
         Ok(())
     }
 
+    /// Ends an open rollout whose place another one takes.
+    fn mark_replaced(&mut self, cx: &mut Context<'_>, open: &Rollout) {
+        let mut rollout = open.clone();
+        // The remaining agents of a rollback must still go back, which those of a one-way change would not.
+        if rollout.is_rolling_back() {
+            rollout.is_declared_one_way = false;
+            rollout.refused_targets.clear();
+        }
+        self.set_rollout_state(cx, rollout, RolloutState::Replaced, NO_EXPLANATION);
+    }
+
     /// Rejects the end of a rollout that another cluster has started, unless the operator has named it.
     fn check_may_end(&self, cx: &Context<'_>, situation: &Situation<'_>, open: &Rollout) -> Result<(), Rejection> {
         let is_named = situation.change.replaces.contains(&open.id) || situation.intent.cause == Cause::RolledBack;
@@ -283,12 +300,11 @@ impl Fleet {
             }
             // A rollout that an operator rolls back does not count as succeeded, even if all agents have confirmed it.
             let is_rejected = situation.intent.cause == Cause::RolledBack;
-            let state = if is_confirmed_by_all(open) && !is_rejected {
-                RolloutState::Succeeded
+            if is_confirmed_by_all(open) && !is_rejected {
+                self.set_rollout_state(cx, (**open).clone(), RolloutState::Succeeded, NO_EXPLANATION);
             } else {
-                RolloutState::Replaced
-            };
-            self.set_rollout_state(cx, (**open).clone(), state, NO_EXPLANATION);
+                self.mark_replaced(cx, open);
+            }
             if let Some(first) = self.rollouts.get_mut(cx, &rollout.continues) {
                 first.continued_by = Some(id);
             }

@@ -30,6 +30,9 @@ pub struct LosingAgent {
     /// Fleet time of the offer under which it loses data. The agent is not reverted if it has had another since.
     pub offered_at: FleetTime,
     pub loss: MeasuredLoss,
+    /// Whether the agent only claims the labels that put it into the group. Its revert then keeps the revision from no
+    /// other agent.
+    pub is_guest: bool,
 }
 
 impl Rollout {
@@ -158,7 +161,7 @@ impl Fleet {
         self.put_agent_and_update_rollout(cx, &before, agent);
         let withheld_from = &mut self.rollouts.get_mut(cx, &rollout.id)?.withheld_from;
         let team = before.team().cloned();
-        if !withheld_from.contains(&team) && withheld_from.len() < STOPPED_TEAMS_MAX {
+        if !losing.is_guest && !withheld_from.contains(&team) && withheld_from.len() < STOPPED_TEAMS_MAX {
             withheld_from.push(team);
             cx.effect(Effect::RolloutChanged { rollout: rollout.id });
         }

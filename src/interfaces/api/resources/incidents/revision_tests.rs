@@ -67,7 +67,7 @@ fn revert_first_agent(node: &Watched, outcome: RevertOutcome) {
     let offered_at = node.app.memory.view().fleet.agent(uid).unwrap().attempt().unwrap().offered_at;
     let loss = Loss { signal: Signal::Logs, cause: Cause::Failing, component: Some("otlp".into()), destination: None };
     let loss = MeasuredLoss { loss, received_per_minute: 600, sent_per_minute: 0 };
-    node.app.take_step("prod", Step::Revert(vec![LosingAgent { uid, offered_at, loss }]));
+    node.app.take_step("prod", Step::Revert(vec![LosingAgent { uid, offered_at, loss, is_guest: false }]));
     move_first_agent(node, Step::NoteOutcomes(vec![(uid, outcome)]));
 }
 

@@ -21,7 +21,12 @@ fn refuse(spec: RevisionSpecId) -> Step {
 fn revert(log: &Log, n: u64) -> Step {
     let loss = Loss { signal: Signal::Logs, cause: Cause::Failing, component: Some("otlp".into()), destination: None };
     let loss = MeasuredLoss { loss, received_per_minute: 600, sent_per_minute: 0 };
-    Step::Revert(vec![LosingAgent { uid: uid(n), offered_at: log.agent(n).attempt().unwrap().offered_at, loss }])
+    Step::Revert(vec![LosingAgent {
+        uid: uid(n),
+        offered_at: log.agent(n).attempt().unwrap().offered_at,
+        loss,
+        is_guest: false,
+    }])
 }
 
 fn one_way(version: u32, plan_preset: PlanPreset) -> Change {

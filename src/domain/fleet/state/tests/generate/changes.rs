@@ -227,7 +227,7 @@ fn revert_step() -> impl Strategy<Value = Step> {
     let losing = (member(), number(), option::of(text())).prop_map(|(uid, offered_at, component)| {
         let loss = Loss { signal: Signal::Logs, cause: Cause::Failing, component, destination: None };
         let loss = MeasuredLoss { loss, received_per_minute: 600, sent_per_minute: 0 };
-        LosingAgent { uid, offered_at: ampora_time::FleetTime::from_ms(offered_at), loss }
+        LosingAgent { uid, offered_at: ampora_time::FleetTime::from_ms(offered_at), loss, is_guest: false }
     });
     let outcome =
         prop::sample::select(vec![RevertOutcome::Recovered, RevertOutcome::Persisted, RevertOutcome::Unknown]);

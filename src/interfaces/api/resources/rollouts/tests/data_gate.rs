@@ -19,7 +19,7 @@ async fn a_revert_is_explained_on_the_agent_and_in_the_timeline_without_secrets(
     let destination = Some("https://otel:hunter22@logs.example".into());
     let loss = Loss { signal: Signal::Logs, cause: Cause::Failing, component: Some("otlp".into()), destination };
     let loss = MeasuredLoss { loss, received_per_minute: 600, sent_per_minute: 0 };
-    app.take_step("prod", Step::Revert(vec![LosingAgent { uid, offered_at, loss }]));
+    app.take_step("prod", Step::Revert(vec![LosingAgent { uid, offered_at, loss, is_guest: false }]));
 
     let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
     assert_eq!([&agent["config"]["reason"], &agent["config"]["error_code"]], ["failed", "reverted"]);

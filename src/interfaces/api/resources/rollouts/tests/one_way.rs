@@ -50,7 +50,7 @@ fn revert(app: &TestApp) -> Step {
     let offered_at = app.memory.view().fleet.agent(AGENT).unwrap().attempt().unwrap().offered_at;
     let loss = Loss { signal: Signal::Logs, cause: Cause::Failing, component: None, destination: None };
     let loss = MeasuredLoss { loss, received_per_minute: 600, sent_per_minute: 0 };
-    Step::Revert(vec![LosingAgent { uid: AGENT, offered_at, loss }])
+    Step::Revert(vec![LosingAgent { uid: AGENT, offered_at, loss, is_guest: false }])
 }
 
 fn halt(gate: Gate) -> Step {
