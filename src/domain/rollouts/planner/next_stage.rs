@@ -106,7 +106,8 @@ impl Planner<'_> {
         chooser.sort(&mut candidates);
         let earlier: Vec<_> = candidates.extract_if(.., |agent| agent.was_canary).collect();
         let mut named = Vec::new();
-        if earlier.len() > count_max {
+        if earlier.len() > count_min {
+            // The replaced rollout may have reached half of the group, which is no reason to risk as many agents.
             candidates = earlier;
         } else {
             for agent in earlier {

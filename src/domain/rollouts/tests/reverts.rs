@@ -177,3 +177,15 @@ fn a_second_change_begins_with_the_canaries_of_the_first_and_judges_them_afresh(
         assert_eq!((status(&world), world.reached(3)), (ROLLED_BACK, canaries.len()), "after {seconds} s");
     }
 }
+
+#[test]
+fn a_second_change_in_a_later_stage_begins_with_only_a_few_of_the_earlier_agents() {
+    let mut world = prod(0, 24);
+    world.edit(put("prod").version(2));
+    world.run_until(60, "half of the group has the revision", |world| world.running(2) == 12);
+    let earlier = world.runners(2);
+    world.edit(put("prod").version(3));
+    world.run_until(10, "the first stage opens", |world| world.running(3) > 0);
+    assert_eq!(world.running(3), 3);
+    assert!(world.runners(3).iter().all(|index| earlier.contains(index)));
+}
