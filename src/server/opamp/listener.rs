@@ -279,9 +279,7 @@ impl<A: AgentHandler> HttpConnection<A> {
     /// Returns [whether the client of a request can use a certificate](ClientInfo::can_use_certificate).
     pub(super) fn can_use_certificate(&self, headers: &HeaderMap) -> bool {
         // A proxy that adds a header has ended the client's TLS.
-        let is_proxied =
-            ["x-forwarded-for", "x-forwarded-proto", "forwarded"].iter().any(|name| headers.contains_key(*name));
-        self.shared.takes_certificates && !is_proxied
+        self.shared.takes_certificates && !server_url::is_proxied(headers)
     }
 
     /// Records a malformed message and returns the delay for its reply. Clients behind a proxy are throttled
