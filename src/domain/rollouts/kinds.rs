@@ -16,7 +16,6 @@ use ampora_flow::AgentTraffic;
 use ampora_ids::InstanceUid;
 
 use crate::coverage::UncoveredAgent;
-use crate::reverts::quietness;
 
 /// The labels that tell an agent's collector, platform and zone.
 const COLLECTOR_KEYS: [&str; 2] = ["service.name", "service.version"];
@@ -158,4 +157,13 @@ impl<'a> Chooser<'a> {
         }
         chosen
     }
+}
+
+/// The rate from which an agent gives a quick verdict: five items a second.
+const CLEAR_ITEMS_PER_MINUTE: u64 = 300;
+
+/// Orders agents by how well they suit a trial, which should give a quick verdict and risk little data. The agents with
+/// enough traffic for a quick verdict come first, the quietest first. The others follow, the busiest first.
+pub(crate) fn quietness(items_per_minute: u64) -> impl Ord {
+    (items_per_minute < CLEAR_ITEMS_PER_MINUTE, items_per_minute.abs_diff(CLEAR_ITEMS_PER_MINUTE))
 }
