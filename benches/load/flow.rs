@@ -16,7 +16,7 @@ use ampora_flow::{TAP_POINTS_HEADER, VOLUME_PATH};
 use ampora_proto::capabilities::agent::{ACCEPTS_REMOTE_CONFIG, REPORTS_OWN_METRICS, REPORTS_STATUS};
 use ampora_proto::wire;
 use ampora_simulate::encode_counts;
-use ampora_test_kit::{Stopwatch, requests, source};
+use ampora_test_kit::{Stopwatch, requests, source, within};
 use ampora_time::Clock;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
@@ -38,6 +38,9 @@ const EXPORTERS: usize = 32;
 
 /// The time between two exports of an agent.
 const INTERVAL: Duration = Duration::from_secs(60);
+
+/// The longest wait for the rollouts of all groups.
+const ROLLOUTS_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The number of calls of `GET /flow`.
 const CALLS: usize = 200;
@@ -98,15 +101,14 @@ impl Flow {
     }
 
     async fn measure(&self, server: &Server, credentials: &Credentials) -> anyhow::Result<Value> {
-        server.wait_until_quiet().await?;
+        wait_for_rollouts(server).await?;
         let cpu_before = server.cpu_seconds()?;
         tokio::time::sleep(INTERVAL).await;
         let (idle_share, idle_bytes) = ((server.cpu_seconds()? - cpu_before) / INTERVAL.as_secs_f64(), server.memory());
 
         self.put_groups(server, |_| PutGroup { flow: Some(Switch::On), ..PutGroup::default() }).await?;
-        server.wait_until_quiet().await?;
-        // The rollouts succeed meanwhile. Their watch looks only at collectors that started after the offer, and the
-        // first exports are a minute old.
+        wait_for_rollouts(server).await?;
+        // The watch looks only at collectors that started after the offer, and the first exports are a minute old.
         tokio::time::sleep(INTERVAL).await;
         let credentials: Vec<_> = credentials.lock().await.values().cloned().collect();
         ensure!(credentials.len() == self.agents, "only {} agents were asked for their metrics", credentials.len());
@@ -122,6 +124,7 @@ impl Flow {
             "agents": self.agents,
             "groups": self.groups,
             "reporting": server.call(SHOW_FLOW.call()).await?.agents.reporting,
+            "idle_processor_share": idle_share,
             "processor_share": share - idle_share,
             "bytes_per_agent": server.memory().saturating_sub(idle_bytes) / self.agents.max(1) as u64,
             "log_entries_per_minute": entries,
@@ -176,6 +179,19 @@ impl Flow {
         let entries = server.metric("ampora_raft_applied_index").await? - entries_before;
         Ok((share, entries / f64::from(self.exports - 1)))
     }
+}
+
+/// Waits until all rollouts have ended. Their censuses would otherwise count as the cost of a phase.
+async fn wait_for_rollouts(server: &Server) -> anyhow::Result<()> {
+    let have_ended = async || {
+        for state in ["running", "soaking"] {
+            let count = server.metric(&format!("ampora_rollouts{{state=\"{state}\"}}")).await?;
+            ensure!(count == 0.0, "{count} rollouts are {state}");
+        }
+        Ok(())
+    };
+    within(ROLLOUTS_TIMEOUT).until_async("the end of all rollouts", have_ended).await?;
+    server.wait_until_quiet().await
 }
 
 /// Returns the name of a group, which is also the label `site` of its agents.
