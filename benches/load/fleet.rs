@@ -305,5 +305,6 @@ pub(super) fn agent_record(n: u128) -> AgentRecord {
         released: None,
         first_seen: WallTime::from_ms(1),
         last_change: WallTime::from_ms(1),
+        first_seen_fleet: Default::default(),
     }
 }

@@ -66,6 +66,7 @@ pub(crate) fn agents() -> Vec<AgentRecord> {
         })),
         first_seen: WallTime::from_ms(11),
         last_change: WallTime::MAX,
+        first_seen_fleet: FleetTime::from_ms(if n == 3 { 1 << 40 } else { 0 }).into(),
     });
     records.collect()
 }

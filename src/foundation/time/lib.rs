@@ -45,6 +45,12 @@ macro_rules! instant {
                 self.0
             }
 
+            /// Returns `true` for [`Self::ZERO`]. It takes a reference, so that serde can skip such a field.
+            #[inline]
+            pub const fn is_zero(&self) -> bool {
+                self.0 == 0
+            }
+
             /// Returns the milliseconds from `earlier` to this instant; 0 if `earlier` is later.
             #[inline]
             pub const fn ms_since(self, earlier: Self) -> u64 {

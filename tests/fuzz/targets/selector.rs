@@ -77,6 +77,7 @@ fn parse_agent<'a>(lines: impl Iterator<Item = &'a str>) -> AgentRecord {
         released: None,
         first_seen: WallTime::ZERO,
         last_change: WallTime::ZERO,
+        first_seen_fleet: Default::default(),
     }
 }
 

@@ -266,7 +266,15 @@ fn stages() -> Vec<OpenedStage> {
     ];
     let opened_at = WallTime::from_ms(4);
     states
-        .map(|state| OpenedStage { state, threshold: 1 << 40, named: vec![uid(1)], size: 3, opened_at, soaked_ms: 5 })
+        .map(|state| OpenedStage {
+            state,
+            threshold: 1 << 40,
+            named: vec![uid(1)],
+            size: 3,
+            opened_at,
+            soaked_ms: 5,
+            opened_at_fleet: FleetTime::from_ms(if state == StageState::Waiting { 6 } else { 0 }),
+        })
         .into()
 }
 
@@ -334,6 +342,7 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         is_declared_one_way: n == 1,
         refused_targets: if n == 0 { refused_targets() } else { Vec::new() },
         accepted_at: (n == 0).then_some(FleetTime::from_ms(17)),
+        started_at_fleet: FleetTime::from_ms(if n == 0 { 18 } else { 0 }),
     })
 }
 

@@ -47,10 +47,41 @@ pub struct AgentRecord {
     pub first_seen: WallTime,
     /// Wall time of the last change, for display. Changes to the session do not count.
     pub last_change: WallTime,
+    /// Fleet time at which the agent first connected; see [`Self::arrived_at`].
+    #[serde(default, skip_serializing_if = "PackedFleetTime::is_zero")]
+    pub first_seen_fleet: PackedFleetTime,
 }
 
 // With its reference counts, a record fills an allocation of 256 bytes. The allocator's next size is 320.
 const _: () = assert!(size_of::<AgentRecord>() <= 240);
+
+/// A fleet time in six bytes, which fit into the padding of an [`AgentRecord`]. That is enough for 8 900 years.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "FleetTime", into = "FleetTime")]
+pub struct PackedFleetTime([u8; 6]);
+
+impl PackedFleetTime {
+    fn is_zero(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl From<FleetTime> for PackedFleetTime {
+    fn from(time: FleetTime) -> Self {
+        match time.as_ms().to_be_bytes() {
+            [0, 0, bytes @ ..] => Self(bytes),
+            _ => Self([u8::MAX; 6]),
+        }
+    }
+}
+
+impl From<PackedFleetTime> for FleetTime {
+    fn from(packed: PackedFleetTime) -> Self {
+        let mut bytes = [0; 8];
+        bytes[2..].copy_from_slice(&packed.0);
+        Self::from_ms(u64::from_be_bytes(bytes))
+    }
+}
 
 /// The fields of a record that rarely change, and that are equal for agents with the same token and the same build.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +122,11 @@ impl AgentRecord {
     pub fn has_labels_of(&self, other: &Self) -> bool {
         self.description == other.description
             && (Arc::ptr_eq(&self.profile, &other.profile) || self.profile.server_labels == other.profile.server_labels)
+    }
+
+    /// Returns the fleet time at which the agent first connected; zero if the record comes from version 0.4.0.
+    pub fn arrived_at(&self) -> FleetTime {
+        self.first_seen_fleet.into()
     }
 
     /// Returns how the last session ended; `None` while there is a session.

@@ -63,8 +63,8 @@ mod telemetry;
 mod token;
 
 pub use agent::{
-    AgentRecord, AgentUpdate, CapabilityNames, ConfigReport, ConfigState, ConfigStatus, Offer, Profile, ReleaseReason,
-    Released, SessionRecord, Transport,
+    AgentRecord, AgentUpdate, CapabilityNames, ConfigReport, ConfigState, ConfigStatus, Offer, PackedFleetTime,
+    Profile, ReleaseReason, Released, SessionRecord, Transport,
 };
 pub use alert::{Alert, AlertCode, AlertKind, Cause, WatchedSource};
 pub use apply_source::{ApplySource, Listing, Object, ObjectKind};

@@ -12,8 +12,8 @@ use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Admission, Attempt, DataCheck, ErrorClass, ExpectedDrop, Gate, GateAction, Gates, PerGate, RefusedTarget,
-    RevertSummary, RevisionSpecRef, Stage, StagedPlan,
+    Admission, AgentRecord, Attempt, DataCheck, ErrorClass, ExpectedDrop, Gate, GateAction, Gates, PerGate,
+    RefusedTarget, RevertSummary, RevisionSpecRef, Stage, StagedPlan,
 };
 
 /// One group's move to a revision: its plan, its state and its progress.
@@ -107,6 +107,9 @@ pub struct Rollout {
     /// revision to the agents that were reverted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accepted_at: Option<FleetTime>,
+    /// Fleet time of the start.
+    #[serde(default, skip_serializing_if = "FleetTime::is_zero")]
+    pub started_at_fleet: FleetTime,
 }
 
 /// The cause of a pause. New variants must be added at the end.
@@ -167,6 +170,11 @@ impl Rollout {
     /// Returns the teams that do not get the new revision.
     pub fn teams_left_out(&self) -> impl Iterator<Item = &StoppedTeam> {
         self.stopped_teams.iter().filter(|stop| stop.spec == self.to.id)
+    }
+
+    /// Returns `true` if the agents of a team have gone back from the new revision.
+    pub fn has_returned_team(&self) -> bool {
+        self.teams_left_out().any(|team| team.is_returned)
     }
 
     /// Returns the record that withholds a revision from a team, if there is one.
@@ -260,6 +268,11 @@ impl Rollout {
         self.stages.last().is_none_or(|stage| matches!(stage.state, StageState::Closed { .. }))
     }
 
+    /// Returns `true` if an agent first connected after the rollout had started.
+    pub fn predates(&self, agent: &AgentRecord) -> bool {
+        self.started_at_fleet < agent.arrived_at()
+    }
+
     /// Returns `true` if the attempt counts as an offer of this rollout. That includes offers of the rollouts that this
     /// one continues, unless they failed: those agents are tried again.
     pub fn has_made(&self, attempt: &Attempt) -> bool {
@@ -295,6 +308,9 @@ pub struct OpenedStage {
     pub opened_at: WallTime,
     /// The soak time that passed before the current state, in milliseconds.
     pub soaked_ms: u64,
+    /// Fleet time at which it was opened.
+    #[serde(default, skip_serializing_if = "FleetTime::is_zero")]
+    pub opened_at_fleet: FleetTime,
 }
 
 /// The state of an opened stage. New variants must be added at the end.

@@ -40,6 +40,7 @@ fn agent(reported: &[(&str, &str)], server: &[(&str, &str)]) -> AgentRecord {
         released: None,
         first_seen: WallTime::ZERO,
         last_change: WallTime::ZERO,
+        first_seen_fleet: Default::default(),
     }
 }
 

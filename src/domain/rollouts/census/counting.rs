@@ -146,7 +146,7 @@ impl Census {
         }
         // Offers to new agents are left out, because new agents may never stop arriving.
         if let Some(attempt) = agent.attempt
-            && agent.record.first_seen <= self.rollout.started_at
+            && !self.rollout.predates(agent.record)
         {
             self.last_offer_at = self.last_offer_at.max(Some(attempt.offered_at));
         }
@@ -238,7 +238,7 @@ impl Census {
         let is_named = stage.named.binary_search(&uid).is_ok();
         self.coverage.add_covered(uid, status);
         if !is_named {
-            let was_there = status != AgentStatus::Absent && agent.record.first_seen <= stage.opened_at;
+            let was_there = status != AgentStatus::Absent && agent.record.arrived_at() <= stage.opened_at_fleet;
             self.initial_members[index] += u32::from(was_there);
         } else if index + 1 == self.stages.len() {
             self.named.push(NamedAgent { uid, status });

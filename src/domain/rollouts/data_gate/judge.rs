@@ -13,8 +13,11 @@ use ampora_flow::{
 use ampora_ids::InstanceUid;
 use ampora_time::{FleetTime, WallTime};
 
-use super::{DataReading, DataSample, Doubt, Memory, PATIENCE_MS, Revertible, STAGE_WAIT_MS};
+use super::{DataReading, DataSample, Doubt, Memory, PATIENCE_AFTER_REVERT_MS, PATIENCE_MS, Revertible, STAGE_WAIT_MS};
 use crate::kinds::Survey;
+
+/// The fewest agents that must have ended before their second export, until the next ones are expected to do so too.
+const SHORT_LIVES_MIN: u32 = 2;
 
 /// The answers of the owners of the agents about a [`DataSample`].
 #[derive(Clone, Debug, Default)]
@@ -88,7 +91,7 @@ impl DataSample {
             assessment = Comparison { is_doubt_overdue: true, ..comparison }.assess();
         }
         let Assessment { judgment, agents } = assessment;
-        let judgment = self.in_context(judgment, &change, self.is_patience_over(waited_ms, now));
+        let judgment = self.in_context(judgment, &change, self.is_patience_over(&agents, waited_ms, now));
 
         let verdicts = || self.offered().zip(&agents);
         let losing = || verdicts().filter(|(_, verdict)| matches!(verdict, AgentVerdict::Losing { .. }));
@@ -131,10 +134,16 @@ impl DataSample {
         matches!(verdict, Verdict::Suspect | Verdict::Backend).then(|| earlier.unwrap_or(Doubt { verdict, since: now }))
     }
 
-    /// Returns `true` if a stage no longer waits for a verdict. The outcome of a revert can take the whole usual time, and
-    /// the canary that then replaces the reverted agent needs as much again.
-    fn is_patience_over(&self, waited_ms: u64, now: FleetTime) -> bool {
-        waited_ms >= PATIENCE_MS && self.last_revert_at.is_none_or(|at| now >= at + 2 * PATIENCE_MS)
+    /// Returns `true` if a stage no longer waits for a verdict.
+    fn is_patience_over(&self, verdicts: &[AgentVerdict], waited_ms: u64, now: FleetTime) -> bool {
+        let patience_ms = if self.awaits_only_short_lived_agents(verdicts, now) { STAGE_WAIT_MS } else { PATIENCE_MS };
+        waited_ms >= patience_ms && self.last_revert_at.is_none_or(|at| now >= at + PATIENCE_AFTER_REVERT_MS)
+    }
+
+    /// Returns `true` if agents keep ending before their second export, and all that lack a verdict are as young.
+    fn awaits_only_short_lived_agents(&self, verdicts: &[AgentVerdict], now: FleetTime) -> bool {
+        let mut waiting = self.offered().zip(verdicts).filter(|(_, verdict)| **verdict == AgentVerdict::Waiting);
+        self.short_lives >= SHORT_LIVES_MIN && waiting.all(|(agent, _)| now < agent.arrived_at + STAGE_WAIT_MS)
     }
 
     /// Replaces a verdict that the metrics alone get wrong, or leave open for too long.

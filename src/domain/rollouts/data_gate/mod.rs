@@ -27,6 +27,10 @@ use crate::reverts::RevertPlanner;
 /// The longest time for which the gate waits for a clear verdict on an agent. An exporter retries for as long.
 pub const PATIENCE_MS: u64 = 300_000;
 
+/// The longest time for which a stage waits for a verdict after a revert. Its outcome can take the whole usual time, and
+/// the canary that then replaces the reverted agent needs as much again.
+pub const PATIENCE_AFTER_REVERT_MS: u64 = 2 * PATIENCE_MS;
+
 /// The time for which a stage waits for each of its chosen agents, which is two exports at the usual interval.
 pub const STAGE_WAIT_MS: u64 = 130_000;
 

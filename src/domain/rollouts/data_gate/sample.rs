@@ -9,7 +9,7 @@ use ampora_flow::Loss;
 use ampora_ids::{InstanceUid, RevisionSpecId};
 use ampora_time::FleetTime;
 
-use super::{DataReading, Memory, Subject};
+use super::{DataReading, Memory, STAGE_WAIT_MS, Subject};
 use crate::kinds::Survey;
 use crate::status::AgentStatus;
 
@@ -43,6 +43,8 @@ pub struct DataSample {
     surveyed: Vec<InstanceUid>,
     /// Whether an agent that the rollout has reached works, even if it cannot be in the sample.
     has_working_agent: bool,
+    /// The number of agents that got the revision, and ended too soon after their arrival to export their metrics twice.
+    pub(super) short_lives: u32,
     /// The fleet time of the latest offer to an agent that was known before the rollout.
     pub(crate) last_offer_at: Option<FleetTime>,
     pub(crate) last_revert_at: Option<FleetTime>,
@@ -68,6 +70,7 @@ pub(crate) struct Member<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Offered {
     pub(super) uid: InstanceUid,
+    pub(super) arrived_at: FleetTime,
     /// The fleet time at which the offer was recorded.
     pub(super) offered_at: FleetTime,
     /// A fleet time that is not later than the sending of the offer.
@@ -128,6 +131,7 @@ impl DataSample {
             reverted: Shortlist::new(),
             surveyed: Vec::new(),
             has_working_agent: false,
+            short_lives: 0,
             last_offer_at: None,
             last_revert_at: None,
             unrelated_drops: Vec::new(),
@@ -175,6 +179,8 @@ impl DataSample {
         if !rollout.to.flow || !agent.sent_telemetry() {
             return;
         }
+        let has_ended_early = agent.released().is_some_and(|end| end.at < agent.arrived_at() + STAGE_WAIT_MS);
+        self.short_lives += u32::from(attempt.is_some() && AgentStatus::GONE.contains(&status) && has_ended_early);
         // Stages take agents by the high bits of their placement, and the sample should span all stages.
         let hash = placement(agent.uid, rollout.to.hash).reverse_bits();
         let revert = rollout.revert_of(agent);
@@ -205,6 +211,7 @@ impl DataSample {
                 let released_at = revert.and_then(|revert| revert.offered_again_at).unwrap_or(FleetTime::ZERO);
                 let offered = || Offered {
                     uid: agent.uid,
+                    arrived_at: agent.arrived_at(),
                     offered_at: attempt.offered_at,
                     began_at: start_of_attempt(rollout, attempt.offered_at).max(released_at),
                     confirmed_at: attempt.confirmed_at,

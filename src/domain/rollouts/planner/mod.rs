@@ -196,7 +196,8 @@ impl<'a> Planner<'a> {
         if !rollout.is_active() {
             health.failing.clear();
         }
-        let data_gate_of = |agents| DataGate::of(rollout, agents, now.fleet_time, is_window_open(rollout, now));
+        let is_window_open = is_window_open(rollout, now);
+        let data_gate_of = |agents| DataGate::of(rollout, agents, now.fleet_time, is_window_open);
         Self {
             census,
             rollout,

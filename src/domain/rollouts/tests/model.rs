@@ -167,20 +167,8 @@ fn case() -> impl Strategy<Value = Case> {
     case_of(prop_oneof![2 => operator_action(), 1 => agent_action()], false)
 }
 
-/// These cases have no pods, which live for 40 s here. A stage that has all pods of a mixed group waits minutes for their
-/// data, and the gate `disconnected` then takes their departures for evictions. `docs/limits.md` says so.
 fn case_with_flow() -> impl Strategy<Value = Case> {
-    let actions = prop_oneof![12 => operator_action(), 6 => agent_action(), 1 => backend_action()];
-    case_of(actions, true).prop_map(|mut case| {
-        let joining = case
-            .actions
-            .iter_mut()
-            .filter_map(|(action, _)| if let Action::Join(kind, _) = action { Some(kind) } else { None });
-        for kind in case.agents.iter_mut().map(|(kind, _)| kind).chain(joining).filter(|kind| **kind == Kind::Pod) {
-            *kind = Kind::Supervisor;
-        }
-        case
-    })
+    case_of(prop_oneof![12 => operator_action(), 6 => agent_action(), 1 => backend_action()], true)
 }
 
 fn case_of(action: impl Strategy<Value = Action>, has_flow: bool) -> impl Strategy<Value = Case> {

@@ -76,9 +76,10 @@ fn without_a_control_evictions_only_pause() {
 fn the_past_is_only_as_long_as_the_retention_of_the_members() {
     let mut world = fleet(Platform::Deployment, 20);
     world.run(2_700);
-    // Four pods are replaced each minute. The fleet has records only of the last ten minutes of that.
+    // Four pods are replaced each minute. The fleet has records only of the last ten minutes of that. They are always the
+    // youngest, so that the pods which end later are not compared as successors.
     for _ in 0..40 {
-        world.replace(world.alive()[0], true);
+        world.replace(world.alive()[19], true);
         world.run(15);
     }
     world.edit(put("prod").version(2).start(plan([percent(100, 300)])));
@@ -264,4 +265,93 @@ fn a_stage_with_all_short_lived_pods_of_a_group_of_hosts_is_not_taken_for_evicti
     world.run(900);
     world.edit(put("prod").version(2).start(canaries_first(300)));
     assert_succeeds(&mut world);
+}
+
+/// Returns a world whose group `prod` has hosts, and pods that live for 40 s. It has run version 1 for some minutes.
+fn hosts_and_pods(hosts: usize, pods: usize, has_flow: bool) -> World {
+    let mut world = World::new();
+    world.has_collectors = has_flow;
+    world.join(hosts, Kind::Supervisor, "env=prod");
+    world.join(pods, Kind::Pod, "env=prod");
+    let group = put("prod").selector("env=prod").version(1).plan_preset(PlanPreset::AllAtOnce);
+    world.settle(if has_flow { group.flow() } else { group });
+    world.edit(put("prod").plan_preset(PlanPreset::SlowStart));
+    world.run(300);
+    world
+}
+
+#[test]
+fn a_good_version_reaches_every_mix_of_hosts_and_short_lived_pods_in_time() {
+    for (hosts, pods) in [(0, 3), (1, 1), (1, 2), (2, 2), (3, 1), (3, 3), (6, 2)] {
+        for has_flow in [false, true] {
+            let origin = hosts_and_pods(hosts, pods, has_flow);
+            // Each version has other canaries.
+            for version in 2..=5 {
+                let mut world = origin.clone();
+                let stages = (version % 2 == 0).then(|| plan([percent(1, 60), percent(50, 10), percent(100, 0)]));
+                world.edit(put("prod").version(version).start(stages));
+                let what = format!("version {version} succeeds on {hosts} hosts and {pods} pods");
+                world.run_until(720, &what, |world| world.rollout("prod").state == RolloutState::Succeeded);
+            }
+        }
+    }
+}
+
+#[test]
+fn short_lived_pods_do_not_explain_the_eviction_of_the_others() {
+    let mut world = fleet(Platform::Deployment, 20);
+    world.join(3, Kind::Pod, "env=prod");
+    world.run(600);
+    world.spoil(2, Flaw::Evicted);
+    start(&mut world);
+    let (rollout, _) = outcome(&mut world);
+    assert_eq!((rollout.gate, rollout.current_stage), (Some(Gate::Disconnected), 0), "{rollout:#?}");
+}
+
+#[test]
+fn a_wall_clock_that_jumps_changes_no_offer() {
+    let origin = hosts_and_pods(3, 3, true);
+    for seconds_before_jump in [0, 10] {
+        let offers_with = |error_ms: i64| {
+            let mut world = origin.clone();
+            world.wall_clock_error_ms = if seconds_before_jump == 0 { error_ms } else { 0 };
+            world.edit(put("prod").version(2));
+            world.run(seconds_before_jump);
+            world.wall_clock_error_ms = error_ms;
+            world.finish();
+            (world.now, Vec::from_iter(world.agents.into_iter().map(|agent| agent.offers)))
+        };
+        let expected = offers_with(0);
+        assert_eq!([-3_600_000, 3_600_000].map(offers_with), [expected.clone(), expected]);
+    }
+}
+
+#[test]
+fn pods_that_usually_say_goodbye_do_not_explain_those_that_are_cut_off() {
+    let mut world = fleet(Platform::Hosts, 9);
+    world.join(6, Kind::Pod, "env=prod,canary=yes");
+    world.run(600);
+    world.edit(put("prod").version(2).start(canaries_first(300)));
+    // They vanish just before their usual end, so the rate of ends stays the same.
+    for _ in 0..200 {
+        let is_due = |index: &usize| world.agents[*index].leaves_at == Some(world.now + 1);
+        world.disconnect(Vec::from_iter(world.runners(2).into_iter().filter(is_due)), ReleaseReason::Lost);
+        world.run(1);
+    }
+    assert_eq!(world.rollout("prod").gate, Some(Gate::Disconnected));
+}
+
+#[test]
+fn frequent_deployments_do_not_explain_evictions_that_the_control_lacks() {
+    let mut world = fleet(Platform::Deployment, 100);
+    for _ in 0..4 {
+        world.run(600);
+        world.alive().into_iter().for_each(|index| world.replace(index, true));
+    }
+    world.run(10);
+    world.edit(put("prod").version(2).start(plan([percent(20, 400), percent(100, 0)])));
+    world.run(240);
+    world.runners(2).into_iter().for_each(|index| world.replace(index, true));
+    let (rollout, _) = outcome(&mut world);
+    assert_eq!((rollout.gate, rollout.current_stage), (Some(Gate::Disconnected), 0));
 }

@@ -57,6 +57,8 @@ pub(super) struct World {
     pub(super) now: u64,
     /// Whether the nodes disagree on the wall time.
     pub(super) is_wall_time_unknown: bool,
+    /// The error of the wall time in log entries, in milliseconds.
+    pub(super) wall_clock_error_ms: i64,
     /// Whether new agents report their own metrics.
     pub(super) has_collectors: bool,
     pub(super) traffic: Traffic,
@@ -110,7 +112,8 @@ impl World {
 
     pub(super) fn entry(&self, proposal: impl Into<Proposal>) -> Entry {
         let origin = Origin { actor: "ada".into(), request_id: "".into(), idempotency: None, team: None, trace: None };
-        Entry { fleet_time: self.fleet_time(), wall_time: self.wall_time_in(0), origin, proposal: proposal.into() }
+        let wall_time = self.wall_time_in(0).offset_by(self.wall_clock_error_ms);
+        Entry { fleet_time: self.fleet_time(), wall_time, origin, proposal: proposal.into() }
     }
 
     pub(super) fn commit(&mut self, proposal: impl Into<Proposal>) -> Outcome {

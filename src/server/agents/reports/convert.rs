@@ -401,6 +401,7 @@ mod tests {
             released: None,
             first_seen: WallTime::MAX,
             last_change: WallTime::MAX,
+            first_seen_fleet: ampora_time::FleetTime::MAX.into(),
         };
         let bytes = record_bytes(&record);
         assert!(bytes <= AgentRecord::BYTES_MAX, "{bytes} bytes");

@@ -32,6 +32,7 @@ pub(super) fn redact_record(record: &AgentRecord, previous: Option<&AgentRecord>
         released: _,
         first_seen: _,
         last_change: _,
+        first_seen_fleet: _,
     } = &mut redacted;
     *description =
         previous.map_or_else(|| redact_description(description), |previous| Arc::clone(&previous.description));

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use ampora_fleet::records::{
     AcceptedLoss, AgentPackages, AgentRecord, AuditRecord, BadHealth, BlockedRevision, CapabilityNames, ChangeRequest,
     ConfigState, Credential, CredentialSource, Enrollment, ErrorClass, Failure, FileRules, Gate, Group, Health,
-    Incident, LabelUse, LayerSource, NO_REASON, Overlay, PackageState, Preconditions, Profile, Progress, Proof,
-    ReaderRules, RevertSummary, RevisionSpec, Rollout, RolloutFailure, RolloutHistory, Unrenderable, UnrenderableCause,
+    Incident, LabelUse, LayerSource, NO_REASON, OpenedStage, Overlay, PackageState, Preconditions, Profile, Progress,
+    Proof, ReaderRules, RevertSummary, RevisionSpec, Rollout, RolloutFailure, RolloutHistory, Unrenderable,
+    UnrenderableCause,
 };
 use ampora_flow::Judgment;
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
@@ -60,6 +61,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         Health => health,
         Incident => incidents::incident,
         Judgment => judgment,
+        OpenedStage => opened_stage,
         Overlay => overlay,
         AgentPackages => agent_packages,
         Preconditions => preconditions,
@@ -120,6 +122,7 @@ fn agent(input: &mut Input<'_>) -> Result<AgentRecord, CodecError> {
         released: input.read()?,
         first_seen: input.read()?,
         last_change: input.read()?,
+        first_seen_fleet: Default::default(),
         profile: Arc::new(Profile {
             server_labels,
             components_hash,
@@ -398,6 +401,19 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
         is_declared_one_way: false,
         refused_targets: Vec::new(),
         accepted_at: None,
+        started_at_fleet: FleetTime::ZERO,
+    })
+}
+
+fn opened_stage(input: &mut Input<'_>) -> Result<OpenedStage, CodecError> {
+    Ok(OpenedStage {
+        state: input.read()?,
+        threshold: input.read()?,
+        named: input.read()?,
+        size: input.read()?,
+        opened_at: input.read()?,
+        soaked_ms: input.read()?,
+        opened_at_fleet: FleetTime::ZERO,
     })
 }
 

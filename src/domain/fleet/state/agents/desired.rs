@@ -197,12 +197,8 @@ impl Fleet {
         let is_paused = open.state == RolloutState::Paused;
         let may_offer = open.may_offer() || is_paused && mutants::is_active(Mutant::PauseIgnored);
         // Two kinds of agents do not wait for a group's first revision: an agent without a configuration has nothing to
-        // lose, and a new agent may terminate before any stage reaches it. `first_seen` and `started_at` may come from
-        // different clocks, so `is_native` must also show that the agent arrived during a rollout.
-        let is_new = || {
-            let has_arrived = agent.rollout_history.is_native && agent.first_seen > open.started_at;
-            has_arrived && agent.attempt().is_none()
-        };
+        // lose, and a new agent may terminate before any stage reaches it.
+        let is_new = || agent.rollout_history.is_native && open.predates(agent) && agent.attempt().is_none();
         let is_covered =
             || open.stage_of(agent).is_some() || group.settled.is_none() && (agent.is_unconfigured() || is_new());
         let is_reached = agent.attempt().is_some_and(|attempt| open.has_made(attempt));
@@ -336,8 +332,11 @@ impl Fleet {
 
     /// Returns the revision that the agent has, or its rollback target if it must give that revision up.
     ///
-    /// A blocked revision is refused, with two exceptions. An agent whose attempt has failed has nothing to lose by it.
-    /// And an agent can only lose its temporary parts through an offer of the revision that it has.
+    /// A blocked revision is refused, with three exceptions:
+    ///
+    /// - An agent whose attempt has failed has nothing to lose by it.
+    /// - An agent can only lose its temporary parts through an offer of the revision that it has.
+    /// - An agent that has missed the rollback of a blocked revision follows the other members to the settled one.
     pub(in crate::state) fn kept_spec(&self, agent: &AgentRecord) -> Option<&RevisionSpecRef> {
         let given_up = agent
             .attempt()
@@ -346,14 +345,17 @@ impl Fleet {
             self.revision_spec(given_up.map_or(agent.rollout_history.spec, |attempt| attempt.rollback_target)?)?;
         let has_failed = agent.attempt().is_some_and(|attempt| attempt.failure.is_some());
         let needs_offer = has_failed || given_up.is_none() && agent.rollout_history.overlay.is_some();
-        Some(&spec.reference)
-            .filter(|spec| self.may_return_to(agent, spec) && (needs_offer || !self.is_blocked_for(agent, spec)))
-    }
-
-    /// Returns `true` if a revision is blocked in the agent's group, or in its last group if it has none now.
-    fn is_blocked_for(&self, agent: &AgentRecord, spec: &RevisionSpecRef) -> bool {
-        let group = self.group_of(agent).map(|group| &group.name).or(agent.rollout_history.group.as_ref());
-        group.is_some_and(|group| self.blocked_revisions(group).iter().any(|blocked| blocked.spec.id == spec.id))
+        let spec = &spec.reference;
+        let is_refused = |group: &Arc<str>| {
+            let is_blocked = |id| self.blocked_revisions(group).iter().any(|blocked| blocked.spec.id == id);
+            let is_settled = || {
+                self.group(group).and_then(|group| group.settled.as_ref()).is_some_and(|settled| settled.id == spec.id)
+            };
+            is_blocked(spec.id) && !(given_up.is_some_and(|attempt| is_blocked(attempt.spec)) && is_settled())
+        };
+        // The blocks of its last group follow an agent that has none now.
+        let group = || self.group_of(agent).map(|group| &group.name).or(agent.rollout_history.group.as_ref());
+        (self.may_return_to(agent, spec) && (needs_offer || !group().is_some_and(is_refused))).then_some(spec)
     }
 
     /// Returns `true` if the agent may keep a revision that its group does not give it, or may return to that revision.

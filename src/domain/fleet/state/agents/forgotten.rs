@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ampora_ids::{InstanceUid, NodeId};
-use ampora_time::WallTime;
+use ampora_time::{FleetTime, WallTime};
 
 use super::node_batch::enroll::replace_token_labels;
 use crate::records::{AgentRecord, ForgottenAgent, Labels, RolloutHistory, team_in};
@@ -54,7 +54,13 @@ impl Fleet {
 
     /// Returns the record of a new agent. It inherits the labels and the protection of a forgotten agent with the same
     /// uid.
-    pub(super) fn new_record(&self, uid: InstanceUid, node: NodeId, wall_time: WallTime) -> AgentRecord {
+    pub(super) fn new_record(
+        &self,
+        uid: InstanceUid,
+        node: NodeId,
+        now: FleetTime,
+        wall_time: WallTime,
+    ) -> AgentRecord {
         let mut record = AgentRecord {
             uid,
             description: Arc::default(),
@@ -69,6 +75,7 @@ impl Fleet {
             released: None,
             first_seen: wall_time,
             last_change: wall_time,
+            first_seen_fleet: now.into(),
         };
         if let Some(row) = self.forgotten_agent(uid) {
             Arc::make_mut(&mut record.profile).server_labels = row.operator_labels().cloned().collect();
@@ -87,7 +94,7 @@ impl Fleet {
             return None;
         }
         let granted = if self.was_admitted(uid) { self.granted_labels(uid) } else { &row.granted };
-        let mut record = self.new_record(uid, NodeId(0), WallTime::ZERO);
+        let mut record = self.new_record(uid, NodeId(0), FleetTime::ZERO, WallTime::ZERO);
         let labels = &mut Arc::make_mut(&mut record.profile).server_labels;
         labels.clone_from(&row.labels);
         replace_token_labels(labels, &row.granted, granted);

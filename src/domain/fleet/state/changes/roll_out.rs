@@ -456,5 +456,6 @@ fn new_rollout(
         is_declared_one_way: false,
         refused_targets: Vec::new(),
         accepted_at: None,
+        started_at_fleet: cx.fleet_time,
     }
 }

@@ -27,7 +27,7 @@ impl Fleet {
     /// gone more than `past_ms` before its start.
     pub fn rollout_counting(&self, agent: &AgentRecord, past_ms: u64) -> Option<&Arc<Rollout>> {
         let rollout = self.open_rollout(&self.group_of(agent)?.name).filter(|rollout| rollout.is_active())?;
-        agent.released().is_none_or(|gone| rollout.started_at <= gone.wall_time + past_ms).then_some(rollout)
+        agent.released().is_none_or(|gone| rollout.started_at_fleet <= gone.at + past_ms).then_some(rollout)
     }
 
     /// Returns the retention that an agent has from its token or rule.

@@ -295,7 +295,12 @@ impl Fleet {
             rollout.frequent_reporters = sorted(frequent_reporters);
         }
         let threshold = rollout.stages.last().map_or(0, |last| last.threshold).max(stage.threshold);
-        rollout.stages.push(OpenedStage { threshold, opened_at: cx.wall_time, ..stage });
+        rollout.stages.push(OpenedStage {
+            threshold,
+            opened_at: cx.wall_time,
+            opened_at_fleet: cx.fleet_time,
+            ..stage
+        });
         rollout.current_stage = rollout.current_stage.saturating_add(1);
         rollout.offering_since = cx.fleet_time;
         if let Some(planned) = planned {
@@ -355,6 +360,9 @@ impl Fleet {
         let reverted = rollout.progress.reverts.gone_back();
         if state == RolloutState::Succeeded && reverted > 0 {
             details.push(("reverted", Json::from(reverted)));
+        }
+        if state == RolloutState::Succeeded && rollout.has_returned_team() {
+            details.push(("team_returned", Json::from(true)));
         }
         self.record_rollout_event(cx, action, &rollout, details);
         // The notice of a success must not hide the teams that were left out.

@@ -36,6 +36,7 @@ fn record() -> AgentRecord {
         released: None,
         first_seen: WallTime::ZERO,
         last_change: WallTime::ZERO,
+        first_seen_fleet: Default::default(),
     }
 }
 

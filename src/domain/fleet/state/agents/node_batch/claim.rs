@@ -50,7 +50,8 @@ impl Fleet {
             }
         }
         let fence = self.next_fence();
-        let mut agent = stored.map_or_else(|| self.new_record(uid, owner.node, cx.wall_time), Arc::unwrap_or_clone);
+        let mut agent =
+            stored.map_or_else(|| self.new_record(uid, owner.node, cx.fleet_time, cx.wall_time), Arc::unwrap_or_clone);
         self.update_health_clock(cx.fleet_time, &mut agent, true);
         self.note_return(cx.fleet_time, &mut agent);
         agent.session = Some(SessionRecord { node: owner.node, epoch: owner.epoch, fence, transport });

@@ -48,7 +48,8 @@ impl Fleet {
             return OpOutcome::NotEnrolled(EnrollmentRefusal::Revoked);
         };
         let stored = self.agent_record(agent).cloned();
-        let record = stored.map_or_else(|| self.new_record(agent, owner.node, cx.wall_time), Arc::unwrap_or_clone);
+        let record = stored
+            .map_or_else(|| self.new_record(agent, owner.node, cx.fleet_time, cx.wall_time), Arc::unwrap_or_clone);
         let Some(record) = self.with_granted_labels(cx, record, labels) else {
             return OpOutcome::TooLarge;
         };

@@ -83,7 +83,7 @@ fn a_newer_revision_replaces_the_one_being_rolled_out() {
 }
 
 #[test]
-fn a_clock_that_goes_back_does_not_make_old_agents_new() {
+fn a_wall_clock_that_jumps_makes_no_agent_older_or_newer() {
     let mut log = Log::with_node();
     let add = |log: &mut Log, n| {
         log.add_agent(n, "prod");
@@ -94,7 +94,7 @@ fn a_clock_that_goes_back_does_not_make_old_agents_new() {
     log.put(create("g", "*", 1)).unwrap();
     add(&mut log, 2);
     let gets_it = |n| {
-        let first_seen = log.newest().started_at + 60_000;
+        let first_seen = log.newest().started_at.offset_by(if n == 1 { 60_000 } else { -60_000 });
         let agent = crate::records::AgentRecord { first_seen, ..crate::records::AgentRecord::clone(log.agent(n)) };
         log.fleet.desired(&agent).version.is_some()
     };

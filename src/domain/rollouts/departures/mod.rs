@@ -2,12 +2,17 @@
 //!
 //! A goodbye counts like a lost connection, because an evicted pod says goodbye. Two comparisons can explain departures:
 //! with the members on the old revision at the same time (the control), and with all members in the hour before (the
-//! *past*). Only the comparison with the control can blame a revision.
+//! *past*). Only the comparison with the control can blame a revision. Before either, `turnover` takes out the usual ends of
+//! short-lived members.
+
+mod turnover;
 
 use ampora_comparison::{Answer, OUTVOTING_AGENTS, Rate, Sign, compare};
 use ampora_fleet::records::{AgentRecord, Attempt, ReleaseReason, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_time::FleetTime;
+
+use self::turnover::{Life, Turnover};
 
 /// The length of the past, unless a token or rule forgets its agents sooner.
 const PAST_MS: u64 = 3_600_000;
@@ -27,6 +32,7 @@ pub(crate) struct Departures {
     new: Side,
     control: Side,
     past: DepartureCount,
+    turnover: Turnover,
     /// The departures of the past that were from the new revision, in an earlier stage.
     past_on_new_revision: u32,
     /// The members that vanished without a goodbye in the past, and never returned.
@@ -88,7 +94,7 @@ impl DepartureCount {
 /// The result of the comparison.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DepartureVerdict {
-    /// The number of departures from the new revision.
+    /// The number of departures from the new revision, apart from the usual ends of short-lived members.
     pub(crate) from_new: u32,
     /// The number of departures from the old revision at the same time.
     pub(crate) from_control: u32,
@@ -120,6 +126,13 @@ impl Departures {
         let departed_at = fleet.departed_at(agent, now);
         self.add_departures(fleet, rollout, agent, attempt, departed_at);
         self.add_presence(fleet, rollout, agent, attempt, departed_at);
+        let life = Life {
+            arrived_at: agent.arrived_at(),
+            offered_at: attempt.map(|attempt| attempt.offered_at),
+            ended_at: departed_at,
+            said_goodbye: agent.has_left(),
+        };
+        self.turnover.add(life, rollout.counted_since - PAST_MS);
         // The first revision of a group has no other control than its own agents.
         if attempt.is_none() || rollout.from.is_none() {
             self.add_confirmation(fleet, rollout, agent);
@@ -159,7 +172,7 @@ impl Departures {
         self.past.add(in_past);
         self.new.departures.add(from_new);
         self.control.departures.add(from_control);
-        let age_ms = rollout.started_at.ms_since(agent.first_seen) + earlier_stages_ms;
+        let age_ms = rollout.started_at_fleet.ms_since(agent.arrived_at()) + earlier_stages_ms;
         self.past_ms = self.past_ms.max(age_ms.min(recorded_ms));
     }
 
@@ -173,7 +186,7 @@ impl Departures {
         departed_at: Option<FleetTime>,
     ) {
         let since = departures_counted_since(rollout);
-        let is_old_member = agent.first_seen <= rollout.started_at;
+        let is_old_member = !rollout.predates(agent);
         let had_left = agent.released().is_some_and(|end| end.at < rollout.counted_since);
         self.initial_members += u32::from(is_old_member && !had_left);
 
@@ -292,10 +305,12 @@ impl DepartureComparison {
         // Nothing is known about how long the members of a new group usually live, and a pause would leave the next
         // ones without any revision.
         let is_new_group = rollout.from.is_none() && control.exposure == 0 && departures.past_ms < PAST_MIN_MS;
+        let since = departures_counted_since(rollout);
+        let usual_ends = departures.turnover.usual_ends_on_new_revision(since, now);
         Self {
             places,
-            elapsed_ms: now.ms_since(departures_counted_since(rollout)),
-            from_new: departures.new.departures.discounted(places, min_agents),
+            elapsed_ms: now.ms_since(since),
+            from_new: departures.new.departures.discounted(places, min_agents).saturating_sub(usual_ends),
             lost: departures.lost,
             from_control,
             control,
@@ -323,26 +338,12 @@ impl DepartureComparison {
             return Answer::Same;
         }
 
-        if are_lost_as_usual && self.has_stage_taken_short_lived_agents(departures) {
-            return Answer::Same;
-        }
-
         // A few departures from the control cannot explain far more than the group has ever had.
         let is_above_control = compare(Sign::Fault, rate, self.control) != Answer::Same;
         if against_control == Answer::Same && against_past == Answer::Worse && is_above_control {
             return Answer::Unproven;
         }
         against_control
-    }
-
-    /// Returns `true` if the group has at most one and a half times its usual departures, while the control has less
-    /// than a third of its usual ones. A group can mix hosts and short-lived pods, and a stage may take all the pods.
-    fn has_stage_taken_short_lived_agents(self, departures: u32) -> bool {
-        let usual_per_agent = f64::from(self.past.signs) * self.elapsed_ms as f64 / self.past.exposure.max(1) as f64;
-        let usual_in_control = usual_per_agent * self.control.exposure as f64;
-        let usual_in_group = usual_in_control + usual_per_agent * f64::from(self.places);
-        f64::from(self.from_control) * 3.0 < usual_in_control
-            && f64::from(departures + self.from_control) <= usual_in_group * 1.5
     }
 
     fn compare_with_past(self, signs: u32, past: Rate) -> Answer {
