@@ -14,13 +14,18 @@ pub fn state(rollout: &Rollout) -> Phase {
         RolloutState::Running => running_state(rollout),
         RolloutState::Paused => Phase::Paused,
         RolloutState::RollingBack => Phase::RollingBack,
-        RolloutState::Succeeded if rollout.progress.reverts.gone_back() > 0 => Phase::PartlyReverted,
+        RolloutState::Succeeded if have_agents_gone_back(rollout) => Phase::PartlyReverted,
         RolloutState::Succeeded => Phase::Succeeded,
         RolloutState::RolledBack => Phase::RolledBack,
         RolloutState::Cancelled => Phase::Cancelled,
         RolloutState::Replaced => Phase::Replaced,
         RolloutState::Failed => Phase::Failed,
     }
+}
+
+/// Returns `true` if single agents, or those of a whole team, have gone back from the revision.
+fn have_agents_gone_back(rollout: &Rollout) -> bool {
+    rollout.progress.reverts.gone_back() > 0 || rollout.has_returned_team()
 }
 
 fn running_state(rollout: &Rollout) -> Phase {

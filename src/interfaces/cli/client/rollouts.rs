@@ -336,7 +336,9 @@ fn argument(group: &str, id: &str) -> String {
 
 /// Returns an error message for an ended rollout, or `None` if it has succeeded for all teams.
 fn failure_text(rollout: &Rollout) -> Option<String> {
-    if rollout.state == RolloutState::Succeeded && !rollout.stopped_teams.is_empty() {
+    if matches!(rollout.state, RolloutState::Succeeded | RolloutState::PartlyReverted)
+        && !rollout.stopped_teams.is_empty()
+    {
         return Some(format!("the rollout of {} has left out some teams", title(rollout)));
     }
     let stranded = stranded_text(&rollout.counts).map(|text| format!(": {text}")).unwrap_or_default();

@@ -32,11 +32,12 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
     let counts = record.progress.counts;
     let (reason, until) = explain_state(fleet, record, now);
     let mut reasons = if reason.is_empty() { Vec::new() } else { vec![reason] };
-    // The stored reason of a success names these teams already.
-    if record.state == RolloutState::Succeeded {
+    let has_succeeded = record.state == RolloutState::Succeeded;
+    // The stored reason of a success names the teams that had been stopped by then.
+    let unnamed_teams = record.teams_left_out().filter(|team| !has_succeeded || team.at > record.changed_at_fleet);
+    reasons.extend(unnamed_teams.map(|team| ampora_redact::text(&team.sentence()).into_owned()));
+    if has_succeeded {
         reasons.extend(record.progress.reverts.sentence());
-    } else {
-        reasons.extend(record.teams_left_out().map(|team| ampora_redact::text(&team.sentence()).into_owned()));
     }
     let data = if steps::is_verdict_outdated(record) { None } else { record.progress.data.as_deref() };
     let plan = record.staged_plan();

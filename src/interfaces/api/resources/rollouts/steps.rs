@@ -7,7 +7,7 @@ use ampora_api_types::rollouts::RolloutState as Phase;
 use ampora_fleet::records::{Obstacle, RevertCounts, RevertSummary, Rollout, RolloutPlan, RolloutRules, StageState};
 use ampora_fleet::state::Fleet;
 use ampora_flow::Verdict;
-use ampora_rollouts::data_gate::{PATIENCE_MS, STAGE_WAIT_MS};
+use ampora_rollouts::data_gate::{PATIENCE_AFTER_REVERT_MS, PATIENCE_MS, STAGE_WAIT_MS};
 use ampora_rollouts::phase;
 use ampora_time::FleetTime;
 use ampora_time::timestamp::rfc3339;
@@ -61,10 +61,12 @@ fn wait_at(obstacle: Obstacle, record: &Rollout, rules: RolloutRules) -> Rollout
     match obstacle {
         Obstacle::NoVerdict => {
             let is_first_default_stage = record.plan == RolloutPlan::SlowStart && record.stages.len() == 1;
+            // The canary that replaces a reverted agent needs its own time.
+            let max_ms = if record.progress.reverts.first.agents > 0 { PATIENCE_AFTER_REVERT_MS } else { PATIENCE_MS };
             RolloutWait {
                 min_seconds: is_first_default_stage.then(|| seconds(rules.first_stage_min_ms())),
                 stragglers_seconds: Some(seconds(STAGE_WAIT_MS)),
-                ..limited(WaitKind::Data, PATIENCE_MS)
+                ..limited(WaitKind::Data, max_ms)
             }
         }
         Obstacle::DataInDoubt => match record.progress.data.as_ref().map(|check| check.judgment.verdict) {

@@ -82,7 +82,7 @@ fn kind_of(action: AuditAction) -> EventKind {
 
 /// Returns `true` for the success of a rollout that keeps agents on the old revision. `after` is the record's state.
 fn is_partly_reverted(action: AuditAction, after: &Value) -> bool {
-    action == AuditAction::RolloutSucceeded && after["reverted"].is_number()
+    action == AuditAction::RolloutSucceeded && (after["reverted"].is_number() || after["team_returned"] == true)
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "any other action is neither good nor bad")]

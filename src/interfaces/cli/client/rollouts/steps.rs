@@ -60,6 +60,11 @@ impl StepLog {
             self.waits.clear();
             lines.push("resumed".to_owned());
         }
+        if let Some(line) = self.passed_second_try(rollout)
+            && self.notes.insert(line.clone())
+        {
+            lines.push(line);
+        }
         for (index, opening) in rollout.opened_stages.iter().enumerate().skip(self.opened_stages) {
             self.opened_stages = index + 1;
             self.waits.clear();
@@ -90,6 +95,19 @@ impl StepLog {
             self.halted_in = Some(rollout.state.clone());
         }
         lines
+    }
+
+    /// Returns the line for the second tries that have passed. A rollout moves on only once they are decided.
+    fn passed_second_try(&self, rollout: &Rollout) -> Option<String> {
+        let has_moved_on = rollout.opened_stages.len() > self.opened_stages
+            || matches!(rollout.state, RolloutState::Succeeded | RolloutState::PartlyReverted)
+                && self.halted_in.is_none();
+        // An agent whose loss has persisted gets the revision again without a trial.
+        let reverts = rollout.reverts.as_ref()?;
+        let passed =
+            self.reverts.offered_again.saturating_sub(reverts.first.persisted).saturating_sub(reverts.second.agents);
+        (has_moved_on && passed > 0)
+            .then(|| format!("the loss has not come back in the second try, for {}", agents(passed)))
     }
 
     /// Returns the lines for a rollout that has just been paused or withdrawn, or has ended.

@@ -283,6 +283,24 @@ fn a_watch_prints_each_step_once_and_no_change_of_a_count() {
 }
 
 #[test]
+fn a_watch_says_that_a_second_try_has_passed_when_the_rollout_moves_on() {
+    let first = RevertOutcomes { agents: 1, recovered: 1, ..RevertOutcomes::default() };
+    let reverts = Some(RolloutReverts { first, offered_again: 1, ..RolloutReverts::default() });
+    let mut rollout = Rollout { reverts, ..waiting_for(WaitKind::Reverts, 300) };
+    let mut log = StepLog::default();
+    log.new_lines(&rollout);
+    rollout.waits_for = None;
+    assert!(log.new_lines(&rollout).is_empty());
+
+    let opening = StageOpening { agents: 8, choice: StageChoice::Rest };
+    rollout.opened_stages.push(opening.clone());
+    let passed = "the loss has not come back in the second try, for 1 agent";
+    assert_eq!(log.new_lines(&rollout), [passed, "stage 2 opens for 8 agents: all that remain"]);
+    rollout.opened_stages.push(opening);
+    assert_eq!(log.new_lines(&rollout), ["stage 3 opens for 8 agents: all that remain"]);
+}
+
+#[test]
 fn a_watch_prints_the_steps_of_a_revert_also_if_it_has_missed_a_state() {
     let mut log = StepLog::default();
     log.new_lines(&waiting_for(WaitKind::Confirmations, 60));

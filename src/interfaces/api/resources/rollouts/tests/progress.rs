@@ -67,6 +67,7 @@ async fn a_rollout_names_its_stopped_teams_until_a_retry_offers_them_the_version
         assert_eq!(rollout["stopped_teams"], expected);
         assert_eq!(rollout["reason"], format!("the agents of team pay were rolled back ({reason})"));
     }
+    assert_eq!(app.get("/rollouts").await.ok(200)["items"][0]["state"], "partly_reverted");
     app.write(Method::POST, "/groups/prod/retry").send().await.ok(200);
     let again = &app.get("/rollouts").await.ok(200)["items"][0];
     assert_eq!((&again["plan"], &again["stopped_teams"]), (&json!("slow-start"), &Value::Null));
