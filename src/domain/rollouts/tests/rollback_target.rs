@@ -379,22 +379,27 @@ fn a_release_that_was_withdrawn_and_then_settled_is_a_rollback_target() {
 
 #[test]
 fn an_agent_that_has_missed_a_rollback_follows_the_others_although_a_newcomer_has_blocked_their_version() {
-    let mut world = prod(1, 2);
-    let newcomer = world.join(1, Kind::Supervisor, "env=dev").start;
-    world.settle(put("dev").selector("env=dev").version(3));
-    let absent = world.join(1, Kind::Supervisor, "env=prod,canary=yes").start;
-    world.run(5);
-    world.spoil_on([0], 2, Flaw::UnhealthyFrom(8));
-    world.edit(put("prod").version(2).start(canaries_first(120)));
-    world.run(5);
-    world.disconnect([absent], ReleaseReason::Goodbye);
-    world.finish();
+    for is_stopped_by_gate in [true, false] {
+        let mut world = prod(1, 2);
+        let newcomer = world.join(1, Kind::Supervisor, "env=dev").start;
+        world.settle(put("dev").selector("env=dev").version(3));
+        let absent = world.join(1, Kind::Supervisor, "env=prod,canary=yes").start;
+        world.run(5);
+        world.spoil_on([0], 2, Flaw::UnhealthyFrom(8));
+        world.edit(put("prod").version(2).start(canaries_first(120)));
+        world.run(5);
+        world.disconnect([absent], ReleaseReason::Goodbye);
+        if !is_stopped_by_gate {
+            world.edit(put("prod").version(1));
+        }
+        world.finish();
 
-    world.spoil_on([newcomer], 1, Flaw::Rejected);
-    world.apply([delete("dev"), put("prod").selector("*").version(1).into()]);
-    world.finish();
-    assert_eq!(world.fleet.blocked_revisions("prod").len(), 2);
-    world.connect([absent]);
-    world.run(5);
-    assert!(world.runners(1).contains(&absent));
+        world.spoil_on([newcomer], 1, Flaw::Rejected);
+        world.apply([delete("dev"), put("prod").selector("*").version(1).into()]);
+        world.finish();
+        assert_eq!(world.fleet.blocked_revisions("prod").len(), 1 + usize::from(is_stopped_by_gate));
+        world.connect([absent]);
+        world.run(5);
+        assert!(world.runners(1).contains(&absent));
+    }
 }

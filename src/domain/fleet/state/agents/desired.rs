@@ -336,7 +336,8 @@ impl Fleet {
     ///
     /// - An agent whose attempt has failed has nothing to lose by it.
     /// - An agent can only lose its temporary parts through an offer of the revision that it has.
-    /// - An agent that has missed the rollback of a blocked revision follows the other members to the settled one.
+    /// - An agent that has missed a rollback follows the other members to the settled revision, which only arriving
+    ///   agents can have blocked.
     pub(in crate::state) fn kept_spec(&self, agent: &AgentRecord) -> Option<&RevisionSpecRef> {
         let given_up = agent
             .attempt()
@@ -345,17 +346,24 @@ impl Fleet {
             self.revision_spec(given_up.map_or(agent.rollout_history.spec, |attempt| attempt.rollback_target)?)?;
         let has_failed = agent.attempt().is_some_and(|attempt| attempt.failure.is_some());
         let needs_offer = has_failed || given_up.is_none() && agent.rollout_history.overlay.is_some();
-        let spec = &spec.reference;
-        let is_refused = |group: &Arc<str>| {
-            let is_blocked = |id| self.blocked_revisions(group).iter().any(|blocked| blocked.spec.id == id);
-            let is_settled = || {
-                self.group(group).and_then(|group| group.settled.as_ref()).is_some_and(|settled| settled.id == spec.id)
-            };
-            is_blocked(spec.id) && !(given_up.is_some_and(|attempt| is_blocked(attempt.spec)) && is_settled())
-        };
-        // The blocks of its last group follow an agent that has none now.
-        let group = || self.group_of(agent).map(|group| &group.name).or(agent.rollout_history.group.as_ref());
-        (self.may_return_to(agent, spec) && (needs_offer || !group().is_some_and(is_refused))).then_some(spec)
+        let has_missed_rollback = || given_up.is_some_and(|attempt| self.was_rolled_back_to(attempt, &spec.reference));
+        Some(&spec.reference).filter(|spec| {
+            self.may_return_to(agent, spec)
+                && (needs_offer || !self.is_blocked_for(agent, spec) || has_missed_rollback())
+        })
+    }
+
+    /// Returns `true` if the group that made an attempt had settled this revision before, and still has.
+    fn was_rolled_back_to(&self, attempt: &Attempt, spec: &RevisionSpecRef) -> bool {
+        let is_spec = |other: &Option<RevisionSpecRef>| other.as_ref().is_some_and(|other| other.id == spec.id);
+        let rollout = self.rollout_of(attempt).filter(|rollout| is_spec(&rollout.from));
+        rollout.and_then(|rollout| self.group(&rollout.group)).is_some_and(|group| is_spec(&group.settled))
+    }
+
+    /// Returns `true` if a revision is blocked in the agent's group, or in its last group if it has none now.
+    fn is_blocked_for(&self, agent: &AgentRecord, spec: &RevisionSpecRef) -> bool {
+        let group = self.group_of(agent).map(|group| &group.name).or(agent.rollout_history.group.as_ref());
+        group.is_some_and(|group| self.blocked_revisions(group).iter().any(|blocked| blocked.spec.id == spec.id))
     }
 
     /// Returns `true` if the agent may keep a revision that its group does not give it, or may return to that revision.
