@@ -128,9 +128,9 @@ impl Departures {
         self.add_presence(fleet, rollout, agent, attempt, departed_at);
         let life = Life {
             arrived_at: agent.arrived_at(),
-            offered_at: attempt.map(|attempt| attempt.offered_at),
             ended_at: departed_at,
             said_goodbye: agent.has_left(),
+            has_new_revision: attempt.is_some(),
         };
         self.turnover.add(life, rollout.counted_since - PAST_MS);
         // The first revision of a group has no other control than its own agents.
@@ -306,11 +306,13 @@ impl DepartureComparison {
         // ones without any revision.
         let is_new_group = rollout.from.is_none() && control.exposure == 0 && departures.past_ms < PAST_MIN_MS;
         let since = departures_counted_since(rollout);
-        let usual_ends = departures.turnover.usual_ends_on_new_revision(since, now);
+        let all_from_new = departures.new.departures.discounted(places, min_agents);
+        let others = all_from_new.saturating_sub(departures.turnover.usual_ends_on_new_revision(since, now));
         Self {
             places,
             elapsed_ms: now.ms_since(since),
-            from_new: departures.new.departures.discounted(places, min_agents).saturating_sub(usual_ends),
+            // If permanent members leave too, their replacements may be among the short-lived ones.
+            from_new: if others < 2 { others } else { all_from_new },
             lost: departures.lost,
             from_control,
             control,

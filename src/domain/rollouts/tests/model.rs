@@ -371,6 +371,22 @@ proptest! {
     }
 }
 
+#[test]
+fn a_return_that_is_logged_after_the_next_offer_leaves_the_rollback_target_as_it_was() {
+    let agents = ["env=a", "env=a,canary=yes", "env=a", "env=a"].map(|labels| (Kind::Supervisor, labels)).into();
+    let actions = vec![
+        (Action::SetVariable("a", 1), 10),
+        (Action::Assign("a", 5), 0),
+        (Action::RollBackGroup("a", None), 0),
+        (Action::Split { from: "a", to: "b", version: 1 }, 0),
+        (Action::Relabel(3, "env=a,canary=yes"), 0),
+        (Action::Lag(1, 2), 0),
+        (Action::Start { group: "b", version: 1, plan: Plan::Scheduled, replaces: true }, 40),
+        (Action::Assign("b", 4), 5),
+    ];
+    play(&Case { agents, actions, last_plan: Plan::SlowStart, has_flow: false });
+}
+
 /// A mutant affects every test in the process, so `make nightly` runs this module alone.
 #[cfg(feature = "mutants")]
 mod mutants {

@@ -76,10 +76,9 @@ fn without_a_control_evictions_only_pause() {
 fn the_past_is_only_as_long_as_the_retention_of_the_members() {
     let mut world = fleet(Platform::Deployment, 20);
     world.run(2_700);
-    // Four pods are replaced each minute. The fleet has records only of the last ten minutes of that. They are always the
-    // youngest, so that the pods which end later are not compared as successors.
+    // Four pods are replaced each minute. The fleet has records only of the last ten minutes of that.
     for _ in 0..40 {
-        world.replace(world.alive()[19], true);
+        world.replace(world.alive()[0], true);
         world.run(15);
     }
     world.edit(put("prod").version(2).start(plan([percent(100, 300)])));
@@ -354,4 +353,23 @@ fn frequent_deployments_do_not_explain_evictions_that_the_control_lacks() {
     world.runners(2).into_iter().for_each(|index| world.replace(index, true));
     let (rollout, _) = outcome(&mut world);
     assert_eq!((rollout.gate, rollout.current_stage), (Some(Gate::Disconnected), 0));
+}
+
+#[test]
+fn the_replacements_of_evicted_hosts_do_not_hide_among_short_lived_pods() {
+    for (hosts, pods) in [(3, 2), (10, 3), (20, 20)] {
+        let mut world = hosts_and_pods(hosts, pods, true);
+        world.churn.platform = Platform::Deployment;
+        world.edit(put("prod").version(2));
+        while world.rollout("prod").state == RolloutState::Running && world.now < 2_000 {
+            for index in world.runners(2) {
+                let agent = &world.agents[index];
+                if agent.kind != Kind::Pod && agent.offers.last().is_some_and(|(at, _)| at + 20 == world.now) {
+                    world.replace(index, true);
+                }
+            }
+            world.tick();
+        }
+        assert_eq!(world.rollout("prod").gate, Some(Gate::Disconnected), "{hosts} hosts and {pods} pods");
+    }
 }

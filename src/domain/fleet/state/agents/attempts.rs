@@ -187,6 +187,11 @@ impl Fleet {
         if !was_sent {
             return None;
         }
+        // A return that the next offer has overtaken is no offer of the old rollout that once brought these files.
+        let has_given_up = agent.attempt().is_some_and(|attempt| self.is_given_up(agent, attempt));
+        if let Some(target) = self.kept_spec(&unanswered).filter(|target| has_given_up && matches_hash(target)) {
+            return Some((target.id, Basis::Kept));
+        }
         // The agent may have left the group that made the offer, and that group may have been deleted.
         let groups = [desired.group.as_ref().map(|group| &group.name), before.rollout_history.group.as_ref()];
         let recent = || {
