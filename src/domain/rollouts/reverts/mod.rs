@@ -12,9 +12,10 @@
 
 mod planner;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_fleet::records::{AgentRecord, Revert, RevertOutcome, Rollout};
+use ampora_fleet::records::{AgentRecord, Gate, Revert, RevertOutcome, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Loss, agreeing_agents_min};
 use ampora_ids::InstanceUid;
@@ -27,6 +28,8 @@ use crate::data_gate::PATIENCE_MS;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reverts {
     agents: Vec<RevertedAgent>,
+    /// The members on which the revision has failed for another reason than lost data. They have gone back already.
+    failed: BTreeSet<InstanceUid>,
 }
 
 #[derive(Clone, Debug)]
@@ -104,6 +107,11 @@ impl RevertedAgent {
 impl Reverts {
     /// Considers a member of the group.
     pub(crate) fn add(&mut self, fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord, now: FleetTime) {
+        let failure =
+            agent.attempt().filter(|attempt| rollout.has_made(attempt)).and_then(|attempt| attempt.failure.as_ref());
+        if failure.is_some_and(|failure| failure.gate != Gate::Data) {
+            self.failed.insert(agent.uid);
+        }
         let Some(revert) = rollout.revert_of(agent) else {
             return;
         };

@@ -71,11 +71,14 @@ impl<'a> RevertPlanner<'a> {
         self.agents().find(|agent| agent.uid == uid).map(|agent| &*agent.revert)
     }
 
-    /// Iterates over the agents that lose data and can be reverted. The reading may be older than their revert.
+    /// Iterates over the agents that lose data and can be reverted. The reading may be older than their revert or
+    /// their failure.
     fn losing(self) -> impl Iterator<Item = &'a Revertible> {
         let losing = self.reading.into_iter().flat_map(|reading| &reading.revertible);
         losing.filter(move |losing| {
-            self.revert_of(losing.agent.uid).is_none_or(|revert| revert.offered_at < losing.agent.offered_at)
+            let LosingAgent { uid, offered_at, .. } = losing.agent;
+            self.revert_of(uid).is_none_or(|revert| revert.offered_at < offered_at)
+                && !self.reverts.failed.contains(&uid)
         })
     }
 

@@ -387,6 +387,28 @@ fn a_return_that_is_logged_after_the_next_offer_leaves_the_rollback_target_as_it
     play(&Case { agents, actions, last_plan: Plan::SlowStart, has_flow: false });
 }
 
+#[test]
+fn an_agent_that_fails_just_before_its_revert_is_not_reverted() {
+    let mut agents =
+        vec![(Kind::Supervisor, "env=a"), (Kind::Supervisor, "env=a,canary=yes"), (Kind::Supervisor, "env=a")];
+    agents.extend([Kind::Pod, Kind::WithoutHealth].map(|kind| (kind, "env=a,canary=yes")));
+    let declare = |group, selector, priority, version, plan| Declaration { group, selector, priority, version, plan };
+    let first = vec![
+        declare("a", "env=a", 2, 4, Plan::AllAtOnce),
+        declare("c", "env=a", 1, 4, Plan::Scheduled),
+        declare("b", "env=b", 0, 4, Plan::Scheduled),
+    ];
+    let second =
+        vec![declare("a", "canary=yes", 1, 2, Plan::Canaries), declare("b", "env=a,canary=yes", 1, 4, Plan::Approval)];
+    let actions = vec![
+        (Action::LocalOutage(1, Some(Outage::Rejecting)), 10),
+        (Action::Apply { groups: first, prunes: false }, 0),
+        (Action::Apply { groups: second, prunes: false }, 40),
+        (Action::Assign("a", 5), 70),
+    ];
+    play(&Case { agents, actions, last_plan: Plan::AllAtOnce, has_flow: true });
+}
+
 /// A mutant affects every test in the process, so `make nightly` runs this module alone.
 #[cfg(feature = "mutants")]
 mod mutants {
