@@ -23,7 +23,7 @@ pub(super) fn of_request<B>(request: &Request<B>, is_tls: bool) -> Option<Arc<st
     // A proxy that does not name the scheme may have ended TLS. A wrong guess must not send credentials unencrypted.
     let may_be_tls = is_tls || is_proxied(request.headers());
     let scheme = header("x-forwarded-proto").or_else(|| scheme_in(header("forwarded")?));
-    let is_tls = scheme.map_or(may_be_tls, |scheme| matches!(scheme, "https" | "wss"));
+    let is_tls = scheme.map_or(may_be_tls, |scheme| !matches!(scheme, "http" | "ws"));
     let host = header("x-forwarded-host").or_else(|| header("host"));
     let host = host.or_else(|| request.uri().authority().map(Authority::as_str))?;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
