@@ -189,7 +189,7 @@ async fn an_agent_that_has_gone_during_a_rollout_is_forgotten_only_after_it() {
     let app = TestApp::new();
     let [_, earlier, evicted] = [1, 2, 3].map(|number| app.add_agent(number, &[("env", "prod")]));
     app.release(earlier, ReleaseReason::Goodbye);
-    app.advance_wall_time(1_000);
+    app.advance_fleet_time(1_000);
     create_prod_group(&app).await;
     app.release(evicted, ReleaseReason::Goodbye);
     assert_eq!(forget(&app, earlier, "a").await.status, 204);

@@ -92,6 +92,7 @@ fn a_wall_clock_that_jumps_makes_no_agent_older_or_newer() {
     add(&mut log, 1);
     log.add_version("edge", 1);
     log.put(create("g", "*", 1)).unwrap();
+    log.fleet_time += 1_000;
     add(&mut log, 2);
     let gets_it = |n| {
         let first_seen = log.newest().started_at.offset_by(if n == 1 { 60_000 } else { -60_000 });
