@@ -57,8 +57,10 @@ fn a_file_reaches_every_node_and_survives_the_loss_of_a_copy() {
     cluster.start(4, &[&cluster[1].join_setting(1)]);
     cluster[1].until(PATH, "all nodes have the file", |it| it["files"][0]["nodes"] == json!([1, 2, 3, 4]));
 
+    // The host connects first. An offer is made once, and `poll` would miss one in the reply to a repeated full state.
+    let mut agent = host(&cluster[1]);
     give_to_hosts(&cluster[1]);
-    let file = offered_file(&mut host(&cluster[1]));
+    let file = offered_file(&mut agent);
     let dir = tempfile::tempdir().unwrap();
     let proxies = [proxy::cluster::nginx(&cluster, dir.path()), proxy::cluster::haproxy(&cluster, dir.path())];
     for address in proxies.iter().map(|(_, address)| *address).chain([cluster[4].opamp_addr]) {
