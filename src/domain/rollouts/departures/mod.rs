@@ -340,12 +340,26 @@ impl DepartureComparison {
             return Answer::Same;
         }
 
+        if against_control == Answer::Worse && are_lost_as_usual && self.has_stage_taken_usual_departures(departures) {
+            return Answer::Unproven;
+        }
+
         // A few departures from the control cannot explain far more than the group has ever had.
         let is_above_control = compare(Sign::Fault, rate, self.control) != Answer::Same;
         if against_control == Answer::Same && against_past == Answer::Worse && is_above_control {
             return Answer::Unproven;
         }
         against_control
+    }
+
+    /// Returns `true` if the group has at most one and a half times its usual departures, while the control has less
+    /// than a third of its usual ones. A stage may have the pods that an autoscaler removes first.
+    fn has_stage_taken_usual_departures(self, departures: u32) -> bool {
+        let usual_per_agent = f64::from(self.past.signs) * self.elapsed_ms as f64 / self.past.exposure.max(1) as f64;
+        let usual_in_control = usual_per_agent * self.control.exposure as f64;
+        let usual_in_group = usual_in_control + usual_per_agent * f64::from(self.places);
+        f64::from(self.from_control) * 3.0 < usual_in_control
+            && f64::from(departures + self.from_control) <= usual_in_group * 1.5
     }
 
     fn compare_with_past(self, signs: u32, past: Rate) -> Answer {
