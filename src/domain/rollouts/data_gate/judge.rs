@@ -16,7 +16,7 @@ use ampora_time::{FleetTime, WallTime};
 use super::{DataReading, DataSample, Doubt, Memory, PATIENCE_AFTER_REVERT_MS, PATIENCE_MS, Revertible, STAGE_WAIT_MS};
 use crate::kinds::Survey;
 
-/// The fewest agents that must have ended before their second export, until the next ones are expected to do so too.
+/// Once this many agents have ended before their second export, new agents are expected to do so too.
 const SHORT_LIVES_MIN: u32 = 2;
 
 /// The answers of the owners of the agents about a [`DataSample`].

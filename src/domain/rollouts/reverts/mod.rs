@@ -41,7 +41,7 @@ struct RevertedAgent {
     runs_old_revision: bool,
 }
 
-/// What a reverted agent waits for.
+/// The state of a reverted agent, which says what the agent waits for.
 ///
 /// ```text
 /// AwaitsOutcome ─┬─ the loss persists ───▶ AwaitsEndOfLoss ── offered again ─▶ Finished

@@ -187,7 +187,8 @@ impl Fleet {
         if !was_sent {
             return None;
         }
-        // A return that the next offer has overtaken is no offer of the old rollout that once brought these files.
+        // The offer may have sent the agent back to its rollback target, and reach the log only after the desired revision
+        // has changed again. It must not be taken for an offer of the old rollout that once brought these files.
         let has_given_up = agent.attempt().is_some_and(|attempt| self.is_given_up(agent, attempt));
         if let Some(target) = self.kept_spec(&unanswered).filter(|target| has_given_up && matches_hash(target)) {
             return Some((target.id, Basis::Kept));
