@@ -152,7 +152,7 @@ impl Process {
                 Some(Outage::Rejecting) => (0, route.queue),
                 Some(Outage::Unreachable) => (0, if self.unreachable_seconds > RETRY_SECONDS { items } else { 0 }),
                 Some(Outage::Throttling { percent }) => {
-                    let sent = items * percent / 100;
+                    let sent = (items * percent / 100).min(route.queue);
                     (sent, (route.queue - sent).saturating_sub(u64::from(QUEUE_CAPACITY) * ITEMS_PER_REQUEST))
                 }
                 Some(Outage::Overflowing { items_max }) => {

@@ -8,7 +8,7 @@ use crate::{
     export::Kind,
     hour::MINUTE_MS,
     loss::{Cause, Loss, SUFFERING_PERCENT},
-    process::{Component, Process},
+    process::{Component, IntervalCounts, Process},
     signal::{Counts, Signal},
 };
 
@@ -132,12 +132,29 @@ impl Evidence {
             let proven = u64::from(self.process.proven_per_minute[loss.signal]);
             let has_kept_up = proven > 0 && proven * 4 >= self.per_minute(loss.signal).offered() * 3;
             let mut steps = exporter.steps[..self.process.intervals()].iter();
-            has_kept_up || steps.any(|step| step.passed == 0 && (step.dropped > 0 || step.queue > 0))
+            has_kept_up || steps.any(is_stalled)
         })
     }
 
+    /// Returns `true` if the latest export shows the end of a loss that the whole minutes before it still show.
+    pub(super) fn has_ended(&self, loss: &Loss) -> bool {
+        self.has_source_returned(loss) || self.has_exporter_resumed(loss)
+    }
+
+    /// Returns `true` if an exporter that sent nothing for a whole minute delivers again. Its queue may take long to drain,
+    /// and a restart would discard it.
+    fn has_exporter_resumed(&self, loss: &Loss) -> bool {
+        let (Some(exporter), Some(minutes)) = (self.losing_exporter(loss), &self.minutes) else {
+            return false;
+        };
+        let by_minute = minutes.process.find(Kind::Exporter, loss.signal, &exporter.id);
+        let latest = exporter.steps[0];
+        let delivers = exporter.has_delivered() && latest.passed > 0 && latest.dropped == 0;
+        delivers && by_minute.is_some_and(|earlier| earlier.steps[..minutes.process.intervals()].iter().any(is_stalled))
+    }
+
     /// Returns `true` if a receiver that was dry got at least half of its past items before the latest export.
-    pub(super) fn has_source_returned(&self, loss: &Loss) -> bool {
+    fn has_source_returned(&self, loss: &Loss) -> bool {
         let has_returned = || {
             let id = loss.component.as_ref()?;
             let past = self.past.as_ref()?;
@@ -196,6 +213,11 @@ impl Evidence {
     pub(super) fn is_awaited(&self) -> bool {
         self.age_ms.is_none() && self.taken_over_ms.is_some_and(|ms| ms < overdue_ms(self.interval_ms))
     }
+}
+
+/// Returns `true` if an exporter had items to send in an interval, and sent none.
+fn is_stalled(step: &IntervalCounts) -> bool {
+    step.passed == 0 && (step.dropped > 0 || step.queue > 0)
 }
 
 /// Returns the least time from the start of a loss that two intervals show to the end of the later one. The loss may have

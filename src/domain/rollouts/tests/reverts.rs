@@ -189,3 +189,32 @@ fn a_second_change_in_a_later_stage_begins_with_only_a_few_of_the_earlier_agents
     assert_eq!(world.running(3), 3);
     assert!(world.runners(3).iter().all(|index| earlier.contains(index)));
 }
+
+#[test]
+fn a_canary_is_not_reverted_while_its_queue_drains_after_an_outage() {
+    let (origin, canary) = with_canary(12);
+    for outage_seconds in (130..250).step_by(20) {
+        let mut world = origin.clone();
+        // The exporter delivers, but not for a whole interval.
+        world.run(4);
+        world.collector(canary).outage = Some(Outage::Unreachable);
+        world.run(outage_seconds);
+        world.collector(canary).outage = Some(Outage::Throttling { percent: 200 });
+        world.finish();
+        assert_eq!((status(&world), versions(&world, canary)), (SUCCEEDED, vec![2]), "{outage_seconds} s");
+    }
+}
+
+#[test]
+fn a_second_try_does_not_pass_while_the_owners_are_silent() {
+    let mut world = misdirected(12);
+    let is_second_try = |world: &World| (0..12).any(|index| versions(world, index) == [2, 1, 2]);
+    world.run_until(200, "the second try begins", is_second_try);
+    world.traffic.are_owners_silent = true;
+    let offers = world.offers();
+    world.run(200);
+    assert_eq!((world.offers(), world.rollout("prod").progress.obstacle), (offers, Some(Obstacle::Reverted)));
+    world.traffic.are_owners_silent = false;
+    world.finish();
+    assert_eq!((status(&world), world.running(1)), (ROLLED_BACK, 12));
+}
