@@ -90,7 +90,11 @@ impl Collector {
 }
 
 fn switch_on(node: &Node) {
-    node.create_version("edge", CONFIGURATION);
+    switch_on_with(node, CONFIGURATION);
+}
+
+fn switch_on_with(node: &Node, configuration: &str) {
+    node.create_version("edge", configuration);
     let group = PutGroup { flow: Some(Switch::On), ..requests::assigning_at_once("edge", "conf=edge") };
     node.call(&requests::put_group("edge", &group));
 }
@@ -98,6 +102,16 @@ fn switch_on(node: &Node) {
 fn flow_until(node: &Node, filter: Option<&str>, condition: impl FnMut(&FleetFlow) -> bool) -> FleetFlow {
     let query = FlowQuery { filter: filter.map(str::to_owned), ..FlowQuery::default() };
     node.call_until(&SHOW_FLOW.call().query(&query), "the flow", condition)
+}
+
+#[test]
+fn a_destination_is_named_with_the_labels_of_its_agent() {
+    let node = AMPORA.start(&[]);
+    switch_on_with(&node, &CONFIGURATION.replace("backend", "${ampora:label.conf}"));
+    let stuck = Collector::connected(&node);
+    stuck.export_until(&node, "exporter-down-1", FlowState::Flowing);
+    let flow = stuck.export_until(&node, "exporter-down-2", FlowState::Losing);
+    assert_eq!(flow.exporters[0].destination.as_deref(), Some("edge.example.com:443"));
 }
 
 #[test]

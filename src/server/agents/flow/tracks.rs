@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ampora_api_types::flow::NotReportingCause;
 use ampora_base::observability::exports::{ExportOutcome, count_exports};
 use ampora_base::observability::names;
-use ampora_collector::destinations::Outlets;
+use ampora_collector::destinations::{Outlets, with_labels};
 use ampora_collector::own_metrics::Obstacle;
 use ampora_fleet::records::{AgentRecord, Offer, SessionRecord};
 use ampora_fleet::state::Fleet;
@@ -169,7 +169,13 @@ impl Watched {
 
     /// Records a sample, and returns the items since the previous one. `current` describes the sample's process, if
     /// that is new.
-    fn record(&mut self, mut sample: Export, current: Process, now: WallTime) -> Option<PerSignal<Counts>> {
+    fn record(
+        &mut self,
+        agent: &AgentRecord,
+        mut sample: Export,
+        current: Process,
+        now: WallTime,
+    ) -> Option<PerSignal<Counts>> {
         // The last export of a process arrives when the agent already has its next configuration.
         self.process.take_if(|process| process.start != current.start);
         if let Some(process) = self.process.as_mut().filter(|process| *process.outlets == Outlets::default()) {
@@ -180,7 +186,8 @@ impl Watched {
         sample.readings.retain(|reading| !outlets.generated.matches(&reading.id));
         for reading in &mut sample.readings {
             if reading.kind == Kind::Exporter && reading.destination.is_none() {
-                reading.destination = outlets.destination(&reading.id, reading.signal.name()).cloned();
+                let address = outlets.destination(&reading.id, reading.signal.name());
+                reading.destination = address.and_then(|address| address_for(agent, address));
             } else if let Some(id) = &wiring.tail_sampler
                 && *reading.id == *TAIL_SAMPLER
             {
@@ -284,6 +291,14 @@ fn is_asked(fleet: &Fleet, uid: InstanceUid) -> bool {
     fleet.agent_record(uid).is_some_and(|record| record.sent_telemetry())
 }
 
+/// Returns an address from an agent's files, with the agent's labels in place of the references to them.
+fn address_for(agent: &AgentRecord, address: &Arc<str>) -> Option<Arc<str>> {
+    if !address.contains('$') {
+        return Some(Arc::clone(address));
+    }
+    with_labels(address, |key| agent.label(key).flatten()).map(Arc::from)
+}
+
 fn owned_record<'a>(node: &LocalNode, fleet: &'a Fleet, uid: InstanceUid) -> Option<&'a Arc<AgentRecord>> {
     let is_own = |session: SessionRecord| session.node == node.id;
     fleet.agent_record(uid).filter(|record| fleet.valid_session(record).is_some_and(is_own))
@@ -315,7 +330,7 @@ pub(super) async fn record(flow: &Flow, samples: Vec<(InstanceUid, Export)>) {
         let counts = flow.tracks.update(uid, now, |watched| {
             watched.group.clone_from(&group);
             watched.update_proven(&fleet, record);
-            let counts = watched.record(sample, process, now);
+            let counts = watched.record(record, sample, process, now);
             watched.update_suspicion(&fleet, uid, attempt, now);
             counts
         });
