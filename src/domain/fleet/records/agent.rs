@@ -282,7 +282,7 @@ pub struct ConfigState {
     pub reported_hash: Option<Box<[u8]>>,
     /// The status reported for that hash.
     pub status: ConfigStatus,
-    /// The hash of the last configuration that failed on this agent. It is not offered again, even if it is desired.
+    /// The hash of the last configuration that failed on this agent; see [`Self::refused_hash`].
     pub failed_hash: Option<ConfigHash>,
     /// The error text of that failure, at most 512 bytes. It is kept when the agent reports a rollback.
     pub error: Arc<str>,
@@ -307,6 +307,12 @@ impl ConfigState {
         self.error = Arc::default();
         self.error_class = ErrorClass::default();
         self.is_failure_retracted = false;
+    }
+
+    /// Returns the hash that a new session must not offer. As within one session, that ends with an offer of other files,
+    /// so that an agent which was away during a rollback returns like the connected ones.
+    pub fn refused_hash(&self) -> Option<ConfigHash> {
+        self.failed_hash.filter(|failed| self.sent_hash.is_none_or(|sent| sent == *failed))
     }
 
     /// Returns the reported hash, if it has the length of this server's hashes.

@@ -346,7 +346,7 @@ impl Agent {
             fence,
             is_outdated: true,
             is_stale: false,
-            failed: record.config.failed_hash,
+            failed: record.config.refused_hash(),
             offered: record.config.sent_hash.filter(|_| self.kind == Kind::WithoutStatus),
             reported: None,
             reports: VecDeque::new(),

@@ -409,6 +409,40 @@ fn an_agent_that_fails_just_before_its_revert_is_not_reverted() {
     play(&Case { agents, actions, last_plan: Plan::AllAtOnce, has_flow: true });
 }
 
+#[test]
+fn an_agent_without_status_returns_to_the_settled_revision_although_that_offer_was_logged_late() {
+    let declare = |group, selector, version| Action::Apply {
+        groups: vec![Declaration { group, selector, priority: 0, version, plan: Plan::SlowStart }],
+        prunes: true,
+    };
+    let agents = ["env=b,canary=yes", "env=a", "env=a"].map(|labels| (Kind::Supervisor, labels)).into();
+    let first = Declaration { group: "a", selector: "env=b", priority: 0, version: 4, plan: Plan::Percentages };
+    let actions = vec![
+        (Action::Apply { groups: vec![first], prunes: false }, 3),
+        (Action::Start { group: "a", version: 1, plan: Plan::SlowStart, replaces: false }, 1),
+        (Action::Join(Kind::WithoutStatus, "env=b"), 0),
+        (Action::Lag(3, 3), 0),
+        (declare("a", "*", 6), 1),
+        (declare("b", "env=a,canary=yes", 1), 1),
+    ];
+    play(&Case { agents, actions, last_plan: Plan::SlowStart, has_flow: false });
+}
+
+#[test]
+fn an_agent_that_has_missed_a_rollback_returns_even_if_it_has_only_failed_with_the_old_revision() {
+    use Kind::{Supervisor, WithoutStatus};
+    let agents = [WithoutStatus, Supervisor, Supervisor, WithoutStatus].map(|kind| (kind, "env=a")).into();
+    let actions = vec![
+        (Action::RollBackGroup("a", Some(4)), 80),
+        (Action::Start { group: "a", version: 1, plan: Plan::Percentages, replaces: false }, 0),
+        (Action::SetVariable("a", 2), 0),
+        (Action::Assign("a", 7), 2),
+        (Action::Leave(1, ReleaseReason::Goodbye), 0),
+        (Action::RollBackGroup("a", None), 1),
+    ];
+    play(&Case { agents, actions, last_plan: Plan::SlowStart, has_flow: true });
+}
+
 /// A mutant affects every test in the process, so `make nightly` runs this module alone.
 #[cfg(feature = "mutants")]
 mod mutants {

@@ -172,7 +172,7 @@ fn stored_state(record: &AgentRecord) -> StoredState {
             ConfigStatus::Applying => wire::RemoteConfigStatuses::Applying,
             ConfigStatus::Failed => wire::RemoteConfigStatuses::Failed,
         },
-        failed_hash: config.failed_hash.map(|hash| hash.0),
+        failed_hash: config.refused_hash().map(|hash| hash.0),
         sent_hash: config.sent_hash.map(|hash| hash.0),
         sent_telemetry: (record.rollout_history.telemetry.as_ref())
             .map(|offer| OwnTelemetry { credential_tag: offer.credential_tag, has_logs: offer.has_logs }),

@@ -240,8 +240,10 @@ impl Fleet {
         let from = rollout.and_then(|id| self.rollout(id)?.from.as_ref());
         // Such a revision may also have been withdrawn from the agent earlier, and have settled since.
         let has_not_failed = attempt.is_some_and(|attempt| attempt.failure.is_none());
+        // An agent that reports no status seems to run the new offer already.
+        let until_offer = if agent.reports_status() { &*agent } else { before };
         let skipped = from.filter(|from| {
-            agent.rollout_history.spec.is_some_and(|id| id != from.id || has_not_failed) && agent.runs(from)
+            agent.rollout_history.spec.is_some_and(|id| id != from.id || has_not_failed) && until_offer.runs(from)
         });
         let rollback_target = skipped.filter(|from| from.id != spec).map(|from| from.id);
         let rollback_target = rollback_target
