@@ -25,6 +25,7 @@ pub struct UncoveredAgent {
     pub uid: InstanceUid,
     /// Whether the agent is connected, and nothing keeps the revision from it.
     pub is_connected: bool,
+    /// Whether it is healthy, or only restarts because a replaced rollout has sent it back.
     pub(crate) is_healthy: bool,
     /// Whether it is a guest of the group; see [`crate::census`].
     pub(crate) is_guest: bool,

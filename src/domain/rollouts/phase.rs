@@ -1,7 +1,7 @@
 //! Derives the state of a rollout that is displayed to operators, and the times at which it changes.
 
 use ampora_api_types::rollouts::RolloutState as Phase;
-use ampora_fleet::records::{Rollout, RolloutCounts, RolloutRules, RolloutState, StageState};
+use ampora_fleet::records::{Rollout, RolloutCounts, RolloutState, StageState};
 use ampora_time::FleetTime;
 
 /// The shortest soak time, which is also that of every stage of slow start. It leaves time to notice agents that fail
@@ -50,11 +50,6 @@ fn running_state(rollout: &Rollout) -> Phase {
 fn have_all_answered(counts: RolloutCounts) -> bool {
     let answered = [counts.confirmed, counts.failed, counts.unhealthy, counts.silent].map(u64::from);
     counts.confirmed > 0 && answered.iter().sum::<u64>() >= u64::from(counts.agents)
-}
-
-/// Returns the fleet time until which a rollout usually waits for late failures, once its revision has settled.
-pub fn late_failures_until(rollout: &Rollout, rules: RolloutRules) -> Option<FleetTime> {
-    Some(rollout.settled_at? + rules.confirm_timeout_ms)
 }
 
 /// Returns the fleet time at which the soak time of the current stage ends, if its clock is running.

@@ -177,6 +177,11 @@ impl Rollout {
         self.teams_left_out().any(|team| team.is_returned)
     }
 
+    /// Returns the fleet time until which the rollout usually waits for late failures, once its revision has settled.
+    pub fn late_failures_until(&self, rules: RolloutRules) -> Option<FleetTime> {
+        Some(self.settled_at? + rules.confirm_timeout_ms)
+    }
+
     /// Returns the record that withholds a revision from a team, if there is one.
     pub fn stop_of(&self, team: Option<&Arc<str>>, spec: RevisionSpecId) -> Option<&StoppedTeam> {
         self.stopped_teams.iter().find(|stop| stop.spec == spec && stop.team.as_ref() == team)

@@ -32,7 +32,7 @@ impl DataCensus {
 
     pub(super) fn add(&mut self, fleet: &Fleet, rollout: &Rollout, member: Member<'_>, now: FleetTime) {
         self.present += u32::from(!AgentStatus::GONE.contains(&member.status));
-        self.reverts.add(fleet, rollout, member.agent, now);
+        self.reverts.add(fleet, rollout, member, now);
         if let Some(sample) = &mut self.sample {
             sample.add(fleet, member);
         }

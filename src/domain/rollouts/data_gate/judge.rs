@@ -17,7 +17,7 @@ use super::{DataReading, DataSample, Doubt, Memory, PATIENCE_AFTER_REVERT_MS, PA
 use crate::kinds::Survey;
 
 /// Once this many agents have ended before their second export, new agents are expected to do so too.
-const SHORT_LIVES_MIN: u32 = 2;
+const EARLY_ENDS_MIN: u32 = 2;
 
 /// The answers of the owners of the agents about a [`DataSample`].
 #[derive(Clone, Debug, Default)]
@@ -136,14 +136,14 @@ impl DataSample {
 
     /// Returns `true` if a stage no longer waits for a verdict.
     fn is_patience_over(&self, verdicts: &[AgentVerdict], waited_ms: u64, now: FleetTime) -> bool {
-        let patience_ms = if self.awaits_only_short_lived_agents(verdicts, now) { STAGE_WAIT_MS } else { PATIENCE_MS };
+        let patience_ms = if self.will_awaited_agents_end_early(verdicts, now) { STAGE_WAIT_MS } else { PATIENCE_MS };
         waited_ms >= patience_ms && self.last_revert_at.is_none_or(|at| now >= at + PATIENCE_AFTER_REVERT_MS)
     }
 
     /// Returns `true` if agents keep ending before their second export, and all that lack a verdict are as young.
-    fn awaits_only_short_lived_agents(&self, verdicts: &[AgentVerdict], now: FleetTime) -> bool {
+    fn will_awaited_agents_end_early(&self, verdicts: &[AgentVerdict], now: FleetTime) -> bool {
         let mut waiting = self.offered().zip(verdicts).filter(|(_, verdict)| **verdict == AgentVerdict::Waiting);
-        self.short_lives >= SHORT_LIVES_MIN && waiting.all(|(agent, _)| now < agent.arrived_at + STAGE_WAIT_MS)
+        self.early_ends >= EARLY_ENDS_MIN && waiting.all(|(agent, _)| now < agent.arrived_at + STAGE_WAIT_MS)
     }
 
     /// Replaces a verdict that the metrics alone get wrong, or leave open for too long.

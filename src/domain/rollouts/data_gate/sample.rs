@@ -44,7 +44,7 @@ pub struct DataSample {
     /// Whether an agent that the rollout has reached works, even if it cannot be in the sample.
     has_working_agent: bool,
     /// The number of agents that got the revision, and ended too soon after their arrival to export their metrics twice.
-    pub(super) short_lives: u32,
+    pub(super) early_ends: u32,
     /// The fleet time of the latest offer to an agent that was known before the rollout.
     pub(crate) last_offer_at: Option<FleetTime>,
     pub(crate) last_revert_at: Option<FleetTime>,
@@ -131,7 +131,7 @@ impl DataSample {
             reverted: Shortlist::new(),
             surveyed: Vec::new(),
             has_working_agent: false,
-            short_lives: 0,
+            early_ends: 0,
             last_offer_at: None,
             last_revert_at: None,
             unrelated_drops: Vec::new(),
@@ -180,7 +180,7 @@ impl DataSample {
             return;
         }
         let has_ended_early = agent.released().is_some_and(|end| end.at < agent.arrived_at() + STAGE_WAIT_MS);
-        self.short_lives += u32::from(attempt.is_some() && AgentStatus::GONE.contains(&status) && has_ended_early);
+        self.early_ends += u32::from(attempt.is_some() && AgentStatus::GONE.contains(&status) && has_ended_early);
         // Stages take agents by the high bits of their placement, and the sample should span all stages.
         let hash = placement(agent.uid, rollout.to.hash).reverse_bits();
         let revert = rollout.revert_of(agent);

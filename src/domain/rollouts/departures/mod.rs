@@ -20,6 +20,9 @@ const PAST_MS: u64 = 3_600_000;
 /// The shortest past with which the first revision of a group is compared.
 const PAST_MIN_MS: u64 = 300_000;
 
+/// Once this many other members have left the new revision, the ends of short-lived members count too.
+const OTHER_DEPARTURES_MIN: u32 = 2;
+
 /// The fewest offers after which a stage stops replacing agents that keep leaving.
 const OFFERS_MIN: u32 = 5;
 
@@ -312,7 +315,7 @@ impl DepartureComparison {
             places,
             elapsed_ms: now.ms_since(since),
             // If permanent members leave too, their replacements may be among the short-lived ones.
-            from_new: if others < 2 { others } else { all_from_new },
+            from_new: if others < OTHER_DEPARTURES_MIN { others } else { all_from_new },
             lost: departures.lost,
             from_control,
             control,

@@ -34,7 +34,6 @@ use crate::data_gate::DataGate;
 use crate::departures::DepartureVerdict;
 use crate::gates::{GateCounts, Problems};
 use crate::health::HealthVerdict;
-use crate::phase::late_failures_until;
 use crate::reverts::RevertPlanner;
 use crate::schedule::Schedule;
 use crate::status::AgentStatus::{Failed, Pending, Suspect, Unhealthy, Unsent, Works};
@@ -255,7 +254,7 @@ impl<'a> Planner<'a> {
     /// Returns the next step of the plan.
     fn advance(&self) -> Next {
         let rollout = self.rollout;
-        if let Some(until) = late_failures_until(rollout, self.rules) {
+        if let Some(until) = rollout.late_failures_until(self.rules) {
             if rollout.state == RolloutState::Paused { Next::Idle } else { self.finish_settled(until) }
         } else if !rollout.is_between_stages() {
             self.run_stage()

@@ -19,7 +19,7 @@ use ampora_time::{FleetTime, WallTime};
 
 use super::{Next, Now, Planner};
 use crate::data_gate::PATIENCE_MS;
-use crate::phase::{late_failures_until, soaks_until};
+use crate::phase::soaks_until;
 use crate::status::AgentStatus::Absent;
 
 /// How long a team may keep the others waiting after a stage or the rollout could have ended. It is longer than the
@@ -238,7 +238,8 @@ impl<'a> TeamPlanners<'a> {
     /// Returns the fleet time at which the stage, or the rollout of a settled revision, could end if all teams were ready.
     fn could_end_at(&self) -> Option<FleetTime> {
         let rollout = self.whole.rollout;
-        late_failures_until(rollout, self.whole.rules)
+        rollout
+            .late_failures_until(self.whole.rules)
             .or_else(|| soaks_until(rollout))
             .map(|at| at.max(self.waiting_since))
     }

@@ -15,14 +15,14 @@ mod planner;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_fleet::records::{AgentRecord, Gate, Revert, RevertOutcome, Rollout};
+use ampora_fleet::records::{Gate, Revert, RevertOutcome, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_flow::{Loss, agreeing_agents_min};
 use ampora_ids::InstanceUid;
 use ampora_time::FleetTime;
 
 pub(crate) use self::planner::RevertPlanner;
-use crate::data_gate::PATIENCE_MS;
+use crate::data_gate::{Member, PATIENCE_MS};
 
 /// The members of a group that a rollout has reverted.
 #[derive(Clone, Debug, Default)]
@@ -106,10 +106,11 @@ impl RevertedAgent {
 
 impl Reverts {
     /// Considers a member of the group.
-    pub(crate) fn add(&mut self, fleet: &Fleet, rollout: &Rollout, agent: &AgentRecord, now: FleetTime) {
-        let failure =
-            agent.attempt().filter(|attempt| rollout.has_made(attempt)).and_then(|attempt| attempt.failure.as_ref());
-        if failure.is_some_and(|failure| failure.gate != Gate::Data) {
+    pub(crate) fn add(&mut self, fleet: &Fleet, rollout: &Rollout, member: Member<'_>, now: FleetTime) {
+        let Member { agent, attempt, .. } = member;
+        let failure = attempt.and_then(|attempt| attempt.failure.as_ref());
+        // Only a revision with flow has readings, which may still name such an agent.
+        if rollout.to.flow && failure.is_some_and(|failure| failure.gate != Gate::Data) {
             self.failed.insert(agent.uid);
         }
         let Some(revert) = rollout.revert_of(agent) else {

@@ -184,7 +184,7 @@ impl Fleet {
 
     /// Returns `true` if the revision has settled, and all agents have confirmed it or have had their time to do so.
     fn is_effectively_complete(&self, cx: &Context<'_>, open: &Rollout) -> bool {
-        let watched_until = open.settled_at.map(|at| at + self.rollout_rules().confirm_timeout_ms);
+        let watched_until = open.late_failures_until(self.rollout_rules());
         watched_until.is_some_and(|until| is_confirmed_by_all(open) || cx.fleet_time > until)
     }
 

@@ -207,8 +207,7 @@ fn explain_state(fleet: &Fleet, record: &Rollout, now: Now) -> (String, Option<W
         (Some(_), Some(until)) if record.settled_at.is_none() => ("the change window is closed", Some(until)),
         (None, Some(until)) => ("", Some(until)),
         _ => {
-            let until =
-                phase::late_failures_until(record, fleet.rollout_rules()).or_else(|| phase::soaks_until(record));
+            let until = record.late_failures_until(fleet.rollout_rules()).or_else(|| phase::soaks_until(record));
             let untried = if record.progress.is_untried { UNTRIED } else { "" };
             let reason = record.progress.obstacle.map_or(untried, |obstacle| explain_obstacle(record, obstacle));
             (reason, future_wall_time(until, now))
