@@ -114,6 +114,9 @@ impl Attribution<'_> {
             AgentVerdict::Outage(loss.clone())
         } else if is_doubtful && !is_overdue {
             AgentVerdict::Suspect(loss.clone())
+        } else if evidence.has_exporter_resumed(loss) {
+            // Only the whole minutes still show the loss. The queue may take long to drain, and a restart would discard it.
+            AgentVerdict::Waiting
         } else {
             AgentVerdict::Losing { loss: MeasuredLoss::of(evidence, loss), delivering_control }
         }

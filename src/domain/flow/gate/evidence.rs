@@ -136,14 +136,8 @@ impl Evidence {
         })
     }
 
-    /// Returns `true` if the latest export shows the end of a loss that the whole minutes before it still show.
-    pub(super) fn has_ended(&self, loss: &Loss) -> bool {
-        self.has_source_returned(loss) || self.has_exporter_resumed(loss)
-    }
-
-    /// Returns `true` if an exporter that sent nothing for a whole minute delivers again. Its queue may take long to drain,
-    /// and a restart would discard it.
-    fn has_exporter_resumed(&self, loss: &Loss) -> bool {
+    /// Returns `true` if an exporter that sent nothing for a whole minute has delivered again before the latest export.
+    pub(super) fn has_exporter_resumed(&self, loss: &Loss) -> bool {
         let (Some(exporter), Some(minutes)) = (self.losing_exporter(loss), &self.minutes) else {
             return false;
         };
@@ -154,7 +148,7 @@ impl Evidence {
     }
 
     /// Returns `true` if a receiver that was dry got at least half of its past items before the latest export.
-    fn has_source_returned(&self, loss: &Loss) -> bool {
+    pub(super) fn has_source_returned(&self, loss: &Loss) -> bool {
         let has_returned = || {
             let id = loss.component.as_ref()?;
             let past = self.past.as_ref()?;

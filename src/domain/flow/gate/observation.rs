@@ -119,7 +119,7 @@ impl<'a> Expectations<'a> {
         if is_counted_by_export && matches!(by_export, Finding::Loses(_)) {
             return by_export;
         }
-        if by_minute.loss().is_some_and(|loss| evidence.has_ended(loss)) {
+        if by_minute.loss().is_some_and(|loss| evidence.has_source_returned(loss)) {
             return Finding::Waiting;
         }
         if is_counted_by_export && !matches!(by_minute, Finding::Loses(_)) {
