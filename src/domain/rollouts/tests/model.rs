@@ -443,6 +443,26 @@ fn an_agent_that_has_missed_a_rollback_returns_even_if_it_has_only_failed_with_t
     play(&Case { agents, actions, last_plan: Plan::SlowStart, has_flow: true });
 }
 
+#[test]
+fn a_pod_that_arrives_while_a_blocked_revision_is_assigned_takes_part_in_a_late_rollback() {
+    use Kind::{Pod, Supervisor, WithoutHealth};
+    let (plain, canary) = ("env=a", "env=a,canary=yes");
+    let mut agents = vec![(WithoutHealth, canary), (Supervisor, plain), (Supervisor, plain), (Supervisor, canary)];
+    agents.extend([(Supervisor, "env=b,canary=yes"), (Pod, canary), (Supervisor, canary), (Supervisor, plain)]);
+    let again = Declaration { group: "a", selector: canary, priority: 0, version: 6, plan: Plan::SlowStart };
+    let actions = vec![
+        (Action::Retry("c"), 70),
+        (Action::Split { from: "a", to: "a", version: 4 }, 70),
+        (Action::RollBackGroup("a", None), 40),
+        (Action::Hurry("b", 1), 40),
+        (Action::Assign("a", 6), 10),
+        (Action::Assign("a", 4), 40),
+        (Action::Reconnect(0), 70),
+        (Action::Apply { groups: vec![again], prunes: false }, 0),
+    ];
+    play(&Case { agents, actions, last_plan: Plan::SlowStart, has_flow: false });
+}
+
 /// A mutant affects every test in the process, so `make nightly` runs this module alone.
 #[cfg(feature = "mutants")]
 mod mutants {

@@ -253,8 +253,9 @@ impl Fleet {
         let rollback_target = rollback_target.or(earlier_target);
         let group = if basis == Basis::Kept { None } else { self.group_of(agent).map(|group| Arc::clone(&group.name)) };
         let settled_in = if basis == Basis::Settled { self.group_of(agent) } else { None };
-        let watched =
-            settled_in.and_then(|group| self.watched_rollout(group, now)).filter(|watched| watched.to.id == spec);
+        let watched = settled_in
+            .and_then(|group| self.watched_or_suspended_rollout(group, now))
+            .filter(|watched| watched.to.id == spec);
         let rollout_history = Arc::make_mut(&mut agent.rollout_history);
         rollout_history.spec = Some(spec);
         if !has_spec {

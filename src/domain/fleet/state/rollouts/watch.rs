@@ -32,6 +32,17 @@ impl Fleet {
     /// Returns the latest rollout of a group if it has succeeded, and the gates still watch its agents. That needs the
     /// files of the previous revision, which an operator may delete.
     pub fn watched_rollout(&self, group: &Group, now: FleetTime) -> Option<&Arc<Rollout>> {
+        let assigned = group.assigned.as_ref()?;
+        self.watched_or_suspended_rollout(group, now).filter(|rollout| rollout.to.id == assigned.id)
+    }
+
+    /// Like [`Self::watched_rollout`], even if another revision is assigned that has started no rollout, such as a blocked
+    /// one. The watch goes on when the rollout's own revision is assigned again.
+    pub(in crate::state) fn watched_or_suspended_rollout(
+        &self,
+        group: &Group,
+        now: FleetTime,
+    ) -> Option<&Arc<Rollout>> {
         let rollout = self.rollouts.get_own_or_teamless(&group.rollout?)?;
         let is_watched = rollout.state == RolloutState::Succeeded
             && (now < rollout.changed_at_fleet + DATA_WATCH_MS || !rollout.withheld_from.is_empty())
@@ -39,7 +50,6 @@ impl Fleet {
             && rollout.on_gate() == GateAction::RollBack
             && !rollout.is_group_rollback
             && rollout.from.as_ref().is_some_and(|from| from.id != rollout.to.id)
-            && group.assigned.as_ref().is_some_and(|assigned| assigned.id == rollout.to.id)
             && rollout.from.iter().all(|from| self.has_versions_of(from) && self.revision_spec(from.id).is_some());
         is_watched.then_some(rollout)
     }
