@@ -34,11 +34,12 @@ impl fmt::Debug for SledKv {
 }
 
 impl SledKv {
-    /// Opens or creates the database in `path`.
+    /// Opens or creates the database in `path`. No other process may use it.
     ///
     /// # Errors
     /// Fails if the disk fails, if a flush does not reach the disk barrier, or if `blobs/` is not empty.
     pub fn open(path: &Path, on_fatal_error: FatalErrorHandler) -> io::Result<Self> {
+        remove_unfinished_snapshots(path)?;
         let db = ::sled::Config::new().path(path).cache_capacity(CACHE_BYTES).flush_every_ms(None).open()?;
         let kv = Self { db, path: path.to_owned(), on_fatal_error };
         kv.check_barrier()?;
@@ -134,6 +135,24 @@ impl Kv for SledKv {
         release_garbage();
         Ok(())
     }
+}
+
+/// Removes the snapshots that sled was writing when its process ended.
+///
+/// sled writes one at each start, and renames it when it is complete. But it reads the file with the highest name, even
+/// an unfinished one, and then refuses to open. Its previous snapshot and its log still hold all data.
+fn remove_unfinished_snapshots(path: &Path) -> io::Result<()> {
+    let entries = match std::fs::read_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let file = entry?.path();
+        if file.extension().is_some_and(|extension| extension == "generating") {
+            std::fs::remove_file(file)?;
+        }
+    }
+    Ok(())
 }
 
 /// Lets sled free the memory that this thread's calls have retired.

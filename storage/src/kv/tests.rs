@@ -104,3 +104,16 @@ fn a_reopened_store_keeps_its_content() {
         kv.flush().unwrap();
     }
 }
+
+#[test]
+fn a_snapshot_that_an_interrupted_start_has_left_behind_does_not_prevent_the_next_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let kv = open_when_closed(dir.path());
+    kv.batch(vec![put(b"k", b"kept")]).unwrap();
+    kv.flush().unwrap();
+    drop(kv);
+    for written in [&b""[..], b"the first half of a snapshot"] {
+        std::fs::write(dir.path().join("snap.00000000FFFFFFFF.generating"), written).unwrap();
+        assert_eq!(open_when_closed(dir.path()).get(b"k").unwrap().as_deref(), Some(&b"kept"[..]));
+    }
+}
