@@ -122,6 +122,31 @@ fn a_node_with_an_older_disk_exports_all_its_new_records() {
 }
 
 #[test]
+fn retention_goes_on_after_an_older_disk_was_restored() {
+    let server = Server::shared(Version::Newest);
+    let database = server.database();
+    let tables = Tables { server, database: &database };
+    let mut cluster = AMPORA.cluster_of_one(&[&postgres_setting(&database.url)]);
+    let passes =
+        |figure: &str| tables.number(&format!("SELECT {figure} FROM history_lease WHERE name = 'history-retention'"));
+    eventually("the first pass", || tables.exist() && passes("count(*)") == 1);
+    let copy = cluster.snapshot(1);
+    // Each start takes a new fence, so the copy falls behind.
+    for group in 0..3 {
+        let fence = passes("max(fence)");
+        cluster.stop(1);
+        cluster.start_again(1);
+        cluster[1].put_group(&format!("lost-{group}"));
+        let audit_seq = cluster[1].audit_seq();
+        eventually("the next pass", || passes("max(fence)") > fence && tables.verified_audit_records() >= audit_seq);
+    }
+    cluster.kill(1);
+    cluster.restore_disk(1, &copy);
+    cluster.start_again(1);
+    eventually("a pass of the restored node", || passes("count(*)") == 2);
+}
+
+#[test]
 fn an_idle_export_notices_that_postgres_has_lost_its_last_records() {
     let server = Server::shared(Version::Newest);
     let database = server.database();

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use ampora_history::postgres::backoff::Backoff;
 use ampora_history::postgres::{PostgresHandle, PostgresTask};
-use ampora_storage_history::postgres::Error;
 use ampora_storage_history::postgres::retention::{RetentionPeriods, sweep};
+use ampora_storage_history::postgres::{Error, lineage};
 
 use crate::leases::LeaseGuard;
 
@@ -51,8 +51,10 @@ pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle, days: Retentio
 }
 
 async fn run_pass(lease: &LeaseGuard, postgres: &PostgresHandle, days: RetentionDays) -> Result<(), Error> {
-    let fence = lease.for_postgres();
     let mut connection = postgres.servers.primary().await?;
+    let mut fence = lease.for_postgres();
+    // A restored disk has lower fences than the database knows, so the export has begun another lineage for it.
+    fence.lineage = lineage::current(&mut connection, fence.lineage).await?;
     let mut busy_partitions = 0;
     for _ in 0..STEPS_MAX {
         if !lease.is_held() {

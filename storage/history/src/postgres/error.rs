@@ -43,6 +43,9 @@ pub enum Error {
         /// The time limit.
         seconds: u64,
     },
+    /// The address of the primary leads to a standby, as during a switchover.
+    #[error("Postgres at {server} is a standby, which accepts no writes: `postgres.url` must lead to the primary")]
+    Standby { server: String },
     /// All connections of the pool are in use.
     #[error("all {size} connections to Postgres at {server} are in use (`postgres.max_pool_size`)")]
     Full {
@@ -130,7 +133,11 @@ impl Error {
     /// busy or being replaced.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::Unavailable { .. } | Self::Timeout { .. } | Self::Full { .. } | Self::Migrating { .. } => true,
+            Self::Unavailable { .. }
+            | Self::Timeout { .. }
+            | Self::Standby { .. }
+            | Self::Full { .. }
+            | Self::Migrating { .. } => true,
             Self::Query { code, .. } => is_transient_state(code),
             Self::Url(_)
             | Self::CaFile { .. }
@@ -194,7 +201,7 @@ impl Error {
     /// server is ending or refusing sessions, for example during a shutdown.
     pub(super) fn ends_connection(&self) -> bool {
         match self {
-            Self::Unavailable { .. } | Self::Timeout { .. } | Self::TypeMismatch { .. } => true,
+            Self::Unavailable { .. } | Self::Timeout { .. } | Self::Standby { .. } | Self::TypeMismatch { .. } => true,
             // a primary that became a replica still responds, but rejects all writes
             Self::Query { code, .. } => *code == SqlState::READ_ONLY_SQL_TRANSACTION || code.code().starts_with("57P"),
             Self::Url(_)

@@ -186,6 +186,14 @@ async fn ensure_day(connection: &mut PooledConnection, day: Day) -> Result<bool,
          FOR VALUES FROM ('{day} 00:00:00+00') TO ('{next} 00:00:00+00')"
     );
     tx.batch("make_partition", &sql).await?;
+    // The owner of the table must be able to dump all its partitions. If Postgres refuses that owner, events still need
+    // the partition.
+    let hand_over = format!(
+        "DO $$ BEGIN EXECUTE format('ALTER TABLE {name} OWNER TO %s', \
+         (SELECT relowner::regrole FROM pg_class WHERE oid = 'agent_status_history'::regclass)); \
+         EXCEPTION WHEN insufficient_privilege THEN NULL; END $$"
+    );
+    tx.batch("make_partition", &hand_over).await?;
     tx.commit().await?;
     Ok(true)
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use deadpool_postgres::{Object, Pool, PoolError, Runtime, TimeoutType};
 use futures_util::future::BoxFuture;
 use tokio_postgres::binary_copy::BinaryCopyInWriter;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 use tokio_postgres::{IsolationLevel, Row, SimpleQueryMessage};
 
@@ -235,6 +236,20 @@ struct ConnectionUsage {
 }
 
 impl ConnectionUsage {
+    /// Marks a connection on which no transaction could begin as broken, and returns the error to report.
+    fn fail_begin(&self, error: Error, pool: Option<Pool>) -> Error {
+        self.is_broken.store(true, Ordering::Relaxed);
+        // A standby refuses `READ WRITE` as an unsupported feature.
+        if !matches!(&error, Error::Query { code, .. } if *code == SqlState::FEATURE_NOT_SUPPORTED) {
+            return error;
+        }
+        // The idle connections lead to the standby too. Only new ones follow the address when it moves to the primary.
+        if let Some(pool) = pool {
+            drop(pool.retain(|_, _| false));
+        }
+        Error::Standby { server: self.server.to_string() }
+    }
+
     /// Runs a query with a timeout, and reports its duration.
     async fn timed<T>(
         &self,
@@ -280,16 +295,19 @@ impl PooledConnection {
     /// Starts a transaction, with transaction-local timeouts.
     ///
     /// # Errors
-    /// Fails if the server is unavailable or does not respond in time.
+    /// Fails if the server is unavailable or does not respond in time, and with [`Error::Standby`] if the purpose
+    /// needs a primary. The connection is then closed.
     pub async fn begin(&mut self, purpose: Purpose) -> Result<Transaction<'_>, Error> {
         let Self { object, usage } = self;
-        let client: &mut tokio_postgres::Client = object.as_mut().expect("the connection should exist until drop");
+        let object = object.as_mut().expect("the connection should exist until drop");
+        let pool = Object::pool(object);
+        let client: &mut tokio_postgres::Client = object;
         let limit = purpose.statement_limit();
         let is_read = purpose == Purpose::Read;
         // Use READ COMMITTED: after waiting for the lock on a `history_cursor` row, we must read its updated value.
         let start =
             client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).read_only(is_read).start();
-        let inner = usage.timed("begin", limit, start).await?;
+        let inner = usage.timed("begin", limit, start).await.map_err(|error| usage.fail_begin(error, pool))?;
         // a pooler shares backends between clients, so set timeouts only for this transaction and drop the prepared
         // statements of the previous client
         let limits = format!(

@@ -92,6 +92,25 @@ async fn a_restarted_server_can_be_used_again() {
 }
 
 #[tokio::test]
+async fn connections_to_a_standby_are_given_up_so_that_the_address_can_move() {
+    let primary = Server::start(Version::Newest, Listen::Socket, &[]);
+    let standby = primary.replica(Listen::Socket);
+    let folder = tempfile::tempdir().unwrap();
+    let address = folder.path().join(".s.PGSQL.5432");
+    let point_to = |server: &Server| {
+        drop(std::fs::remove_file(&address));
+        std::os::unix::fs::symlink(server.socket_dir().join(format!(".s.PGSQL.{}", server.port())), &address).unwrap();
+    };
+    point_to(&standby);
+    let postgres = open(&format!("postgres:///postgres?user=postgres&host={}", folder.path().display()));
+    drop([postgres.primary().await.unwrap(), postgres.primary().await.unwrap(), postgres.primary().await.unwrap()]);
+    let error = query_number(&postgres, "SELECT 1::bigint").await.unwrap_err();
+    assert!(matches!(error, Error::Standby { .. }) && error.is_transient(), "{}", error.reason());
+    point_to(&primary);
+    assert_eq!(query_number(&postgres, "SELECT 2::bigint").await.unwrap(), 2);
+}
+
+#[tokio::test]
 async fn waiting_for_a_frozen_server_has_a_time_limit() {
     let server = Server::start(Version::Distribution, Listen::Socket, &[]);
     let postgres = open(&server.url("postgres"));

@@ -9,7 +9,7 @@ use ampora_test_kit::postgres::{Server, Version};
 use ampora_time::WallTime;
 use futures_util::future::join_all;
 
-use crate::export::fixtures::{Store, agent, event, now, test_stream, write};
+use crate::export::fixtures::{Store, agent, event, now, pool, test_stream, write};
 
 /// Sets a non-default time zone and date format. The zone is abbreviated `IST`, which Postgres parses as Israel
 /// Standard Time by default, so timestamps do not survive a round trip through text.
@@ -32,6 +32,24 @@ async fn events_are_stored_by_utc_day_in_any_time_zone() {
         let created = ensure_ahead(&mut connection, midnight).await.unwrap();
         assert_eq!(created, 7, "{version:?}");
         assert_eq!(ensure_ahead(&mut connection, midnight).await.unwrap(), 0);
+    }
+}
+
+#[tokio::test]
+async fn partitions_belong_to_the_owner_of_their_table() {
+    for version in Version::ALL {
+        let store = Store::new(Server::shared(version)).await;
+        let name = &store.database.name;
+        store.sql(&format!(
+            "CREATE ROLE {name}_owner; GRANT CREATE ON SCHEMA public TO {name}_owner; \
+             ALTER TABLE agent_status_history OWNER TO {name}_owner; CREATE ROLE {name}_node IN ROLE {name}_owner; \
+             ALTER DATABASE {name} SET role = {name}_node"
+        ));
+        let mut connection = pool(&store.database.url).primary().await.unwrap();
+        ensure_ahead(&mut connection, now()).await.unwrap();
+        let owners =
+            "SELECT DISTINCT current_user, tableowner FROM pg_tables WHERE tablename LIKE 'agent_status_history_%'";
+        assert_eq!(store.sql(owners), format!("{name}_node|{name}_owner"), "{version:?}");
     }
 }
 
