@@ -16,6 +16,7 @@ mod drills;
 mod evaluate;
 pub mod handle;
 pub mod invariants;
+mod lasting_faults;
 pub mod machine;
 pub mod mutants;
 pub mod nemesis;

@@ -36,6 +36,8 @@ pub fn expected(mutant: Mutant) -> &'static [&'static str] {
         Mutant::UsedPackageDeleted => &["package_kept"],
         Mutant::IncidentRepeated => &["incident_once"],
         Mutant::RevisionRenumbered => &["one_number"],
+        Mutant::UnreachableLeaderStays | Mutant::LeaseTakenForAnswer => &["majority_works"],
+        Mutant::LeaseWithoutLog => &["minority_yields"],
         Mutant::MovesNotAnnounced | Mutant::NewcomersAdmitted => &[],
     }
 }
@@ -79,6 +81,8 @@ mod tests {
             "package_kept",
             "incident_once",
             "one_number",
+            "majority_works",
+            "minority_yields",
         ] {
             let mut mutants = Mutant::VARIANTS.iter();
             assert!(mutants.any(|mutant| expected(*mutant) == [name]), "{name}");

@@ -2,7 +2,7 @@
 //!
 //! It loses, delays, duplicates and reorders messages, and has partitions.
 //!
-//! A partition may affect only one direction. When a message is sent, a dedicated random number generator decides
+//! A partition may affect only one direction of packets, or only the connections that one side opens. When a message is sent, a dedicated random number generator decides
 //! whether it is lost, delayed or duplicated.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,6 +88,8 @@ struct State {
     in_flight: BTreeMap<(u64, u64), Packet>,
     /// Directions that are cut.
     cut: BTreeSet<(NodeId, NodeId)>,
+    /// Nodes to which no other node can connect. Their own calls still get responses.
+    firewalled: BTreeSet<NodeId>,
     pending_calls: BTreeMap<u64, oneshot::Sender<Bytes>>,
 }
 
@@ -107,6 +109,7 @@ impl Network {
             sent: 0,
             in_flight: BTreeMap::new(),
             cut: BTreeSet::new(),
+            firewalled: BTreeSet::new(),
             pending_calls: BTreeMap::new(),
         };
         Self { addresses: Addresses::default(), trace, state: Arc::new(Mutex::new(state)) }
@@ -127,21 +130,31 @@ impl Network {
         }
     }
 
+    /// Drops all requests to a node, as a firewall does that refuses inbound connections.
+    pub fn block_inbound(&self, node: NodeId) {
+        self.state.lock().firewalled.insert(node);
+    }
+
     /// Ends all partitions and faults.
     pub fn heal(&self) {
         let mut state = self.state.lock();
         state.cut.clear();
+        state.firewalled.clear();
         state.quality = LinkQuality::HEALTHY;
     }
 
     /// Sends a message.
     pub fn send(&self, packet: Packet) {
         // a response uses the connection of its request, so it needs no address
-        if matches!(packet.payload, Payload::Request(_)) && !self.addresses.reaches(packet.from, packet.to) {
+        let is_request = matches!(packet.payload, Payload::Request(_));
+        if is_request && !self.addresses.reaches(packet.from, packet.to) {
             return;
         }
         let now_us = self.trace.now_us();
         let mut state = self.state.lock();
+        if is_request && state.firewalled.contains(&packet.to) {
+            return;
+        }
         let quality = state.quality;
         let copies = 1 + usize::from(state.rng.chance(quality.doubled));
         for _ in 0..copies {

@@ -138,6 +138,9 @@ impl World {
         if self.is_clean() && seed % 4 == 1 {
             self.roll_out_in_stages(seed)?;
         }
+        if self.is_clean() && seed % 4 == 2 {
+            self.run_lasting_faults()?;
+        }
         for machine in &mut self.machines {
             machine.crash(0);
         }

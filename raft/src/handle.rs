@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use ampora_fleet::mutants::{self, Mutant};
@@ -31,6 +31,7 @@ use crate::propose::PROPOSE_DEADLINE;
 use crate::renewals::Renewals;
 use crate::serve::IncomingSnapshot;
 use crate::settings::settings;
+use crate::step_down::Callers;
 use crate::type_config::{Runtime, TypeConfig};
 
 /// The maximum number of purge steps per [`STAMP_PERIOD`]. Each step removes 4 MiB or 512 entries, so purging outpaces
@@ -123,6 +124,10 @@ pub struct Consensus {
     pub(super) network: Arc<dyn PeerNetwork>,
     /// Renewals of liveness leases that wait for the next tick of this leader.
     pub(super) renewals: Arc<Renewals>,
+    /// The members that have called this node.
+    pub(super) callers: Arc<Callers>,
+    /// Whether this node withholds its log and its heartbeats, so that the others elect another leader.
+    pub(super) is_silent: Arc<AtomicBool>,
     /// The parts of a snapshot that have been received so far.
     pub(super) incoming: Arc<Mutex<IncomingSnapshot>>,
     /// The boot clock's reading at the last message from the leader, or at the last confirmation of this leader by a
@@ -169,7 +174,8 @@ impl Consensus {
         let may_elect = config.bootstrap_mode != BootstrapMode::Rebuild;
         let settings = Arc::new(settings(may_elect)?);
         let node = config.node.0;
-        let network = Network(config.network.clone());
+        let is_silent = Arc::new(AtomicBool::new(false));
+        let network = Network { peers: config.network.clone(), is_silent: is_silent.clone() };
         let raft = Runtime::scope(config.seed, async move { Raft::new(node, settings, network, log, machine).await })
             .await
             .map_err(|error| StartError::Raft(error.to_string()))?;
@@ -188,6 +194,8 @@ impl Consensus {
             timings,
             network: config.network,
             renewals: Arc::new(Renewals::new(config.node, config.liveness_ttl)),
+            callers: Arc::default(),
+            is_silent,
             incoming: Arc::default(),
             last_contact_boot_ms: Arc::default(),
             digest_comparison,

@@ -20,6 +20,7 @@ mod network;
 mod note_progress;
 mod offload;
 mod ports;
+mod probe;
 mod propose;
 mod reads;
 mod renewals;
@@ -27,6 +28,7 @@ mod serve;
 mod settings;
 mod snapshot;
 mod status;
+mod step_down;
 pub mod type_config;
 mod wire;
 

@@ -3,8 +3,9 @@
 //! The starting node checks that no other process with its identity is renewing its liveness lease, and that its log
 //! has all entries that it confirmed. If entries are missing, it gives up its vote and rejoins with an empty log.
 
+use std::collections::BTreeSet;
+
 use ampora_fleet::proposal::NoteProgress;
-use ampora_fleet::state::Fleet;
 use ampora_ids::NodeId;
 use ampora_time::FleetTime;
 
@@ -93,7 +94,7 @@ impl Consensus {
         if status.leader != Some(status.node) {
             return Err(ProposeError::not_leader(status.leader));
         }
-        can_commit_without(&status, &self.view().fleet, node)?;
+        can_commit_without(&status, &self.responsive_nodes().await?, node)?;
         self.change_membership_as_leader(MemberStep::Remove(node)).await?;
         // An index of 0 clears the confirmed index of the member.
         let reset_progress = NoteProgress { confirmed: vec![(node, 0)], ..NoteProgress::default() };
@@ -105,13 +106,11 @@ impl Consensus {
 }
 
 /// Checks whether the other voters can commit the removal of `node`.
-fn can_commit_without(status: &RaftStatus, fleet: &Fleet, node: NodeId) -> Result<(), ProposeError> {
+fn can_commit_without(status: &RaftStatus, responsive: &BTreeSet<NodeId>, node: NodeId) -> Result<(), ProposeError> {
     if !status.voters.contains(&node) {
         return Ok(());
     }
-    let others = status.voters.iter().filter(|voter| **voter != node);
-    let live = others.filter(|voter| fleet.node(**voter).is_some_and(|record| record.live));
-    let live = live.count();
+    let live = status.voters.iter().filter(|voter| **voter != node && responsive.contains(voter)).count();
     let voters = status.voters.len();
     let majority = voters / 2 + 1;
     if live >= majority {
@@ -125,39 +124,7 @@ fn can_commit_without(status: &RaftStatus, fleet: &Fleet, node: NodeId) -> Resul
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use ampora_time::WallTime;
-
     use super::*;
-    use ampora_fleet::proposal::{Entry, Origin, Proposal, RegisterNode};
-
-    fn fleet(live: &[u64]) -> Fleet {
-        let mut fleet = Fleet::default();
-        for (index, node) in (1..).zip(live) {
-            let text: Arc<str> = "n".into();
-            let entry = Entry {
-                fleet_time: FleetTime::from_ms(1),
-                wall_time: WallTime::from_ms(1),
-                origin: Origin {
-                    actor: text.clone(),
-                    request_id: text.clone(),
-                    idempotency: None,
-                    team: None,
-                    trace: None,
-                },
-                proposal: Proposal::RegisterNode(RegisterNode {
-                    node: NodeId(*node),
-                    name: text.clone(),
-                    version: text.clone(),
-                    opamp_address: text.clone(),
-                    admin_address: text,
-                }),
-            };
-            fleet.apply(index, &entry);
-        }
-        fleet
-    }
 
     #[test]
     fn a_voter_is_removed_only_if_the_others_can_commit_it() {
@@ -166,7 +133,7 @@ mod tests {
             ..RaftStatus::default()
         };
         let can_remove = |voters: &[u64], live: &[u64], node| {
-            can_commit_without(&status(voters), &fleet(live), NodeId(node)).is_ok()
+            can_commit_without(&status(voters), &live.iter().copied().map(NodeId).collect(), NodeId(node)).is_ok()
         };
         assert!(can_remove(&[1, 2, 3], &[1, 2], 3));
         assert!(can_remove(&[1, 2, 3], &[1, 2, 3], 3));

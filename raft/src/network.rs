@@ -7,6 +7,7 @@ use std::future::Future;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ampora_fleet::rows::{Row, RowKey};
@@ -50,12 +51,16 @@ const APPEND_PER_KIB: Duration = Duration::from_millis(4);
 
 /// Creates connections to other nodes.
 #[derive(Clone, Debug)]
-pub(super) struct Network(pub(super) Arc<dyn PeerNetwork>);
+pub(super) struct Network {
+    pub(super) peers: Arc<dyn PeerNetwork>,
+    /// While this is set, requests that assert this node's leadership fail without being sent.
+    pub(super) is_silent: Arc<AtomicBool>,
+}
 
 /// A connection to one node.
 #[derive(Clone, Debug)]
 pub(super) struct Connection {
-    network: Arc<dyn PeerNetwork>,
+    network: Network,
     target: NodeId,
 }
 
@@ -63,14 +68,20 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Connection;
 
     async fn new_client(&mut self, target: u64, _node: &BasicNode) -> Connection {
-        Connection { network: self.0.clone(), target: NodeId(target) }
+        Connection { network: self.clone(), target: NodeId(target) }
     }
 }
 
 impl Connection {
     async fn call(&self, request: Request, time_limit: Duration) -> Result<Response, RPCError<TypeConfig>> {
+        if self.network.is_silent.load(Ordering::Relaxed)
+            && matches!(request, Request::Append(_) | Request::Snapshot(_))
+        {
+            let withheld = io::Error::other("this node gives way to another leader");
+            return Err(RPCError::Unreachable(Unreachable::new(&withheld)));
+        }
         // The limit is also enforced here, in case the network implementation exceeds it.
-        let pending_call = self.network.call(self.target, RaftRequest(request), time_limit);
+        let pending_call = self.network.peers.call(self.target, RaftRequest(request), time_limit);
         match tokio::time::timeout(time_limit, pending_call).await {
             Ok(Ok(response)) => Ok(response.0),
             Ok(Err(error)) => Err(RPCError::Unreachable(Unreachable::new(&error))),

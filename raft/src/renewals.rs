@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ampora_fleet::mutants::{self, Mutant};
 use ampora_fleet::proposal::{Command, CommandResult, LeaderStart, Origin, Tick};
 use ampora_ids::{Epoch, NodeId};
 use parking_lot::Mutex;
@@ -34,7 +35,7 @@ pub(super) struct Renewals {
     /// This node.
     node: NodeId,
     /// How long a lease lasts after a renewal.
-    ttl_ms: u64,
+    pub(super) ttl_ms: u64,
     pending: Mutex<Vec<PendingRenewal>>,
 }
 
@@ -95,12 +96,16 @@ impl Consensus {
     ///
     /// # Errors
     /// If no leader responds in time. It is then unknown whether the lease was renewed, and the caller must assume
-    /// that it was not.
+    /// that it was not. A follower also gets an error if it has not heard from the leader for half a lease.
     pub async fn renew(&self, epoch: Epoch) -> Result<bool, ProposeError> {
         let status = self.status();
+        // A node that can call the leader, but does not receive the log, would act on an outdated fleet for ever.
+        let receives_log = status.leader_contact_ms.is_some_and(|ms| ms <= self.renewals.ttl_ms / 2)
+            || mutants::is_active(Mutant::LeaseWithoutLog);
         match status.leader {
             None => Err(ProposeError::not_leader(None)),
             Some(leader) if leader == status.node => self.renewals.add(leader, epoch).await,
+            Some(leader) if !receives_log => Err(ProposeError::not_leader(Some(leader))),
             Some(leader) => {
                 let request = RaftRequest(Request::Renew { epoch });
                 let response = self.call(leader, request).await?;

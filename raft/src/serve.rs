@@ -69,6 +69,7 @@ impl IncomingSnapshot {
 impl Consensus {
     /// Handles a request from another member. The caller must have authenticated `from`.
     pub async fn handle(&self, from: NodeId, request: RaftRequest) -> RaftResponse {
+        self.callers.note(from, self.clock.boot_time());
         RaftResponse(self.handle_request(from, request.0).await)
     }
 

@@ -420,6 +420,10 @@ impl Backend for NodeBackend {
         self.apply_member_step(step).boxed()
     }
 
+    fn responsive_nodes(&self) -> BoxFuture<'_, Result<BTreeSet<NodeId>, ProposeError>> {
+        async { self.consensus().responsive_nodes().await.map_err(|error| self.explain_error(error)) }.boxed()
+    }
+
     fn wait_for_role(&self, node: NodeId, role: NodeRole) -> BoxFuture<'_, bool> {
         ampora_cluster::wait_for_role(self.consensus(), node, role).boxed()
     }

@@ -81,6 +81,7 @@ impl RunningLog {
             .map_err(|source| RunError::Panicked { source })??;
         tasks.spawn_critical_on(&runtime, "raft clock", consensus.clone().drive_time());
         tasks.spawn_critical_on(&runtime, "raft leases", consensus.clone().drive_leases());
+        tasks.spawn_critical_on(&runtime, "raft step-down", consensus.clone().drive_step_down());
         tasks.spawn_critical_on(&runtime, "raft progress", consensus.clone().drive_progress());
         let watched = consensus.clone();
         tasks.spawn_critical_on(&runtime, "raft watch", async move {

@@ -150,6 +150,7 @@ async fn start_consensus(
     environment.trace.note(&environment.handle.name(), format_args!("starts at {}", consensus.view().applied_index));
     tasks.spawn(consensus.clone().drive_time());
     tasks.spawn(consensus.clone().drive_leases());
+    tasks.spawn(consensus.clone().drive_step_down());
     let network = environment.network.clone();
     tasks.spawn(peers::drive(packets, consensus.clone(), network, tasks.clone()));
     let (requests, incoming_requests) = mpsc::channel(QUEUE_CAPACITY);

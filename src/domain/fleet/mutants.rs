@@ -78,6 +78,12 @@ pub enum Mutant {
     IncidentRepeated,
     /// A group that returns to a revision gives it another number.
     RevisionRenumbered,
+    /// A leader that no other node can call goes on leading.
+    UnreachableLeaderStays,
+    /// A node that does not receive the log still renews its liveness lease.
+    LeaseWithoutLog,
+    /// A change of the voters counts every node whose liveness lease has not expired yet.
+    LeaseTakenForAnswer,
 }
 
 #[cfg(feature = "mutants")]

@@ -11,7 +11,7 @@ mod rollouts;
 mod rows;
 mod time;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -256,6 +256,11 @@ impl Backend for MemoryBackend {
     fn change_membership(&self, step: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>> {
         self.apply_step(step);
         Box::pin(std::future::ready(Ok(())))
+    }
+
+    fn responsive_nodes(&self) -> BoxFuture<'_, Result<BTreeSet<NodeId>, ProposeError>> {
+        let live = self.view().fleet.nodes().filter(|node| node.live).map(|node| node.id).collect();
+        Box::pin(std::future::ready(Ok(live)))
     }
 
     fn wait_for_role(&self, node: NodeId, role: NodeRole) -> BoxFuture<'_, bool> {

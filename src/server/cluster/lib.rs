@@ -24,7 +24,7 @@ mod watch;
 
 pub use bootstrap::{Bootstrap, BootstrapError, node_name, resolve_identity};
 pub use join::{JoinError, JoiningNode, request_join};
-pub use members::{drive as drive_members, voters, wait_for_role};
+pub use members::{drive as drive_members, wait_for_role};
 pub use peering::{Peering, PeeringError};
 pub use pending_move::{MoveError, PendingMove};
 pub use quorum::explain_no_leader;

@@ -67,13 +67,6 @@ pub async fn wait_for_role(consensus: &Consensus, node: NodeId, role: NodeRole) 
     }
 }
 
-/// Returns the current voters and the nodes that are live according to the replicated state.
-#[must_use]
-pub fn voters(status: &RaftStatus, fleet: &Fleet) -> Voters {
-    let live = fleet.nodes().filter(|node| node.live).map(|node| node.id);
-    Voters { voters: status.voters.iter().copied().collect(), live: live.collect() }
-}
-
 /// Applies planned membership changes whenever this node is the leader. Runs until `stop` is cancelled.
 pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToken) {
     let mut interval = tokio::time::interval(CHECK_INTERVAL);
@@ -95,8 +88,8 @@ pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToke
         };
         tracker.observe(&status);
         let view = consensus.view();
-        let membership = membership_view(&status, &view.fleet, voters_max);
-        let Some(change) = plan::next_change(&membership) else {
+        let mut membership = membership_view(&status, &view.fleet, voters_max);
+        let Some(change) = next_safe_change(&consensus, &mut membership).await else {
             continue;
         };
         let step = match change {
@@ -119,13 +112,25 @@ pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToke
     }
 }
 
+/// Plans the next change. One that affects the voters is planned again with only the nodes that answer now, because the
+/// lease of a crashed node lasts for several more seconds.
+async fn next_safe_change(consensus: &Consensus, membership: &mut MembershipView) -> Option<MembershipChange> {
+    match plan::next_change(membership)? {
+        change @ (MembershipChange::AddLearner(_) | MembershipChange::Remove(_)) => Some(change),
+        MembershipChange::SetVoters(_) | MembershipChange::TransferLeadership => {
+            membership.current.live = consensus.responsive_nodes().await.ok()?;
+            plan::next_change(membership)
+        }
+    }
+}
+
 fn membership_view(status: &RaftStatus, fleet: &Fleet, voters_max: u32) -> MembershipView {
     let lag = status.matched.iter().map(|(node, index)| {
         let entries_behind = status.committed_index.saturating_sub(*index);
         (*node, entries_behind)
     });
     MembershipView {
-        current: voters(status, fleet),
+        current: Voters::new(status, fleet.nodes().filter(|node| node.live).map(|node| node.id).collect()),
         learners: status.learners.iter().copied().collect(),
         peers: fleet.peers().map(|peer| peer.id).collect(),
         lag: lag.collect(),

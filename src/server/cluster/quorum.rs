@@ -11,7 +11,8 @@ use ampora_text::pluralize;
 pub struct Voters {
     /// Members that vote.
     pub voters: BTreeSet<NodeId>,
-    /// Nodes that are live, voters or not.
+    /// Nodes that are live, voters or not. Before a change, they must come from
+    /// [`Consensus::responsive_nodes`](ampora_raft::Consensus::responsive_nodes).
     pub live: BTreeSet<NodeId>,
 }
 
@@ -110,6 +111,12 @@ pub fn explain_no_leader(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) ->
 }
 
 impl Voters {
+    /// Returns the current voters, with these live nodes.
+    #[must_use]
+    pub fn new(status: &RaftStatus, live: BTreeSet<NodeId>) -> Self {
+        Self { voters: status.voters.iter().copied().collect(), live }
+    }
+
     /// Returns whether a majority of the voters is live.
     #[must_use]
     pub fn has_quorum(&self) -> bool {

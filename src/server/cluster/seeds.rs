@@ -19,7 +19,8 @@ use futures_util::future::join_all;
 
 use super::join::{self, JoinError, JoiningNode};
 use super::peer::{self, Hello, JoinAccepted, JoinResponse, KeyHash, NodeKey};
-use super::{origin, voters, wait_for_role};
+use super::quorum::Voters;
+use super::{origin, wait_for_role};
 
 /// The pause between two rounds of requests to the other seeds.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -154,10 +155,10 @@ pub async fn prepare_admission(consensus: &Consensus, key: KeyHash, address: &st
     }
     let replaced_peer = fleet.peers().find(|peer| *peer.address == *address && peer.key != key);
     if let Some(node) = replaced_peer.map(|peer| peer.id) {
-        let current = voters(&status, &fleet);
-        if current.live.contains(&node) {
+        if fleet.node(node).is_some_and(|record| record.live) {
             return Err(format!("node {node} has this address and is still live"));
         }
+        let current = Voters::new(&status, consensus.responsive_nodes().await.map_err(|error| error.to_string())?);
         current.check_removal(node, &format!("replacing node {node}")).map_err(|error| error.to_string())?;
         let role = NodeRole::Learner;
         let before = if current.voters.contains(&node) { NodeRole::Voter } else { role };

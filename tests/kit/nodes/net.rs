@@ -106,6 +106,14 @@ impl Net {
         });
     }
 
+    /// Interrupts the connections that other nodes open to a node. It can still connect to them.
+    pub fn block_inbound(&self, node: u64) {
+        self.interruptions.send_modify(|interruptions| {
+            let others = self.routes.keys().filter(|other| **other != node);
+            interruptions.connections.extend(others.map(|other| (*other, node)));
+        });
+    }
+
     /// Ends all interruptions.
     pub fn heal(&self) {
         self.interruptions.send_replace(Interruptions::default());

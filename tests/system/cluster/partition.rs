@@ -1,4 +1,4 @@
-//! Network partitions: a leader that is isolated, and a follower that receives messages but cannot send requests.
+//! Network partitions: a leader that is isolated or cannot be called, and a follower that cannot send requests.
 //!
 //! Checks how both sides behave, and that the cluster recovers without help.
 
@@ -176,4 +176,25 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
     agent.send_heartbeat();
     agent.listen();
     assert_eq!((agent.offers.len(), agent.restarts), (2, 1), "each is delivered once");
+}
+
+#[test]
+fn a_leader_that_nobody_can_call_gives_way_and_stops_making_offers() {
+    let cluster = AMPORA.cluster_on_a_net(&[]);
+    let old_leader = cluster[1].leader();
+    let follower = cluster.other_node(old_leader);
+    let before = cluster[old_leader].assign("stays", "first: 1\n");
+    let mut served = configured_agent(&cluster, follower, "stays", &before);
+
+    cluster.net().block_inbound(old_leader);
+    let new_leader = wait_for_new_leader(&cluster, old_leader);
+    let after = cluster[follower].assign("stays", "second: 2\n");
+    served.wait_for_offer_of(&after);
+    // The old leader can still call the new one, but must not keep its lease without the log.
+    cluster[new_leader].until_member(old_leader, "the old leader has expired", |node| !node.live);
+    assert!(cluster[old_leader].log().contains("check that they can connect to its peer address"));
+
+    cluster.net().heal();
+    cluster[new_leader].until_member(old_leader, "the old leader is back", |node| node.live);
+    cluster[old_leader].put_group("healed");
 }

@@ -1,6 +1,6 @@
-//! Tests the removal of a node that is unreachable at the time.
+//! Tests removals while a node is unreachable.
 //!
-//! Any member that the node contacts later reports the removal, and the node exits.
+//! If that node is removed, any member that it contacts later reports the removal, and the node exits.
 
 use ampora_test_kit::{Signal, eventually};
 
@@ -35,4 +35,21 @@ fn an_unreachable_node_learns_of_its_removal_later() {
         let mut member_logs = [leader, other].map(|slot| cluster[slot].log()).into_iter();
         member_logs.any(|log| log.contains(words))
     });
+}
+
+#[test]
+fn a_node_that_has_just_crashed_does_not_count_for_the_removal_of_another() {
+    let mut cluster = AMPORA.cluster_of_three(&["dispatch.ownership_ttl_seconds=60"]);
+    let leader = cluster[1].leader();
+    let crashed = cluster.other_node(leader);
+    let healthy = 1 + 2 + 3 - leader - crashed;
+    cluster.kill(crashed);
+    for asked in [leader, healthy] {
+        let reply = cluster[asked].delete(&format!("/cluster/members/{healthy}")).expect_status(409);
+        assert_eq!(reply["code"], "quorum_would_be_lost", "{reply}");
+    }
+    cluster[healthy].put_group("accepted");
+    // The crashed node itself can be removed before its lease has ended.
+    cluster[healthy].run(&["cluster", "remove", &crashed.to_string()]);
+    cluster[healthy].put_group("still-accepted");
 }

@@ -198,6 +198,12 @@ pub trait Backend: Send + Sync + 'static {
     /// See [`Backend::submit`].
     fn change_membership(&self, step: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>>;
 
+    /// Returns the live nodes that answer the leader now. Takes up to two seconds if one of them does not.
+    ///
+    /// # Errors
+    /// Fails if no leader responds.
+    fn responsive_nodes(&self) -> BoxFuture<'_, Result<BTreeSet<NodeId>, ProposeError>>;
+
     /// Waits until a member has the given role. Returns `false` after a timeout of some seconds.
     fn wait_for_role(&self, node: NodeId, role: NodeRole) -> BoxFuture<'_, bool>;
 

@@ -198,6 +198,10 @@ impl Backend for TeamBackend {
         Box::pin(ready(Err(ProposeError::Unavailable(NOT_FOR_TEAMS.to_owned()))))
     }
 
+    fn responsive_nodes(&self) -> BoxFuture<'_, Result<BTreeSet<NodeId>, ProposeError>> {
+        Box::pin(ready(Ok(BTreeSet::new())))
+    }
+
     fn wait_for_role(&self, _: NodeId, _: NodeRole) -> BoxFuture<'_, bool> {
         Box::pin(ready(false))
     }

@@ -41,7 +41,7 @@ async fn transfer(State(api): State<Api>, write: WriteRequest) -> Result<Json<Le
     let target = form.node_id.map(NodeId);
     let earlier_result = stored_result(&view, &write);
     if earlier_result.is_none() {
-        check_transfer(&view, &status, target)?;
+        check_transfer(&api, &view, &status, target).await?;
     }
     let mut must_transfer = target.is_none() || target != status.leader;
     let proposal = TransferLeader { before: status.leader, to: target, term: status.term };
@@ -57,11 +57,11 @@ async fn transfer(State(api): State<Api>, write: WriteRequest) -> Result<Json<Le
 }
 
 /// Checks that the target is a live voter and that enough voters are live to elect it.
-fn check_transfer(view: &View, status: &RaftStatus, target: Option<NodeId>) -> Result<(), Problem> {
+async fn check_transfer(api: &Api, view: &View, status: &RaftStatus, target: Option<NodeId>) -> Result<(), Problem> {
     if let Some(node) = target {
         require_member(view, status, node)?;
     }
-    let result = current_voters(view, status).check_leader_transfer(target, status.leader);
+    let result = current_voters(api).await?.check_leader_transfer(target, status.leader);
     result.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
 }
 

@@ -60,7 +60,7 @@ async fn set_role(State(api): State<Api>, write: WriteRequest) -> Result<(Status
     let mut is_immediate = true;
     if !is_retry(&view, &write) {
         require_member(&view, &status, node)?;
-        is_immediate = check_role_change(&api, &view, &status, node, role)?;
+        is_immediate = check_role_change(&api, &view, &status, node, role).await?;
     }
     let before = role_of(&status, node);
     let proposal = SetMemberRole { node, before, role };
@@ -77,7 +77,7 @@ async fn set_role(State(api): State<Api>, write: WriteRequest) -> Result<(Status
 ///
 /// A promotion is normally rejected if the number of voters would become even or too high. If the node is a learner
 /// because an operator demoted it, the promotion is instead deferred until the number of voters allows it.
-fn check_role_change(
+async fn check_role_change(
     api: &Api,
     view: &View,
     status: &RaftStatus,
@@ -87,7 +87,7 @@ fn check_role_change(
     if role_of(status, node) == role {
         return Ok(true);
     }
-    let voters = current_voters(view, status);
+    let voters = current_voters(api).await?;
     if role == NodeRole::Learner {
         require_quorum(voters.check_removal(node, &format!("demoting node {node}")))?;
         return Ok(true);
@@ -112,9 +112,8 @@ async fn remove(
     let status = api.backend.status();
     if !is_retry(&view, &write) {
         require_member(&view, &status, node)?;
-        let voters = current_voters(&view, &status);
-        require_quorum(voters.check_removal(node, &format!("removing node {node}")))?;
-        if voters.voters.contains(&node) {
+        if status.voters.contains(&node) {
+            require_quorum(current_voters(&api).await?.check_removal(node, &format!("removing node {node}")))?;
             demote_before_removal(&api, &write, node).await?;
         }
     }
@@ -195,10 +194,10 @@ fn check_voter_count(current: &Voters, after: &BTreeSet<NodeId>, max: u32) -> Re
     Ok(())
 }
 
-/// Returns the voters and the live nodes, as input for the quorum checks.
-pub(super) fn current_voters(view: &View, status: &RaftStatus) -> Voters {
-    let live = view.fleet.nodes().filter(|node| node.live);
-    Voters { voters: status.voters.iter().copied().collect(), live: live.map(|node| node.id).collect() }
+/// Returns the voters and the nodes that answer now, as input for the quorum checks.
+pub(super) async fn current_voters(api: &Api) -> Result<Voters, Problem> {
+    let responsive = api.backend.responsive_nodes().await?;
+    Ok(Voters::new(&api.backend.status(), responsive))
 }
 
 fn membership(status: &RaftStatus) -> Membership {
