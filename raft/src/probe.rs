@@ -45,7 +45,8 @@ impl Consensus {
     pub(super) async fn answering_among(&self, members: &BTreeSet<NodeId>) -> Result<BTreeSet<NodeId>, ProposeError> {
         let first = tokio::time::timeout(LEADER_WAIT, self.next_progress()).await;
         let first = first.map_err(|_elapsed| ProposeError::not_leader(None))?;
-        let mut answering: BTreeSet<_> = self.status().leader.filter(|it| members.contains(it)).into_iter().collect();
+        let mut answering: BTreeSet<_> =
+            self.status().leader.filter(|node| members.contains(node)).into_iter().collect();
         let collect = async {
             while answering.len() < members.len() {
                 tokio::time::sleep(POLL_INTERVAL).await;
