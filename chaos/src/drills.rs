@@ -13,7 +13,7 @@ use crate::handle::OperatorRequest;
 use crate::invariants::recovery;
 use crate::world::{World, retry_until_success};
 
-const SECOND_US: u64 = 1_000_000;
+pub(crate) const SECOND_US: u64 = 1_000_000;
 
 /// How far the faulty wall clock is ahead: 40 days.
 pub(crate) const CLOCK_AHEAD_MS: i64 = 40 * 24 * 3_600_000;

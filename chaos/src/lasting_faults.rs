@@ -13,10 +13,9 @@ use ampora_fleet::proposal::SetMemberRole;
 use ampora_fleet::records::NodeRole;
 use anyhow::Context;
 
+use crate::drills::SECOND_US;
 use crate::handle::OperatorRequest;
 use crate::world::{World, retry_until_success};
-
-const SECOND_US: u64 = 1_000_000;
 
 /// The time after the start of a fault within which the majority must work.
 const ADAPTATION_US: u64 = 30 * SECOND_US;
@@ -98,7 +97,8 @@ impl World {
 
     /// Asks the node on the machine `asked` to give the one on `member` a role, until it succeeds. Counts the success.
     fn request_role(&mut self, asked: usize, member: usize, role: NodeRole, successes: &Arc<AtomicUsize>) {
-        let (handle, successes) = (self.handles[asked].clone(), Arc::clone(successes));
+        let handle = self.handles[asked].clone();
+        let successes = Arc::clone(successes);
         let proposal = SetMemberRole { node: self.machines[member].node, before: NodeRole::Voter, role };
         self.client_machine.spawn(async move {
             let request = |reply_tx| OperatorRequest::Propose {

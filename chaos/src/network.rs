@@ -2,8 +2,8 @@
 //!
 //! It loses, delays, duplicates and reorders messages, and has partitions.
 //!
-//! A partition may affect only one direction of packets, or only the connections that one side opens. When a message is sent, a dedicated random number generator decides
-//! whether it is lost, delayed or duplicated.
+//! A partition may affect only one direction of packets, or only the connections that one side opens. When a message is
+//! sent, a dedicated random number generator decides whether it is lost, delayed or duplicated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

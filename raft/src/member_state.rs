@@ -112,7 +112,7 @@ fn can_commit_without(status: &RaftStatus, responsive: &BTreeSet<NodeId>, node: 
     }
     let live = status.voters.iter().filter(|voter| **voter != node && responsive.contains(voter)).count();
     let voters = status.voters.len();
-    let majority = voters / 2 + 1;
+    let majority = status.majority();
     if live >= majority {
         return Ok(());
     }

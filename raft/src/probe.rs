@@ -11,10 +11,8 @@ use ampora_ids::NodeId;
 use futures_util::future::BoxFuture;
 
 use crate::handle::Consensus;
+use crate::propose::ELECTION_DEADLINE_MS;
 use crate::wire::{Progress, ProposeError};
-
-/// How long to wait for a leader. This covers an election.
-const LEADER_WAIT: Duration = Duration::from_secs(4);
 
 /// How long the members have to answer. The leader appends an entry at least twice a second.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
@@ -43,7 +41,7 @@ impl Consensus {
 
     /// Returns those of the `members` that answer the leader now. The leader itself always counts.
     pub(super) async fn answering_among(&self, members: &BTreeSet<NodeId>) -> Result<BTreeSet<NodeId>, ProposeError> {
-        let first = tokio::time::timeout(LEADER_WAIT, self.next_progress()).await;
+        let first = tokio::time::timeout(Duration::from_millis(ELECTION_DEADLINE_MS), self.next_progress()).await;
         let first = first.map_err(|_elapsed| ProposeError::not_leader(None))?;
         let mut answering: BTreeSet<_> =
             self.status().leader.filter(|node| members.contains(node)).into_iter().collect();
@@ -51,7 +49,9 @@ impl Consensus {
             while answering.len() < members.len() {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 let latest = self.next_progress().await;
-                answering.extend(members.iter().filter(|node| latest.index_of(**node) > first.index_of(**node)));
+                let has_advanced =
+                    |node: NodeId| latest.index_of(node).unwrap_or(0) > first.index_of(node).unwrap_or(0);
+                answering.extend(members.iter().filter(|node| has_advanced(**node)));
             }
         };
         // At the time limit, the remaining members have not answered.
@@ -67,12 +67,5 @@ impl Consensus {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-    }
-}
-
-impl Progress {
-    /// Returns the last index that a member has confirmed; 0 if the leader knows of none.
-    fn index_of(&self, member: NodeId) -> u64 {
-        self.reached.iter().find(|(node, _)| *node == member).map_or(0, |(_, index)| *index)
     }
 }

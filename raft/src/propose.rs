@@ -29,7 +29,7 @@ const LEADER_CHANGE_GRACE: Duration = Duration::from_secs(1);
 const LEADER_LEASE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// How long a proposal waits for a leader. This covers an election and the new leader's first entry.
-const ELECTION_DEADLINE_MS: u64 = 4_000;
+pub(super) const ELECTION_DEADLINE_MS: u64 = 4_000;
 
 /// The first delay between attempts. It doubles up to `RETRY_MAX`.
 const RETRY_FIRST: Duration = Duration::from_millis(5);

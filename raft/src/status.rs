@@ -46,6 +46,13 @@ pub struct RaftStatus {
     pub matched: Vec<(NodeId, u64)>,
 }
 
+impl RaftStatus {
+    /// Returns the smallest number of voters that is a majority.
+    pub(super) fn majority(&self) -> usize {
+        self.voters.len() / 2 + 1
+    }
+}
+
 impl Consensus {
     /// Returns the state of the log.
     pub fn status(&self) -> RaftStatus {

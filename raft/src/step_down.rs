@@ -58,14 +58,10 @@ impl Leadership {
     }
 }
 
-fn is_majority(count: usize, status: &RaftStatus) -> bool {
-    count > status.voters.len() / 2
-}
-
 /// Returns `true` if the leader and the voters that have called it at `since` or later are a majority.
 fn is_reached_by_majority(status: &RaftStatus, last_calls: &BTreeMap<NodeId, BootTime>, since: BootTime) -> bool {
     let has_called = |voter: &&NodeId| **voter == status.node || last_calls.get(voter).is_some_and(|at| *at >= since);
-    is_majority(status.voters.iter().filter(has_called).count(), status)
+    status.voters.iter().filter(has_called).count() >= status.majority()
 }
 
 impl Consensus {
@@ -114,7 +110,7 @@ impl Consensus {
     /// Returns `true` if the other voters that answer this leader are a majority by themselves.
     async fn can_others_elect(&self, status: &RaftStatus) -> bool {
         let others: BTreeSet<_> = status.voters.iter().copied().filter(|voter| *voter != status.node).collect();
-        self.answering_among(&others).await.is_ok_and(|answering| is_majority(answering.len(), status))
+        self.answering_among(&others).await.is_ok_and(|answering| answering.len() >= status.majority())
     }
 
     /// Sends no log entries and no heartbeats for a moment.

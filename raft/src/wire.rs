@@ -179,6 +179,14 @@ pub struct Progress {
     pub reached: Vec<(NodeId, u64)>,
 }
 
+impl Progress {
+    /// Returns the index that a member has [reached](Self::reached); `None` if the leader does not list it.
+    #[must_use]
+    pub fn index_of(&self, member: NodeId) -> Option<u64> {
+        self.reached.iter().find(|(node, _)| *node == member).map(|(_, index)| *index)
+    }
+}
+
 /// One member's view of another member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberState {

@@ -179,7 +179,7 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
 }
 
 #[test]
-fn a_leader_that_nobody_can_call_gives_way_and_stops_making_offers() {
+fn a_leader_that_nobody_can_call_gives_way_and_loses_its_lease() {
     let cluster = AMPORA.cluster_on_a_net(&[]);
     let old_leader = cluster[1].leader();
     let follower = cluster.other_node(old_leader);

@@ -446,7 +446,8 @@ fn an_agent_that_has_missed_a_rollback_returns_even_if_it_has_only_failed_with_t
 #[test]
 fn a_pod_that_arrives_while_a_blocked_revision_is_assigned_takes_part_in_a_late_rollback() {
     use Kind::{Pod, Supervisor, WithoutHealth};
-    let (plain, canary) = ("env=a", "env=a,canary=yes");
+    let plain = "env=a";
+    let canary = "env=a,canary=yes";
     let mut agents = vec![(WithoutHealth, canary), (Supervisor, plain), (Supervisor, plain), (Supervisor, canary)];
     agents.extend([(Supervisor, "env=b,canary=yes"), (Pod, canary), (Supervisor, canary), (Supervisor, plain)]);
     let again = Declaration { group: "a", selector: canary, priority: 0, version: 6, plan: Plan::SlowStart };

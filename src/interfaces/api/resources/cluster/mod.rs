@@ -136,12 +136,7 @@ pub(crate) fn describe_node(
 /// Returns the number of committed entries that the node `id` lacks, or `None` if its progress is unknown.
 fn lag(view: &View, status: &RaftStatus, progress: &Progress, id: NodeId) -> Option<u64> {
     let committed = progress.committed_index.max(status.committed_index);
-    let node_index = if id == status.node {
-        view.applied_index
-    } else {
-        let mut reached = progress.reached.iter();
-        reached.find(|(node, _)| *node == id)?.1
-    };
+    let node_index = if id == status.node { view.applied_index } else { progress.index_of(id)? };
     Some(committed.saturating_sub(node_index))
 }
 
