@@ -76,7 +76,7 @@ fn serve(sources: Sources, stderr: StderrInfo, dashboard: Dashboard) -> Result<(
         traces.stop();
     }
     logs.flush(LOG_FLUSH_TIMEOUT);
-    match outcome.map_err(|error| CliError::Node(error.into()))? {
+    match outcome.map_err(|error| CliError::Node(error.with_remedy().into()))? {
         RunOutcome::Stopped => Ok(()),
         RunOutcome::Restart => Err(CliError::Restart(reexec(runtime))),
     }

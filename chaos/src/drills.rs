@@ -1,5 +1,5 @@
-//! Simulates operational accidents, called *drills*: a restored disk, a copied disk, new addresses, and a leader whose
-//! clock is weeks ahead.
+//! Simulates operational accidents, called *drills*: a restored disk, a copied disk, new addresses, and a node whose
+//! clock is wrong by weeks.
 //!
 //! A cluster tolerates one of these at a time, but not all combinations with other faults: restoring an old disk while
 //! another node is down can lose entries. Each run therefore has one drill, after it has recovered from the random
@@ -9,9 +9,9 @@ use ampora_raft::MemberStep;
 use ampora_storage::kv::CrashKv;
 
 use crate::cluster::start_copy;
-use crate::handle::OperatorRequest;
+use crate::handle::{NodeHandle, OperatorRequest};
 use crate::invariants::recovery;
-use crate::world::{World, retry_until_success};
+use crate::world::{World, retry_until_success, true_wall_time};
 
 pub(crate) const SECOND_US: u64 = 1_000_000;
 
@@ -26,7 +26,7 @@ impl World {
             0 => self.restore_disk(index, &backups[index])?,
             1 => self.copy_disk(index),
             2 => self.change_addresses()?,
-            _ => self.elect_node_with_wrong_clock(index)?,
+            _ => self.give_node_wrong_clock(index)?,
         }
         Ok(())
     }
@@ -65,21 +65,41 @@ impl World {
         Ok(())
     }
 
-    fn elect_node_with_wrong_clock(&mut self, index: usize) -> anyhow::Result<()> {
-        // downtime is measured when a term begins, so the node must not be the leader yet
-        let index = (index + usize::from(self.leader() == Some(index))) % self.machines.len();
-        self.trace.note("drill", format_args!("n{} leads with a wrong clock", index + 1));
-        for (other, machine) in self.machines.iter_mut().enumerate() {
-            machine.wall_offset_ms = if other == index { CLOCK_AHEAD_MS } else { 0 };
+    /// Lets a node start with a wrong clock, makes it the leader, and then steps its clock the other way and back.
+    fn give_node_wrong_clock(&mut self, index: usize) -> anyhow::Result<()> {
+        for machine in &mut self.machines {
+            machine.wall_offset_ms = 0;
         }
+        self.run_for(5 * SECOND_US);
+        let error_ms = if self.rng.chance(500) { CLOCK_AHEAD_MS } else { -CLOCK_AHEAD_MS };
+        self.trace.note("drill", format_args!("n{} starts with a clock that is {error_ms} ms ahead", index + 1));
+        self.crash(index, 0);
+        self.machines[index].wall_offset_ms = error_ms;
+        self.step();
+        self.start(index)?;
         let handle = self.handles[index].clone();
         self.client_machine.spawn(async move {
             let step = || MemberStep::TransferLeadership(Some(handle.node));
             retry_until_success(&handle, |reply_tx| OperatorRequest::Step { step: step(), reply_tx }).await;
         });
-        self.run_for(10 * SECOND_US);
-        anyhow::ensure!(self.leader() == Some(index), "leadership was not transferred");
-        recovery::no_invented_downtime(&self.trace, &self.oracle.fleet());
+        self.watch_time(10 * SECOND_US);
+        anyhow::ensure!(!self.is_clean() || self.leader() == Some(index), "leadership was not transferred");
+        for error_ms in [-error_ms, 0] {
+            self.machines[index].wall_offset_ms = error_ms;
+            self.watch_time(3 * SECOND_US);
+        }
         Ok(())
+    }
+
+    /// Runs for a while, and checks after each step the time of every node that serves agents.
+    fn watch_time(&mut self, us: u64) {
+        let until_us = self.trace.now_us() + us;
+        while self.trace.now_us() < until_us && self.is_clean() {
+            self.step();
+            let serving = self.handles.iter().filter(|handle| handle.with(|process| process.server.is_some()));
+            for consensus in serving.filter_map(NodeHandle::consensus) {
+                recovery::one_time(&self.trace, &consensus, true_wall_time(&self.trace));
+            }
+        }
     }
 }

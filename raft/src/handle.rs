@@ -23,6 +23,7 @@ use openraft::{BasicNode, Raft};
 use parking_lot::Mutex;
 
 use crate::agreement::DigestComparison;
+use crate::cluster_time::ClusterClock;
 use crate::log_limits::{LogLimits, LogUsage};
 use crate::machine::StateMachine;
 use crate::network::Network;
@@ -119,7 +120,7 @@ pub struct Consensus {
     pub(super) raft: Raft<TypeConfig, StateMachine>,
     pub(super) view: Arc<ArcSwap<View>>,
     pub(super) store: Arc<dyn RowStore>,
-    pub(super) clock: Arc<dyn Clock>,
+    pub(super) clock: Arc<ClusterClock>,
     pub(super) timings: Arc<dyn Timings>,
     pub(super) network: Arc<dyn PeerNetwork>,
     /// Renewals of liveness leases that wait for the next tick of this leader.
@@ -157,7 +158,7 @@ impl Consensus {
         config: ConsensusConfig,
         mut log: L,
         store: Arc<dyn RowStore>,
-        clock: Arc<dyn Clock>,
+        machine_clock: Arc<dyn Clock>,
         sink: Arc<dyn EffectSink>,
         timings: Arc<dyn Timings>,
     ) -> Result<Self, StartError>
@@ -190,7 +191,7 @@ impl Consensus {
             raft,
             view,
             store,
-            clock,
+            clock: Arc::new(ClusterClock::new(machine_clock)),
             timings,
             network: config.network,
             renewals: Arc::new(Renewals::new(config.node, config.liveness_ttl)),
@@ -228,7 +229,7 @@ impl Consensus {
             return applied_time;
         }
         if mutants::is_active(Mutant::WallClock) {
-            return FleetTime::from_ms(self.clock.wall_time().as_ms());
+            return FleetTime::from_ms(self.clock.machine.wall_time().as_ms());
         }
         let boot_time = self.clock.boot_time();
         match &mut *stamper {

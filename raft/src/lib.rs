@@ -10,13 +10,14 @@
 //! ```
 
 mod agreement;
-mod clocks;
+mod cluster_time;
 mod handle;
 mod log_limits;
 mod machine;
 mod member_state;
 mod members;
 mod network;
+mod note_clock;
 mod note_progress;
 mod offload;
 mod ports;
@@ -32,7 +33,7 @@ mod step_down;
 pub mod type_config;
 mod wire;
 
-pub use clocks::ClockComparison;
+pub use cluster_time::{CLOCK_TOLERANCE_MS, ClockStatus};
 pub use handle::{BootstrapMode, Consensus, ConsensusConfig, StartError, View, last_index};
 pub use log_limits::LogLimits;
 pub use machine::StateMachine;

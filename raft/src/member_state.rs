@@ -80,7 +80,7 @@ impl Consensus {
             confirmed_index: fleet.confirmed(node).max(matched),
             is_live: fleet.node(node).is_some_and(|record| record.live),
             lease_ends_at: fleet.liveness(node).map_or(FleetTime::ZERO, |lease| lease.expires_at),
-            wall_time: self.clock.wall_time(),
+            wall_time: self.clock.machine.wall_time(),
             address: fleet.peer(node).map(|peer| peer.address.clone()),
         }
     }

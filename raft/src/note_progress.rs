@@ -9,7 +9,7 @@ use ampora_fleet::proposal::NoteProgress;
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::CONFIRMED_MAX;
 use ampora_ids::{Epoch, NodeId};
-use ampora_time::BootTime;
+use ampora_time::{BootTime, Clock};
 
 use crate::handle::Consensus;
 use crate::status::RaftStatus;

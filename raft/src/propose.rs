@@ -12,6 +12,7 @@ use ampora_fleet::proposal::{Command, CommandResult, Entry, Origin, Proposal, Se
 use ampora_fleet::state::limits::{ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES};
 use ampora_fleet::state::sizes::encoded_bytes;
 use ampora_ids::NodeId;
+use ampora_time::Clock;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, RaftError};

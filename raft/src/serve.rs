@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_fleet::state::Interner;
 use ampora_ids::NodeId;
+use ampora_time::Clock;
 use openraft::alias::SnapshotOf;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ampora_ids::NodeId;
-use ampora_time::BootTime;
+use ampora_time::{BootTime, Clock};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant, RaftMetrics};
 

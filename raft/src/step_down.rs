@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_ids::NodeId;
-use ampora_time::BootTime;
+use ampora_time::{BootTime, Clock};
 use parking_lot::Mutex;
 
 use crate::handle::Consensus;

@@ -199,7 +199,7 @@ pub struct MemberState {
     /// Fleet time at which the requesting node's lease ends. The value increases while another process renews the
     /// lease.
     pub lease_ends_at: FleetTime,
-    /// The wall clock of the responding node.
+    /// The clock of the responding machine, which may differ from cluster time.
     pub wall_time: WallTime,
     /// The address of the requesting node, as known to the fleet.
     pub address: Option<Arc<str>>,

@@ -31,7 +31,7 @@ use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
 use ampora_index::flow::{Answer, ClusterFlow, Question};
 use ampora_index::incidents::Alerts;
 use ampora_proto::wire;
-use ampora_raft::{Consensus, RowStore};
+use ampora_raft::{ClockStatus, Consensus, RowStore};
 use ampora_secrets::Vault;
 use ampora_storage::store::Store;
 use ampora_storage_history::query::Query;
@@ -374,6 +374,10 @@ impl Backend for NodeBackend {
         }
     }
 
+    fn clock_status(&self) -> ClockStatus {
+        self.consensus().clock_status()
+    }
+
     fn random(&self) -> [u8; 16] {
         entropy::bytes()
     }
@@ -383,7 +387,9 @@ impl Backend for NodeBackend {
         let status = self.consensus().status();
         let missing_key = self.vault().missing_key(&self.consensus().view().fleet);
         let listeners = || health::listeners(certificates, self.server.get().map(Arc::as_ref));
+        let lease_lost_at = self.server.get().and_then(|server| server.node.liveness.lost_at());
         health::of(health::Observations {
+            without_lease_ms: lease_lost_at.map_or(0, |at| self.parts.clock.boot_time().ms_since(at)),
             status: &status,
             unreachable: &self.unreachable_members(),
             disk: self.parts.store.disk(),

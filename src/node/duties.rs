@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use ampora_agents::flow;
 use ampora_agents::identity::revocation;
-use ampora_agents::node::{LocalNode, wall_time};
+use ampora_agents::node::LocalNode;
 use ampora_agents::offers::delivery;
-use ampora_agents::ownership::{reconcile, renewal, timers};
+use ampora_agents::ownership::{reconcile, renewal, shedding, timers};
 use ampora_agents::reports::{batches, body_nodes, sweep};
 use ampora_agents::server::AgentServer;
 use ampora_agents::sessions::silence;
@@ -18,7 +18,7 @@ use ampora_duties::backup::BackupTask;
 use ampora_duties::leases::{self, LeaseGuard};
 use ampora_duties::retention::exported::ExportProgress;
 use ampora_duties::retention::{audit, fleet, postgres, tokens};
-use ampora_duties::{deliveries, export, incidents, notifications, rollout, samples};
+use ampora_duties::{deliveries, export, incidents, latest_state, notifications, rollout, samples};
 use ampora_history::postgres::PostgresHandle;
 use ampora_notifications::Sender;
 use ampora_storage::store::Store;
@@ -55,6 +55,9 @@ pub(super) fn start(
     let flow = server.flow.clone();
     let data_dir = config.node.data_dir.clone();
     final_tasks.spawn_restarting(TaskName::Flow, move |stop| flow::drive(flow.clone(), data_dir.clone(), stop));
+    let gaps = history.queue.gaps();
+    let consensus = server.node.consensus.clone();
+    final_tasks.spawn_restarting(TaskName::HistoryGaps, move |stop| gaps.clone().drive(consensus.clone(), stop));
     let singletons = background.child_group();
     let export_progress = ExportProgress::new(config.postgres.url.is_some());
     start_cluster_tasks(config, server, &export_progress, &singletons);
@@ -84,10 +87,10 @@ fn start_session_tasks(server: &Arc<AgentServer>, tasks: &Tasks) {
         delivery::drive_marks(server.offers.clone(), stop)
     });
     spawn_for(server, tasks, TaskName::Silence, |server, stop| silence::drive(server.sessions.clone(), stop));
+    spawn_for(server, tasks, TaskName::Shedding, |server, stop| shedding::drive(server.sessions.clone(), stop));
     spawn_for(server, tasks, TaskName::Revocation, |server, stop| revocation::drive(server.identities.clone(), stop));
     spawn_for(server, tasks, TaskName::BodyCollection, |server, stop| body_nodes::drive(server.reports.clone(), stop));
     spawn_for(server, tasks, TaskName::BodySweep, |server, stop| sweep::drive(server.reports.clone(), stop));
-    spawn_for(server, tasks, TaskName::WallTime, |server, stop| wall_time::drive(server.node.clone(), stop));
 }
 
 /// Starts a restarting task that takes its state from `server`.
@@ -181,7 +184,12 @@ fn start_postgres_tasks(
 ) {
     let lock_delay = config.dispatch.leader_lease;
     let export_database = database.clone();
-    let export = move |lease| export::perform(lease, export_database.clone());
+    let export = move |lease: LeaseGuard| {
+        let database = export_database.clone();
+        async move {
+            tokio::join!(export::perform(lease.clone(), database.clone()), latest_state::perform(lease, database));
+        }
+    };
     leases::spawn(singletons, node, TaskName::HistoryExport, leases::HISTORY_EXPORT, lock_delay, export);
     let days = postgres::RetentionDays { history: config.history.retention_days, audit: config.audit.retention_days };
     let retention_database = database.clone();

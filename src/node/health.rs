@@ -13,10 +13,15 @@ use ampora_ids::{KeyId, NodeId};
 use ampora_raft::RaftStatus;
 use ampora_storage::disk::DiskState;
 
+/// How long a node may lack its lease without being degraded. The first renewal after a start or a join takes a moment.
+const LEASE_LOSS_SHOWN_MS: u64 = 3_000;
+
 /// The state of the node's parts.
 pub(super) struct Observations<'a> {
     pub(super) status: &'a RaftStatus,
     pub(super) unreachable: &'a BTreeSet<NodeId>,
+    /// For how long this node has had no liveness lease.
+    pub(super) without_lease_ms: u64,
     pub(super) disk: io::Result<DiskState>,
     pub(super) history_error: Option<String>,
     pub(super) postgres_address: Option<Arc<str>>,
@@ -31,6 +36,7 @@ pub(super) fn of(observed: Observations<'_>) -> NodeHealth {
     let Observations {
         status,
         unreachable,
+        without_lease_ms,
         disk,
         history_error,
         postgres_address,
@@ -42,7 +48,7 @@ pub(super) fn of(observed: Observations<'_>) -> NodeHealth {
     NodeHealth {
         started,
         // A node that is behind would offer outdated configurations.
-        raft: lag_reason.map_or_else(|| raft_health(status, unreachable), |reason| failed(&reason)),
+        raft: lag_reason.map_or_else(|| raft_health(status, unreachable, without_lease_ms), |reason| failed(&reason)),
         storage: match disk {
             Ok(state) => state.refusal().map_or_else(SubsystemHealth::ok, |reason| degraded(&reason)),
             Err(error) => failed(&format!("the disk does not answer: {error}")),
@@ -65,12 +71,18 @@ fn is_member(status: &RaftStatus) -> bool {
     members.any(|member| *member == status.node)
 }
 
-/// Returns the health of Raft. A missing quorum only degrades the node, because the node still serves agents.
-fn raft_health(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> SubsystemHealth {
-    if status.quorum {
-        return SubsystemHealth::ok();
+/// Returns the health of Raft. A missing quorum or lease only degrades the node. It may be missing on all nodes, and operators
+/// must then still reach them.
+fn raft_health(status: &RaftStatus, unreachable: &BTreeSet<NodeId>, without_lease_ms: u64) -> SubsystemHealth {
+    if !status.quorum {
+        degraded(&format!("changes are refused and reads may be stale: {}", explain_no_leader(status, unreachable)))
+    } else if without_lease_ms >= LEASE_LOSS_SHOWN_MS {
+        degraded(
+            "this node cannot renew its liveness lease, so it offers nothing: check that it can connect to the leader",
+        )
+    } else {
+        SubsystemHealth::ok()
     }
-    degraded(&format!("changes are refused and reads may be stale: {}", explain_no_leader(status, unreachable)))
 }
 
 /// Returns the health of the open listeners.

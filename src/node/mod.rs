@@ -8,6 +8,7 @@ mod api_settings;
 mod backend;
 pub mod banner;
 mod catch_up;
+mod commit_mark;
 mod drain;
 mod duties;
 mod health;

@@ -1,4 +1,4 @@
-//! Restarts a cluster member from its data directory.
+//! Opens the data directory, and decides whether the node can continue with it.
 //!
 //! Before the node takes part in Raft, this module sets obsolete data aside, detects another process with the same
 //! identity, and discards a Raft log that has lost entries.
@@ -7,15 +7,75 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ampora_base::clock::SystemClock;
-use ampora_cluster::identity::NodeIdentity;
+use ampora_base::config::Config;
+use ampora_base::entropy;
+use ampora_base::observability::names;
+use ampora_cluster::identity::{NodeIdentity, RunningNode};
 use ampora_cluster::{Peering, PendingMove, RestartCheck, Superseded, rebuild};
-use ampora_raft::{Consensus, last_index};
-use ampora_storage::store::Store;
-use ampora_time::Clock;
+use ampora_history::queue::HistoryQueue;
+use ampora_raft::{Consensus, RowStore, last_index};
+use ampora_storage::commit_mark;
+use ampora_storage::store::{OpenError, Store, StoreOptions, check_version};
 
 use super::catch_up::LagStatus;
+use super::history;
 use super::peer_service::PeerService;
-use super::run::RunError;
+use super::run::{DAMAGE_RUNBOOK, RunError, setup_error};
+
+/// A data directory that this process has locked.
+pub(super) struct OpenedDataDir {
+    pub(super) log_state: LogState,
+    /// The identity that the directory holds.
+    pub(super) identity: Option<NodeIdentity>,
+    pub(super) store: Arc<Store>,
+    /// The queue for history. It already knows the history that was missing, or was deleted to make room.
+    pub(super) history_queue: HistoryQueue,
+}
+
+/// Opens the data directory. If the disk is too full for that, history gives up its space.
+///
+/// # Errors
+/// Fails if the directory is in use, damaged or of another format, or if the disk stays full.
+pub(super) fn open_data_dir(config: &Config) -> Result<OpenedDataDir, RunError> {
+    let data_dir = &config.node.data_dir;
+    check_version(data_dir)?;
+    let log_state = set_aside(data_dir)?;
+    let identity = NodeIdentity::read(data_dir, config.node.id)?;
+    let history_queue = HistoryQueue::new();
+    let mut opened = Store::open(data_dir, &store_options());
+    if let (Err(OpenError::DiskFull(_)), Some(identity)) = (&opened, identity) {
+        history::free_disk_space(config, identity.node, &history_queue);
+        opened = Store::open(data_dir, &store_options());
+    }
+    let store = Arc::new(opened?);
+    let has_entries = store.rows().durable_index() > 0;
+    if identity.is_none() && (has_entries || commit_mark::read(data_dir, None).is_ok()) {
+        return Err(RunError::UnfitFile("identity.json"));
+    }
+    if has_entries {
+        history::note_missing_files(config, &history_queue);
+    }
+    history::load_pending_gaps(config, &history_queue);
+    RunningNode::remove(data_dir).map_err(setup_error("node.json"))?;
+    Ok(OpenedDataDir { log_state, identity, store, history_queue })
+}
+
+/// Returns store options that exit the process on a disk failure and measure each flush.
+fn store_options() -> StoreOptions {
+    StoreOptions {
+        watermark_bytes: None,
+        on_fatal_error: Arc::new(|error| {
+            super::fatal("the disk failed", &format_args!("{error}; if the store is damaged, see {DAMAGE_RUNBOOK}"))
+        }),
+        timer: Arc::new(|flush| {
+            let started = SystemClock.micros();
+            let flushed = flush();
+            let took = SystemClock.elapsed(started).as_secs_f64();
+            ::metrics::histogram!(names::RAFT_APPEND_DURATION).record(took);
+            flushed
+        }),
+    }
+}
 
 /// The state of the log at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +93,7 @@ pub(super) enum LogState {
 ///
 /// # Errors
 /// Fails if the directory cannot be changed.
-pub(super) fn set_aside(data_dir: &Path) -> Result<LogState, RunError> {
+fn set_aside(data_dir: &Path) -> Result<LogState, RunError> {
     Superseded::check_marker(data_dir)?;
     ampora_cluster::recover::finish_interrupted(data_dir)
         .map_err(|source| RunError::Setup { what: "the recovered cluster", source })?;
@@ -52,36 +112,85 @@ pub(super) fn set_aside(data_dir: &Path) -> Result<LogState, RunError> {
 /// Returns whether the existing log is safe to use. If not, schedules a rebuild for the next start.
 ///
 /// # Errors
-/// Fails if another process has this node's identity or the log cannot be read.
+/// Fails if another process has this node's identity, if the log cannot be read, or if it has lost entries and the cluster has
+/// no leader that could send them again.
 pub(super) async fn may_use_log(
     log_state: LogState,
     stored_identity: Option<NodeIdentity>,
     store: &Store,
     peering: &Arc<Peering>,
 ) -> Result<bool, RunError> {
-    let Some(identity) = stored_identity.filter(|stored| stored.cluster.is_some() && log_state == LogState::Normal)
-    else {
+    let (Some(identity), LogState::Normal) = (stored_identity, log_state) else {
         return Ok(true);
     };
-    let setup_error = |what| move |source| RunError::Setup { what, source };
-    let last_log_index = last_index(store.log(), &*store.rows()).await.map_err(setup_error("the log"))?;
+    let last_log_index = last_index(store.log(), &*store.rows()).await.map_err(RunError::Damaged)?;
+    let marked_index = marked_index(peering.data_dir(), identity);
+    let is_member = identity.cluster.is_some();
+    if last_log_index < marked_index
+        && !(is_member && ampora_cluster::has_leader_without(peering.clone(), identity.node).await)
+    {
+        return Err(RunError::LostChanges { last_index: last_log_index, marked_index });
+    }
+    if !is_member {
+        return Ok(true);
+    }
     let checking = async { Ok(ampora_cluster::check_restart(peering.clone(), identity, last_log_index).await) };
     // Also ask all peers whether the cluster was recovered without this node.
     let (check, ()) = tokio::try_join!(checking, Superseded::check_peers(peering, identity))?;
-    match check {
-        RestartCheck::Resume => Ok(true),
-        RestartCheck::Copied { address } => Err(RunError::Copied { node: identity.node, address }),
-        RestartCheck::Lost { last_index, confirmed_index } => {
-            tracing::error!(
-                last_index,
-                confirmed_index,
-                "this node has lost entries of the log that it had confirmed, as with an old \
-                 copy of its disk: it rebuilds its state from the cluster"
-            );
-            schedule_rebuild(peering.data_dir())?;
-            Ok(false)
-        }
+    let confirmed_index = match check {
+        RestartCheck::Resume if last_log_index >= marked_index => return Ok(true),
+        RestartCheck::Resume => marked_index,
+        RestartCheck::Lost { confirmed_index, .. } => confirmed_index,
+        RestartCheck::Copied { address } => return Err(RunError::Copied { node: identity.node, address }),
+    };
+    tracing::error!(
+        last_index = last_log_index,
+        confirmed_index,
+        "this node has lost entries of the log that it had confirmed, as with a damaged disk or an old copy of it: it \
+         rebuilds its state from the cluster"
+    );
+    schedule_rebuild(peering.data_dir())?;
+    Ok(false)
+}
+
+/// Returns the index that the log must reach according to the commit mark; 0 if that is unknown, or during a rebuild.
+fn marked_index(data_dir: &Path, identity: NodeIdentity) -> u64 {
+    if rebuild::is_unfinished(data_dir) {
+        return 0;
     }
+    commit_mark::read(data_dir, identity.cluster).unwrap_or_else(|error| {
+        // The first mark is written after the cluster ID.
+        if identity.cluster.is_some() {
+            tracing::warn!(%error, "cannot read the commit mark, so this start does not check the store for lost changes");
+        }
+        0
+    })
+}
+
+/// Refuses files with which this node would wait for ever, because its log has other voters that it could never talk to.
+///
+/// # Errors
+/// Fails in that case.
+pub(super) fn check_peer_files(
+    consensus: &Consensus,
+    identity: NodeIdentity,
+    peering: &Peering,
+) -> Result<(), RunError> {
+    let voters = consensus.status().voters;
+    if voters.iter().all(|voter| *voter == identity.node) {
+        return Ok(());
+    }
+    if identity.cluster.is_none() {
+        return Err(RunError::UnfitFile("identity.json"));
+    }
+    if peering.addresses().is_empty() {
+        // The only voter of a cluster needs no addresses, so a single node has rather got another ID.
+        return Err(RunError::UnfitFile(if voters.len() == 1 { "identity.json or peers.json" } else { "peers.json" }));
+    }
+    if consensus.view().fleet.peer(identity.node).is_some_and(|peer| peer.key != peering.key_hash()) {
+        return Err(RunError::UnfitFile("peer.key"));
+    }
+    Ok(())
 }
 
 /// Schedules a rebuild for the next start.
@@ -89,7 +198,7 @@ pub(super) async fn may_use_log(
 /// # Errors
 /// Fails if the marker file cannot be written.
 pub(super) fn schedule_rebuild(data_dir: &Path) -> Result<(), RunError> {
-    let scheduled = rebuild::schedule(data_dir, SystemClock.wall_time());
+    let scheduled = rebuild::schedule(data_dir, entropy::number());
     scheduled.map_err(|source| RunError::Setup { what: "begin-again.json", source })
 }
 

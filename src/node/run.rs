@@ -14,35 +14,39 @@ use ampora_agents::reports::bodies::ReportedBodies;
 use ampora_agents::server::{AgentServer, Proposer, ServerParts};
 use ampora_agents::sessions::full_states::FullStateLimiter;
 use ampora_api::{Api, Dashboard};
-use ampora_base::clock::SystemClock;
 use ampora_base::config::Config;
 use ampora_base::entropy::Entropy;
 use ampora_base::net::{ConnectionAcceptor, TlsError};
 use ampora_base::observability::metrics::{Metrics, UPKEEP_PERIOD};
-use ampora_base::observability::{names, panics};
+use ampora_base::observability::panics;
 use ampora_base::tasks::{TaskName, Tasks};
-use ampora_cluster::identity::{IdentityError, NodeIdentity, RunningNode};
+use ampora_cluster::identity::{IdentityError, RunningNode};
 use ampora_cluster::{Bootstrap, BootstrapError, KeySharing, MoveError, Peering, PeeringError};
 use ampora_fleet::outcome::Rejection;
+use ampora_history::queue::HistoryQueue;
 use ampora_ids::{Epoch, NodeId};
 use ampora_index::Journal;
 use ampora_raft::{Consensus, ProposeError, StartError};
 use ampora_secrets::{KeyFile, KeyFileError, Vault};
 use ampora_storage::bodies::Bodies;
-use ampora_storage::store::{OpenError, Store, StoreOptions, check_version};
-use ampora_time::Clock;
+use ampora_storage::store::OpenError;
 
 use super::api_settings::api_settings;
 use super::backend::{NodeBackend, NodeParts};
 use super::catch_up::{self, LagStatus};
+use super::commit_mark::CommitMarker;
 use super::drain::ShutdownReason;
 use super::history::{self, HistoryParts};
 use super::listeners::{BoundListeners, ListenerCertificates, OperatorListeners, certificate_file, listen_for_agents};
 use super::peer_service::PeerService;
+use super::resume::OpenedDataDir;
 use super::runtime::DedicatedRuntime;
 use super::startup::{self, RunningLog};
 use super::usage::UsageMeter;
 use super::{drain, duties, resume};
+
+/// The page that says what to do about damaged files in the data directory.
+pub(super) const DAMAGE_RUNBOOK: &str = "docs/runbooks/data-damaged.md";
 
 /// An error that prevents a node from running.
 #[derive(Debug, thiserror::Error)]
@@ -90,6 +94,24 @@ pub enum RunError {
         /// The peer address of the other process.
         address: Arc<str>,
     },
+    /// The store ends before the commit mark, and no other member can replace it.
+    #[error(
+        "the store has lost acknowledged changes: its log ends at entry {last_index}, but entry {marked_index} was committed. \
+         If the cluster has other voters, start them, and this node rebuilds itself. Otherwise, restore a backup, or accept \
+         the loss with `ampora cluster recover`"
+    )]
+    LostChanges {
+        /// The last entry in the store.
+        last_index: u64,
+        /// The entry that the commit mark names.
+        marked_index: u64,
+    },
+    /// The store cannot be read.
+    #[error("cannot read the store")]
+    Damaged(#[source] io::Error),
+    /// This file of the data directory does not fit the store.
+    #[error("{0} was lost, or does not fit the rest of the data directory")]
+    UnfitFile(&'static str),
     /// The log did not start.
     #[error("cannot start the replicated log")]
     Consensus(#[from] StartError),
@@ -128,6 +150,32 @@ pub enum RunError {
     Metrics(#[from] metrics_exporter_prometheus::BuildError),
 }
 
+impl RunError {
+    /// Returns the error for the operator. If a damaged file can be the cause, it names the runbook for that.
+    pub fn with_remedy(self) -> anyhow::Error {
+        if !self.may_be_damage() {
+            return self.into();
+        }
+        anyhow::anyhow!("{:#}\nIf the data directory is damaged, see {DAMAGE_RUNBOOK}.", anyhow::Error::from(self))
+    }
+
+    fn may_be_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Store(OpenError::Foreign(_) | OpenError::Newer { .. } | OpenError::Damaged(_))
+                | Self::Store(OpenError::Io { step: "read the format", .. })
+                | Self::Identity(IdentityError::Damaged(_) | IdentityError::InvalidClusterId(_))
+                | Self::Peering(PeeringError::Key(_) | PeeringError::Book(_))
+                | Self::SecretsKey(KeyFileError::Malformed(_))
+                | Self::OtherCluster { .. }
+                | Self::LostChanges { .. }
+                | Self::Damaged(_)
+                | Self::UnfitFile(_)
+                | Self::Consensus(_)
+        )
+    }
+}
+
 /// The way in which a node's run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RunOutcome {
@@ -148,13 +196,12 @@ pub async fn run(
     on_ready: impl FnOnce(&RunningNode, &Config),
 ) -> Result<RunOutcome, RunError> {
     panics::install(super::fatal);
-    let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let data_dir = config.node.data_dir.clone();
     let certificates = ListenerCertificates::load(&config)?;
     let vault = Arc::new(Vault::open(KeyFile::of(&config))?);
-    let OpenedDataDir { log_state, identity: stored, store } = open_data_dir(&config)?;
-    let (listeners, operator_listeners) = BoundListeners::open(&config)?;
     let metrics = Metrics::install()?;
+    let OpenedDataDir { log_state, identity: stored, store, history_queue } = resume::open_data_dir(&config)?;
+    let (listeners, operator_listeners) = BoundListeners::open(&config)?;
     let runtime = DedicatedRuntime::for_raft()?;
     let peering = Peering::new(&config, Some(runtime.handle()))?;
     if !resume::may_use_log(log_state, stored, &store, &peering).await? {
@@ -168,12 +215,12 @@ pub async fn run(
     let settings = startup::consensus_config(&config, bootstrap, &listeners, &peering);
     let journal = Arc::<Journal>::default();
     let effects = super::spans::chain(journal.chain(changes.clone()));
-    let log = RunningLog::start(settings, runtime, &store, clock.clone(), effects).await?;
+    let log = RunningLog::start(settings, runtime, &store, effects).await?;
     let keys = KeySharing { vault, consensus: log.consensus.clone(), peers: peering.peers.clone() };
     peer_service.set_keys(keys.clone());
     let backend = NodeBackend::new(NodeParts {
         consensus: log.consensus.clone(),
-        clock: clock.clone(),
+        clock: log.consensus.clock(),
         store: store.clone(),
         metrics: metrics.clone(),
         peering: peering.clone(),
@@ -190,7 +237,7 @@ pub async fn run(
     let registering = async {
         let raft = &log.consensus;
         resume::serve_raft(log_state, raft, &peering, &peer_service, &lag).await?;
-        register_node(&config, &listeners, raft, bootstrap, &peering, &*clock, &lag).await
+        register_node(&config, &listeners, raft, bootstrap, &peering, &lag).await
     };
     let epoch = tokio::select! {
         epoch = registering => epoch?,
@@ -202,10 +249,13 @@ pub async fn run(
 
     // The first reports of agents may contain secrets, which only a node with the secrets key can redact.
     keys.acquire_missing().await;
-    let (server, history) = build_server(&config, &keys, clock, changes, node, epoch)?;
+    let marker = CommitMarker::open(&data_dir, &log.consensus, store.rows()).map_err(setup_error("commit-mark"))?;
+    let (server, history) = build_server(&config, &keys, changes, history_queue, node, epoch)?;
     expose_agents(&config, &server, &history, &peering, &peer_service, &backend);
     let tasks = serve(&config, listeners, admin, &certificates, &server, &history, &log.raft_runtime)?;
     tasks.background.spawn_restarting(TaskName::MetricsUpkeep, move |stop| run_metrics_upkeep(metrics.clone(), stop));
+    let running_marker = marker.clone();
+    tasks.background.spawn_restarting(TaskName::CommitMark, move |stop| running_marker.clone().drive(stop));
     duties::start_backups(&config, &server, &store, &tasks.singletons);
     duties::start_api_tasks(&config, &server, api);
     start_cluster_tasks(&config, &server, &peering, lag, keys, &tasks.background);
@@ -217,6 +267,8 @@ pub async fn run(
     on_ready(&info, &config);
     let why = drain::wait_and_drain(&config, &server, &backend, tasks, excluded.cancelled(), signals).await;
     log.stop().await;
+    history::save_pending_gaps(&config, &history.queue);
+    marker.write().map_err(setup_error("commit-mark"))?;
     peering.stop();
     RunningNode::remove(&data_dir).map_err(setup_error("node.json"))?;
     outcome_of(why, node, &data_dir)
@@ -261,10 +313,10 @@ async fn register_node(
     consensus: &Consensus,
     bootstrap: Bootstrap,
     peering: &Peering,
-    clock: &dyn Clock,
     lag: &LagStatus,
 ) -> Result<Epoch, RunError> {
     let node = bootstrap.identity.node;
+    resume::check_peer_files(consensus, bootstrap.identity, peering)?;
     startup::wait_for_cluster(consensus, bootstrap).await?;
     if bootstrap.identity.cluster.is_some() {
         // Catch up first, because the following steps read the local copy of the fleet.
@@ -275,7 +327,7 @@ async fn register_node(
     startup::store_lineage(consensus, bootstrap, &config.node.data_dir)?;
     startup::announce(consensus, peering, node).await?;
     startup::publish_rollout_rules(config, consensus, node).await?;
-    startup::renew_admin_token(config, consensus, node, clock).await?;
+    startup::renew_admin_token(config, consensus, node).await?;
     Ok(epoch)
 }
 
@@ -314,53 +366,20 @@ fn start_cluster_tasks(
     });
 }
 
-struct OpenedDataDir {
-    log_state: resume::LogState,
-    /// The identity that the directory holds.
-    identity: Option<NodeIdentity>,
-    store: Arc<Store>,
-}
-
-fn open_data_dir(config: &Config) -> Result<OpenedDataDir, RunError> {
-    let data_dir = &config.node.data_dir;
-    check_version(data_dir)?;
-    let log_state = resume::set_aside(data_dir)?;
-    let stored = NodeIdentity::read(data_dir, config.node.id)?;
-    let store = Arc::new(Store::open(data_dir, &store_options())?);
-    RunningNode::remove(data_dir).map_err(setup_error("node.json"))?;
-    Ok(OpenedDataDir { log_state, identity: stored, store })
-}
-
-/// Returns store options that exit the process on a disk failure and measure each flush.
-fn store_options() -> StoreOptions {
-    StoreOptions {
-        watermark_bytes: None,
-        on_fatal_error: Arc::new(|error| super::fatal("the disk failed", error)),
-        timer: Arc::new(|flush| {
-            let started = SystemClock.micros();
-            let flushed = flush();
-            let took = SystemClock.elapsed(started).as_secs_f64();
-            ::metrics::histogram!(names::RAFT_APPEND_DURATION).record(took);
-            flushed
-        }),
-    }
-}
-
 fn build_server(
     config: &Config,
     keys: &KeySharing,
-    clock: Arc<dyn Clock>,
     changes: Arc<Changes>,
+    history_queue: HistoryQueue,
     node: NodeId,
     epoch: Epoch,
 ) -> Result<(Arc<AgentServer>, HistoryParts), RunError> {
     let files = Bodies::open(&config.node.data_dir.join("bodies")).map_err(setup_error("bodies/"))?;
     let bodies = ReportedBodies::start(files).map_err(setup_error("the thread that writes bodies"))?;
-    let history = history::start(config, node, clock.clone()).map_err(setup_error("history/"))?;
+    let history = history::start(config, node, history_queue, &keys.consensus).map_err(setup_error("history/"))?;
     let server = AgentServer::new(ServerParts {
         consensus: keys.consensus.clone(),
         vault: Arc::clone(&keys.vault),
-        clock,
         entropy: Entropy::system(),
         proposer: Proposer { node, agents_max: config.agents.max },
         liveness: LocalLiveness::new(epoch, config.dispatch.ownership_ttl),
@@ -496,6 +515,6 @@ async fn run_metrics_upkeep(metrics: Metrics, stop: tokio_util::sync::Cancellati
     }
 }
 
-fn setup_error(what: &'static str) -> impl FnOnce(io::Error) -> RunError {
+pub(super) fn setup_error(what: &'static str) -> impl FnOnce(io::Error) -> RunError {
     move |source| RunError::Setup { what, source }
 }

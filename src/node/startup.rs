@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
 use ampora_base::config::Config;
 use ampora_base::entropy;
 use ampora_base::observability::names;
@@ -15,13 +16,14 @@ use ampora_cluster::identity::NodeIdentity;
 use ampora_cluster::origin;
 use ampora_cluster::{Bootstrap, Peering};
 use ampora_fleet::outcome::Rejection;
-use ampora_fleet::proposal::{Command, Initialize, Origin, PutPeer, PutRolloutRules, PutToken, RegisterNode};
+use ampora_fleet::proposal::{
+    Command, Initialize, NoteClock, Origin, PutPeer, PutRolloutRules, PutToken, RegisterNode,
+};
 use ampora_fleet::records::{HashKey, RolloutRules};
 use ampora_fleet::state::Feature;
 use ampora_ids::{Epoch, NodeId};
 use ampora_raft::{Consensus, ConsensusConfig, EffectSink, LogLimits, ProposeError, Timings};
 use ampora_storage::store::Store;
-use ampora_time::Clock;
 
 use super::admin_token;
 use super::listeners::BoundListeners;
@@ -64,7 +66,6 @@ impl RunningLog {
         config: ConsensusConfig,
         raft_runtime: DedicatedRuntime,
         store: &Store,
-        clock: Arc<dyn Clock>,
         effects: Arc<dyn EffectSink>,
     ) -> Result<Self, RunError> {
         // A leader with a slow disk must be replaced before the leases of the nodes expire.
@@ -73,6 +74,7 @@ impl RunningLog {
         let rows = store.rows();
         let runtime = raft_runtime.handle().clone();
         let tasks = Tasks::new();
+        let clock = Arc::new(SystemClock);
         let starting =
             async move { Consensus::start(config, log, rows, clock, effects, Arc::new(ProposalMetrics)).await };
         let consensus = tasks
@@ -80,6 +82,7 @@ impl RunningLog {
             .await
             .map_err(|source| RunError::Panicked { source })??;
         tasks.spawn_critical_on(&runtime, "raft clock", consensus.clone().drive_time());
+        tasks.spawn_critical_on(&runtime, "cluster time", consensus.clone().drive_clock());
         tasks.spawn_critical_on(&runtime, "raft leases", consensus.clone().drive_leases());
         tasks.spawn_critical_on(&runtime, "raft step-down", consensus.clone().drive_step_down());
         tasks.spawn_critical_on(&runtime, "raft progress", consensus.clone().drive_progress());
@@ -152,21 +155,23 @@ pub(super) async fn wait_for_cluster(consensus: &Consensus, bootstrap: Bootstrap
     }
 }
 
-/// Records how long the cluster had no leader, so that this period counts toward deadlines. This must happen before any
-/// deadline is checked.
+/// Sets cluster time before this node uses it. A leader also records it, which shows how long the cluster was down.
 ///
 /// # Errors
 /// Fails if the proposal is not committed.
-async fn record_downtime(consensus: &Consensus, node: NodeId) -> Result<(), RunError> {
-    let Some(correction_ms) = consensus.clocks().await.correction_ms else {
-        // The leader records the downtime as soon as a majority of the clocks agree.
+async fn set_cluster_time(consensus: &Consensus, node: NodeId) -> Result<(), RunError> {
+    consensus.compare_clocks().await;
+    let may_lead = consensus.status().leader.is_none_or(|leader| leader == node);
+    // The founder may not know yet that it is a voter. It must record the time all the same, because a deadline that is set
+    // before the first record would be over at once.
+    let is_founder = consensus.view().fleet.meta().lineage == 0;
+    if !is_founder && !(may_lead && consensus.clock_status().is_agreed) {
         return Ok(());
-    };
-    propose_at_startup(consensus, node, consensus.clock_proposal(true, correction_ms)).await
+    }
+    propose_at_startup(consensus, node, NoteClock { begins: true, wall_time: consensus.clock().wall_time() }).await
 }
 
-/// Records the downtime, founds the fleet if it has no lineage, and registers a new epoch for this
-/// node.
+/// Sets cluster time, founds the fleet if it has no lineage, and registers a new epoch for this node.
 ///
 /// # Errors
 /// Fails if a proposal is rejected or not committed.
@@ -176,10 +181,7 @@ pub(super) async fn register(
     node: NodeId,
     listeners: &BoundListeners,
 ) -> Result<Epoch, RunError> {
-    let status = consensus.status();
-    if status.leader.is_none_or(|leader| leader == node) {
-        record_downtime(consensus, node).await?;
-    }
+    set_cluster_time(consensus, node).await?;
     if consensus.view().fleet.meta().lineage == 0 {
         let lineage = u128::from_be_bytes(entropy::bytes());
         let hash_key = HashKey(entropy::bytes());
@@ -257,15 +259,11 @@ pub(super) async fn publish_rollout_rules(
 ///
 /// # Errors
 /// Fails if the file cannot be written or the proposal is not committed.
-pub(super) async fn renew_admin_token(
-    config: &Config,
-    consensus: &Consensus,
-    node: NodeId,
-    clock: &dyn Clock,
-) -> Result<(), RunError> {
+pub(super) async fn renew_admin_token(config: &Config, consensus: &Consensus, node: NodeId) -> Result<(), RunError> {
     let fleet = consensus.view().fleet.clone();
-    let token = admin_token::renew(&config.node.data_dir, node, &fleet, clock.wall_time(), entropy::bytes())
-        .map_err(|source| RunError::Setup { what: "the admin token", source })?;
+    let token =
+        admin_token::renew(&config.node.data_dir, node, &fleet, consensus.clock().wall_time(), entropy::bytes())
+            .map_err(|source| RunError::Setup { what: "the admin token", source })?;
     let Some(token) = token else { return Ok(()) };
     propose_at_startup(consensus, node, PutToken { token }).await
 }

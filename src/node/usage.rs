@@ -12,8 +12,9 @@ use ampora_base::tasks::Tasks;
 use ampora_cluster::peer::{NodeUsage, PeerAnswer, PeerCall, Reading};
 use ampora_fleet::records::Peer;
 use ampora_history::reader::HistoryReader;
-use ampora_raft::RaftStatus;
+use ampora_raft::{CLOCK_TOLERANCE_MS, RaftStatus};
 use ampora_storage::disk::Disk;
+use ampora_time::WallTime;
 use futures_util::future::join_all;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -32,9 +33,6 @@ const REPORT_LAG_SECONDS_MAX: u64 = 30;
 
 /// The threshold of the alert `AmporaHistoryDelayed`.
 const POSTGRES_LAG_SECONDS_MAX: u64 = 300;
-
-/// The clock skew above which the consensus layer considers a node's clock wrong.
-const SKEW_SECONDS_MAX: u64 = 60;
 
 /// Measures the resource usage of a running node.
 #[derive(Debug)]
@@ -62,12 +60,13 @@ impl UsageMeter {
         let view = self.server.node.consensus.view();
         let others: Vec<Peer> =
             view.fleet.peers().filter(|peer| peer.id != own_id).map(|peer| (**peer).clone()).collect();
+        let asked_at = self.server.node.clock.wall_time();
         let (local, remote) = tokio::join!(
             tokio::time::timeout(NODE_TIMEOUT, self.measure_local()),
             join_all(others.iter().map(|peer| self.measure_peer(peer)))
         );
-        let local =
-            local.ok().flatten().map(|usage| usage.readings).ok_or_else(|| "it could not be measured".to_owned());
+        let local = local.ok().flatten().map(|usage| self.with_clock_skew(usage, asked_at));
+        let local = local.ok_or_else(|| "it could not be measured".to_owned());
         let remote = others.iter().map(|peer| peer.id).zip(remote);
         remote.chain([(own_id, local)]).collect()
     }
@@ -75,14 +74,19 @@ impl UsageMeter {
     async fn measure_peer(&self, peer: &Peer) -> Result<Vec<Reading>, String> {
         let sent_at = self.server.node.clock.wall_time();
         let answer = self.history.peers.request(peer.id, &PeerCall::Usage, NODE_TIMEOUT).await;
-        let PeerAnswer::Usage(Some(mut usage)) = answer.map_err(|error| error.to_string())? else {
+        let PeerAnswer::Usage(Some(usage)) = answer.map_err(|error| error.to_string())? else {
             return Err("it is starting or overloaded".to_owned());
         };
-        // The peer read its clock during the call, so only a time before or after the call counts as skew.
+        Ok(self.with_clock_skew(usage, sent_at))
+    }
+
+    /// Returns the readings of a member, and the difference between its machine's clock and cluster time.
+    fn with_clock_skew(&self, mut usage: NodeUsage, asked_at: WallTime) -> Vec<Reading> {
+        // The member read its clock during the call, so only a time before or after the call counts as skew.
         let ahead_ms = usage.wall_time.ms_since(self.server.node.clock.wall_time());
-        let skew_ms = ahead_ms.max(sent_at.ms_since(usage.wall_time));
-        usage.readings.push(Reading::new("clock_skew", skew_ms / 1000, SKEW_SECONDS_MAX));
-        Ok(usage.readings)
+        let skew_ms = ahead_ms.max(asked_at.ms_since(usage.wall_time));
+        usage.readings.push(Reading::new("clock_skew", skew_ms / 1000, CLOCK_TOLERANCE_MS / 1000));
+        usage.readings
     }
 
     /// Measures this node.
@@ -95,7 +99,9 @@ impl UsageMeter {
             Tasks::new().spawn_blocking(move || meter.readings().chain(connections).collect()).await
         });
         let readings = task.await.ok()?.ok()?;
-        Some(NodeUsage { wall_time: self.server.node.clock.wall_time(), readings })
+        let node = &self.server.node;
+        let wall_time = node.clock.wall_time().offset_by(node.consensus.clock_status().machine_ahead_ms);
+        Some(NodeUsage { wall_time, readings })
     }
 
     /// Takes the local readings. Blocks, because it visits all agents and reads files.

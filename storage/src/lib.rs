@@ -8,6 +8,7 @@ pub mod backup;
 pub mod barrier;
 pub mod bodies;
 pub mod codec;
+pub mod commit_mark;
 pub mod disk;
 pub mod flush;
 mod format;

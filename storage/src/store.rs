@@ -80,6 +80,9 @@ pub enum OpenError {
         /// Its format version.
         found: String,
     },
+    /// The store cannot be opened or read.
+    #[error("cannot read the store")]
+    Damaged(#[source] io::Error),
     /// The disk is almost full.
     #[error("{0}: free disk space before the start")]
     DiskFull(String),
@@ -155,12 +158,12 @@ impl Store {
         if is_new {
             format::write(path, Feature::Base.level()).map_err(io("write the format"))?;
         }
-        let kv = SledKv::open(&path.join("store"), options.on_fatal_error.clone()).map_err(io("open the store"))?;
+        let kv = SledKv::open(&path.join("store"), options.on_fatal_error.clone()).map_err(OpenError::Damaged)?;
         let kv = Arc::new(kv);
         let shared: Arc<dyn Kv> = kv.clone();
         let flusher = Flusher::start(shared.clone(), options.timer.clone()).map_err(io("start the flush thread"))?;
         let rows = Rows::start(shared, flusher.clone(), Some(disk.clone()), options.on_fatal_error.clone())
-            .map_err(io("open the rows"))?;
+            .map_err(OpenError::Damaged)?;
         Ok(Self { kv, flusher, rows, disk, _lock: lock })
     }
 
@@ -368,7 +371,7 @@ mod tests {
         loop {
             match Store::open(path, &StoreOptions::default()) {
                 Ok(_) => return,
-                Err(OpenError::Io { source, .. }) if source.to_string().contains("lock") => {
+                Err(OpenError::Damaged(source)) if source.to_string().contains("lock") => {
                     std::thread::yield_now();
                 }
                 Err(error) => panic!("{error}"),

@@ -279,7 +279,6 @@ async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
     eventually("the learner votes", || demoted.consensus().status().voters.contains(&demoted.id)).await;
 }
 
-/// The leader's wall clock determines how much deadline time is added after a period without a leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_wrong_clock_uses_the_time_of_the_other_nodes() {
     const FORTY_DAYS_MS: u64 = 40 * 86_400_000;
@@ -287,16 +286,12 @@ async fn a_leader_with_a_wrong_clock_uses_the_time_of_the_other_nodes() {
     let leader = leader_of(&members[0]).await;
     let leading = members.iter().find(|member| member.id == leader);
     let leading = leading.unwrap();
-    let note = leading.consensus().clock_proposal(false, 0).into();
-    leading.submit(note).await.unwrap();
+    let before = leading.consensus().clock().wall_time();
     leading.set_clock_ahead(FORTY_DAYS_MS);
-    let clocks = leading.consensus().clocks().await;
-    assert_eq!(clocks.correction_ms, Some(-FORTY_DAYS_MS.cast_signed()));
-    assert_eq!(clocks.wrong, [(leader, FORTY_DAYS_MS.cast_signed())]);
-    let note = leading.consensus().clock_proposal(true, -FORTY_DAYS_MS.cast_signed()).into();
-    leading.submit(note).await.unwrap();
-    let fleet = leading.consensus().view().fleet.clone();
-    assert!(fleet.downtime().total_ms < FORTY_DAYS_MS / 40, "{:?}", fleet.downtime());
+    leading.consensus().compare_clocks().await;
+    let status = leading.consensus().clock_status();
+    assert!(status.is_agreed && status.is_machine_wrong(), "{status:?}");
+    assert!(leading.consensus().clock().wall_time().abs_diff(before) < FORTY_DAYS_MS / 40);
 }
 
 /// The first log entries name the founder of a cluster as the only voter. If the founder loses its state, it may hold

@@ -15,6 +15,7 @@ mod consensus;
 mod credentials;
 mod flow;
 mod history;
+mod history_gaps;
 mod incidents;
 mod last_backup;
 mod log;

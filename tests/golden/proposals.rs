@@ -250,6 +250,7 @@ fn proposals() -> Vec<Proposal> {
     samples.extend(cluster::proposals());
     samples.extend(changes::agents_and_retention());
     samples.push(super::last_backup::proposal());
+    samples.push(super::history_gaps::proposal());
     samples.extend(changes::browser_sessions());
     samples.push(super::silence::proposal());
     samples.push(ampora_fleet::proposal::StreamLogs { agent: uid(1), seconds: 300 }.into());

@@ -261,14 +261,19 @@ fn rows() -> Vec<Row> {
     }));
     rows.push(Row::AuditHead(Arc::new(AuditHead { last: 300, hash: [8; 32], first: 7 })));
     rows.push(Row::Audit(Arc::new(audit::record(5))));
-    rows.push(Row::Downtime(Arc::new(Downtime {
-        total_ms: 3_600_000,
+    rows.push(Row::Downtime(Arc::new(ClockRecord {
+        deadline_lead_ms: 3_600_000,
         wall_time: WallTime::from_ms(1_700_000_000_000),
         at: FleetTime::from_ms(5_000),
+        ..ClockRecord::default()
     })));
+    let first_reading = ClockRecord::default().with_reading(WallTime::from_ms(1_700_000_000_000), FleetTime::ZERO);
+    let after_jump = first_reading.with_reading(WallTime::from_ms(1_600_000_000_000), FleetTime::from_ms(5_000));
+    rows.push(Row::Downtime(Arc::new(after_jump)));
     rows.extend(rollouts::rows());
     let (until, until_wall) = (ampora_time::FleetTime::from_ms(5_000), ampora_time::WallTime::from_ms(6_000));
     rows.push(Row::LogStream(Arc::new(LogStream { agent: uid(1), until, until_wall })));
+    rows.push(Row::HistoryGaps(Arc::new(super::history_gaps::record())));
     rows.push(Row::LastBackup(Arc::new(super::last_backup::RECORD)));
     rows.extend(access::rows());
     rows.push(Row::Silence(Arc::new(super::silence::SILENCE)));
@@ -364,6 +369,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Taps("edge".into()),
         RowKey::Sample("3f9a02c1".into()),
         RowKey::Package("otelcol@0.164.0".into()),
+        RowKey::HistoryGaps,
     ];
     let mut names = Vec::new();
     for key in keys {

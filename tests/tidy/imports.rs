@@ -55,6 +55,47 @@ pub(crate) fn misplaced(tree: &Tree) -> Vec<String> {
     found
 }
 
+/// The folders with the code of a node.
+const NODE_CODE: &[&str] =
+    &["src/node/", "src/server/", "src/interfaces/api/", "src/foundation/base/", "raft/", "storage/"];
+
+/// The files that may use the machine's wall clock, and what they use it for.
+const READS_WALL_CLOCK: &[&str] = &[
+    // The definition.
+    "src/foundation/base/clock.rs",
+    // The source from which consensus derives cluster time.
+    "src/node/startup.rs",
+    // Log output about the dates of TLS certificates, which the libraries check by this clock.
+    "src/foundation/base/net/certificates.rs",
+];
+
+/// Finds code of a node that could read the machine's wall clock instead of cluster time.
+pub(crate) fn reading_the_wall_clock(tree: &Tree) -> Vec<String> {
+    let is_checked = |path: &str| {
+        NODE_CODE.iter().any(|prefix| path.starts_with(prefix))
+            && !path.contains("test")
+            && !READS_WALL_CLOCK.contains(&path)
+    };
+    let mut found = Vec::new();
+    for (path, text) in tree.rust().filter(|(path, _)| is_checked(path)) {
+        let mut code = code_of(text.split("\nmod tests {").next().unwrap_or_default());
+        for harmless in ["::SystemClock;", "SystemClock.boot_time(", "SystemClock.micros(", "SystemClock.elapsed("] {
+            code = code.replace(harmless, "");
+        }
+        let lines = ["SystemClock", "UNIX_EPOCH.elapsed"].into_iter().flat_map(|name| lines_with(&code, name));
+        found.extend(lines.map(|line| format!("{path}:{line}: use cluster time, from `Consensus::clock`")));
+    }
+    found
+}
+
+#[test]
+fn a_node_may_read_only_the_boot_time_of_its_machine() {
+    let code = "use a::SystemClock;\nSystemClock.boot_time();\nSystemClock.wall_time();\nrun(&SystemClock);\n";
+    let tree = Tree::of(&[("src/server/a.rs", code), ("src/interfaces/cli/a.rs", code)]);
+    let why = "use cluster time, from `Consensus::clock`";
+    assert_eq!(reading_the_wall_clock(&tree), [3, 4].map(|line| format!("src/server/a.rs:{line}: {why}")));
+}
+
 /// Finds tasks and threads that could panic without stopping the node or being restarted.
 ///
 /// `src/node` starts the long-lived tasks. Only `usage.rs` there spawns one for a request.

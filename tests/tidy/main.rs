@@ -33,6 +33,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("modules use only allowed imports", imports::misplaced),
     ("the protocol performs no I/O", imports::io_in_the_protocol),
     ("long-lived tasks are supervised", imports::unsupervised),
+    ("a node uses only cluster time", imports::reading_the_wall_clock),
     ("product code is plain Rust", style::hard_to_read),
     ("public items are documented", style::undocumented),
     ("modules import in one direction", layers::violations),

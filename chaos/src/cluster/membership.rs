@@ -17,6 +17,7 @@ use ampora_storage::flush::Flusher;
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
 use ampora_storage::rows::Rows;
+use ampora_time::Clock;
 
 use super::process::Environment;
 use crate::addresses::{AddressBook, key};
@@ -69,7 +70,7 @@ async fn check(environment: &Environment, probe: Result<(), ErrorKind>) -> io::R
     let (network, others) = (environment.network.of(environment.handle.node), others(environment));
     let last_index = last_index(&environment.disk).await?;
     let probe = |_| std::future::ready(probe.map_err(io::Error::from));
-    let result = run_restart_checks(&*network, &*environment.clocks, &others, probe, last_index).await;
+    let result = run_restart_checks(&*network, || environment.clocks.boot_time(), &others, probe, last_index).await;
     environment.trace.note(&environment.handle.name(), format_args!("restart check: {result:?}"));
     Ok(result)
 }

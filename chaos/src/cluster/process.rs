@@ -8,9 +8,8 @@ use std::time::Duration;
 use ampora_agents::node::changes::Changes;
 use ampora_agents::node::liveness::LocalLiveness;
 use ampora_agents::node::settings::AgentSettings;
-use ampora_agents::node::wall_time;
 use ampora_agents::offers::delivery;
-use ampora_agents::ownership::{reconcile, renewal, timers};
+use ampora_agents::ownership::{reconcile, renewal, shedding, timers};
 use ampora_agents::reports::batches;
 use ampora_agents::reports::bodies::ReportedBodies;
 use ampora_agents::server::{AgentServer, Proposer, ServerParts};
@@ -103,6 +102,7 @@ async fn run(mut environment: Environment) -> anyhow::Result<()> {
     let consensus = start_consensus(&mut environment, &changes, &tasks).await?;
     membership::spawn(&environment, &consensus, &tasks);
     let epoch = register(&consensus, node).await;
+    consensus.compare_clocks().await;
     if environment.begin == BootstrapMode::Rebuild {
         while consensus.read_barrier().await.is_err() {
             tokio::time::sleep(Duration::from_millis(200)).await;
@@ -149,6 +149,7 @@ async fn start_consensus(
     let consensus = Consensus::start(config, log, rows, clock, sink, Arc::new(IgnoreTimings)).await?;
     environment.trace.note(&environment.handle.name(), format_args!("starts at {}", consensus.view().applied_index));
     tasks.spawn(consensus.clone().drive_time());
+    tasks.spawn(consensus.clone().drive_clock());
     tasks.spawn(consensus.clone().drive_leases());
     tasks.spawn(consensus.clone().drive_step_down());
     let network = environment.network.clone();
@@ -190,8 +191,8 @@ fn open_store(environment: &mut Environment, tasks: &Tasks) -> anyhow::Result<(L
 fn spawn_background_tasks(server: &Arc<AgentServer>, environment: &Environment, tasks: &Tasks) {
     let stop = tasks.stopping();
     tasks.spawn(reconcile::drive(server.owner.clone(), stop.clone()));
-    tasks.spawn(wall_time::drive(server.node.clone(), stop.clone()));
     tasks.spawn(timers::drive(server.owner.clone(), stop.clone()));
+    tasks.spawn(shedding::drive(server.sessions.clone(), stop.clone()));
     tasks.spawn(silence::drive(server.sessions.clone(), stop.clone()));
     tasks.spawn(delivery::drive_deliveries(server.offers.clone(), stop.clone()));
     tasks.spawn(delivery::drive_marks(server.offers.clone(), stop.clone()));
@@ -219,7 +220,6 @@ fn create_server(
     Ok(AgentServer::new(ServerParts {
         vault: Arc::default(),
         consensus: consensus.clone(),
-        clock: environment.clocks.clone(),
         entropy: entropy(Rng::new(environment.rng.clone().number(), 2)),
         proposer: Proposer { node, agents_max: 1_000 },
         liveness: LocalLiveness::new(epoch, LIVENESS_TTL),

@@ -3,15 +3,14 @@
 use ampora_cluster::RestartCheck;
 use ampora_fleet::state::Fleet;
 use ampora_ids::NodeId;
+use ampora_raft::Consensus;
+use ampora_time::WallTime;
 
 use crate::addresses::Addresses;
 use crate::trace::Trace;
 
-/// Maximum plausible downtime.
-///
-/// If a majority of the clocks jump by similar amounts, the jump may count as downtime. The limit therefore exceeds the
-/// length of a run plus all random clock jumps.
-const DOWNTIME_MAX_MS: u64 = 24 * 3_600_000;
+/// The largest error of cluster time. Between two comparisons it follows a boot clock, which may be a fifth too fast.
+const TIME_ERROR_MAX_MS: u64 = 5_000;
 
 /// `confirmed_kept`: a member never takes part in Raft with a log that lacks entries which it has confirmed.
 ///
@@ -43,12 +42,16 @@ pub(crate) fn members_reconnect(trace: &Trace, addresses: &Addresses, members: &
     }
 }
 
-/// `no_invented_downtime`: one wrong clock does not advance the deadlines of tokens and dispatches.
-///
-/// The downtime never decreases, so one check at the end is sufficient.
-pub(crate) fn no_invented_downtime(trace: &Trace, fleet: &Fleet) {
-    let total_ms = fleet.downtime().total_ms;
-    if total_ms > DOWNTIME_MAX_MS {
-        trace.violation("no_invented_downtime", format_args!("the fleet counts {total_ms} ms without a leader"));
+/// `one_time`: with one wrong clock, a node still dates events, refuses credentials and deletes by the true time.
+pub(crate) fn one_time(trace: &Trace, consensus: &Consensus, true_time: WallTime) {
+    let errors_ms = [
+        ("cluster time", consensus.clock().wall_time().abs_diff(true_time)),
+        ("deadline time", consensus.deadline_time().as_ms().abs_diff(true_time.as_ms())),
+        // It may be behind, because earlier faults of this run can have left a jump in doubt.
+        ("trusted time", consensus.trusted_time().ms_since(true_time)),
+    ];
+    if let Some((clock, error_ms)) = errors_ms.into_iter().find(|(_, error_ms)| *error_ms > TIME_ERROR_MAX_MS) {
+        trace
+            .violation("one_time", format_args!("the {clock} of n{} is off by {error_ms} ms", consensus.status().node));
     }
 }

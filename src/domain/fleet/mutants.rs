@@ -48,8 +48,8 @@ pub enum Mutant {
     CopyAccepted,
     /// Members look for each other only at their last known addresses.
     JoinAddressIgnored,
-    /// A new leader measures the downtime with its own wall clock.
-    LeaderClockTrusted,
+    /// Every node takes its own clock for cluster time.
+    OwnClockTrusted,
     /// The selector of a stage matches every agent.
     StageLeaks,
     /// A paused rollout still makes offers to the agents of its open stages.

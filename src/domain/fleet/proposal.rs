@@ -266,6 +266,7 @@ proposals! {
         MoveSamples(MoveSamples) in samples,
         PutPackage(PutPackage) in packages,
         DeletePackage(DeletePackage) in packages,
+        NoteHistoryGap(NoteHistoryGap) in history_gaps,
     }
     TestOnly {
         #[cfg(test)]

@@ -47,6 +47,9 @@ const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').r
 /// The header that makes it safe to repeat a change.
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
+/// The header of a response that may be outdated, because the node knows no leader with a quorum.
+pub const STALE: &str = "ampora-stale";
+
 /// A method and a path with `N` parameters. It answers with `R`, and takes the query `Q` and the JSON body `B`.
 #[derive(Debug)]
 pub struct Endpoint<const N: usize, R, Q, B> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::agents::Coverage;
 use crate::incidents::Incident;
 
 endpoints! {
@@ -81,7 +82,17 @@ pub struct TimelineQuery {
     pub r#continue: Option<String>,
 }
 
-page!(Timeline of TimelineEvent: "A page of the timeline, newest first.");
+/// A page of the timeline, newest first.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Timeline {
+    pub applied_index: u64,
+    pub r#continue: Option<String>,
+    pub items: Vec<TimelineEvent>,
+    /// What the reports of the agent may lack. Omitted unless the page includes them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub coverage: Option<Coverage>,
+}
 
 /// Something that happened. An event never changes afterwards.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -11,7 +11,7 @@ use std::ops::{Add, AddAssign, Sub, SubAssign};
 
 use serde::{Deserialize, Serialize};
 
-/// The clocks that a node can read by itself.
+/// A source of boot time and wall time. In a node, the wall time is cluster time, from `Consensus::clock`.
 pub trait Clock: Send + Sync + 'static {
     /// Returns the current boot time.
     fn boot_time(&self) -> BootTime;
@@ -61,6 +61,12 @@ macro_rules! instant {
             #[inline]
             pub const fn abs_diff(self, other: Self) -> u64 {
                 self.0.abs_diff(other.0)
+            }
+
+            /// Returns the milliseconds by which this instant is later than `other`; negative if it is earlier.
+            #[inline]
+            pub const fn offset_from(self, other: Self) -> i64 {
+                0_i64.saturating_add_unsigned(self.ms_since(other)).saturating_sub_unsigned(other.ms_since(self))
             }
 
             /// Returns the instant that is `offset_ms` later, or earlier if the offset is negative.
@@ -122,8 +128,8 @@ instant! {
 }
 
 instant! {
-    /// An instant of *deadline time*: fleet time plus the periods without a leader. Tokens, browser sessions and
-    /// dispatches expire by this clock.
+    /// An instant of *deadline time*: cluster time, counted from an origin that the fleet records. Tokens, browser sessions
+    /// and dispatches expire by this clock.
     DeadlineTime
 }
 
@@ -144,6 +150,10 @@ mod tests {
         assert_eq!((early + 3, late - 3), (late, early));
         assert_eq!((early + u64::MAX, early - 6), (BootTime::MAX, BootTime::ZERO));
         assert_eq!((late.ms_since(early), early.ms_since(late), early.abs_diff(late)), (3, 0, 3));
+        assert_eq!(
+            (late.offset_from(early), early.offset_from(late), BootTime::MAX.offset_from(late)),
+            (3, -3, i64::MAX)
+        );
         assert_eq!((early.offset_by(3), late.offset_by(-3), late.offset_by(-9)), (late, early, BootTime::ZERO));
     }
 

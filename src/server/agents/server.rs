@@ -8,7 +8,6 @@ use ampora_history::queue::HistoryQueue;
 use ampora_ids::NodeId;
 use ampora_raft::Consensus;
 use ampora_secrets::Vault;
-use ampora_time::Clock;
 
 use crate::flow::Flow;
 use crate::identity::Identities;
@@ -38,8 +37,6 @@ pub struct ServerParts {
     pub consensus: Consensus,
     /// The keys that decrypt the values of secrets.
     pub vault: Arc<Vault>,
-    /// The source of boot time and wall time.
-    pub clock: Arc<dyn Clock>,
     /// The source of random numbers.
     pub entropy: Entropy,
     /// This node's ID and the agent limit that it proposes with claims.
@@ -90,9 +87,9 @@ impl AgentServer {
         let node = Arc::new(LocalNode {
             id: parts.proposer.node,
             agents_max: parts.proposer.agents_max,
+            clock: parts.consensus.clock(),
             consensus: parts.consensus,
             vault: parts.vault,
-            clock: parts.clock,
             entropy: parts.entropy,
             tasks: Tasks::default(),
             liveness: parts.liveness,

@@ -203,7 +203,6 @@ impl TestNodes {
         AgentServer::new(ServerParts {
             vault: Arc::default(),
             consensus: self.consensus.clone(),
-            clock: self.clock.clone(),
             entropy: Entropy::system(),
             proposer: Proposer { node, agents_max: 1_000 },
             liveness: LocalLiveness::new(epoch, TTL),

@@ -60,7 +60,7 @@ pub enum IdentityError {
     #[error("cannot read or write the node's identity in {IDENTITY_FILE}")]
     Io(#[from] io::Error),
     /// The file cannot be parsed.
-    #[error("{IDENTITY_FILE} is damaged: restore it, or start with an empty data directory")]
+    #[error("{IDENTITY_FILE} is damaged")]
     Damaged(#[source] serde_json::Error),
     /// The cluster ID in the file is invalid.
     #[error("{IDENTITY_FILE} is damaged: `{0}` is not a cluster ID")]

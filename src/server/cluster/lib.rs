@@ -29,7 +29,7 @@ pub use peering::{Peering, PeeringError};
 pub use pending_move::{MoveError, PendingMove};
 pub use quorum::explain_no_leader;
 pub use removal::{Exclusion, Superseded};
-pub use restart_check::{RestartCheck, check_restart, run_restart_checks};
+pub use restart_check::{RestartCheck, check_restart, has_leader_without, run_restart_checks};
 pub use restore::{RestoreError, RestoreReport, restore};
 pub use secrets_key::KeySharing;
 pub use watch::watch_quorum;

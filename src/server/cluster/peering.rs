@@ -114,6 +114,12 @@ impl Peering {
         Ok(Arc::new(peering))
     }
 
+    /// Returns the hash of this node's key.
+    #[must_use]
+    pub fn key_hash(&self) -> KeyHash {
+        self.key.key_hash()
+    }
+
     /// Returns the key that is derived from `cluster.secret`, if that is set.
     #[must_use]
     pub fn shared_key(&self) -> Option<&NodeKey> {

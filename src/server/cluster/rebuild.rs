@@ -13,7 +13,6 @@ use ampora_base::observability::log_limiter::FOR_TEN_SECONDS;
 use ampora_ids::NodeId;
 use ampora_raft::{PeerNetwork, ProposeError, RaftRequest};
 use ampora_storage::store::{OpenError, check_empty};
-use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::peering::Peering;
@@ -39,17 +38,17 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Serialize, Deserialize)]
 struct RebuildMarker {
-    /// The wall-clock time at which the rebuild was scheduled. It becomes part of the name of the old store.
+    /// The number in the name of the old store.
     #[serde(rename = "noted_ms")]
-    noted_at: WallTime,
+    number: u64,
 }
 
-/// Schedules a rebuild for the next start.
+/// Schedules a rebuild for the next start. `number` must differ from that of the previous rebuild.
 ///
 /// # Errors
 /// Fails if the marker file cannot be written.
-pub fn schedule(data_dir: &Path, wall_time: WallTime) -> io::Result<()> {
-    let marker = RebuildMarker { noted_at: wall_time };
+pub fn schedule(data_dir: &Path, number: u64) -> io::Result<()> {
+    let marker = RebuildMarker { number };
     let bytes = serde_json::to_vec(&marker).map_err(io::Error::from)?;
     ampora_files::replace(&data_dir.join(SCHEDULED_FILE), &bytes)
 }
@@ -70,7 +69,7 @@ pub fn set_aside(data_dir: &Path) -> io::Result<Option<PathBuf>> {
         return Ok(None);
     }
     let marker: RebuildMarker = serde_json::from_slice(&bytes).map_err(io::Error::from)?;
-    let name = format!("{ASIDE_PREFIX}{}", marker.noted_at.as_ms());
+    let name = format!("{ASIDE_PREFIX}{}", marker.number);
     let from = data_dir.join(STORE_DIR);
     let to = data_dir.join(&name);
     // If the target exists, the old store was moved before a crash. Any store at `from` is then new, and can stay
@@ -181,7 +180,7 @@ mod tests {
         let dir = dir.path();
         create_store(dir, "old");
         assert_eq!(set_aside(dir).unwrap(), None, "no rebuild is scheduled");
-        schedule(dir, WallTime::from_ms(5)).unwrap();
+        schedule(dir, 5).unwrap();
         let aside = set_aside(dir).unwrap().unwrap();
         assert_eq!(std::fs::read(aside.join("rows")).unwrap(), b"old");
         assert!(!dir.join(STORE_DIR).try_exists().unwrap());
@@ -195,9 +194,9 @@ mod tests {
     fn only_the_last_store_is_kept() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
-        for noted_at in [5, 6].map(WallTime::from_ms) {
+        for number in [5, 6] {
             create_store(dir, "old");
-            schedule(dir, noted_at).unwrap();
+            schedule(dir, number).unwrap();
             set_aside(dir).unwrap();
         }
         let entries = std::fs::read_dir(dir).unwrap();

@@ -16,6 +16,7 @@ use ampora_files::{rename, sync_directory};
 use ampora_ids::NodeId;
 use ampora_raft::RaftRequest;
 use ampora_storage::backup::Header;
+use ampora_storage::commit_mark;
 use ampora_storage::replay::ReplayedStore;
 use ampora_storage::restore::{NewCluster, VerifiedBackup};
 use ampora_storage::store::{Store, StoreOptions, check_version, is_in_use};
@@ -93,8 +94,11 @@ impl StoppedNode {
         let stopped = Self::open(config)?;
         let voters = &stopped.state.end.voters;
         let available_voters = voters.iter().filter(|id| **id == stopped.node || answering.contains(id)).count();
+        // A node that has lost changes does not start, so its vote does not help.
+        let marked_index = commit_mark::read(&config.node.data_dir, identity.cluster);
+        let has_lost_changes = marked_index.is_ok_and(|index| stopped.state.end.index < index);
         ensure!(
-            available_voters <= voters.len() / 2,
+            has_lost_changes || available_voters <= voters.len() / 2,
             "the cluster has a quorum with this node ({available_voters} of {} voters): start it instead",
             voters.len()
         );

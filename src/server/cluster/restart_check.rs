@@ -11,7 +11,7 @@ use ampora_base::clock::SystemClock;
 use ampora_fleet::mutants::{self, Mutant};
 use ampora_ids::NodeId;
 use ampora_raft::{MemberState, PeerNetwork, RaftRequest};
-use ampora_time::Clock;
+use ampora_time::{BootTime, Clock};
 use futures_util::future::join_all;
 
 use super::join::hello_request;
@@ -76,7 +76,7 @@ pub async fn check_restart(peering: Arc<Peering>, identity: NodeIdentity, last_i
             let hello = hello_request(identity.cluster.unwrap_or_default());
             hello_at(&address, &[key.key_hash()], key, hello, PROBE_TIMEOUT).await.map(drop)
         };
-        run_restart_checks(&peering.peers, &SystemClock, &others, probe, last_index).await
+        run_restart_checks(&peering.peers, || SystemClock.boot_time(), &others, probe, last_index).await
     });
     checking.await.unwrap_or_else(|error| {
         tracing::error!(%error, "the other members could not be asked about this node");
@@ -84,12 +84,27 @@ pub async fn check_restart(peering: Arc<Peering>, identity: NodeIdentity, last_i
     })
 }
 
+/// Returns `true` if the other members have a leader without this node, or elect one within 15 seconds.
+pub async fn has_leader_without(peering: Arc<Peering>, node: NodeId) -> bool {
+    let runtime = peering.runtime().clone();
+    let asking = runtime.spawn(async move {
+        let others: Vec<NodeId> = peering.addresses().into_keys().filter(|other| *other != node).collect();
+        let wait = async {
+            while !query_members(&peering.peers, &others).await.iter().any(|state| state.has_leader) {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        };
+        !others.is_empty() && tokio::time::timeout(LEADER_TIMEOUT, wait).await.is_ok()
+    });
+    asking.await.unwrap_or(false)
+}
+
 /// Performs [`check_restart`] over any network.
 ///
 /// `probe` connects to an address and succeeds if a process with this node's key responds there.
 pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
     network: &dyn PeerNetwork,
-    clock: &impl Clock,
+    boot_time: impl Fn() -> BootTime,
     others: &[NodeId],
     probe: impl Fn(Arc<str>) -> F,
     last_index: u64,
@@ -97,7 +112,7 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
     if others.is_empty() {
         return RestartCheck::Resume;
     }
-    let started_at = clock.boot_time();
+    let started_at = boot_time();
     // A mutant is a deliberate bug that tests enable to prove that they detect it.
     let mut is_duplicate_ruled_out = mutants::is_active(Mutant::CopyAccepted);
     loop {
@@ -110,7 +125,7 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
             }
             is_duplicate_ruled_out = state.is_live;
         }
-        let waited = Duration::from_millis(clock.boot_time().ms_since(started_at));
+        let waited = Duration::from_millis(boot_time().ms_since(started_at));
         if let Some(decision) = decide(last_index, &states, waited) {
             let has_lost_entries = states.iter().any(|state| state.confirmed_index > last_index);
             if has_lost_entries && decision == RestartCheck::Resume {

@@ -9,6 +9,7 @@ use ampora_base::entropy;
 use ampora_fleet::rows::Row;
 use ampora_ids::NodeId;
 use ampora_storage::backup::{BackupError, Header, Reader, Summary};
+use ampora_storage::commit_mark::CommitMarkFile;
 use ampora_storage::restore::{NewCluster, VerifiedBackup};
 use ampora_storage::store::{StoreOptions, check_empty};
 use ampora_time::Clock;
@@ -76,6 +77,8 @@ pub fn restore(
     let header = verified.header().clone();
     let restored = verified.restore(data_dir, new_cluster, &StoreOptions::default())?;
     NodeIdentity { node: new_cluster.node, cluster: Some(new_cluster.lineage) }.write(data_dir)?;
+    // A missing mark would only cause a warning at the first start.
+    drop(CommitMarkFile::open(data_dir).and_then(|mark| mark.write(new_cluster.lineage, 0)));
     restored.finish()?;
     Ok(RestoreReport { header, summary, lineage: new_cluster.lineage, node: new_cluster.node, secrets })
 }

@@ -7,14 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_base::clock::SystemClock;
 use ampora_base::entropy;
 use ampora_base::observability::log_limiter::FOR_TEN_SECONDS;
 use ampora_fleet::outcome::Outcome;
 use ampora_fleet::proposal::{CreateJoinToken, Proposal, RemoveNode, SetMemberRole};
 use ampora_fleet::records::{JoinToken, NodeRole};
 use ampora_raft::Consensus;
-use ampora_time::Clock;
 use futures_util::future::join_all;
 
 use super::join::{self, JoinError, JoiningNode};
@@ -176,8 +174,8 @@ pub async fn prepare_admission(consensus: &Consensus, key: KeyHash, address: &st
         id: format!("seed-{}", hex::encode(entropy::bytes::<6>())).into(),
         hash,
         max_uses: 1,
-        expires_at: fleet.deadline_time(consensus.fleet_time()) + TOKEN_TTL_MS,
-        created_at: SystemClock.wall_time(),
+        expires_at: consensus.deadline_time() + TOKEN_TTL_MS,
+        created_at: consensus.clock().wall_time(),
         // Set by `Fleet::apply`.
         created_by: Arc::default(),
         redeemed: Vec::new(),

@@ -147,10 +147,10 @@ impl Signer {
         &self,
         key: &impl PublicKeyData,
         agent: InstanceUid,
-        now: WallTime,
+        valid_from: WallTime,
         expires_at: WallTime,
     ) -> Result<Vec<u8>, AuthorityError> {
-        let mut params = params(agent.to_string(), now, expires_at);
+        let mut params = params(agent.to_string(), valid_from, expires_at);
         params.subject_alt_names = vec![SanType::URI(agent.urn().to_string().try_into()?)];
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

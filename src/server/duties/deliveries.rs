@@ -69,7 +69,7 @@ async fn expire(lease: &LeaseGuard) {
     loop {
         let consensus = &lease.node().consensus;
         let view = consensus.view();
-        let now = view.fleet.deadline_time(consensus.fleet_time());
+        let now = view.fleet.trusted_deadline_time(consensus.fleet_time());
         if view.fleet.next_expiry().is_none_or(|due| due > now) {
             return;
         }

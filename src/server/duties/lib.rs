@@ -7,6 +7,7 @@ pub mod backup;
 pub mod deliveries;
 pub mod export;
 pub mod incidents;
+pub mod latest_state;
 pub mod leases;
 pub mod notifications;
 pub mod retention;

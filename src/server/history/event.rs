@@ -231,12 +231,21 @@ impl<'a> DescriptionJson<'a> {
 fn serialize_health(body: &Bytes, startup_ms: Option<u64>) -> String {
     serialize_redacted(wire::ComponentHealth::decode(body.clone()).ok().map(|mut tree| {
         drop_unremarkable(&mut tree);
+        replace_nul(&mut tree);
         let mut value = attributes::health_json(&tree);
         if let Some(startup_ms) = startup_ms {
             value["startup_ms"] = startup_ms.into();
         }
         value
     }))
+}
+
+/// Replaces NUL in the texts of a health tree. JSONB cannot hold it, so SQL would find no field of the event.
+fn replace_nul(tree: &mut wire::ComponentHealth) {
+    for text in [&mut tree.status, &mut tree.last_error].into_iter().filter(|text| text.contains('\0')) {
+        *text = text.replace('\0', "\u{fffd}");
+    }
+    tree.component_health_map.values_mut().for_each(replace_nul);
 }
 
 /// Removes the healthy components that say no more than their parent. The decoder limits the depth of the recursion.

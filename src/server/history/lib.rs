@@ -6,6 +6,7 @@
 
 pub mod documents;
 pub mod event;
+pub mod gaps;
 pub mod names;
 pub mod postgres;
 pub mod queue;

@@ -15,6 +15,7 @@ use parking_lot::{Condvar, Mutex};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::event::AgentEvent;
+use super::gaps::PendingGaps;
 
 /// The maximum size of the queued events of one quota key while no other uses the queue. The rest of the capacity is
 /// reserved for other keys.
@@ -60,6 +61,7 @@ struct SharedQueue {
     state: Mutex<QueueState>,
     wake_writer: Condvar,
     reservations: SharedLimit,
+    gaps: PendingGaps,
     /// Cancelled when the writer has stopped.
     writer_stopped: CancellationToken,
 }
@@ -110,6 +112,7 @@ impl HistoryQueue {
             state: Mutex::new(state),
             wake_writer: Condvar::new(),
             reservations: SharedLimit::new(capacity_for(RESERVED_BYTES_MAX), SHARE_PERCENT),
+            gaps: PendingGaps::default(),
             writer_stopped: CancellationToken::new(),
         })))
     }
@@ -142,17 +145,23 @@ impl HistoryQueue {
             return;
         };
         drop(state);
-        drop_reason.count(1);
+        shared.gaps.lose(drop_reason, 1, pending.at..=pending.at);
     }
 
     /// Reserves memory for an event that will be queued later. If that would exceed the limit, counts the event as
     /// dropped and returns `None`.
-    pub fn reserve(&self, quota_key: QuotaKey, event: &AgentEvent) -> Option<SharePermit> {
-        let reservation = self.0.as_ref()?.reservations.take_many(quota_key, memory_size(event));
+    pub fn reserve(&self, quota_key: QuotaKey, at: WallTime, event: &AgentEvent) -> Option<SharePermit> {
+        let shared = self.0.as_ref()?;
+        let reservation = shared.reservations.take_many(quota_key, memory_size(event));
         if reservation.is_none() {
-            DropReason::QueueFull.count(1);
+            shared.gaps.lose(DropReason::QueueFull, 1, at..=at);
         }
         reservation
+    }
+
+    /// Returns the place where lost events are noted, wherever they are lost on their way from this queue.
+    pub fn gaps(&self) -> PendingGaps {
+        self.0.as_ref().map(|shared| shared.gaps.clone()).unwrap_or_default()
     }
 
     /// Closes the queue. The writer drains it and stops.
@@ -308,11 +317,11 @@ mod tests {
     fn reservations_are_bounded_and_released_on_drop() {
         let queue = HistoryQueue::new();
         let half = health(RESERVED_BYTES_MAX / 2);
-        let first = queue.reserve(QuotaKey::default(), &half);
+        let first = queue.reserve(QuotaKey::default(), WallTime::ZERO, &half);
         assert!(first.is_some());
-        assert!(queue.reserve(QuotaKey::default(), &half).is_none());
+        assert!(queue.reserve(QuotaKey::default(), WallTime::ZERO, &half).is_none());
         drop(first);
-        assert!(queue.reserve(QuotaKey::default(), &half).is_some());
+        assert!(queue.reserve(QuotaKey::default(), WallTime::ZERO, &half).is_some());
     }
 
     #[test]
@@ -330,7 +339,10 @@ mod tests {
     fn queue_without_a_writer_discards_events() {
         let queue = HistoryQueue::default();
         queue.push(QuotaKey::default(), pending(1));
-        assert!(queue.take(usize::MAX).is_empty() && queue.reserve(QuotaKey::default(), &health(1)).is_none());
+        assert!(
+            queue.take(usize::MAX).is_empty()
+                && queue.reserve(QuotaKey::default(), WallTime::ZERO, &health(1)).is_none()
+        );
     }
 
     #[test]
@@ -343,11 +355,15 @@ mod tests {
         queue.push(key("hostile", 0), pending(TEAM_BYTES_MIN / 4));
         assert_eq!(["hostile", "quiet"].map(|team| queue.should_slow_admission_for(Some(&team.into()))), [true, false]);
         let large = pending(1 << 20);
-        let _reserved = Vec::from_iter((0..100).map(|token| queue.reserve(key("hostile", token), &large.event)));
+        let _reserved =
+            Vec::from_iter((0..100).map(|token| queue.reserve(key("hostile", token), WallTime::ZERO, &large.event)));
         (0..100).for_each(|token| queue.push(key("hostile", token), large.clone()));
         let flooded = queue.event_count();
         assert!(flooded <= 16 && queue.reserved_bytes() <= TEAM_BYTES_MIN / 2);
         queue.push(key("quiet", 0), large.clone());
-        assert!(queue.event_count() == flooded + 1 && queue.reserve(key("quiet", 0), &large.event).is_some());
+        assert!(
+            queue.event_count() == flooded + 1
+                && queue.reserve(key("quiet", 0), WallTime::ZERO, &large.event).is_some()
+        );
     }
 }

@@ -3,6 +3,7 @@
 //! A spool is the set of files in which a node stores the events that it has recorded.
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,24 +11,27 @@ use ampora_base::clock::SystemClock;
 use ampora_base::observability::names;
 use ampora_base::tasks::Tasks;
 use ampora_cluster::peer::Peers;
+use ampora_fleet::records::{GapCause, HistoryGap};
 use ampora_ids::{BodyHash, InstanceUid, NodeId};
 use ampora_raft::Consensus;
 use ampora_storage_history::event::EventKind;
-use ampora_storage_history::postgres::read;
+use ampora_storage_history::postgres::reader::ReadConnection;
+use ampora_storage_history::postgres::{Error, lineage, read};
 use ampora_storage_history::query::{AgentSnapshot, PartialPage, Query};
 use ampora_storage_history::spool::Spool;
 use ampora_time::WallTime;
 use futures_util::future::join_all;
 
 use super::documents::ConfigJson;
+use super::gaps::{Coverage, MissingSource, PendingGaps};
 use super::postgres::PostgresHandle;
 
 /// A page of an agent's history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HistorySlice {
     pub page: PartialPage,
-    /// Whether every source answered and was up to date.
-    pub complete: bool,
+    /// What the page may lack.
+    pub coverage: Coverage,
 }
 
 /// A page of the fleet at a past time.
@@ -37,8 +41,8 @@ pub struct FleetSnapshot {
     pub agents: Vec<AgentSnapshot>,
     /// The cursor for the next page; `None` on the last page.
     pub next: Option<InstanceUid>,
-    /// Whether the Postgres server that answered was up to date.
-    pub complete: bool,
+    /// What the events before that time may lack.
+    pub coverage: Coverage,
 }
 
 /// The reason why a history query failed.
@@ -65,6 +69,11 @@ const POSTGRES_TIMEOUT: Duration = Duration::from_secs(12);
 /// hash in the agent's record is at most seconds out of date.
 const RECENT_CONFIGS: u16 = 32;
 
+/// A database that was first used this soon after the founding of the cluster has its whole history.
+const FIRST_USE_TOLERANCE_MS: u64 = 60_000;
+
+const DAY_MS: u64 = 86_400_000;
+
 /// Reads history from all places that store it.
 #[derive(Debug)]
 pub struct HistoryReader {
@@ -80,12 +89,25 @@ pub struct HistoryReader {
     pub postgres: Option<PostgresHandle>,
     /// The error, if the Postgres configuration is unusable.
     pub postgres_config_error: Option<String>,
+    /// The gaps of this node that are not recorded yet.
+    pub gaps: PendingGaps,
+    /// `history.retention_days`.
+    pub retention_days: u32,
 }
 
-struct PostgresPage {
-    page: PartialPage,
-    /// Whether the answering server is up to date.
+/// What a Postgres server says about itself.
+#[derive(Clone, Copy)]
+struct DatabaseState {
+    /// Whether it is up to date.
     is_fresh: bool,
+    /// The time since which clusters have written to it.
+    first_use: Option<WallTime>,
+}
+
+impl DatabaseState {
+    async fn of(reader: &mut ReadConnection) -> Result<Self, Error> {
+        Ok(Self { is_fresh: reader.is_fresh, first_use: lineage::first_use(&mut reader.connection).await? })
+    }
 }
 
 impl HistoryReader {
@@ -124,33 +146,59 @@ impl HistoryReader {
             tokio::join!(self.read_local(query.clone()), self.read_peers(&query), self.read_postgres(&query));
         let mut parts = Vec::new();
         let mut last_error = None;
-        let mut complete = true;
+        let mut missing_sources = Vec::new();
+        let mut database = None;
         match postgres_result {
             None => {}
-            Some(Ok(PostgresPage { page, is_fresh })) => {
+            Some(Ok((page, state))) => {
                 parts.push(page);
-                complete = is_fresh;
+                database = Some(state);
             }
-            Some(Err(reason)) => last_error = Some(reason),
+            Some(Err(reason)) => {
+                missing_sources.push(MissingSource::Postgres);
+                last_error = Some(reason);
+            }
         }
         match local_result {
             Ok(part) => parts.push(part),
             Err(error) => {
                 tracing::warn!(%error, "the spool cannot be read");
+                missing_sources.push(MissingSource::Node(self.node));
                 last_error = Some(format!("the history of this node cannot be read: {error}"));
             }
         }
-        if let (true, Some(reason)) = (parts.is_empty(), &last_error) {
-            return Err(HistoryError::Unavailable(reason.clone()));
+        if let (true, Some(reason)) = (parts.is_empty(), last_error) {
+            return Err(HistoryError::Unavailable(reason));
         }
-        complete &= last_error.is_none();
-        for part in peer_pages {
+        for (node, part) in peer_pages {
             match part {
                 Some(part) => parts.push(part),
-                None => complete = false,
+                None => missing_sources.push(MissingSource::Node(node)),
             }
         }
-        Ok(HistorySlice { page: PartialPage::merge(parts, limit), complete })
+        let page = PartialPage::merge(parts, limit);
+        let since = page.next.map(|next| next.at).or(query.since).unwrap_or_default();
+        let until = query.below.map(|below| below.at).or(query.until).unwrap_or(WallTime::MAX);
+        let mut coverage = self.coverage(&(since..=until), database);
+        coverage.missing_sources.extend(missing_sources);
+        Ok(HistorySlice { page, coverage })
+    }
+
+    /// Returns what the stores lack of a period. `database` is the state of Postgres, if it has answered.
+    fn coverage(&self, period: &RangeInclusive<WallTime>, database: Option<DatabaseState>) -> Coverage {
+        let fleet = &self.consensus.view().fleet;
+        let mut gaps = self.gaps.with_recorded(&self.consensus);
+        if self.postgres.is_none()
+            && let Some(until) = fleet.last_removal_at()
+        {
+            gaps.push(HistoryGap { cause: GapCause::NodeRemoved, since: WallTime::ZERO, until, events: None });
+        }
+        let retained_since = self.consensus.clock().wall_time() - u64::from(self.retention_days) * DAY_MS;
+        let start = retained_since.max(database.and_then(|database| database.first_use).unwrap_or_default());
+        let is_cut = start > fleet.meta().founded_at + FIRST_USE_TOLERANCE_MS;
+        let mut coverage = Coverage::of(period, gaps, is_cut.then_some(start));
+        coverage.missing_sources.extend(database.filter(|database| !database.is_fresh).map(|_| MissingSource::Primary));
+        coverage
     }
 
     /// Reads a recent effective configuration of an agent by its keyed hash, as redacted JSON.
@@ -183,23 +231,23 @@ impl HistoryReader {
     }
 
     /// Queries all other nodes. A node that does not answer yields `None`.
-    async fn read_peers(&self, query: &Query) -> Vec<Option<PartialPage>> {
+    async fn read_peers(&self, query: &Query) -> Vec<(NodeId, Option<PartialPage>)> {
         let view = self.consensus.view();
         let timeout = if self.postgres.is_some() { PEER_TIMEOUT_WITH_POSTGRES } else { PEER_TIMEOUT };
         let others = view.fleet.peers().map(|peer| peer.id);
         let others = others.filter(|node| *node != self.node);
         let pages = others.map(|node| async move {
             let page = self.peers.history(node, query.clone(), timeout).await;
-            page.inspect_err(|error| {
+            let page = page.inspect_err(|error| {
                 tracing::debug!(peer.id = node.0, %error, "cannot read the history of a peer");
-            })
-            .ok()
+            });
+            (node, page.ok())
         });
         join_all(pages).await
     }
 
     /// Queries Postgres, if configured.
-    async fn read_postgres(&self, query: &Query) -> Option<Result<PostgresPage, String>> {
+    async fn read_postgres(&self, query: &Query) -> Option<Result<(PartialPage, DatabaseState), String>> {
         if let Some(reason) = &self.postgres_config_error {
             return Some(Err(reason.clone()));
         }
@@ -210,10 +258,9 @@ impl HistoryReader {
         let lookup = async {
             let mut reader = postgres.servers.reader().await?;
             let items = read::history(&mut reader.connection, &query_with_extra_item).await?;
-            Ok((items, reader.is_fresh))
+            Ok((PartialPage::new(items, limit), DatabaseState::of(&mut reader).await?))
         };
-        let result = with_timeout(lookup).await;
-        Some(result.map(|(items, is_fresh)| PostgresPage { page: PartialPage::new(items, limit), is_fresh }))
+        Some(with_timeout(lookup).await)
     }
 
     /// Reads a page of the fleet as it was at a given time.
@@ -233,17 +280,18 @@ impl HistoryReader {
         let lookup = async {
             let mut reader = postgres.servers.reader().await?;
             let found = read::fleet_at(&mut reader.connection, at, after, limit).await?;
-            Ok((found, reader.is_fresh))
+            Ok((found, DatabaseState::of(&mut reader).await?))
         };
-        let ((agents, next), complete) = with_timeout(lookup).await.map_err(HistoryError::Unavailable)?;
-        Ok(FleetSnapshot { agents, next, complete })
+        let ((agents, next), database) = with_timeout(lookup).await.map_err(HistoryError::Unavailable)?;
+        let mut coverage = self.coverage(&(WallTime::ZERO..=at), Some(database));
+        // Retention keeps the last event of each kind, so only a time before the start of history is affected.
+        coverage.complete_since.take_if(|start| *start <= at);
+        Ok(FleetSnapshot { agents, next, coverage })
     }
 }
 
 /// Runs a Postgres query with a timeout.
-async fn with_timeout<T>(
-    future: impl Future<Output = Result<T, ampora_storage_history::postgres::Error>>,
-) -> Result<T, String> {
+async fn with_timeout<T>(future: impl Future<Output = Result<T, Error>>) -> Result<T, String> {
     match tokio::time::timeout(POSTGRES_TIMEOUT, future).await {
         Ok(result) => result.map_err(|error| error.reason()),
         Err(_elapsed) => Err(format!("Postgres has not answered within {} s", POSTGRES_TIMEOUT.as_secs())),

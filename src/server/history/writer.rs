@@ -12,6 +12,7 @@ use std::time::Duration;
 use ampora_base::observability::history::{self as history_metrics, DropReason};
 use ampora_base::observability::names;
 use ampora_base::tasks::{TaskName, isolate};
+use ampora_fleet::records::GapCause;
 use ampora_ids::BodyHash;
 use ampora_storage_history::event::{Document, Event};
 use ampora_time::{BootTime, Clock, WallTime};
@@ -57,30 +58,18 @@ pub trait EventSink: Send + Sync + 'static {
     /// Whether the sink exceeds its size limit.
     fn is_full(&self) -> bool;
 
-    /// Removes some events that are expired at `wall_time` or exceed the size limit.
+    /// Removes some events that have expired or exceed the size limit, and notes those that are lost. Returns whether another
+    /// step may remove more.
     ///
     /// # Errors
     /// Fails on an I/O error.
-    fn trim(&self, wall_time: WallTime) -> io::Result<TrimResult>;
+    fn trim(&self) -> io::Result<bool>;
 
     /// Returns the approximate size on disk.
     fn bytes(&self) -> u64;
 
     /// Whether events stay in this storage, rather than being exported to Postgres.
     fn is_final_storage(&self) -> bool;
-}
-
-/// The result of one trim step.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TrimResult {
-    /// Events removed in favor of a later one of the same agent and kind.
-    pub collapsed_events: u64,
-    /// Events removed, oldest first, to meet the size limit.
-    pub dropped_events: u64,
-    /// Events removed because they cannot be read.
-    pub damaged_events: u64,
-    /// Whether another step may remove more.
-    pub more: bool,
 }
 
 /// Watches the number of the last event that this process has made durable.
@@ -119,13 +108,14 @@ struct HistoryWriter {
     flushed: watch::Sender<u64>,
     documents: Documents,
     startups: Startups,
-    /// Wall time and boot time at startup. Trimming derives the time from them, so that a forward jump of the wall
-    /// clock does not expire events.
-    started_at: (WallTime, BootTime),
     /// Boot time of the next trim.
     next_trim_at: BootTime,
     /// The number of events passed to the spool since the last flush.
     unflushed_events: u64,
+    /// The time of the oldest of those events.
+    unflushed_since: WallTime,
+    /// The cause of the last failure.
+    failure_cause: GapCause,
     /// Whether an append has succeeded since the last flush.
     has_appended: bool,
     /// Whether the current failure has been logged.
@@ -138,13 +128,14 @@ impl HistoryWriter {
         let writer = Self {
             queue,
             sink,
-            started_at: (clock.wall_time(), clock.boot_time()),
             next_trim_at: clock.boot_time() + TRIM_PERIOD_MS,
             clock,
             flushed,
             documents: Documents::default(),
             startups: Startups::default(),
             unflushed_events: 0,
+            unflushed_since: WallTime::MAX,
+            failure_cause: GapCause::Damage,
             has_appended: false,
             is_failure_logged: false,
         };
@@ -176,7 +167,7 @@ impl HistoryWriter {
             // This parses what an agent has reported, which must not be able to stop the node.
             if isolate(TaskName::HistoryWriter, || batch.add(pending, &mut self.documents)).is_none() {
                 self.documents = Documents::default();
-                DropReason::Damaged.count(1);
+                self.queue.gaps().lose(DropReason::Damaged, 1, pending.at..=pending.at);
             }
             if batch.bytes >= BATCH_BYTES {
                 self.append(&std::mem::take(&mut batch));
@@ -189,14 +180,15 @@ impl HistoryWriter {
 
     fn append(&mut self, batch: &AppendBatch) {
         self.unflushed_events += batch.events.len() as u64;
+        self.unflushed_since = batch.events.iter().map(|event| event.at).fold(self.unflushed_since, WallTime::min);
         match self.sink.append(&batch.events, &batch.documents) {
             Ok(()) => self.has_appended = true,
-            Err(error) => self.log_failure(&error),
+            Err(error) => self.note_failure(&error),
         }
         match self.sink.flush() {
             Ok(number) => self.record_flush(number),
             // The next successful flush counts these events as written or dropped.
-            Err(error) => self.log_failure(&error),
+            Err(error) => self.note_failure(&error),
         }
         if self.sink.is_full() {
             self.trim();
@@ -211,7 +203,8 @@ impl HistoryWriter {
         if self.sink.is_final_storage() {
             history_metrics::count_written(written);
         }
-        DropReason::SpoolFailed.count(dropped);
+        let since = std::mem::replace(&mut self.unflushed_since, WallTime::MAX);
+        self.queue.gaps().lose_by(self.failure_cause, DropReason::SpoolFailed, dropped, since..=WallTime::MAX);
         if std::mem::take(&mut self.has_appended) && dropped == 0 && std::mem::take(&mut self.is_failure_logged) {
             tracing::info!("history is written again");
         }
@@ -221,21 +214,12 @@ impl HistoryWriter {
     }
 
     fn trim(&mut self) {
-        let (start_wall_time, start_boot_time) = self.started_at;
-        let elapsed_ms = self.clock.boot_time().ms_since(start_boot_time);
-        let wall_time = self.clock.wall_time().min(start_wall_time + elapsed_ms);
         for step in 1..=TRIM_STEPS_MAX {
-            match self.sink.trim(wall_time) {
-                Ok(trimmed) => {
-                    DropReason::Collapsed.count(trimmed.collapsed_events);
-                    DropReason::SpoolFull.count(trimmed.dropped_events);
-                    DropReason::Damaged.count(trimmed.damaged_events);
-                    if !trimmed.more || (step >= TRIM_STEPS_WHEN_BUSY && self.queue.is_behind()) {
-                        break;
-                    }
-                }
+            match self.sink.trim() {
+                Ok(true) if step < TRIM_STEPS_WHEN_BUSY || !self.queue.is_behind() => {}
+                Ok(_) => break,
                 Err(error) => {
-                    self.log_failure(&error);
+                    self.note_failure(&error);
                     break;
                 }
             }
@@ -244,7 +228,9 @@ impl HistoryWriter {
         metrics::gauge!(names::HISTORY_SPOOL_BYTES).set(self.sink.bytes() as f64);
     }
 
-    fn log_failure(&mut self, error: &io::Error) {
+    fn note_failure(&mut self, error: &io::Error) {
+        self.failure_cause =
+            if error.kind() == io::ErrorKind::StorageFull { GapCause::NoSpace } else { GapCause::Damage };
         if !std::mem::replace(&mut self.is_failure_logged, true) {
             tracing::warn!(%error, "history cannot be written: events are dropped and counted until it can");
         }

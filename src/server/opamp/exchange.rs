@@ -279,6 +279,12 @@ pub trait AgentHandler: Send + Sync + 'static {
     /// Reports that a poll was refused with the retry delay `wait`. `uid` is the instance UID from the request header.
     fn poll_deferred(&self, uid: &str, wait: Duration);
 
+    /// Returns whether a polling client should open a new connection, which may reach another node. `opened_at` is the boot time
+    /// at which it opened the present one.
+    fn should_shed(&self, _opened_at: BootTime) -> bool {
+        false
+    }
+
     /// Returns the sender of an export, or `None` if the request has no valid credential.
     fn authenticate_export(&self, client: IpAddr, headers: &HeaderMap) -> Option<ExportSender>;
 

@@ -17,7 +17,7 @@ use ampora_base::observability::frames::{RejectReason, count_rejected};
 use ampora_base::observability::names;
 use ampora_base::observability::refusals::log_refusal;
 use ampora_base::tasks::Tasks;
-use ampora_time::Clock;
+use ampora_time::{BootTime, Clock};
 use http::HeaderMap;
 use parking_lot::Mutex;
 use strum::VariantArray;
@@ -185,6 +185,8 @@ pub(super) struct HttpConnection<A: AgentHandler> {
     source_address: IpAddr,
     /// The connection number, unique within the process.
     pub(super) number: u64,
+    /// Boot time at which the connection was opened.
+    pub(super) opened_at: BootTime,
     /// The result of checking the client certificate, if there is one.
     pub(super) certificate_check: Option<CertificateCheck>,
     state: Mutex<HttpState<A>>,
@@ -429,6 +431,7 @@ async fn handshake<A: AgentHandler>(
     let connection = Arc::new(HttpConnection {
         certificate_check: (!chain.is_empty()).then(|| shared.handler.identify_certificate(chain)),
         source_address: accepted.client,
+        opened_at: SystemClock.boot_time(),
         number: shared.next_connection_number.fetch_add(1, Ordering::Relaxed),
         state: Mutex::new(HttpState {
             slot: Some(slot),

@@ -8,8 +8,8 @@ use ampora_base::observability::frames::{RejectReason, count_rejected};
 use ampora_base::observability::refusals::{log_refusal, log_refusal_with};
 use ampora_proto::excerpt::excerpt;
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, ORIGIN};
-use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
+use http::header::{CONNECTION, CONTENT_TYPE, ORIGIN};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 
@@ -158,7 +158,12 @@ async fn handle_poll<A: AgentHandler>(
             return reply::overloaded(refusal.retry_after_seconds);
         }
     }
-    let poll::PollOutcome { response, is_malformed } = poll::respond(&connection.shared, info, request).await;
+    // HTTP/2 has no such header. It comes from proxies, which choose a node for each request.
+    let must_close = request.version() < Version::HTTP_2 && connection.shared.handler.should_shed(connection.opened_at);
+    let poll::PollOutcome { mut response, is_malformed } = poll::respond(&connection.shared, info, request).await;
+    if must_close {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
     if is_malformed {
         tracing::debug!(
             connection = connection.number,

@@ -73,6 +73,12 @@ impl BodyFiles {
         }
     }
 
+    /// Returns the modification time that a file gets now.
+    pub(super) fn file_time(&self) -> io::Result<SystemTime> {
+        touch(&self.dir)?;
+        self.dir.metadata()?.modified()
+    }
+
     /// Removes every body that was last modified before `cutoff` and for which `keep` returns false.
     ///
     /// If the remaining bodies exceed `bytes_max`, the oldest of them are removed as well.

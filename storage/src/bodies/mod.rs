@@ -171,6 +171,15 @@ impl Bodies {
             removed_count: packed.removed_count + files.removed_count,
         })
     }
+
+    /// Returns the modification time that a file gets now. The file system has its own clock, which may differ from cluster
+    /// time, so the age of a file must be measured against this.
+    ///
+    /// # Errors
+    /// Fails if the disk fails.
+    pub fn file_time(&self) -> io::Result<SystemTime> {
+        self.files.file_time()
+    }
 }
 
 fn log_damage(hash: BodyHash) {

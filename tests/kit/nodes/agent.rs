@@ -20,6 +20,7 @@ use ampora_proto::wire::{
 use ampora_time::WallTime;
 use bytes::Bytes;
 use prost::Message as _;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Error, Message, WebSocket};
 use uuid::Uuid;
 
@@ -34,8 +35,11 @@ enum Link {
     None,
     /// Plain HTTP to this URL. Each poll may use another connection.
     Polling(String, reqwest::Client),
-    Socket(Box<WebSocket<TcpStream>>),
+    Socket(Box<WebSocket<TcpStream>>, SocketAddr),
 }
+
+/// The node has closed the socket, so that the agent tries another one.
+struct Shed;
 
 /// An agent, and counters of what it has received.
 pub struct Agent {
@@ -63,6 +67,10 @@ pub struct Agent {
     former_uid: Option<Uuid>,
     /// How many restart commands it received.
     pub restarts: usize,
+    /// How often a node without a lease has closed its socket. It then connects again.
+    pub times_shed: usize,
+    /// The address to which it connects then, if not to the same one.
+    pub next_address: Option<SocketAddr>,
     sequence: u64,
     link: Link,
     /// Whether the agent has resent its full state since the last offer. The server then repeats an offer that is not
@@ -89,6 +97,8 @@ impl Agent {
             renamed: 0,
             former_uid: None,
             restarts: 0,
+            times_shed: 0,
+            next_address: None,
             sequence: 0,
             link: Link::None,
             resent_full_state: false,
@@ -127,7 +137,7 @@ impl Agent {
             let request = self.headers.iter().fold(request, |request, (name, value)| request.with_header(*name, value));
             tungstenite::client::client(request, stream).ok()
         });
-        self.link = Link::Socket(Box::new(socket));
+        self.link = Link::Socket(Box::new(socket), address);
     }
 
     /// Like [`Self::connect`], but returns the previous socket, which stays open and silent until it is dropped.
@@ -275,15 +285,28 @@ impl Agent {
 
     /// Reads and handles the messages that the server has pushed to a socket.
     pub fn listen(&mut self) {
-        let Link::Socket(socket) = &mut self.link else {
+        let Link::Socket(socket, address) = &mut self.link else {
             return;
         };
+        let address = *address;
         socket.get_ref().set_read_timeout(Some(SHORT_READ_TIMEOUT)).unwrap();
-        let arrived: Vec<_> = std::iter::from_fn(|| read(socket)).collect();
+        let mut is_shed = false;
+        let arrived: Vec<_> = std::iter::from_fn(|| read(socket).inspect_err(|_| is_shed = true).ok()?).collect();
         socket.get_ref().set_read_timeout(Some(TIMEOUT)).unwrap();
+        if is_shed {
+            self.reconnect(address);
+        }
         for message in &arrived {
             self.handle(message);
         }
+        if is_shed {
+            self.send_heartbeat();
+        }
+    }
+
+    fn reconnect(&mut self, address: SocketAddr) {
+        self.times_shed += 1;
+        self.connect(self.next_address.unwrap_or(address));
     }
 
     /// Sends these fields as the next message. Returns the reply without handling it, so the reply may be an error.
@@ -292,12 +315,16 @@ impl Agent {
         let message =
             AgentToServer { instance_uid, sequence_num: self.sequence, capabilities: self.capabilities, ..fields };
         self.sequence += 1;
-        match &mut self.link {
-            Link::None => panic!("the agent is not connected"),
-            Link::Polling(url, client) => poll(client, url, &message.encode_to_vec()),
-            Link::Socket(socket) => {
-                socket.send(Message::binary([vec![0], message.encode_to_vec()].concat())).unwrap();
-                read(socket).unwrap()
+        loop {
+            let (socket, address) = match &mut self.link {
+                Link::None => panic!("the agent is not connected"),
+                Link::Polling(url, client) => return poll(client, url, &message.encode_to_vec()),
+                Link::Socket(socket, address) => (socket, *address),
+            };
+            socket.send(Message::binary([vec![0], message.encode_to_vec()].concat())).unwrap();
+            match read(socket) {
+                Ok(reply) => return reply.unwrap(),
+                Err(Shed) => self.reconnect(address),
             }
         }
     }
@@ -355,18 +382,24 @@ fn poll(client: &reqwest::Client, url: &str, body: &[u8]) -> ServerToAgent {
 }
 
 /// Returns the next message, or `None` if there is none in time.
-fn read(socket: &mut WebSocket<TcpStream>) -> Option<ServerToAgent> {
+fn read(socket: &mut WebSocket<TcpStream>) -> Result<Option<ServerToAgent>, Shed> {
     loop {
         match socket.read() {
-            Ok(Message::Binary(bytes)) => return Some(ServerToAgent::decode(&bytes[1..]).unwrap()),
+            Ok(Message::Binary(bytes)) => return Ok(Some(decode(&bytes))),
+            Ok(Message::Close(Some(frame))) if frame.code == CloseCode::Again => return Err(Shed),
             Ok(Message::Close(frame)) => panic!("the node closed: {frame:?}"),
             Ok(_) => {}
             Err(Error::Io(error)) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                return None;
+                return Ok(None);
             }
             Err(error) => panic!("the socket ended: {error}"),
         }
     }
+}
+
+/// Decodes the payload of a WebSocket message, which starts with a header of one byte.
+fn decode(payload: &[u8]) -> ServerToAgent {
+    ServerToAgent::decode(&payload[1..]).unwrap()
 }
 
 fn attribute(key: &str, value: &str) -> KeyValue {

@@ -3,6 +3,7 @@
 //! The tests identify a node by its *slot*, the number of its directory and loopback address.
 
 mod addresses;
+pub(crate) mod clocks;
 mod duplicates;
 pub(crate) mod events;
 mod flow;

@@ -198,3 +198,27 @@ fn a_leader_that_nobody_can_call_gives_way_and_loses_its_lease() {
     cluster[new_leader].until_member(old_leader, "the old leader is back", |node| node.live);
     cluster[old_leader].put_group("healed");
 }
+
+#[test]
+fn a_node_that_is_cut_off_marks_its_answers_and_sends_its_agents_away() {
+    let cluster = AMPORA.cluster_on_a_net(&SETTINGS);
+    let leader = cluster[1].leader();
+    let cut_off = cluster.other_node(leader);
+    let before = cluster[leader].assign("moves", "first: 1\n");
+    let mut agent = configured_agent(&cluster, cut_off, "moves", &before);
+    agent.next_address = Some(cluster[leader].opamp_addr);
+    let fleet_gauge = "\nampora_agents{";
+    eventually("the figures of the fleet", || cluster[cut_off].metrics().contains(fleet_gauge));
+
+    cluster.net().isolate(cut_off);
+    let after = cluster[leader].assign("moves", "second: 2\n");
+    cluster[cut_off].until_cluster("the node knows that it has no quorum", |view| !view.quorum);
+    let printed = cluster[cut_off].try_run(&["agents", "list"]).printed();
+    assert!(printed.contains("connected") && printed.contains("warning: this may be outdated"), "{printed}");
+    let metrics = cluster[cut_off].metrics();
+    assert!(!metrics.contains(fleet_gauge) && metrics.contains("\nampora_raft_term "), "{metrics}");
+
+    agent.wait_for_offer_of(&after);
+    assert_eq!(agent.times_shed, 1);
+    assert_eq!(cluster[cut_off].readiness().0, 200, "operators can still reach the node");
+}

@@ -14,7 +14,7 @@ use ampora_api_types::client::{CallError, Reply};
 use ampora_api_types::configurations::{CreatedVersion, LIST_CONFIGURATIONS, SHOW_CONFIGURATION, SHOW_VERSION};
 use ampora_api_types::probes::{HealthStatus, SubsystemReport};
 use ampora_api_types::problem::Code;
-use ampora_test_kit::{Node, Program, TIMEOUT, refusal, within};
+use ampora_test_kit::{Agent, Node, Program, TIMEOUT, eventually, refusal, within};
 use rustix::io::Errno;
 
 use super::load::{Body, assert_no_blobs, is_unanswered, upload};
@@ -153,6 +153,81 @@ fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space() {
     disk.remove_filler();
     let node = disk.launch(Program::start_in);
     assert!(has_config(&node, 1, 100_000) && has_config(&node, 2, 100));
+}
+
+/// Lets an agent report 15 MB of events, and waits until history has them.
+fn write_history(node: &Node) -> Agent {
+    let mut agent = Agent::connected("edge", node.opamp_addr);
+    node.until_agent(agent.uid, "the agent is served", |view| view.owner_node.is_some());
+    for number in 0..300 {
+        agent.report_unhealthy(&format!("{number} {}", ".".repeat(50_000)));
+    }
+    let newest = format!("{}/history?limit=1", agent.path());
+    node.until(&newest, "the last event", |page| {
+        page["items"][0]["body"]["last_error"].as_str().is_some_and(|text| text.starts_with("299 "))
+    });
+    agent
+}
+
+#[test]
+fn history_gives_way_to_the_log_while_the_node_runs_and_when_it_starts() {
+    for is_running in [true, false] {
+        let disk = Disk::new();
+        let mut node = disk.launch(Program::start_in);
+        let agent = write_history(&node);
+        if !is_running {
+            node.kill();
+        }
+        disk.fill(DISK_BYTES / 12);
+        if !is_running {
+            node = disk.launch(Program::start_in);
+        }
+        eventually("a change is accepted", || create_config(&node, 1, 100).is_ok());
+        let page =
+            node.until(&format!("{}/history?kind=connected", agent.path()), "a gap", |page| page["complete"] == false);
+        assert_eq!(page["coverage"]["gaps"][0]["reason"], "no_space", "{page}");
+        let newest = node.get(&format!("{}/history?kind=health&limit=1", agent.path()));
+        assert!(newest["items"][0].is_object() && newest["complete"] == true, "the newest events are kept");
+    }
+}
+
+#[test]
+fn a_gap_survives_a_stop_on_a_full_disk() {
+    let disk = Disk::new();
+    let node = disk.launch(Program::start_in);
+    let mut agent = Agent::connected("edge", node.opamp_addr);
+    node.until_agent(agent.uid, "the agent is served", |view| view.owner_node.is_some());
+    disk.fill(DISK_BYTES / 20);
+    eventually("changes are refused", || create_config(&node, 1, 100).is_err());
+    agent.report_unhealthy("broken");
+    let history = format!("{}/history", agent.path());
+    node.until(&history, "a gap", |page| page["complete"] == false);
+    node.stop();
+    disk.remove_filler();
+    let page = disk.launch(Program::start_in).get(&history);
+    assert_eq!(page["coverage"]["gaps"][0]["reason"], "no_space", "{page}");
+}
+
+#[test]
+fn a_report_that_was_dropped_for_lack_of_space_is_requested_again() {
+    let disk = Disk::new();
+    let node = disk.launch(Program::start_in);
+    disk.fill(DISK_BYTES / 5);
+    let mut agent = Agent::new("edge");
+    agent.effective = Some("large: true\n".repeat(100));
+    agent.connect(node.opamp_addr);
+    agent.hello();
+    let is_served = |agent: &mut Agent| {
+        agent.listen();
+        node.try_get(&format!("{}/effective-config", agent.path())).is_success()
+    };
+    eventually("the report is dropped", || {
+        agent.listen();
+        ampora_test_kit::sum_of_samples(&node.metrics(), "ampora_reported_bodies_dropped_total", &[]) > 0.0
+    });
+    let requests_before = agent.full_states;
+    disk.remove_filler();
+    eventually("the report is stored", || is_served(&mut agent) && agent.full_states > requests_before);
 }
 
 /// Size of each configuration that is written under load.

@@ -2,9 +2,11 @@
 //! unusable data directories.
 #![expect(clippy::print_stdout, reason = "a test prints its seed and the size of its load")]
 
+pub(crate) mod damage;
 mod directory;
 pub(crate) mod disk;
 mod kills;
 mod load;
 mod mount;
 mod nightly;
+mod startup;

@@ -3,7 +3,7 @@
 
 mod databases;
 mod export_lease;
-
+mod failover;
 mod moved_agent;
 mod outages;
 mod past;

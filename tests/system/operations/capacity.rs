@@ -43,13 +43,10 @@ fn the_agents_of_a_gateway_count_as_one_session() {
 }
 
 mod nightly {
-    use std::process::Command;
-
     use ampora_api_types::cluster::SHOW_CLUSTER;
     use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
     use super::*;
-    use crate::operations::output;
     use ampora_test_kit::postgres::{Listen, Server, Version};
 
     fn join(cluster: &mut Cluster, setting: &str) {
@@ -91,14 +88,13 @@ mod nightly {
             join(cluster, "postgres.max_pool_size=20")
         });
         // The node restarts with its clock ten minutes ahead, so its unexported event appears to be ten minutes old.
+        let clock = crate::cluster::clocks::MachineClock::new("+10m");
         assert_reaches(&mut cluster, &["postgres_lag", "clock_skew"], 1.0, |cluster| {
             postgres.kill();
             let _agents = cluster[2].simulate_agents("--count 1");
             wait_for(&cluster[1], &SHOW_CAPACITY.call(), |body| capacity_item(body, "postgres_lag").used > Some(0));
             cluster.stop(2);
-            let (_, library) = output(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]));
-            let preload = format!("LD_PRELOAD={}", library.trim());
-            cluster.program = AMPORA.under(&["env", &preload, "FAKETIME=+10m", "FAKETIME_DONT_FAKE_MONOTONIC=1"]);
+            cluster.program = clock.program();
             cluster.spawn(2)
         });
     }

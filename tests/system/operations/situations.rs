@@ -77,6 +77,36 @@ mod nightly {
     }
 
     #[test]
+    fn a_damaged_store_is_rebuilt_or_its_loss_is_accepted() {
+        use crate::crash::damage::{CONFIGURATIONS, Damage, add_configurations, count_configurations, stopped_node};
+
+        let mut runbook = Runbook::open("data-damaged.md", &[("DATA_DIR", "data")]);
+        let mut cluster = AMPORA.cluster_of_three(&[]);
+        add_configurations(&cluster[3]);
+        cluster.stop(3);
+        runbook.run(&cluster.home_of(3), &[]);
+        runbook.run(&cluster.home_of(3), &[]);
+        cluster.start_again(3);
+        assert_eq!(count_configurations(&cluster[3]), CONFIGURATIONS);
+        drop(cluster);
+
+        let (home, _) = stopped_node();
+        Damage::Flip(70).apply(&home.path().join("data/store/db"));
+        for _ in 0..2 {
+            let printed = AMPORA.start_failing(home.path(), &[]);
+            assert!(
+                printed.contains("has lost acknowledged changes") && printed.contains("data-damaged.md"),
+                "{printed}"
+            );
+        }
+        runbook.run(home.path(), &["last entry", "Nothing was changed"]);
+        runbook.run(home.path(), &["the only member"]);
+        let node = AMPORA.start_in(home.path(), &[]);
+        runbook.run(home.path(), &["cluster.recover"]);
+        assert!(count_configurations(&node) < CONFIGURATIONS);
+    }
+
+    #[test]
     fn a_lost_postgres_server_is_replaced() {
         let [old, new] = [(); 2].map(|()| Server::start(Version::Distribution, Listen::Socket, &[]));
         let url = new.database().url;

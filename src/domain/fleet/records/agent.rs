@@ -109,6 +109,13 @@ pub struct CapabilityNames {
 }
 
 impl AgentRecord {
+    /// Returns the hashes of the large reports that the record refers to.
+    pub fn bodies(&self) -> impl Iterator<Item = BodyHash> + use<> {
+        [self.effective, self.profile.components, self.health.as_ref().and_then(|health| health.body)]
+            .into_iter()
+            .flatten()
+    }
+
     /// The maximum size of an encoded record.
     pub const BYTES_MAX: usize = 8192;
 

@@ -43,7 +43,8 @@ impl Fleet {
         if entry.fleet_time > self.meta.fleet_time {
             self.meta_mut().fleet_time = entry.fleet_time;
         }
-        let mut cx = Context::new(index, self.meta.fleet_time, self.deadline_time(self.meta.fleet_time), entry);
+        let deadline_time = self.deadline_time(self.meta.fleet_time, entry.wall_time);
+        let mut cx = Context::new(index, self.meta.fleet_time, deadline_time, entry);
         cx.team = team;
         cx.is_dry_run = is_dry_run;
         let outcome = match self.perform_once(&mut cx, entry) {

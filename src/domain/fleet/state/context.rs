@@ -25,10 +25,10 @@ pub struct Context<'a> {
     pub(super) index: u64,
     /// Fleet time, the replicated monotonic clock: the later of its current value and the entry's timestamp.
     pub(super) fleet_time: FleetTime,
-    /// The current deadline time: fleet time plus the periods without a leader. Deadlines set by operators are
-    /// compared with it.
+    /// The current deadline time. Deadlines are set by it, and what has expired by it is refused. Deletion uses
+    /// [`super::Fleet::trusted_deadline_time`].
     pub(super) deadline_time: DeadlineTime,
-    /// The leader's wall clock, for display.
+    /// Cluster time on the leader.
     pub(super) wall_time: WallTime,
     /// The actor that made the proposal.
     pub(super) actor: &'a Arc<str>,

@@ -308,8 +308,11 @@ pub const AUDIT_RECORDS_MAX: u64 = 1_000_000;
 /// The maximum number of audit records that one entry can remove.
 pub const AUDIT_TRIM_MAX: u16 = 256;
 
-/// The longest period without a leader that is added to deadline time in full: 30 days.
-pub const DOWNTIME_MAX_MS: u64 = 2_592_000_000;
+/// The difference from the expected time above which cluster time has *jumped*. An outage of this length looks the same.
+pub const CLOCK_JUMP_MS: u64 = 15 * 60_000;
+
+/// How long a jump of cluster time is doubted, in fleet time.
+pub const CLOCK_DOUBT_MS: u64 = 3_600_000;
 
 /// The maximum size of an object in an audit record. Larger ones are replaced with their hash.
 pub const AUDIT_VALUE_BYTES_MAX: usize = 1_200;
@@ -507,3 +510,9 @@ pub const SAMPLE_LIFETIME_MS: u64 = 3_600_000;
 
 /// The maximum number of steps in one `MoveSamples`.
 pub const SAMPLE_STEPS_MAX: usize = 16;
+
+/// The maximum number of recorded gaps of history.
+pub const HISTORY_GAPS_MAX: usize = 64;
+
+/// Gaps of history with the same cause are joined if at most this time lies between them.
+pub const HISTORY_GAP_DISTANCE_MS: u64 = 60_000;

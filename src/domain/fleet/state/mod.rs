@@ -29,6 +29,7 @@ mod digest;
 pub(crate) mod dispatches;
 mod eviction;
 pub(crate) mod groups;
+pub(crate) mod history_gaps;
 pub(crate) mod incidents;
 mod interner;
 pub(crate) mod leases;

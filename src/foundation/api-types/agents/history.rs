@@ -35,8 +35,50 @@ pub struct HistoryList {
     pub items: Vec<HistoryItem>,
     pub r#continue: Option<String>,
     pub applied_index: u64,
-    /// Whether every store that holds part of the history responded.
+    /// Whether `coverage` has no gaps.
     pub complete: bool,
+    pub coverage: Coverage,
+}
+
+/// The period for which an answer from history is complete.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Coverage {
+    /// The time to which history reaches back. Null unless the answer would otherwise include older events.
+    pub complete_since: Option<String>,
+    /// The parts of the answer's period from which events may be missing. They need not concern this agent.
+    pub gaps: Vec<HistoryGap>,
+}
+
+/// A period from which events of agents are missing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HistoryGap {
+    /// The start; null if it is unknown.
+    pub since: Option<String>,
+    /// The end; null for `unavailable`.
+    pub until: Option<String>,
+    pub reason: GapReason,
+    /// The number of missing events of all agents; null if it is unknown, and for a caller with a team.
+    pub events: Option<u64>,
+    /// The gap as a sentence.
+    pub text: String,
+}
+
+named_enum! {
+    /// The reason why events are missing from an answer.
+    GapReason {
+        /// A node or Postgres has not answered. The events may still exist.
+        Unavailable = "unavailable",
+        /// They arrived faster than a node could write them, or while it was stopping.
+        Overload = "overload",
+        /// A node's disk, or its share for history, was full.
+        NoSpace = "no_space",
+        /// A node's files of history could not be written, or were damaged or missing.
+        Damage = "damage",
+        /// Postgres went back to an earlier state.
+        DatabaseWentBack = "database_went_back",
+        /// The node that stored them was removed from the cluster.
+        NodeRemoved = "node_removed",
+    }
 }
 
 /// An event in an agent's history.
@@ -65,8 +107,9 @@ pub struct PastAgentList {
     pub items: Vec<PastAgent>,
     pub r#continue: Option<String>,
     pub applied_index: u64,
-    /// Whether the store was up to date. False for a replica whose primary is unreachable.
+    /// Whether `coverage` has no gaps.
     pub complete: bool,
+    pub coverage: Coverage,
     /// The requested time.
     pub at: String,
 }

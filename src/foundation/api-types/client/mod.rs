@@ -4,7 +4,7 @@ mod error;
 mod pages;
 
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ampora_time::duration::parse_retry_after;
@@ -17,7 +17,7 @@ use url::Url;
 
 pub use self::error::CallError;
 use crate::change_requests::LIST_CHANGE_REQUESTS;
-use crate::endpoint::{Call, IDEMPOTENCY_KEY, Request};
+use crate::endpoint::{Call, IDEMPOTENCY_KEY, Request, STALE};
 use crate::problem::ProblemBody;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -81,6 +81,7 @@ pub struct Client {
     url: Url,
     seed: u128,
     changes: AtomicU64,
+    has_stale_reply: AtomicBool,
 }
 
 /// A response whose body has not been read.
@@ -132,12 +133,23 @@ impl Client {
             .pool_idle_timeout(POOL_IDLE)
             .build()
             .map_err(|error| CallError::from_connect(options.url.as_str().trim_end_matches('/'), &error))?;
-        Ok(Self { http, url: options.url, seed: u128::from_be_bytes(options.seed), changes: AtomicU64::new(0) })
+        Ok(Self {
+            http,
+            url: options.url,
+            seed: u128::from_be_bytes(options.seed),
+            changes: AtomicU64::new(0),
+            has_stale_reply: AtomicBool::new(false),
+        })
     }
 
     /// Returns the base URL, without a trailing slash.
     pub fn base_url(&self) -> &str {
         self.url.as_str().trim_end_matches('/')
+    }
+
+    /// Returns `true` if a response since the last call of this function was marked as stale, because its node knew no leader.
+    pub fn take_staleness(&self) -> bool {
+        self.has_stale_reply.swap(false, Ordering::Relaxed)
     }
 
     /// Makes a call. A change uses the same idempotency key for all retries, so that it takes effect only once.
@@ -229,6 +241,7 @@ impl Client {
     ) -> Result<(StatusCode, Value), CallError> {
         let status = response.status();
         let is_change = request.method != Method::GET;
+        self.has_stale_reply.fetch_or(response.headers().contains_key(STALE), Ordering::Relaxed);
         if !status.is_success() {
             return Err(self.refusal(request, response, is_change).await);
         }

@@ -34,7 +34,7 @@ impl Client {
         Box::pin(async move {
             let mut items: Vec<Value> = Vec::new();
             let mut continue_token: Option<String> = None;
-            let mut is_complete = true;
+            let mut gaps: Vec<Value> = Vec::new();
             for _ in 0..PAGES_MAX {
                 request.set("limit", Some(limit.saturating_sub(items.len()).min(LIMIT_MAX).to_string()));
                 request.set("continue", continue_token.clone());
@@ -44,9 +44,12 @@ impl Client {
                 };
                 let is_empty = page.is_empty();
                 items.extend(page);
-                // History lists set `complete` to false if a store was unavailable or out of date. This field is
-                // unrelated to `incomplete`, which names regions.
-                is_complete &= response["complete"] != false;
+                // Each page from history names the gaps of its own period.
+                for gap in response["coverage"]["gaps"].as_array().into_iter().flatten() {
+                    if !gaps.contains(gap) {
+                        gaps.push(gap.clone());
+                    }
+                }
                 match response.get("continue").and_then(Value::as_str) {
                     // A page can be empty if the node reached its scan limit. Continue while the token advances.
                     Some(next) if items.len() < limit && (!is_empty || continue_token.as_deref() != Some(next)) => {
@@ -54,8 +57,11 @@ impl Client {
                     }
                     Some(_) | None => {
                         response[field] = Value::Array(items);
-                        if !is_complete {
-                            response["complete"] = Value::Bool(false);
+                        if !gaps.is_empty() {
+                            response["coverage"]["gaps"] = Value::Array(gaps);
+                            if let Some(complete) = response.get_mut("complete") {
+                                *complete = Value::Bool(false);
+                            }
                         }
                         return Ok(response);
                     }

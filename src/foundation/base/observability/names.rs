@@ -68,6 +68,26 @@ const DISPATCH_BUCKETS: &[f64] =
 /// Buckets for the time until a configuration is applied, from 10 ms to an hour.
 const APPLY_BUCKETS: &[f64] = &[0.01, 0.1, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0];
 
+/// The gauges that are read from the replicated state. A node exports them only while its copy of the fleet is current, because frozen
+/// figures would win in `max()`.
+pub const FLEET_GAUGES: &[&str] = &[
+    AGENTS,
+    AGENTS_CONFIG,
+    AGENTS_CONFIG_NOT_APPLIED,
+    AGENTS_UNHEALTHY,
+    ACTIVE_SESSIONS,
+    BACKUP_AGE,
+    CERTIFICATES_EXPIRING,
+    CHANGE_REQUESTS,
+    CHANGE_REQUEST_AGE,
+    GROUPS_BLOCKED,
+    INCIDENTS,
+    NOTIFICATIONS_DROPPED,
+    NOTIFICATIONS_WAITING,
+    NOTIFICATION_DELAY,
+    ROLLOUTS,
+];
+
 declare! {
     // Connections and messages of agents
     ACTIVE_SESSIONS: Gauge = "ampora_opamp_active_sessions",
@@ -193,6 +213,13 @@ declare! {
     /// Label: `version`.
     BUILD_INFO: Gauge = "ampora_build_info",
         "Always 1; its labels name the build";
+    /// Label: `cluster_id`.
+    CLUSTER_INFO: Gauge = "ampora_cluster_info",
+        "Always 1; its label names the cluster to which this node belongs";
+    CLOCK_OFFSET: Gauge = "ampora_clock_offset_seconds",
+        "How far the clock of this machine is ahead of cluster time";
+    CLOCK_IN_DOUBT: Gauge = "ampora_clock_in_doubt",
+        "1 while no majority agrees on the time, and for an hour after cluster time has jumped";
     RAFT_TERM: Gauge = "ampora_raft_term",
         "The Raft term of this node";
     RAFT_LEADER: Gauge = "ampora_raft_leader",

@@ -18,6 +18,7 @@ pub enum TaskName {
     /// Deletes the stored reports that no agent record refers to.
     BodySweep,
     CertificateReload,
+    CommitMark,
     /// Advances dispatches and their deliveries, on one node of the cluster.
     Deliveries,
     /// Hands queued deliveries to the agent sessions of this node.
@@ -29,6 +30,8 @@ pub enum TaskName {
     ExportCursors,
     Flow,
     HistoryExport,
+    /// Records lost events of agents in the replicated state.
+    HistoryGaps,
     HistoryRetention,
     HistoryWriter,
     IncidentDetection,
@@ -57,14 +60,14 @@ pub enum TaskName {
     Samples,
     SecretsKey,
     SessionTimers,
+    /// Closes the sockets of agents while this node has no lease.
+    Shedding,
     /// One connection, request or job.
     ShortLived,
     /// Records when an agent stops sending heartbeats, and when it resumes.
     Silence,
     /// Exports agent events from the history files of this node to Postgres.
     SpoolExport,
-    /// Records the offset between wall time and the replicated clock.
-    WallTime,
 }
 
 /// The node's reaction to a panic in the running code.

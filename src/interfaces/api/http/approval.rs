@@ -19,9 +19,10 @@ use super::problem::{Code, Problem};
 use crate::Api;
 
 impl Api {
-    /// Returns the current time on the clock by which change requests expire.
+    /// Returns the current time on the clock by which tokens and change requests expire.
     pub(crate) fn deadline_time(&self) -> DeadlineTime {
-        self.backend.view().fleet.deadline_time(self.backend.now().fleet_time)
+        let now = self.backend.now();
+        self.backend.view().fleet.deadline_time(now.fleet_time, now.wall_time)
     }
 
     /// Returns a change request as this node has it now.

@@ -18,7 +18,7 @@ use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
 use ampora_index::flow::{Answer, Archive, ClusterFlow, Question};
 use ampora_index::incidents::Alerts;
-pub use ampora_raft::{Committed, MemberStep, Progress, ProposeError, RaftStatus, View};
+pub use ampora_raft::{ClockStatus, Committed, MemberStep, Progress, ProposeError, RaftStatus, View};
 use ampora_secrets::Vault;
 use ampora_storage_history::query::Query;
 use ampora_time::{BootTime, FleetTime, WallTime};
@@ -151,6 +151,11 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Reads the clocks.
     fn now(&self) -> Now;
+
+    /// Returns what this node knows about cluster time.
+    fn clock_status(&self) -> ClockStatus {
+        ClockStatus { is_agreed: true, ..ClockStatus::default() }
+    }
 
     /// Returns random bytes, for request IDs, idempotency keys and tokens.
     fn random(&self) -> [u8; 16];

@@ -21,7 +21,7 @@ pub(crate) const APPLIED_INDEX: HeaderName = HeaderName::from_static("ampora-app
 /// Milliseconds since the last contact with a leader that had a quorum; absent if there was none.
 pub(crate) const LEADER_CONTACT: HeaderName = HeaderName::from_static("ampora-leader-contact-ms");
 /// Present if no leader with a quorum is known, in which case the response may be outdated.
-pub(crate) const STALE: HeaderName = HeaderName::from_static("ampora-stale");
+pub(crate) const STALE: HeaderName = HeaderName::from_static(ampora_api_types::endpoint::STALE);
 
 /// Runs the handler of a read, and adds the freshness headers. With `consistent=true`, first waits until this node has
 /// caught up with the leader.

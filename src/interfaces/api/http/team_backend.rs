@@ -108,7 +108,7 @@ impl Backend for TeamBackend {
                 let since = agent.rollout_history.team_since.max(agent.first_seen - 30_000);
                 self.whole.history(Query { since: query.since.max(Some(since)), ..query })
             }
-            None => Box::pin(ready(Ok(HistorySlice { complete: true, ..HistorySlice::default() }))),
+            None => Box::pin(ready(Ok(HistorySlice::default()))),
         }
     }
 

@@ -20,8 +20,8 @@ impl BackupAge {
     pub(crate) fn of(api: &Api) -> Option<Self> {
         let max = api.settings.backup_age_max?;
         let fleet = api.backend.view().fleet;
-        let now = api.backend.now().fleet_time;
-        let age = Duration::from_millis(fleet.backup_age_ms(now).unwrap_or(now.ms_since(FleetTime::ZERO)));
+        let fleet_age_ms = api.backend.now().fleet_time.ms_since(FleetTime::ZERO);
+        let age = Duration::from_millis(fleet.backup_age_ms(api.deadline_time()).unwrap_or(fleet_age_ms));
         Some(Self { age, max })
     }
 

@@ -79,12 +79,12 @@ const RESOURCES: &[Resource] = &[
         setting: "postgres.max_pool_size",
         advice: "Lower it, or raise max_connections in Postgres.",
     },
-    // The difference between the clocks of the listed node and of the node that serves the request.
+    // The difference between the clock of the listed node's machine and cluster time.
     Resource {
         name: "clock_skew",
         unit: CapacityUnit::Seconds,
         setting: "NTP",
-        advice: "Synchronize the clocks of this node and of the one that answered.",
+        advice: "Synchronize the clock of this node. With two voters, check both.",
     },
     Resource {
         name: "backup_age",

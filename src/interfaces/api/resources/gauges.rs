@@ -58,12 +58,22 @@ struct GaugeCounts {
     config_not_applied: u32,
 }
 
-/// Updates all sampled gauges.
-pub(crate) async fn sample(api: &Api) {
+/// Updates all sampled gauges, and returns the text of `/metrics`. It lacks the figures of the fleet if they may be stale.
+pub(crate) async fn scrape(api: &Api) -> String {
     if tokio::time::timeout(WAIT_MAX, sample_agents(api.clone())).await.is_err() {
         tracing::debug!("a scrape has the previous counts of agents");
     }
     update_gauges(api);
+    let text = api.backend.metrics();
+    let health = api.backend.health();
+    if health.started && health.raft.state == SubsystemState::Ok { text } else { without_fleet_gauges(&text) }
+}
+
+/// Removes the samples of [`names::FLEET_GAUGES`]. The recorder cannot delete a series.
+fn without_fleet_gauges(text: &str) -> String {
+    let is_of_fleet =
+        |line: &str| line.split(['{', ' ']).next().is_some_and(|name| names::FLEET_GAUGES.contains(&name));
+    text.split_inclusive('\n').filter(|line| !is_of_fleet(line)).collect()
 }
 
 /// Counts the agents, unless that was done too recently. A scan that has begun goes on if the future is dropped.
@@ -96,6 +106,7 @@ fn update_gauges(api: &Api) {
         metrics::gauge!(names::RAFT_REPLICATION_LAG, "peer" => peer.0.to_string()).set(0.0);
     }
     metrics::gauge!(names::BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
+    set_cluster_gauges(api);
     metrics::gauge!(names::MAX_CONNECTIONS).set(f64::from(api.settings.max_connections));
     if let Some(backup) = BackupAge::of(api) {
         metrics::gauge!(names::BACKUP_AGE).set(backup.age);
@@ -111,6 +122,17 @@ fn update_gauges(api: &Api) {
     set_rollout_gauges(&api.backend.view().fleet);
     set_request_gauges(&api.backend.view().fleet, api.deadline_time());
     notifications::health::set_gauges(&api.backend.view().fleet, api.backend.now().fleet_time);
+}
+
+fn set_cluster_gauges(api: &Api) {
+    let cluster_id = api.backend.view().fleet.meta().lineage;
+    if cluster_id != 0 {
+        metrics::gauge!(names::CLUSTER_INFO, "cluster_id" => format!("{cluster_id:032x}")).set(1.0);
+    }
+    let clock = api.backend.clock_status();
+    let offset = Duration::from_millis(clock.machine_ahead_ms.unsigned_abs()).as_secs_f64();
+    metrics::gauge!(names::CLOCK_OFFSET).set(if clock.machine_ahead_ms < 0 { -offset } else { offset });
+    metrics::gauge!(names::CLOCK_IN_DOUBT).set(f64::from(u8::from(clock.is_in_doubt())));
 }
 
 fn set_rollout_gauges(fleet: &Fleet) {

@@ -43,7 +43,7 @@ fn routes() -> Vec<Route> {
 
 async fn list(State(api): State<Api>, Paged(page, after): Paged) -> Json<PersonList> {
     let view = api.backend.view();
-    let now = view.fleet.deadline_time(api.backend.now().fleet_time);
+    let now = api.deadline_time();
     let people = view.fleet.people(after.as_deref());
     page.respond(view.applied_index, people, |person| person.id.as_bytes(), |person| describe(&view.fleet, now, person))
 }

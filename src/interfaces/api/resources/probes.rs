@@ -95,8 +95,7 @@ async fn metrics(State(api): State<Api>, mut request: Request) -> Result<Respons
     if api.settings.metrics_need_token && auth::authenticate(&api, &mut request).await?.team.is_some() {
         return Err(Problem::new(Code::Forbidden, "the metrics concern the whole cluster, and the caller has a team"));
     }
-    crate::resources::gauges::sample(&api).await;
-    let response = ([(header::CONTENT_TYPE, METRICS_TYPE)], api.backend.metrics());
+    let response = ([(header::CONTENT_TYPE, METRICS_TYPE)], crate::resources::gauges::scrape(&api).await);
     Ok(response.into_response())
 }
 

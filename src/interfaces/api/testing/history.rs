@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ampora_history::gaps::Coverage;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::InstanceUid;
 use ampora_storage_history::event::EventKind;
@@ -25,7 +26,7 @@ impl FakeHistory {
         let mut items = self.items.get(&query.agent).cloned().unwrap_or_default();
         items.retain(|item| query.matches(item));
         items.sort_by_key(|item| std::cmp::Reverse(item.position));
-        Ok(HistorySlice { page: PartialPage::new(items, query.limit.into()), complete: true })
+        Ok(HistorySlice { page: PartialPage::new(items, query.limit.into()), coverage: Coverage::default() })
     }
 
     pub(super) fn fleet_at(
@@ -63,7 +64,7 @@ impl FakeHistory {
         let has_more = agents.len() > limit.into();
         agents.truncate(limit.into());
         let last = agents.last().filter(|_| has_more);
-        Ok(FleetSnapshot { next: last.map(|snapshot| snapshot.agent), agents, complete: true })
+        Ok(FleetSnapshot { next: last.map(|snapshot| snapshot.agent), agents, coverage: Coverage::default() })
     }
 }
 

@@ -37,6 +37,13 @@ impl Client {
         self.rest.base_url()
     }
 
+    /// Returns a warning if a response since the last call of this function may be outdated.
+    pub(super) fn take_stale_warning(&self) -> Option<&'static str> {
+        let warning =
+            "warning: this may be outdated, because the node that answered cannot reach a majority of its cluster";
+        self.rest.take_staleness().then_some(warning)
+    }
+
     pub(super) async fn call<R: DeserializeOwned, Q, B>(&self, call: Call<R, Q, B>) -> Result<Reply<R>, ClientError> {
         let call = Call::<R>::from(self.in_region(call.request));
         self.rest.call(call).await.map_err(|error| self.explain(error))

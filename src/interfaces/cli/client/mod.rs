@@ -57,6 +57,7 @@ mod enrollment;
 mod enrollment_rules;
 mod error;
 mod flow;
+mod gaps;
 mod groups;
 mod http;
 mod input;
@@ -122,6 +123,7 @@ impl CommandContext {
         if !missing_regions.is_empty() && !self.output.is_human_readable() {
             print_note(missing_regions.trim_end());
         }
+        gaps::notes(&reply.json).iter().for_each(|note| print_note(note));
         let hides_cursor = self.output.is_human_readable() || self.output.format == Format::Csv;
         if hides_cursor && reply.json.get("continue").is_some_and(Value::is_string) {
             print_note("there are more: raise --limit");
@@ -252,6 +254,7 @@ fn with_settings<T>(
     let mut context = CommandContext { client: Client::new(settings)?, output: output_settings(connection, process) };
     let runtime = build_runtime()?;
     let result = runtime.block_on(command(&mut context));
+    context.client.take_stale_warning().into_iter().for_each(print_note);
     // Do not wait for a pending DNS lookup, which blocks a thread.
     runtime.shutdown_background();
     result

@@ -57,7 +57,11 @@ const VIEW: Renderers<Timeline> = Renderers {
                 Some(comment) => format!("{} \"{comment}\"", event.text),
                 None => event.text.clone(),
             })
-            .render("there are no such events; times are in UTC")
+            .render(if timeline.coverage.as_ref().is_some_and(|coverage| !coverage.gaps.is_empty()) {
+                "no such events were found, but history has gaps"
+            } else {
+                "there are no such events; times are in UTC"
+            })
     },
     names: |timeline| timeline.items.iter().map(|event| cell(&event.id)).collect(),
 };

@@ -16,10 +16,10 @@ use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
-use super::CommandContext;
 use super::args::WatchArgs;
 use super::error::ClientError;
 use super::output::{Output, Renderers, print_note};
+use super::{CommandContext, gaps};
 use crate::{CliError, print};
 
 /// The delay before the event stream is reopened. It is also the polling interval while the stream is unavailable.
@@ -134,7 +134,7 @@ async fn repeat<T>(
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let changed = Notify::new();
     tokio::select! {
-        result = watch_loop(&changed, printer, fetch, is_final) => result.map(Some),
+        result = watch_loop(context, &changed, printer, fetch, is_final) => result.map(Some),
         never = notify_on_events(context, events, &changed) => match never {},
         _ = interrupt.recv() => Ok(None),
     }
@@ -186,6 +186,7 @@ fn blank_volatile(response: &Value) -> Value {
 }
 
 async fn watch_loop<T>(
+    context: &CommandContext,
     changed: &Notify,
     mut printer: impl Printer<T>,
     fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
@@ -194,8 +195,17 @@ async fn watch_loop<T>(
     let mut response = fetch().await?;
     let mut last_error: Option<String> = None;
     let mut fetch_duration_ms = 0;
+    let mut last_warnings = Vec::new();
     loop {
-        printer.print_news(&response, last_error.take().is_some())?;
+        let mut warnings = gaps::notes(&response.json);
+        warnings.extend(context.client.take_stale_warning().map(str::to_owned));
+        let has_recovered = warnings.is_empty() && !last_warnings.is_empty();
+        printer.print_news(&response, last_error.take().is_some() || has_recovered)?;
+        // A terminal may have been cleared.
+        if warnings != last_warnings || context.output.is_terminal {
+            warnings.iter().for_each(|warning| print_note(warning));
+        }
+        last_warnings = warnings;
         if is_final(&response.body) {
             return Ok(response.body);
         }

@@ -42,7 +42,7 @@ use crate::reports::admission;
 use crate::server::AgentServer;
 use crate::sessions::last_seen;
 use crate::sessions::source::{Channel, MessageSource};
-use crate::sessions::wake::{SocketWakeup, Wakeup};
+use crate::sessions::wake::{Closing, SocketWakeup, Wakeup};
 
 /// The maximum number of agents on one socket. Gateways typically carry hundreds.
 const AGENTS_PER_SOCKET_MAX: usize = 4096;
@@ -50,6 +50,9 @@ const AGENTS_PER_SOCKET_MAX: usize = 4096;
 /// Close code for a socket whose token was revoked, or whose agents were all forgotten or revoked (RFC 6455: policy
 /// violation).
 const POLICY_VIOLATION: u16 = 1008;
+
+/// Close code for a socket that a node without a lease closes (IANA registry of close codes: try again later).
+const TRY_AGAIN_LATER: u16 = 1013;
 
 /// The error for an agent behind a gateway whose token is not known.
 const NO_FORWARDED_TOKEN: &str = "the gateway has not forwarded the enrollment token of this instance uid";
@@ -115,7 +118,7 @@ impl AgentHandler for AgentEndpoint {
     }
 
     fn connect(&self, peer: ClientInfo) -> AgentSocket {
-        let wake = Arc::new(SocketWakeup::default());
+        let wake = Arc::new(SocketWakeup::new(self.server.node.clock.boot_time()));
         // Key 0 is reserved for polls.
         let channel = Channel::Socket(ConnectionKey(peer.connection + 1), wake.clone());
         let source = MessageSource {
@@ -148,6 +151,11 @@ impl AgentHandler for AgentEndpoint {
         if let Some(agent) = agent {
             last_seen::extend_deadline(&self.server.node, &agent, wait);
         }
+    }
+
+    fn should_shed(&self, opened_at: BootTime) -> bool {
+        let node = &self.server.node;
+        node.liveness.should_shed(opened_at, node.clock.boot_time())
     }
 
     fn authenticate_export(&self, client: IpAddr, headers: &HeaderMap) -> Option<ExportSender> {
@@ -425,10 +433,13 @@ impl AgentConnection for AgentSocket {
             return self.gateway.as_mut()?.take_answer().map(Push::Message);
         };
         match wakeup {
-            Wakeup::Revoked => Some(Push::Close {
+            Wakeup::Close(Closing::Revoked) => Some(Push::Close {
                 code: POLICY_VIOLATION,
                 reason: "the enrollment token or credential is no longer valid",
             }),
+            Wakeup::Close(Closing::Shed) => {
+                Some(Push::Close { code: TRY_AGAIN_LATER, reason: "this node cannot reach its cluster" })
+            }
             Wakeup::Detached(uid) => {
                 self.agents.remove(uid);
                 self.agents

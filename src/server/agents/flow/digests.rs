@@ -106,7 +106,8 @@ fn publish(flow: &Flow, fleet: &Fleet, has_flow: bool) {
     let old = flow.cluster_flow();
     let digests = flow.digests.current(fleet, flow.node.clock.boot_time());
     let mut figures = Figures::default();
-    figures.at = old.figures.at;
+    // A time in the future comes from a clock that was corrected since, and would hide all later reports.
+    figures.at = old.figures.at.filter(|at| *at <= flow.node.clock.wall_time());
     digests.values().for_each(|digest| figures.merge(&digest.figures.within(fleet)));
     let statuses = digests.values().flat_map(|digest| digest.statuses.iter().copied()).collect();
     let mut missing = other_nodes(&flow.node, fleet);

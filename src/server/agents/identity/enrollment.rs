@@ -74,7 +74,7 @@ pub async fn enroll(owner: &Owner, source: &MessageSource, uid: InstanceUid) -> 
         return Ok(());
     };
     let enrollment = Box::pin(async {
-        let mut refusal = match enrollment_status(&owner.node, source, uid, owner.node.deadline_time()) {
+        let mut refusal = match enrollment_status(&owner.node, source, uid, owner.node.consensus.deadline_time()) {
             None | Some(EnrollmentCheck::Enrolled) => return Ok(()),
             Some(EnrollmentCheck::Refused(why)) => Some(why),
             Some(EnrollmentCheck::Eligible) => {
@@ -121,7 +121,7 @@ async fn make_room(
     // Checks the enrollment as if `agents.max` were unlimited.
     let check_with_token_limit = |per_token| {
         let limits = EnrollmentLimits { agents: u32::MAX, per_token };
-        view.fleet.check_principal(uid, principal, owner.node.deadline_time(), limits)
+        view.fleet.check_principal(uid, principal, owner.node.consensus.deadline_time(), limits)
     };
     let is_refused_by_limit = matches!(why, EnrollmentRefusal::AgentLimit | EnrollmentRefusal::TokenLimit);
     let is_token_full = why == EnrollmentRefusal::TokenLimit

@@ -69,7 +69,7 @@ impl OpenSockets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sessions::wake::Wakeup;
+    use crate::sessions::wake::{Closing, Wakeup};
 
     #[tokio::test]
     async fn sockets_of_a_revoked_token_are_woken_once() {
@@ -81,7 +81,7 @@ mod tests {
         sockets.remove(2);
         sockets.close_revoked(Fleet::default).await;
         let wakeups = handles.each_ref().map(|wake| wake.take());
-        assert_eq!(wakeups, [Some(Wakeup::Revoked), Some(Wakeup::Revoked), None]);
+        assert_eq!(wakeups, [Some(Wakeup::Close(Closing::Revoked)), Some(Wakeup::Close(Closing::Revoked)), None]);
         assert!(!handles[0].is_pending());
         for connection in 0..2 {
             sockets.remove(connection);

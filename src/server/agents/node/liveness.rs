@@ -12,6 +12,13 @@ use tokio::sync::Notify;
 /// The lease expiry time of a standalone node, which no other node could declare dead.
 pub(crate) const NEVER_EXPIRES: BootTime = BootTime::MAX;
 
+/// How long after the loss of the lease the first connections are closed. With default settings, that is less than 30 s after
+/// the fault.
+const SHED_AFTER_MS: u64 = 15_000;
+
+/// The longest time for which a connection is kept without a lease.
+const KEPT_MS_MAX: u64 = 600_000;
+
 /// This node's epoch and lease, checked before every action on an agent.
 #[derive(Debug)]
 pub struct LocalLiveness {
@@ -19,6 +26,8 @@ pub struct LocalLiveness {
     epoch: AtomicU64,
     /// Boot time at which the lease expires.
     valid_until_ms: AtomicU64,
+    /// Boot time at which the lease was first seen to be lost; 0 while it is valid.
+    lost_at_ms: AtomicU64,
     lease: Mutex<LeaseClock>,
     wake: Notify,
 }
@@ -31,6 +40,7 @@ impl LocalLiveness {
             ttl,
             epoch: AtomicU64::new(epoch.0),
             valid_until_ms: AtomicU64::new(0),
+            lost_at_ms: AtomicU64::new(0),
             lease: Mutex::default(),
             wake: Notify::new(),
         }
@@ -44,6 +54,27 @@ impl LocalLiveness {
     /// Whether the lease is valid at this boot time, so that the node may send offers and deliveries.
     pub fn may_act(&self, now: BootTime) -> bool {
         now < self.valid_until()
+    }
+
+    /// Returns the boot time since which the lease has been lost; `None` while it is valid. It lags by up to a second.
+    pub fn lost_at(&self) -> Option<BootTime> {
+        Some(BootTime::from_ms(self.lost_at_ms.load(Ordering::Relaxed))).filter(|at| !at.is_zero())
+    }
+
+    /// Updates [`Self::lost_at`], and returns it.
+    pub(crate) fn note_outage(&self, now: BootTime) -> Option<BootTime> {
+        let lost_at = (!self.may_act(now)).then(|| self.lost_at().unwrap_or(now));
+        self.lost_at_ms.store(lost_at.map_or(0, BootTime::as_ms), Ordering::Relaxed);
+        lost_at
+    }
+
+    /// Whether a connection should be closed, so that its agents try another node. One that keeps coming back is closed 15,
+    /// 60, 195 and 600 seconds after the loss of the lease, and then every ten minutes.
+    pub(crate) fn should_shed(&self, opened_at: BootTime, now: BootTime) -> bool {
+        self.lost_at().is_some_and(|lost_at| {
+            let kept_ms = (SHED_AFTER_MS + 2 * opened_at.ms_since(lost_at)).min(KEPT_MS_MAX);
+            now >= opened_at.max(lost_at) + kept_ms && !self.may_act(now)
+        })
     }
 
     /// Whether this is the only node of the cluster.
@@ -94,5 +125,29 @@ impl LocalLiveness {
 
     pub(crate) fn set_epoch(&self, epoch: Epoch) {
         self.epoch.store(epoch.0, Ordering::Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_agent_that_keeps_returning_is_shed_at_growing_intervals() {
+        let liveness = LocalLiveness::new(Epoch(1), Duration::from_secs(10));
+        let lost_at = BootTime::from_ms(100_000);
+        liveness.set_valid_until(lost_at);
+        let mut opened_at = BootTime::from_ms(1);
+        let mut shed_after_seconds = Vec::new();
+        for now in (1..=2_000).map(|second| BootTime::from_ms(second * 1_000)) {
+            liveness.note_outage(now);
+            if liveness.should_shed(opened_at, now) {
+                shed_after_seconds.push(now.ms_since(lost_at) / 1_000);
+                opened_at = now;
+            }
+        }
+        assert_eq!(shed_after_seconds, [15, 60, 195, 600, 1_200, 1_800]);
+        liveness.set_valid_until(BootTime::MAX);
+        assert!(!liveness.should_shed(BootTime::from_ms(1), opened_at), "the lease is back");
     }
 }

@@ -7,7 +7,6 @@ pub mod liveness;
 mod refusals;
 pub mod remote;
 pub mod settings;
-pub mod wall_time;
 
 use std::sync::{Arc, OnceLock};
 
@@ -17,7 +16,7 @@ use ampora_fleet::records::SessionRecord;
 use ampora_ids::{Fence, InstanceUid, NodeId};
 use ampora_raft::Consensus;
 use ampora_secrets::Vault;
-use ampora_time::{Clock, DeadlineTime};
+use ampora_time::Clock;
 
 use self::changes::Changes;
 use self::liveness::LocalLiveness;
@@ -34,7 +33,7 @@ pub struct LocalNode {
     pub consensus: Consensus,
     /// The keys that decrypt the values of secrets.
     pub vault: Arc<Vault>,
-    /// The source of boot time and wall time.
+    /// The source of boot time and cluster time.
     pub clock: Arc<dyn Clock>,
     /// The source of random numbers.
     pub(crate) entropy: Entropy,
@@ -63,12 +62,6 @@ impl LocalNode {
     /// valid lease, a node only acknowledges messages.
     pub fn may_act(&self) -> bool {
         self.liveness.may_act(self.clock.boot_time())
-    }
-
-    /// Returns the current *deadline time*, the replicated time against which token expiry is checked.
-    pub fn deadline_time(&self) -> DeadlineTime {
-        let fleet_time = self.consensus.fleet_time();
-        self.consensus.view().fleet.deadline_time(fleet_time)
     }
 
     /// Returns the fence of the agent's session if the fleet records this node, in its current epoch, as the owner.

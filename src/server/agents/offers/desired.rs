@@ -8,13 +8,18 @@
 use std::borrow::Cow;
 
 use ampora_fleet::records::{Admission, AgentRecord};
-use ampora_fleet::state::{Basis, Fleet};
+use ampora_fleet::state::{Basis, Desired, Fleet};
+use ampora_rollouts::schedule::Schedule;
 
 use super::own_telemetry;
+use crate::node::LocalNode;
 use crate::reports::convert::LargeParts;
 use crate::reports::scrub;
 use crate::sessions::Sessions;
 use crate::sessions::agent::{Agent, ConnectionState};
+
+/// A change window that opens this soon counts as open if the planner has opened it, because the planner's clock may be ahead.
+const WINDOW_TOLERANCE_MS: u64 = 60_000;
 
 /// Updates the desired configuration from the description in a message, before that description is committed. If the
 /// agent changes groups, the reply already carries the new offer (C-138).
@@ -77,7 +82,7 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
         None if record.is_described() => Cow::Borrowed(record),
         None => return false,
     };
-    let mut desired = fleet.desired(&latest);
+    let mut desired = desired_now(&sessions.node, fleet, &latest);
     let stuck_queue = sessions.stuck_queues.read().get(&record.uid).copied();
     if let Some(queue) = stuck_queue
         && let Some(open) = fleet.rollout_sparing_queues(&latest)
@@ -105,4 +110,16 @@ pub fn update_session(sessions: &Sessions, fleet: &Fleet, record: &AgentRecord, 
     state.session.set_telemetry(telemetry);
     state.session.set_desired_shared(desired_hash.map(|hash| sessions.intern_hash(hash)));
     is_unassigned
+}
+
+/// Returns what the fleet gives an agent, with the change window checked against this node's clock.
+fn desired_now(node: &LocalNode, fleet: &Fleet, record: &AgentRecord) -> Desired {
+    let desired = fleet.desired(record);
+    let Basis::Rollout(id) = desired.basis else { return desired };
+    let plan = fleet.rollout(id).and_then(|rollout| rollout.staged_plan()).filter(|plan| plan.window.is_some());
+    let is_closed = plan.is_some_and(|plan| {
+        let now = node.clock.wall_time();
+        Schedule::of(plan, now).held_until().is_some_and(|opens_at| opens_at > now + WINDOW_TOLERANCE_MS)
+    });
+    if is_closed { fleet.desired_outside_window(record) } else { desired }
 }

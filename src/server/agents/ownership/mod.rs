@@ -2,13 +2,15 @@
 //!
 //! Only one node owns an agent at a time. [`crate::sessions::ownership`] decides when this node claims and releases it,
 //! and [`transitions`] and [`claims`] carry that out. [`renewal`] keeps the lease on which all sessions of the node
-//! depend. [`reconcile`] and [`timers`] update sessions when the fleet changes or a deadline passes.
+//! depend, and [`shedding`] sends the agents away if it stays lost. [`reconcile`] and [`timers`] update sessions when the
+//! fleet changes or a deadline passes.
 
 pub(crate) mod barred;
 pub mod capacity;
 pub mod claims;
 pub mod reconcile;
 pub mod renewal;
+pub mod shedding;
 pub mod takeovers;
 pub mod timers;
 pub mod transitions;

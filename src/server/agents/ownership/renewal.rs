@@ -181,7 +181,7 @@ fn handle_lease_change(node: &LocalNode, could_act: bool) -> bool {
         (false, true) => node.changes.check_all(),
         (true, false) => tracing::warn!(
             epoch = node.liveness.epoch().0,
-            "cannot renew the liveness lease without a quorum: agents stay connected and are acknowledged, but get no offers"
+            "cannot renew the liveness lease without a quorum: agents are acknowledged, but get no offers"
         ),
         (true, true) | (false, false) => {}
     }

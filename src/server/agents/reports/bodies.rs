@@ -80,6 +80,8 @@ struct BodyWriter {
     removal: RwLock<()>,
     /// Whether the last write has dropped a body.
     is_dropping: AtomicBool,
+    /// Whether a body was dropped or found missing since the last call of [`ReportedBodies::take_loss`].
+    has_loss: AtomicBool,
     /// The *bases* of effective configurations, by quota key and shape. Similar configurations are stored as
     /// differences from their base.
     bases: Mutex<Bases<(QuotaKey, shape::Shape)>>,
@@ -112,6 +114,7 @@ impl ReportedBodies {
             tracker: Mutex::default(),
             removal: RwLock::default(),
             is_dropping: AtomicBool::default(),
+            has_loss: AtomicBool::default(),
             bases: Mutex::default(),
         });
         let (jobs, receiver) = sync_channel(JOBS_MAX);
@@ -175,6 +178,18 @@ impl ReportedBodies {
         self.inner.is_dropping.load(Ordering::Relaxed)
     }
 
+    /// Returns whether a body was dropped or found missing, and the disk now has room for it. Each loss is returned once.
+    pub(super) fn take_loss(&self) -> bool {
+        let has_loss = &self.inner.has_loss;
+        has_loss.load(Ordering::Relaxed) && self.inner.disk.has_spare_space() && has_loss.swap(false, Ordering::Relaxed)
+    }
+
+    /// Returns whether a body is stored, or is about to be.
+    pub(super) fn contains(&self, hash: BodyHash) -> bool {
+        let is_waiting = self.inner.backlog.lock().contains_key(&hash);
+        is_waiting || self.inner.files.contains(hash)
+    }
+
     /// Returns whether a body is stored. If so, only a sweep deletes it from now on, even if the agent that reported it
     /// replaces it.
     pub fn pin_if_stored(&self, hash: BodyHash) -> bool {
@@ -217,7 +232,7 @@ impl ReportedBodies {
         }
     }
 
-    /// Deletes old, unreferenced files (see [`Bodies::sweep`]) and stops tracking agents that left
+    /// Deletes the unreferenced files that have reached `age_min` (see [`Bodies::sweep`]), and stops tracking agents that left
     /// this node.
     ///
     /// # Errors
@@ -225,13 +240,14 @@ impl ReportedBodies {
     pub fn sweep(
         &self,
         bytes_max: u64,
-        older_than: SystemTime,
+        age_min: Duration,
         keep: impl Fn(BodyKey) -> bool,
         is_here: impl Fn(InstanceUid) -> bool,
     ) -> io::Result<BodySweep> {
         self.inner.tracker.lock().retain(is_here);
         self.inner.bases.lock().clear();
-        self.inner.files.sweep(bytes_max, older_than, keep)
+        let cutoff = self.inner.files.file_time()?.checked_sub(age_min).unwrap_or(SystemTime::UNIX_EPOCH);
+        self.inner.files.sweep(bytes_max, cutoff, keep)
     }
 
     /// Returns a body from memory or from its file.
@@ -242,7 +258,9 @@ impl ReportedBodies {
         if let Some((body, _)) = self.inner.backlog.lock().get(&hash) {
             return Ok(Some(body.content.to_bytes().into()));
         }
-        self.inner.files.get(hash)
+        let body = self.inner.files.get(hash)?;
+        self.inner.has_loss.fetch_or(body.is_none(), Ordering::Relaxed);
+        Ok(body)
     }
 }
 
@@ -282,6 +300,7 @@ impl BodyWriter {
         let dropped = bodies.len() - results.iter().flatten().count();
         (0..dropped).for_each(|_| count_dropped("disk"));
         self.is_dropping.store(dropped > 0, Ordering::Relaxed);
+        self.has_loss.fetch_or(dropped > 0, Ordering::Relaxed);
         results.into_iter().map(Result::unwrap_or_default).collect()
     }
 

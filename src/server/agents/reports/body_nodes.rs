@@ -2,7 +2,8 @@
 //!
 //! An agent's *body node* is the last node that stored all its bodies. A node that claims an agent copies the missing
 //! bodies from there, one at a time. If that fails, it requests the agent's full state, subject to the rate limit of
-//! [`crate::sessions::full_states`]. It becomes the body node once it has them all.
+//! [`crate::sessions::full_states`]. It becomes the body node once it has them all. Bodies that a full or damaged
+//! disk has lost are collected in the same way.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use ampora_fleet::records::{AgentRecord, AgentUpdate};
 use ampora_ids::{BodyHash, InstanceUid, NodeId};
+use ampora_time::BootTime;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -23,13 +25,22 @@ use crate::node::LocalNode;
 /// without being asked.
 const ARRIVAL_DELAY: Duration = Duration::from_millis(500);
 
+/// The shortest interval between two searches for lost bodies. A search visits all agents of this node.
+const SEARCH_INTERVAL_MS: u64 = 30_000;
+
 /// The timeout for fetching a body of several megabytes from another node.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Collects the bodies of claimed agents until `stop` is cancelled.
 pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
     let work = async {
+        let mut next_search_at = BootTime::ZERO;
         loop {
+            let now = reports.node.clock.boot_time();
+            if now >= next_search_at && reports.bodies.take_loss() {
+                next_search_at = now + SEARCH_INTERVAL_MS;
+                await_lost_bodies(&reports).await;
+            }
             let arrivals = reports.awaiting_bodies.lock().clone();
             tokio::time::sleep(ARRIVAL_DELAY).await;
             let mut unreachable = BTreeSet::new();
@@ -43,6 +54,17 @@ pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
         }
     };
     stop.run_until_cancelled(work).await;
+}
+
+/// Schedules a collection for each agent of this node that lacks one of its bodies here.
+async fn await_lost_bodies(reports: &Reports) {
+    for uid in reports.sessions.registry.uids() {
+        let record = owned_record(&reports.node, uid);
+        if record.is_some_and(|record| record.bodies().any(|hash| !reports.bodies.contains(hash))) {
+            reports.awaiting_bodies.lock().insert(uid);
+        }
+        tokio::task::consume_budget().await;
+    }
 }
 
 /// Copies the bodies that this node lacks, or requests them from the agent. A body node that does not answer is added

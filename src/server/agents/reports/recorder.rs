@@ -115,7 +115,7 @@ pub(crate) fn record_report(
                 }
             } else if state.ownership.is_connected() && !state.last_reported.is_repeated(hashes) {
                 let event = event();
-                if let Some(reservation) = reports.history.reserve(quota_key.clone(), &event) {
+                if let Some(reservation) = reports.history.reserve(quota_key.clone(), at, &event) {
                     state.last_reported.hold(HeldReport {
                         hashes,
                         at,

@@ -1,7 +1,7 @@
 //! Periodically deletes the large agent reports (bodies) that no agent record refers to.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use ampora_fleet::state::Fleet;
 use ampora_storage::bodies::BodyKey;
@@ -30,7 +30,6 @@ pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
             () = stop.cancelled() => return,
         }
         let view = reports.node.consensus.view();
-        let now = UNIX_EPOCH + Duration::from_millis(reports.node.clock.wall_time().as_ms());
         let tasks = &reports.node.tasks;
         let reports = reports.clone();
         let sweep_task = tasks.spawn_blocking(move || {
@@ -39,11 +38,10 @@ pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
             // An old view keeps every record alive that has been replaced since.
             drop(view);
             referenced.sort_unstable();
-            let older_than = now.checked_sub(AGE_MIN).unwrap_or(SystemTime::UNIX_EPOCH);
             let is_served_here = |uid| reports.sessions.registry.get(uid).is_some();
             let is_referenced = |key| referenced.binary_search(&key).is_ok();
             let bodies = &reports.bodies;
-            bodies.sweep(BODIES_BYTES_MAX, older_than, is_referenced, is_served_here)
+            bodies.sweep(BODIES_BYTES_MAX, AGE_MIN, is_referenced, is_served_here)
         });
         match sweep_task.await {
             Ok(Ok(swept)) => tracing::debug!(
@@ -60,8 +58,5 @@ pub async fn drive(reports: Arc<Reports>, stop: CancellationToken) {
 
 /// Returns the bodies that records refer to.
 fn referenced_bodies(fleet: &Fleet) -> Vec<BodyKey> {
-    let of_agents = fleet.agent_records(None).flat_map(|agent| {
-        [agent.effective, agent.profile.components, agent.health.as_ref().and_then(|health| health.body)]
-    });
-    of_agents.flatten().map(BodyKey::from).collect()
+    fleet.agent_records(None).flat_map(|agent| agent.bodies()).map(BodyKey::from).collect()
 }

@@ -15,6 +15,8 @@ use parking_lot::Mutex;
 /// The pending wakeups of one socket.
 #[derive(Debug, Default)]
 pub struct SocketWakeup {
+    /// Boot time at which the socket was opened.
+    pub(crate) opened_at: BootTime,
     pending: AtomicBool,
     state: Mutex<PendingWakeups>,
     waker: AtomicWaker,
@@ -29,15 +31,25 @@ struct PendingWakeups {
     /// The agents for which a message may be ready.
     agents: BTreeSet<InstanceUid>,
     detached: BTreeSet<InstanceUid>,
-    revoked: bool,
+    /// Why the socket must close, if it must.
+    closing: Option<Closing>,
     needs_ping: bool,
+}
+
+/// The reason why this node closes a socket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Closing {
+    /// The socket's token or credential is no longer valid.
+    Revoked,
+    /// This node has no liveness lease, so the agents should try another one.
+    Shed,
 }
 
 /// The reason for a wakeup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wakeup {
-    /// The socket's token or credential is no longer valid.
-    Revoked,
+    /// The socket must close.
+    Close(Closing),
     /// The agent no longer belongs to this socket.
     Detached(InstanceUid),
     /// The socket should send a ping.
@@ -47,6 +59,11 @@ pub enum Wakeup {
 }
 
 impl SocketWakeup {
+    /// Creates the wakeups of a socket that is opened now.
+    pub fn new(now: BootTime) -> Self {
+        Self { opened_at: now, ..Self::default() }
+    }
+
     /// Signals that a message for the agent may be ready.
     pub fn wake_for(&self, uid: InstanceUid) {
         self.signal(|state| {
@@ -69,7 +86,12 @@ impl SocketWakeup {
 
     /// Signals that the socket's token or credential is no longer valid.
     pub fn revoke(&self) {
-        self.signal(|state| state.revoked = true);
+        self.signal(|state| state.closing = Some(Closing::Revoked));
+    }
+
+    /// Signals that the socket's agents should try another node.
+    pub fn shed(&self) {
+        self.signal(|state| state.closing = state.closing.or(Some(Closing::Shed)));
     }
 
     /// Records a ping or pong from the other end. `pinged_at` is the boot time of the ping that it answers, if any.
@@ -119,11 +141,11 @@ impl SocketWakeup {
         std::mem::take(&mut self.state.lock().detached)
     }
 
-    /// Takes the next wakeup. Revocation and detachments come first.
+    /// Takes the next wakeup. Closing and detachments come first.
     pub fn take(&self) -> Option<Wakeup> {
         let mut state = self.state.lock();
-        let revoked = std::mem::take(&mut state.revoked).then_some(Wakeup::Revoked);
-        let wakeup = revoked.or_else(|| state.detached.pop_first().map(Wakeup::Detached));
+        let closing = state.closing.take().map(Wakeup::Close);
+        let wakeup = closing.or_else(|| state.detached.pop_first().map(Wakeup::Detached));
         let needs_ping = wakeup.is_none() && std::mem::take(&mut state.needs_ping);
         let wakeup = wakeup.or_else(|| needs_ping.then_some(Wakeup::Ping));
         let wakeup = wakeup.or_else(|| state.agents.pop_first().map(Wakeup::Agent));

@@ -40,7 +40,7 @@ pub enum AddressBookError {
     #[error("cannot read or write the peer addresses in {BOOK_FILE}")]
     Io(#[from] io::Error),
     /// The file cannot be parsed.
-    #[error("{BOOK_FILE} is damaged: remove it, and give `cluster.join` an address of the cluster")]
+    #[error("{BOOK_FILE} is damaged")]
     Damaged(#[source] serde_json::Error),
     /// The file contains an invalid key hash.
     #[error("{BOOK_FILE} is damaged: `{0}` is not a key hash")]

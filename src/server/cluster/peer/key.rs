@@ -38,7 +38,7 @@ pub enum KeyError {
     #[error("cannot read or write the node's key in {KEY_FILE}")]
     Io(#[from] io::Error),
     /// The file does not contain a valid key.
-    #[error("{KEY_FILE} is damaged: restore it, or join with an empty data directory as another node")]
+    #[error("{KEY_FILE} is damaged")]
     Damaged(#[source] rcgen::Error),
     /// Generating the key or its certificate failed.
     #[error("cannot generate a key for this node")]

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// The resource usage of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeUsage {
-    /// The node's wall time when it answered.
+    /// The clock of the node's machine when it answered.
     pub wall_time: WallTime,
     /// The resources that the node could measure.
     pub readings: Vec<Reading>,

@@ -76,7 +76,7 @@ impl BackupTask {
         let mut failed_backup = None;
         loop {
             tokio::time::sleep(pause).await;
-            let age_ms = consensus.view().fleet.backup_age_ms(consensus.fleet_time());
+            let age_ms = consensus.view().fleet.backup_age_ms(consensus.deadline_time());
             let is_due = age_ms.is_none_or(|ms| Duration::from_millis(ms) >= self.settings.interval);
             if is_due
                 && lease.is_held()
@@ -117,8 +117,7 @@ impl BackupTask {
         let prefix = format!("ampora-{:032x}-", view.fleet.meta().lineage);
         let time = rfc3339(wall_time).replace(['-', ':'], "");
         let name = format!("{prefix}{:012}_{time}{SUFFIX}", view.applied_index);
-        let record =
-            LastBackup { index: view.applied_index, taken_at: view.fleet.deadline_time(node.consensus.fleet_time()) };
+        let record = LastBackup { index: view.applied_index, taken_at: node.consensus.deadline_time() };
         let header = Header::new(name.clone(), &view.fleet, record.index, node.id, wall_time);
         let task = self.clone();
         let prepared = heavy(move || task.prepare(&view.fleet, &header)).await?;

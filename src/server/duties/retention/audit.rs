@@ -54,18 +54,17 @@ async fn next_expired(
     // Records stay until they are exported to Postgres, regardless of age.
     let last = (first..=last).rfind(|seq| export_progress.may_delete_audit(*seq))?;
     let records = consensus.read_audit(first..=last).await;
-    let now = view.fleet.deadline_time(consensus.fleet_time());
+    let now = view.fleet.trusted_deadline_time(consensus.fleet_time());
     let count = count_expired(&records, now - retention_ms);
     (count > 0).then_some((first, count))
 }
 
-/// Counts the leading records older than `before`. Record times never decrease, so an unreadable record counts as
-/// expired if a later record has expired.
+/// Counts the leading records older than `before`. An unreadable record counts as expired if a later record has expired. A
+/// record that a slow clock has dated too early waits for those before it.
 fn count_expired(records: &[io::Result<Option<Arc<AuditRecord>>>], before: DeadlineTime) -> u16 {
-    let is_expired =
-        |read: &io::Result<Option<Arc<AuditRecord>>>| matches!(read, Ok(Some(record)) if record.deadline_time < before);
-    let last_expired = records.iter().rposition(is_expired);
-    last_expired.map_or(0, |at| u16::try_from(at + 1).unwrap_or(AUDIT_TRIM_MAX))
+    let readable =
+        (1..=AUDIT_TRIM_MAX).zip(records).filter_map(|(count, read)| Some((count, read.as_ref().ok()?.as_ref()?)));
+    readable.take_while(|(_, record)| record.deadline_time < before).last().map_or(0, |(count, _)| count)
 }
 
 #[cfg(test)]

@@ -61,7 +61,7 @@ async fn run_pass(lease: &LeaseGuard, postgres: &PostgresHandle, days: Retention
             return Ok(());
         }
         let periods = RetentionPeriods {
-            now: lease.node().clock.wall_time(),
+            now: lease.node().consensus.trusted_time(),
             history_days: days.history.into(),
             audit_days: days.audit.into(),
         };

@@ -26,7 +26,7 @@ pub async fn perform(lease: LeaseGuard) {
 /// Removes tokens until none is due. Each entry removes at least one record, so the loop ends.
 async fn sweep(lease: &LeaseGuard) {
     let node = lease.node();
-    let has_work = || node.consensus.view().fleet.has_tokens_to_sweep(node.deadline_time());
+    let has_work = || node.consensus.view().fleet.has_tokens_to_sweep(node.consensus.fleet_time());
     while has_work() {
         let limit = u16::try_from(SWEEP_STEP).unwrap_or(u16::MAX);
         let proposal = SweepTokens { limit };

@@ -51,7 +51,7 @@ pub(super) async fn move_overlays(
     outdated: &[&AgentRecord],
     now: FleetTime,
 ) {
-    for moves in planner.plan(fleet, outdated, (now, fleet.agreed_wall_time(now))) {
+    for moves in planner.plan(fleet, outdated, (now, fleet.clock_record().trusted_time(now))) {
         match lease.propose(moves).await {
             Ok(Ok(())) => {}
             Ok(Err(rejection)) => tracing::error!(%rejection, "the moves of temporary parts were rejected"),

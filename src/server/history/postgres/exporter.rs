@@ -11,17 +11,18 @@ use ampora_storage_history::export::{ExportLimits, ExportStep, Exporter, SinkErr
 use ampora_storage_history::postgres::sink::PostgresSink;
 use ampora_storage_history::postgres::{Error, lineage};
 use ampora_storage_history::spool::Spool;
-use ampora_time::{BootTime, Clock};
+use ampora_time::{BootTime, Clock, WallTime};
 use tokio_util::sync::CancellationToken;
 
 use super::backoff::Backoff;
 use super::{PostgresHandle, PostgresTask, prepare_schema};
+use crate::gaps::PendingGaps;
 use crate::writer::FlushWatch;
 
 /// The polling interval while the writer flushes no new events.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The interval of health checks while idle, which keep the readiness status current.
+/// The interval of health checks, which keep the readiness status current and notice a database that has gone back.
 const HEALTH_CHECK_INTERVAL_MS: u64 = 5_000;
 
 /// The interval at which the latest state of agents is written to Postgres, even if few events have arrived.
@@ -39,6 +40,8 @@ pub struct ExportContext {
     pub spool: Arc<Spool>,
     /// Signals newly flushed events.
     pub flushed: FlushWatch,
+    /// Takes note of the events that Postgres loses.
+    pub gaps: PendingGaps,
     /// Provides wall time and boot time.
     pub clock: Arc<dyn Clock>,
     /// Provides the cluster's lineage.
@@ -76,8 +79,8 @@ pub async fn drive(context: ExportContext, stop: CancellationToken) {
 struct PostgresChecks {
     /// Boot time of the last successful schema check.
     schema_checked_at: Option<BootTime>,
-    /// Boot time of the last response of any kind.
-    last_response_at: Option<BootTime>,
+    /// Boot time of the last successful health check.
+    health_checked_at: Option<BootTime>,
     /// The cluster's lineage (the ID of its history) and the number that Postgres assigned to it. The lineage changes
     /// when this node joins another cluster.
     lineage: Option<(u128, u64)>,
@@ -85,17 +88,18 @@ struct PostgresChecks {
 
 impl PostgresChecks {
     /// Runs the schema and health checks that are due. Returns the number that Postgres assigned to the lineage.
-    async fn refresh(&mut self, context: &ExportContext) -> Result<u64, Error> {
+    async fn refresh(&mut self, context: &ExportContext, exporter: &mut Exporter) -> Result<u64, Error> {
         let now = context.clock.boot_time();
         let is_recent = |at: Option<BootTime>, ms| at.is_some_and(|at| now < at + ms);
         if !is_recent(self.schema_checked_at, SCHEMA_CHECK_INTERVAL_MS) {
             prepare_schema(&context.postgres).await?;
             self.schema_checked_at = Some(now);
-            self.last_response_at = Some(now);
-            self.lineage = None;
-        } else if !is_recent(self.last_response_at, HEALTH_CHECK_INTERVAL_MS) {
+        }
+        if !is_recent(self.health_checked_at, HEALTH_CHECK_INTERVAL_MS) {
             context.postgres.servers.check().await?;
-            self.last_response_at = Some(now);
+            self.health_checked_at = Some(now);
+            self.lineage = None;
+            exporter.check_cursors();
         }
         let lineage = context.consensus.view().fleet.meta().lineage;
         if let Some((cached_lineage, number)) = self.lineage
@@ -104,7 +108,9 @@ impl PostgresChecks {
             return Ok(number);
         }
         let mut connection = context.postgres.servers.primary().await?;
-        let number = lineage::number(&mut connection, lineage).await?;
+        // After an old disk was restored, the events have lower fences than those in the database, and must still win.
+        let current = lineage::current(&mut connection, lineage).await?;
+        let number = lineage::number(&mut connection, current).await?;
         self.lineage = Some((lineage, number));
         Ok(number)
     }
@@ -155,18 +161,15 @@ async fn export_flushed(
     checks: &mut PostgresChecks,
 ) -> Result<(), SinkError> {
     loop {
-        let lineage_number = checks.refresh(context).await?;
+        let lineage_number = checks.refresh(context, exporter).await?;
         let servers = context.postgres.servers.clone();
         let sink = PostgresSink::new(servers, context.retention_days, lineage_number);
         let progress = exporter.step(&context.spool, &sink).await?;
         let ExportStep { exported_events, lost_events, more } = progress;
         history_metrics::count_written(exported_events);
-        if lost_events > 0 {
+        if let Some(since) = exporter.take_lost_since() {
             tracing::warn!(events = lost_events, "Postgres lost events that are no longer in the spool");
-            DropReason::DatabaseRestored.count(lost_events);
-        }
-        if exported_events > 0 {
-            checks.last_response_at = Some(context.clock.boot_time());
+            context.gaps.lose(DropReason::DatabaseRestored, lost_events, since..=WallTime::MAX);
         }
         // Report success after each step, because a backlog can take long to drain.
         context.postgres.report_success(PostgresTask::Export);

@@ -4,6 +4,7 @@
 //! Postgres is unavailable, data waits in the spool (the node's history files) or in the replicated state.
 
 pub mod backoff;
+pub mod corrections;
 pub mod exporter;
 mod query_metrics;
 pub mod watcher;

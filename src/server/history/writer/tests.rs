@@ -69,12 +69,12 @@ impl EventSink for MemorySink {
         self.capacity.is_some_and(|capacity| self.stored_counts.lock().0 > capacity)
     }
 
-    fn trim(&self, _wall_time: WallTime) -> io::Result<TrimResult> {
+    fn trim(&self) -> io::Result<bool> {
         let mut stored_counts = self.stored_counts.lock();
         let excess = self.capacity.map_or(0, |capacity| stored_counts.0.saturating_sub(capacity));
         stored_counts.0 -= excess;
         *self.trim_steps.lock() += 1;
-        Ok(TrimResult { dropped_events: excess as u64, more: self.is_trim_endless, ..TrimResult::default() })
+        Ok(self.is_trim_endless)
     }
 
     fn bytes(&self) -> u64 {

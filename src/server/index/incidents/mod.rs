@@ -73,7 +73,8 @@ struct AlertContext<'a> {
 impl AlertContext<'_> {
     /// Returns an alert that fires once it has lasted for `pending_ms`.
     fn firing_after(&self, alert: Alert, pending_ms: u64) -> ActiveAlert {
-        ActiveAlert { is_firing: self.now.ms_since(alert.since) >= pending_ms, alert }
+        // A start in the future comes from a clock that was set back since, and must not hide the alert until then.
+        ActiveAlert { is_firing: self.now.abs_diff(alert.since) >= pending_ms, alert }
     }
 
     /// Converts a past fleet time to wall time.

@@ -129,6 +129,7 @@ async fn connect(handler: HoldingHandler, tasks: &Tasks) -> SendRequest<Full<Byt
         shared: Arc::new(OpampListener { multiplexed_polls, ..listener }),
         source_address: [127, 0, 0, 1].into(),
         number: 1,
+        opened_at: ampora_time::BootTime::ZERO,
         certificate_check: None,
         state: Mutex::new(state),
     });

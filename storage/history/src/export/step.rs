@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use ampora_ids::InstanceUid;
+use ampora_time::WallTime;
 
 use super::sink::{Batch, Cursors, Sink, SinkError};
 use crate::event::{EventKind, SpooledEvent, StreamId};
@@ -18,6 +19,9 @@ const STREAMS_MAX: usize = 64;
 
 /// Maximum number of times that failures halve the batch size.
 const HALVINGS_MAX: u32 = 6;
+
+/// The number of remembered batches at which every second one is forgotten.
+const BATCH_STARTS_MAX: usize = 1024;
 
 /// Limits of the export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +80,10 @@ pub struct Exporter {
     /// The event numbers of a batch whose response was lost. The next cursor read from the sink reveals which of them
     /// were stored.
     unconfirmed: Option<(StreamId, Vec<u64>)>,
+    /// For some batches of the current stream, oldest first: the cursor before the batch, and the time of its oldest event.
+    batch_starts: Vec<(u64, WallTime)>,
+    /// See [`Exporter::take_lost_since`].
+    lost_since: Option<WallTime>,
 }
 
 impl Exporter {
@@ -89,7 +97,20 @@ impl Exporter {
             last_cursors: BTreeMap::new(),
             halvings: 0,
             unconfirmed: None,
+            batch_starts: Vec::new(),
+            lost_since: None,
         }
+    }
+
+    /// Makes the next step read the cursors again, so that an idle exporter notices a sink that has gone back.
+    pub fn check_cursors(&mut self) {
+        self.stream_states.retain(|_, state| state.cursors.latest < state.cursors.events);
+    }
+
+    /// Returns the time from which the sink has lost events, if it has lost any since the last call. It is
+    /// [`WallTime::ZERO`] if the sink has gone back further than this exporter remembers.
+    pub fn take_lost_since(&mut self) -> Option<WallTime> {
+        self.lost_since.take()
     }
 
     /// Makes the next steps write the latest state of all streams, even if fewer than `latest_events` are pending.
@@ -221,11 +242,21 @@ impl Exporter {
         };
         self.halvings = self.halvings.saturating_sub(1);
         self.record_cursor(spool, stream, cursor)?;
+        if stream == spool.current() && cursor > from {
+            self.remember_batch(from, &page.events);
+        }
         self.unreported_exported += numbers.filter(|seq| *seq <= cursor).count() as u64;
         spool.confirm_sent(stream.id, cursor)?;
         state.cursors.events = cursor;
         ensure_cursor_moved(from, cursor)?;
         Ok(true)
+    }
+
+    fn remember_batch(&mut self, from: u64, events: &[SpooledEvent]) {
+        if self.batch_starts.len() >= BATCH_STARTS_MAX {
+            self.batch_starts = self.batch_starts.iter().copied().step_by(2).collect();
+        }
+        self.batch_starts.extend(events.iter().map(|spooled| spooled.event.at).min().map(|at| (from, at)));
     }
 
     /// Records the cursor of a stream. If it moved back, counts the events that neither the sink nor the spool has.
@@ -236,7 +267,15 @@ impl Exporter {
         if cursor < last_cursor {
             let next_page = spool.read_with_documents(stream.id, cursor, 1, 0)?;
             let first_spooled_seq = next_page.events.first().map_or(last_cursor + 1, |event| event.seq);
-            self.unreported_lost += first_spooled_seq.min(last_cursor + 1) - (cursor + 1);
+            let lost_events = first_spooled_seq.min(last_cursor + 1) - (cursor + 1);
+            self.unreported_lost += lost_events;
+            if lost_events > 0 {
+                // A sink without any event of the stream may have lost earlier streams too.
+                let is_dated = stream == spool.current() && cursor > 0;
+                let batch = self.batch_starts.iter().rfind(|(from, _)| is_dated && *from <= cursor);
+                let since = batch.map_or(WallTime::ZERO, |(_, at)| *at);
+                self.lost_since = Some(self.lost_since.map_or(since, |earlier| earlier.min(since)));
+            }
         }
         Ok(())
     }

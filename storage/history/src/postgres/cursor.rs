@@ -86,7 +86,7 @@ pub(super) async fn advance(
     lineage_number: Option<u64>,
 ) -> Result<(), Error> {
     let sql = "UPDATE history_cursor SET seq = greatest(seq, $2), updated_at = now(), \
-               lineage = coalesce(lineage, $3) WHERE stream = $1";
+               lineage = coalesce($3, lineage) WHERE stream = $1";
     let seq = bigint(seq)?;
     let lineage_number = lineage_number.map(bigint).transpose()?;
     let parameters: [Parameter<'_>; 3] = [(&key, Type::TEXT), (&seq, Type::INT8), (&lineage_number, Type::INT8)];

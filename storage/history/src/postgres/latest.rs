@@ -9,17 +9,19 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use ampora_ids::{Fence, InstanceUid};
+use ampora_ids::{Fence, InstanceUid, NodeId};
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 use tokio_postgres::types::Type;
 
 use super::jsonb::Jsonb;
 use super::repair::BatchBodies;
-use super::rows::Parameter;
-use super::{Error, PooledConnection, Purpose, cursor, days};
-use crate::event::{EventKind, SpooledEvent};
+use super::rows::{Parameter, get};
+use super::storable::unescaped;
+use super::{Error, PooledConnection, Purpose, Transaction, cursor, days};
+use crate::event::{Event, EventKind, SpooledEvent, StreamId};
 use crate::export::Batch;
+use crate::spool::Stream;
 
 /// Merges new events into the state of each agent, keeping the newer event of each kind.
 ///
@@ -80,10 +82,24 @@ async fn try_write(
     if cursor::should_skip_batch(position, batch) {
         return Ok(position);
     }
+    upsert(&tx, batch, bodies, lineage, position).await?;
+    cursor::advance(&tx, &key, batch.upto, Some(lineage)).await?;
+    tx.commit().await?;
+    Ok(batch.upto)
+}
+
+/// Writes the newest event of each agent and kind among those of `batch` whose number is above `after`.
+async fn upsert(
+    tx: &Transaction<'_>,
+    batch: &Batch<'_>,
+    bodies: &BatchBodies<'_>,
+    lineage: u64,
+    after: u64,
+) -> Result<(), Error> {
     // For each agent and kind, the index of the newest event in the batch.
     let mut agents = BTreeMap::<InstanceUid, BTreeMap<EventKind, usize>>::new();
     for (index, spooled) in batch.events.iter().enumerate() {
-        if spooled.seq <= position || spooled.seq > batch.upto {
+        if spooled.seq <= after || spooled.seq > batch.upto {
             continue;
         }
         let kinds = agents.entry(spooled.event.agent).or_default();
@@ -94,12 +110,97 @@ async fn try_write(
     }
     if !agents.is_empty() {
         let rows = Rows::of(batch, bodies, lineage, &agents);
-        let parameters = rows.parameters();
-        tx.execute("latest", UPSERT, &parameters).await?;
+        tx.execute("latest", UPSERT, &rows.parameters()).await?;
     }
-    cursor::advance(&tx, &key, batch.upto, Some(lineage)).await?;
-    tx.commit().await?;
-    Ok(batch.upto)
+    Ok(())
+}
+
+/// Writes events that belong to no stream, because they only restate what the fleet knows. Stored events that are newer stay.
+///
+/// # Errors
+/// Fails if a query fails. The events were then written completely or not at all.
+pub async fn write_corrections(
+    connection: &mut PooledConnection,
+    node: NodeId,
+    events: Vec<Event>,
+    lineage: u64,
+) -> Result<(), Error> {
+    let events = Vec::from_iter((1..).zip(events).map(|(seq, event)| SpooledEvent { seq, event }));
+    let batch =
+        Batch { stream: Stream { id: StreamId(0), node }, from: 0, upto: u64::MAX, events: &events, documents: &[] };
+    let mut bodies = BatchBodies::of(&events);
+    loop {
+        let attempt = async {
+            let tx = connection.begin(Purpose::Write).await?;
+            upsert(&tx, &batch, &bodies, lineage, 0).await?;
+            tx.commit().await
+        };
+        match attempt.await {
+            Ok(()) => return Ok(()),
+            Err(error) => bodies.repair(connection, error).await?,
+        }
+    }
+}
+
+/// The parts of a row of `agent_latest` that can be compared with the fleet.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LatestState {
+    pub agent: InstanceUid,
+    /// The number of the cluster that wrote the newest event.
+    pub lineage: u64,
+    /// The fence of the newest event.
+    pub fence: Fence,
+    /// The time of the newest event.
+    pub at: WallTime,
+    /// Whether the newest event is anything but a disconnect.
+    pub is_connected: bool,
+    /// Whether a connect is stored, and no later disconnect.
+    pub has_connect: bool,
+    /// The body of the description, as JSON.
+    pub description: Option<String>,
+    pub healthy: Option<bool>,
+    /// The hash and the status of the remote configuration, separated by a space.
+    pub config_status: Option<String>,
+    /// The keyed hash of the effective configuration.
+    pub effective_hash: Option<String>,
+}
+
+const SELECT_STATES: &str = "\
+SELECT instance_uid, (state #>> ARRAY[kind, 'order', '0'])::bigint, (state #>> ARRAY[kind, 'order', '1'])::bigint, at,
+       kind <> 'disconnected',
+       coalesce(state #> '{connected,order}' > state #> '{disconnected,order}', state ? 'connected'),
+       state #>> '{description,body}', state #>> '{health,body,healthy}' = 'true',
+       (state #>> '{config_status,body,hash}') || ' ' || (state #>> '{config_status,body,status}'),
+       state #>> '{effective_config,body,hash}'
+FROM agent_latest WHERE instance_uid > $1 ORDER BY 1 LIMIT $2";
+
+/// Returns up to `limit` rows whose UIDs follow `after`, in the order of the UIDs.
+///
+/// # Errors
+/// Fails if the query fails.
+pub async fn read_states(
+    connection: &mut PooledConnection,
+    after: InstanceUid,
+    limit: u16,
+) -> Result<Vec<LatestState>, Error> {
+    let tx = connection.begin(Purpose::Read).await?;
+    let limit = i64::from(limit);
+    let rows = tx.query("latest_states", SELECT_STATES, &[(&after, Type::UUID), (&limit, Type::INT8)]).await?;
+    let to_state = |row| {
+        Ok(LatestState {
+            agent: get(row, 0)?,
+            lineage: get::<i64>(row, 1)?.cast_unsigned(),
+            fence: Fence(get::<i64>(row, 2)?.cast_unsigned()),
+            at: days::to_wall_time(get(row, 3)?),
+            is_connected: get(row, 4)?,
+            has_connect: get(row, 5)?,
+            description: get::<Option<String>>(row, 6)?.map(unescaped),
+            healthy: get(row, 7)?,
+            config_status: get(row, 8)?,
+            effective_hash: get(row, 9)?,
+        })
+    };
+    rows.iter().map(to_state).collect()
 }
 
 /// The columns of the rows to write.

@@ -3,11 +3,14 @@
 //! A cluster is identified by its *lineage*, a random ID that changes when the cluster is restored. Fences and clocks
 //! of different clusters cannot be compared, so the events of the cluster with the higher number count as newer.
 
+use std::time::SystemTime;
+
+use ampora_time::WallTime;
 use sha2::{Digest, Sha256};
 use tokio_postgres::types::Type;
 
 use super::rows::{Parameter, get};
-use super::{Error, PooledConnection, Purpose, cursor};
+use super::{Error, PooledConnection, Purpose, cursor, days, pool};
 
 /// Returns the number of a lineage, starting at 1. A new lineage gets the next number.
 ///
@@ -29,7 +32,17 @@ pub async fn number(connection: &mut PooledConnection, lineage: u128) -> Result<
     Ok(get::<i64>(row, 0)?.cast_unsigned())
 }
 
-/// Returns the lineage under which the audit log and the deliveries of a fleet are written.
+/// Returns the time at which the first cluster began to write to the database; `None` if none has.
+///
+/// # Errors
+/// Fails if the query fails.
+pub async fn first_use(connection: &mut PooledConnection) -> Result<Option<WallTime>, Error> {
+    let tx = connection.begin(Purpose::Read).await?;
+    let rows = tx.query("lineage", "SELECT min(since) FROM history_lineage", &[]).await?;
+    Ok(pool::single_value::<Option<SystemTime>>(&rows, "lineage")?.map(days::to_wall_time))
+}
+
+/// Returns the lineage under which the records and events of a fleet are written.
 ///
 /// This is the fleet's own lineage, unless the fleet was reset to an older copy of its disk. After a reset, the fleet
 /// reuses sequence numbers for different records, so those are written under a derived lineage.

@@ -123,11 +123,11 @@ pub async fn extent(connection: &mut PooledConnection) -> Result<Option<RangeInc
     Ok(oldest.zip(newest).map(|(oldest, newest)| days::to_wall_time(oldest)..=days::to_wall_time(newest)))
 }
 
-/// Selects a page of agents, and for each agent and kind the newest event up to a time. If history no longer has such
-/// an event, falls back to the event in `agent_latest`, unless that is newer than the requested time.
+/// Selects a page of agents, and for each agent and kind the newest event up to a time. That is the event in `agent_latest` if
+/// history no longer has an event, or has lost the newest one.
 const SELECT_FLEET_AT: &str = "\
-SELECT coalesce(h.at, n.at), coalesce(h.stream, n.stream), coalesce(h.seq, n.seq), coalesce(h.node_id, n.node_id),
-       k.kind, coalesce(h.body, n.body), coalesce(h.fence, n.fence), a.instance_uid, coalesce(c.lineage, n.lineage, 0)
+SELECT coalesce(n.at, h.at), coalesce(n.stream, h.stream), coalesce(n.seq, h.seq), coalesce(n.node_id, h.node_id),
+       k.kind, coalesce(n.body, h.body), coalesce(n.fence, h.fence), a.instance_uid, coalesce(n.lineage, c.lineage, 0)
 FROM (SELECT instance_uid, state FROM agent_latest WHERE instance_uid > $1 ORDER BY 1 LIMIT $2) AS a
 CROSS JOIN LATERAL jsonb_each(a.state) AS k (kind, newest)
 LEFT JOIN LATERAL (
@@ -138,7 +138,7 @@ LEFT JOIN LATERAL (
     SELECT (newest ->> 'at')::timestamptz AS at, (newest #>> '{order,4}')::uuid AS stream,
            (newest #>> '{order,3}')::bigint AS seq, (newest ->> 'node')::bigint AS node_id,
            newest -> 'body' AS body, (newest #>> '{order,1}')::bigint AS fence,
-           (newest #>> '{order,0}')::bigint AS lineage) AS n ON h.seq IS NULL AND n.at <= $3
+           (newest #>> '{order,0}')::bigint AS lineage) AS n ON n.at <= $3 AND (h.seq IS NULL OR n.at > h.at)
 LEFT JOIN history_cursor AS c ON c.stream = 'events:' || replace(h.stream::text, '-', '')
 ORDER BY a.instance_uid, k.kind";
 

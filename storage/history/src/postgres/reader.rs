@@ -29,9 +29,10 @@ const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
 /// Number of the primary's positions that are kept. They span more than [`BEHIND_MAX`] at one position per check.
 const POSITIONS_MAX: usize = 8;
 
-/// Selects the position of a server in the write-ahead log, and whether it is a replica.
+/// Selects the position of a server in the write-ahead log, whether it is a replica, and the time of its start.
 const WAL_POSITION: &str = "SELECT (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() \
-     ELSE pg_current_wal_flush_lsn() END - '0/0')::bigint, pg_is_in_recovery()";
+     ELSE pg_current_wal_flush_lsn() END - '0/0')::bigint, pg_is_in_recovery(), \
+     (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint";
 
 /// The state of the replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,7 +42,7 @@ pub enum ReplicaState {
     Unknown,
     /// The replica has everything that the primary had [`BEHIND_MAX`] ago. It serves read queries.
     Fresh,
-    /// The replica lags by more than [`BEHIND_MAX`].
+    /// The replica lags by more than [`BEHIND_MAX`], or was promoted.
     Behind,
     /// The replica responds but the primary does not. The replica serves read queries, possibly with stale data.
     Alone,
@@ -66,6 +67,8 @@ struct WalPosition {
     /// The log sequence number: a byte offset in the write-ahead log.
     lsn: i64,
     is_replica: bool,
+    /// The start of the server in microseconds, which tells servers apart.
+    started_us: i64,
 }
 
 impl ReplicaCheck {
@@ -75,8 +78,12 @@ impl ReplicaCheck {
             return ReplicaState::Unreachable;
         };
         if !replica.is_replica {
-            // not a replica but an independent server, which is always up to date
-            return ReplicaState::Fresh;
+            // Both URLs may lead to the primary. Any other server was promoted, and no longer gets what the primary writes.
+            return match primary {
+                Some(primary) if primary.started_us == replica.started_us => ReplicaState::Fresh,
+                Some(_) => ReplicaState::Behind,
+                None => ReplicaState::Alone,
+            };
         }
         let Some(primary) = primary.filter(|primary| !primary.is_replica) else {
             return ReplicaState::Alone;
@@ -120,6 +127,12 @@ impl Postgres {
             check.state = new_state;
         }
         new_state
+    }
+
+    /// Returns the start of the primary in microseconds; `None` if it does not respond. After a failover or a restart, it is
+    /// another one.
+    pub async fn primary_started_us(&self) -> Option<i64> {
+        wal_position(&self.primary).await.map(|position| position.started_us)
     }
 
     /// Returns the state of the replica at the last check.
@@ -186,7 +199,7 @@ async fn wal_position(server: &Server) -> Option<WalPosition> {
             };
             let lsn = row.get(0)?.parse().ok()?;
             let is_replica = row.get(1)? == "t";
-            Some(WalPosition { lsn, is_replica })
+            Some(WalPosition { lsn, is_replica, started_us: row.get(2)?.parse().ok()? })
         })
     };
     tokio::time::timeout(POSITION_TIMEOUT, lookup).await.ok()?
@@ -197,7 +210,7 @@ mod tests {
     use super::*;
 
     fn at(lsn: i64, is_replica: bool) -> WalPosition {
-        WalPosition { lsn, is_replica }
+        WalPosition { lsn, is_replica, started_us: 1 }
     }
 
     fn seconds(seconds: u64) -> Duration {
@@ -245,5 +258,8 @@ mod tests {
         assert_eq!(check.evaluate(now, follower, follower), ReplicaState::Alone);
         assert_eq!(check.evaluate(now, primary, None), ReplicaState::Unreachable);
         assert_eq!(check.evaluate(now, primary, Some(at(1, false))), ReplicaState::Fresh);
+        let promoted = Some(WalPosition { started_us: 2, ..at(10, false) });
+        assert_eq!(check.evaluate(now, primary, promoted), ReplicaState::Behind);
+        assert_eq!(check.evaluate(now, None, promoted), ReplicaState::Alone);
     }
 }

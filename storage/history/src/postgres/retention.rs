@@ -26,7 +26,7 @@ const CURSOR_EXTRA_DAYS: u64 = 400;
 /// The retention times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionPeriods {
-    /// The node's current time. The database server's time is used if it is earlier.
+    /// The time that the cluster trusts. The database server's time is used if it is earlier.
     pub now: WallTime,
     /// Retention of status history, in days.
     pub history_days: u64,

@@ -67,6 +67,16 @@ impl Draft {
         Ok(draft)
     }
 
+    /// Returns the last intact event that follows the records which [`Draft::recover`] has accepted.
+    pub(super) fn last_event_after_damage(&self) -> io::Result<Option<Entry>> {
+        let end = u64::from(self.summary().record_bytes);
+        let tail_bytes = usize::try_from(self.file.size()?.saturating_sub(end)).map_err(io::Error::other)?;
+        if tail_bytes == 0 {
+            return Ok(None);
+        }
+        Ok(format::read(&*self.file, end, tail_bytes)?.and_then(|tail| format::last_event_in(&tail)))
+    }
+
     pub(super) fn summary(&self) -> Summary {
         self.index.read().summary
     }

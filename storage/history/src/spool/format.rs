@@ -205,6 +205,19 @@ impl Record {
     }
 }
 
+/// Searches bytes in which the borders of the records are unknown for the last intact event.
+pub(super) fn last_event_in(bytes: &[u8]) -> Option<Entry> {
+    (0..bytes.len()).rev().find_map(|start| {
+        // The tag rules out most places without a checksum.
+        let has_event_tag = matches!(bytes.get(start + 4), Some(1 | 2));
+        let length = Fields(&bytes[start..]).u32().filter(|length| has_event_tag && *length <= RECORD_BYTES_MAX)?;
+        match Record::decode(bytes[start..].get(..length as usize)?)? {
+            Record::Event(seq, event) => Some(Entry::new(seq, &event, Span::default())),
+            Record::Document(_) => None,
+        }
+    })
+}
+
 /// Describes all records of a segment, including those of hidden (logically deleted) events.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Summary {

@@ -3,6 +3,7 @@
 //! Each run of the node appends to a new *stream* of numbered events. The streams of earlier runs are kept.
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -101,6 +102,8 @@ pub(super) struct WriteState {
     steps_until_load: u32,
     /// Removed events that [`Spool::shrink_to`] has not reported yet.
     pub(super) unreported: ShrinkResult,
+    /// The times of the events that were lost since the last call of [`Spool::take_lost_period`].
+    lost_period: Option<RangeInclusive<WallTime>>,
     /// The export position of each stream that has one.
     pub(super) sent: Vec<(StreamId, SentCursor)>,
     /// The files that store the *marks*: the export positions, and which events are logically deleted.
@@ -108,6 +111,12 @@ pub(super) struct WriteState {
 }
 
 impl WriteState {
+    /// Notes that events from this period were lost.
+    pub(super) fn note_loss(&mut self, oldest_at: WallTime, newest_at: WallTime) {
+        let (since, until) = self.lost_period.take().map_or((oldest_at, newest_at), RangeInclusive::into_inner);
+        self.lost_period = Some(since.min(oldest_at)..=until.max(newest_at));
+    }
+
     pub(super) fn sent(&self, stream: StreamId) -> SentCursor {
         let found = self.sent.iter().find(|(id, _)| *id == stream);
         found.map(|(_, sent)| *sent).unwrap_or_default()
@@ -160,6 +169,7 @@ impl Spool {
                 failed_steps: 0,
                 steps_until_load: 0,
                 unreported: ShrinkResult::default(),
+                lost_period: None,
                 sent: marks.sent,
                 mark_files,
             }),
@@ -208,7 +218,7 @@ impl Spool {
         // the file counts towards the size limit even if it cannot be read
         let bytes = u32::try_from(file.size()?).unwrap_or(u32::MAX);
         self.update(name, |segment| segment.summary.record_bytes = bytes);
-        let loaded = read_segment(file, name)?;
+        let loaded = read_segment(writer, file, name)?;
         self.update(name, |segment| {
             let hidden = segment.hidden;
             *segment = Segment { hidden, ..loaded };
@@ -263,6 +273,12 @@ impl Spool {
         let segments = self.segments.read();
         let used = segments.iter().filter(|segment| segment.live_events > 0);
         used.map(|segment| segment.live_oldest_at).min()
+    }
+
+    /// Returns the period of the events that shrinking or damage has removed since the last call, and that no sink has.
+    /// [`Spool::shrink_to`] reports their numbers.
+    pub fn take_lost_period(&self) -> Option<RangeInclusive<WallTime>> {
+        self.writer.lock().lost_period.take()
     }
 
     /// Returns the number of removal operations since the spool was opened.
@@ -344,7 +360,7 @@ pub(super) fn position(segments: &[Segment], name: SegmentName) -> Option<usize>
 }
 
 /// Reads the summary of a segment. If it has none, keeps its intact records and seals it.
-fn read_segment(opened: Arc<dyn SpoolFile>, name: SegmentName) -> io::Result<Segment> {
+fn read_segment(writer: &mut WriteState, opened: Arc<dyn SpoolFile>, name: SegmentName) -> io::Result<Segment> {
     let file = name.file_name();
     if let Some(summary) = Summary::read(&*opened)? {
         return Ok(Segment::new(name, summary, None));
@@ -355,7 +371,13 @@ fn read_segment(opened: Arc<dyn SpoolFile>, name: SegmentName) -> io::Result<Seg
     if bytes > 0 {
         tracing::warn!(file, bytes, "discarding the incomplete or damaged end of a history file");
     }
+    let last_discarded = draft.last_event_after_damage()?;
     draft.cut_tail()?;
+    if let Some(last) = last_discarded {
+        let last_kept_seq = summary.last_seq.max(name.first_seq.saturating_sub(1));
+        writer.unreported.damaged_events += last.seq.saturating_sub(last_kept_seq);
+        writer.note_loss(summary.newest_at.min(last.at), last.at);
+    }
     // The records are durable now. If the disk is too full to seal the draft, its index stays in memory.
     let draft = draft.seal().is_err().then(|| Arc::new(draft));
     Ok(Segment::new(name, summary, draft))

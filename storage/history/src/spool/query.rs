@@ -37,8 +37,10 @@ impl Newest {
         }
     }
 
-    /// Adds the matching ones of `entries`, which are sorted by kind and time. Skips damaged events.
-    fn add(&mut self, reader: &Reader, entries: &[Entry], query: &Query) -> io::Result<()> {
+    /// Adds the matching ones of `entries`, which are sorted by kind and time. Skips damaged events, and returns whether there
+    /// were any.
+    fn add(&mut self, reader: &Reader, entries: &[Entry], query: &Query) -> io::Result<bool> {
+        let mut has_damage = false;
         let stream = reader.segment.name.stream;
         for entry in entries.iter().rev() {
             let mut item = Item {
@@ -48,21 +50,24 @@ impl Newest {
                 kind: entry.kind,
                 body: String::new(),
             };
-            if query.matches(&item)
-                && self.end().is_none_or(|end| item.position > end)
-                && let Some(event) = reader.event(entry)?
-            {
-                item.body.push_str(&event.body);
-                self.insert(item);
+            if !query.matches(&item) || self.end().is_some_and(|end| item.position <= end) {
+                continue;
+            }
+            match reader.event(entry)? {
+                Some(event) => {
+                    item.body.push_str(&event.body);
+                    self.insert(item);
+                }
+                None => has_damage = true,
             }
         }
-        Ok(())
+        Ok(has_damage)
     }
 }
 
 impl Spool {
     /// Returns a page of the flushed history of an agent. A page ends at the limit of the query or at
-    /// [`PAGE_BYTES_MAX`]. Damaged events are left out, and a read error may leave out the events of its segment.
+    /// [`PAGE_BYTES_MAX`]. Damaged events are removed and counted, and a read error may leave out the events of its segment.
     ///
     /// # Errors
     /// Fails if a segment cannot be opened.
@@ -93,9 +98,13 @@ impl Spool {
                     entries.retain(|entry| name.stream != self.current || entry.seq <= flushed);
                     newest.add(&reader, &entries, query)
                 });
-                if let Err(error) = added {
-                    log_unreadable(name, &error);
-                    break;
+                match added {
+                    Ok(false) => {}
+                    Ok(true) => self.repair(name),
+                    Err(error) => {
+                        log_unreadable(name, &error);
+                        break;
+                    }
                 }
             }
         }

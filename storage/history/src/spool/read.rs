@@ -121,20 +121,20 @@ impl Spool {
             };
             if let Some(reader) = self.reader(name).map_err(with_name)?
                 && page.add(&reader, after, upto).map_err(with_name)?
-                && let Err(error) = self.repair(name)
             {
-                let file = name.file_name();
-                tracing::warn!(file, %error, "cannot repair a damaged history file");
+                self.repair(name);
             }
         }
         Ok(page.page)
     }
 
-    /// Rewrites a segment without its damaged events.
-    fn repair(&self, name: SegmentName) -> io::Result<()> {
+    /// Rewrites a segment without its damaged events, which counts them.
+    pub(super) fn repair(&self, name: SegmentName) {
         let mut writer = self.writer.lock();
-        self.rewrite(&mut writer, name, &|_, _| true)?;
-        self.sync_directory(&mut writer)
+        if let Err(error) = self.rewrite(&mut writer, name, &|_, _| true).and_then(|_| self.sync_directory(&mut writer))
+        {
+            tracing::warn!(file = name.file_name(), %error, "cannot repair a damaged history file");
+        }
     }
 
     /// Returns a document. It may still be found for a while after its last event was removed.

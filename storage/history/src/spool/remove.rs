@@ -157,10 +157,13 @@ impl Spool {
             return Ok(Some(removed));
         };
         let sent = writer.sent(name.stream.id);
+        let mut lost = Summary::default();
         let (kept, mut damaged) = reader.select(&mut |row, entry| {
             let is_kept = keep(row, entry) || sent.is_in_flight(entry.seq);
             removed.exported_events += u64::from(!is_kept && entry.seq <= sent.confirmed_seq);
-            removed.lost_events += u64::from(!is_kept && entry.seq > sent.confirmed_seq);
+            if !is_kept && entry.seq > sent.confirmed_seq {
+                lost.add(entry);
+            }
             is_kept
         })?;
         if kept.is_empty() {
@@ -172,7 +175,12 @@ impl Spool {
         } else {
             return Ok(None);
         }
+        if lost.events > 0 {
+            removed.lost_events = lost.events.into();
+            writer.note_loss(lost.oldest_at, lost.newest_at);
+        }
         if damaged > 0 {
+            writer.note_loss(reader.segment.summary.oldest_at, reader.segment.summary.newest_at);
             let file = name.file_name();
             tracing::warn!(file, events = damaged, "removed damaged events from history");
             writer.unreported.damaged_events += damaged;

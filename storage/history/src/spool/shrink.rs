@@ -6,7 +6,7 @@
 use std::io;
 
 use super::collapse::{Search, SegmentCursor};
-use super::format::SegmentName;
+use super::format::{SegmentName, Summary};
 use super::marks::SentCursor;
 use super::open::{Spool, WriteState};
 use super::remove::Removed;
@@ -217,6 +217,9 @@ impl Spool {
                     self.delete(writer, name)?;
                     let file = name.file_name();
                     tracing::warn!(file, %error, "deleted a history file that cannot be read");
+                    // The times in a segment that was never read are unknown.
+                    let Summary { oldest_at, newest_at, .. } = segment.summary;
+                    writer.note_loss(oldest_at.min(newest_at), oldest_at.max(newest_at));
                     let live = u64::from(segment.live_events);
                     let lost = live.min(last_seq.saturating_sub(sent.confirmed_seq));
                     Removed { exported_events: live - lost, lost_events: lost }

@@ -25,8 +25,10 @@ pub(crate) enum Operation {
 #[derive(Debug)]
 pub(crate) struct World {
     disk: CrashDisk,
-    /// An earlier copy of the disk.
-    disk_copy: Option<CrashDisk>,
+    /// An earlier copy of the disk, and its `torn_events_max`.
+    disk_copy: Option<(CrashDisk, u64)>,
+    /// The number of events that were unflushed at a power cut, and are not counted yet. Only those may count as damaged.
+    torn_events_max: u64,
     spool: Spool,
     limits: SpoolLimits,
     sink: ModelSink,
@@ -65,6 +67,7 @@ impl World {
         Self {
             spool: open(&disk, 1, limits),
             disk_copy: None,
+            torn_events_max: 0,
             disk,
             limits,
             sink: ModelSink::default(),
@@ -122,6 +125,7 @@ impl World {
 
     pub(crate) fn crash(&mut self, seed: u64) {
         self.disk = self.disk.after_crash(seed);
+        self.torn_events_max += self.unflushed().count() as u64;
         self.reopen();
     }
 
@@ -163,12 +167,13 @@ impl World {
 
     /// Copies the durable content of the disk.
     pub(crate) fn copy_disk(&mut self) {
-        self.disk_copy = Some(self.disk.after_crash(0));
+        self.disk_copy = Some((self.disk.after_crash(0), self.torn_events_max + self.unflushed().count() as u64));
     }
 
     /// Replaces the disk by the copy.
     pub(crate) fn restore_disk(&mut self) {
-        let Some(copy) = &self.disk_copy else { return };
+        let Some((copy, torn_events_max)) = &self.disk_copy else { return };
+        self.torn_events_max = *torn_events_max;
         self.disk = copy.after_crash(0);
         self.is_restored = true;
         self.reopen_restored();
@@ -303,7 +308,8 @@ impl World {
         if !shrunk.more {
             assert!(self.spool.disk_bytes() <= cap || self.is_sink_uncertain || after.is_empty());
         }
-        assert_eq!(shrunk.damaged_events, 0);
+        assert!(shrunk.damaged_events <= self.torn_events_max, "a flushed event counts as damaged");
+        self.torn_events_max -= shrunk.damaged_events;
         self.reported_removed.extend(lost);
         shrunk.more
     }

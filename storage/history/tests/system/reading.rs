@@ -195,7 +195,7 @@ async fn readers_use_the_primary_if_there_is_no_replica() {
     let postgres = open(&database.url);
     assert_eq!(postgres.check_replica().await, ReplicaState::Unknown);
     assert_eq!(role_of_reader(&postgres).await, ServerRole::Primary);
-    // a server that is not a replica is always up to date
+    // the primary itself is always up to date
     let mut settings = options(&database.url);
     settings.read_url = Some(database.url.clone());
     let postgres = Postgres::new(&settings).unwrap();

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use ampora_fleet::records::{
     AcceptedLoss, AgentPackages, AgentRecord, AuditRecord, BadHealth, BlockedRevision, CapabilityNames, ChangeRequest,
-    ConfigState, Credential, CredentialSource, Enrollment, ErrorClass, Failure, FileRules, Gate, Group, Health,
-    Incident, LabelUse, LayerSource, NO_REASON, OpenedStage, Overlay, PackageState, Preconditions, Profile, Progress,
-    Proof, ReaderRules, RevertSummary, RevisionSpec, Rollout, RolloutFailure, RolloutHistory, Unrenderable,
+    ClockRecord, ConfigState, Credential, CredentialSource, Enrollment, ErrorClass, Failure, FileRules, Gate, Group,
+    Health, Incident, LabelUse, LayerSource, NO_REASON, OpenedStage, Overlay, PackageState, Preconditions, Profile,
+    Progress, Proof, ReaderRules, RevertSummary, RevisionSpec, Rollout, RolloutFailure, RolloutHistory, Unrenderable,
     UnrenderableCause,
 };
 use ampora_flow::Judgment;
@@ -53,6 +53,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         AuditRecord => audit::record,
         BadHealth => bad_health,
         ChangeRequest => change_request,
+        ClockRecord => clock_record,
         ConfigState => config_state,
         Credential => credential,
         Enrollment => enrollment,
@@ -149,6 +150,15 @@ fn health(input: &mut Input<'_>) -> Result<Health, CodecError> {
         body: input.read()?,
         components: flag.added(input)?,
         ..Health::new(flag.value, status, last_error)
+    })
+}
+
+fn clock_record(input: &mut Input<'_>) -> Result<ClockRecord, CodecError> {
+    Ok(ClockRecord {
+        deadline_lead_ms: input.read()?,
+        wall_time: input.read()?,
+        at: input.read()?,
+        ..ClockRecord::default()
     })
 }
 

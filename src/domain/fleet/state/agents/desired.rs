@@ -104,13 +104,20 @@ impl Fleet {
 
     /// Like [`Fleet::desired`], for a caller that already knows the agent's group.
     pub fn desired_in(&self, group: Option<Arc<Group>>, agent: &AgentRecord) -> Desired {
-        let mut desired = self.decide(group.as_deref(), agent);
+        let mut desired = self.decide(group.as_deref(), agent, Rollout::may_offer);
         desired.group = group;
         desired
     }
 
-    /// Applies the rules in order. The result lacks the group.
-    fn decide(&self, group: Option<&Group>, agent: &AgentRecord) -> Desired {
+    /// Like [`Fleet::desired`], for a caller whose clock shows that the change window of the group's rollout has closed. The
+    /// fleet learns that only from the planner, which is late after an outage.
+    pub fn desired_outside_window(&self, agent: &AgentRecord) -> Desired {
+        let group = self.group_of(agent);
+        Desired { group: group.cloned(), ..self.decide(group.map(Arc::as_ref), agent, |_| false) }
+    }
+
+    /// Applies the rules in order. `may_offer` says whether a rollout may reach more agents. The result lacks the group.
+    fn decide(&self, group: Option<&Group>, agent: &AgentRecord, may_offer: impl Fn(&Rollout) -> bool) -> Desired {
         let keep = |spec: Option<&RevisionSpecRef>, reason, coming| Desired {
             group: None,
             version: spec.cloned(),
@@ -133,7 +140,7 @@ impl Fleet {
         // 3. A rollout that is under way gives its revision to the agents that it has reached.
         let open = self.open_rollout(&group.name).filter(|open| open.is_active());
         let under_way = open.filter(|open| open.is_under_way());
-        let of_rollout = under_way.map(|open| self.spec_of_rollout(group, open, agent));
+        let of_rollout = under_way.map(|open| self.spec_of_rollout(group, open, agent, may_offer(open)));
         let is_coming = matches!(of_rollout, Some(Err(Reason::Waiting | Reason::Held)));
         let coming = if is_coming { under_way.map(|open| open.id) } else { None };
         let given = match of_rollout {
@@ -192,10 +199,16 @@ impl Fleet {
     }
 
     /// Returns the revision of a rollout that is under way, if the rollout has reached this member.
-    fn spec_of_rollout<'a>(&self, group: &'a Group, open: &'a Rollout, agent: &AgentRecord) -> Given<'a> {
+    fn spec_of_rollout<'a>(
+        &self,
+        group: &'a Group,
+        open: &'a Rollout,
+        agent: &AgentRecord,
+        may_offer: bool,
+    ) -> Given<'a> {
         self.check_may_give(agent, &open.to)?;
         let is_paused = open.state == RolloutState::Paused;
-        let may_offer = open.may_offer() || is_paused && mutants::is_active(Mutant::PauseIgnored);
+        let may_offer = may_offer || is_paused && mutants::is_active(Mutant::PauseIgnored);
         // Two kinds of agents do not wait for a group's first revision: an agent without a configuration has nothing to
         // lose, and a new agent may terminate before any stage reaches it.
         let is_new = || agent.rollout_history.is_native && open.predates(agent) && agent.attempt().is_none();

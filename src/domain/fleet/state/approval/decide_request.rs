@@ -61,9 +61,13 @@ impl Command for DecideRequest {
                 return Err(ApprovalRejection::OwnChange.into());
             }
             (_, None) => {
-                if let Some(ending) = fleet.lapse_of(&request, cx.deadline_time) {
+                if let Some(ending) = fleet.lapse_of(&request, fleet.trusted_deadline_time(cx.fleet_time)) {
                     fleet.lapse(cx, &request, ending, OUTDATED);
                     return Ok(ending);
+                }
+                if request.expires_at <= cx.deadline_time {
+                    // The request stays undecided, because a corrected clock would open it again.
+                    return Ok(Ending::Expired);
                 }
             }
         }

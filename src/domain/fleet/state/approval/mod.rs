@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use ampora_ids::{ChangeRequestId, ConfigHash};
 use ampora_text::truncate_bytes;
-use ampora_time::DeadlineTime;
+use ampora_time::{DeadlineTime, FleetTime};
 use serde::{Deserialize, Serialize};
 
 use super::Fleet;
@@ -94,8 +94,9 @@ impl Fleet {
         }
     }
 
-    /// Returns `true` if a sweep at the time `now` would end or remove a request.
-    pub fn has_requests_to_sweep(&self, now: DeadlineTime) -> bool {
+    /// Returns `true` if a sweep at this fleet time would end or remove a request.
+    pub fn has_requests_to_sweep(&self, fleet_time: FleetTime) -> bool {
+        let now = self.trusted_deadline_time(fleet_time);
         self.lapsed_requests(now).next().is_some() || self.request_past_retention(now).is_some()
     }
 
@@ -137,7 +138,7 @@ impl Fleet {
             let rows = (1 + NOTICE_ROWS * (1 + request.other_teams.len())).min(ROWS_MAX / 2);
             room.checked_sub(rows).inspect(|rest| room = *rest).is_some()
         };
-        let lapsed: Vec<_> = self.lapsed_requests(cx.deadline_time).take_while(fits).collect();
+        let lapsed: Vec<_> = self.lapsed_requests(self.trusted_deadline_time(cx.fleet_time)).take_while(fits).collect();
         for (request, ending) in &lapsed {
             self.lapse(cx, request, *ending, OUTDATED);
         }
@@ -148,13 +149,13 @@ impl Fleet {
     pub(super) fn sweep_requests(&mut self, cx: &mut Context<'_>) -> Removal {
         let mut count = self.close_lapsed_requests(cx);
         // A row can be large, and the store removes the rows of an entry in one batch.
-        if let Some(old) = self.request_past_retention(cx.deadline_time)
+        if let Some(old) = self.request_past_retention(self.trusted_deadline_time(cx.fleet_time))
             && cx.rows_left() > 0
         {
             self.change_requests.remove(cx, &old);
             count += 1;
         }
-        Removal { count, more: self.has_requests_to_sweep(cx.deadline_time) }
+        Removal { count, more: self.has_requests_to_sweep(cx.fleet_time) }
     }
 
     fn request_past_retention(&self, now: DeadlineTime) -> Option<ChangeRequestId> {

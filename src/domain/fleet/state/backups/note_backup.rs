@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ampora_time::FleetTime;
+use ampora_time::DeadlineTime;
 use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
@@ -37,9 +37,9 @@ impl Command for NoteBackup {
 }
 
 impl Fleet {
-    /// Returns the age of the last scheduled backup at `fleet_time`. The age includes periods in which the cluster was
-    /// stopped.
-    pub fn backup_age_ms(&self, fleet_time: FleetTime) -> Option<u64> {
-        (!self.last_backup.is_default()).then(|| self.deadline_time(fleet_time).ms_since(self.last_backup.taken_at))
+    /// Returns the age of the last scheduled backup. A backup that a fast clock has dated in the future counts as old, so
+    /// that the schedule does not wait for that date.
+    pub fn backup_age_ms(&self, now: DeadlineTime) -> Option<u64> {
+        (!self.last_backup.is_default()).then(|| now.abs_diff(self.last_backup.taken_at))
     }
 }

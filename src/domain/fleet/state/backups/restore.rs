@@ -95,7 +95,8 @@ impl Fleet {
             }),
         };
         let no_address: Arc<str> = "".into();
-        let mut cx = Context::new(restore.index, entry.fleet_time, self.deadline_time(entry.fleet_time), &entry);
+        let deadline_time = self.deadline_time(entry.fleet_time, entry.wall_time);
+        let mut cx = Context::new(restore.index, entry.fleet_time, deadline_time, &entry);
         cx.by_operator(&no_address);
         let to_json = |lineage: u128| Json::text(format_args!("{lineage:032x}"));
         let before = Json::object([("cluster_id", to_json(self.meta.lineage))]);

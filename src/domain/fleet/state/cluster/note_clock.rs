@@ -1,24 +1,24 @@
-//! `NoteClock`: records how the wall time of a majority of voters relates to fleet time.
+//! `NoteClock`: records cluster time, and derives from it the times by which things expire.
 //!
-//! Fleet time is the cluster's monotonic clock, which stops while there is no leader. Wall time continues, so the next
-//! leader can compare the two clocks to measure this downtime. Fleet time plus all downtime is called deadline time.
+//! What has expired by cluster time is refused. It is deleted only once it has also expired by *trusted time*, which leaves
+//! out a recent jump. A corrected clock therefore restores it. See `docs/adr/2027-01-01-cluster-time.md`.
 
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::Downtime;
+use crate::records::ClockRecord;
 use crate::state::Fleet;
 use crate::state::context::Context;
-use crate::state::limits::{DOWNTIME_MAX_MS, DOWNTIME_NOTED_MS};
+use crate::state::limits::DOWNTIME_NOTED_MS;
 
-/// Records how wall time relates to fleet time.
+/// Records how cluster time relates to fleet time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteClock {
-    /// Whether the leader was just elected. If so, the time without a leader is added to deadline time.
+    /// Whether the leader was just elected. If so, the time that fleet time has missed was an outage.
     pub begins: bool,
-    /// The latest wall time that the clocks of a majority of voters have reached.
+    /// The time on which a majority of the voters agrees.
     pub wall_time: WallTime,
 }
 
@@ -26,43 +26,45 @@ impl Command for NoteClock {
     const PROPOSER: ProposerKind = ProposerKind::System;
     type Output = ();
 
-    /// A clock that moved backwards adds nothing, and one that jumped forwards adds at most [`DOWNTIME_MAX_MS`].
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
-        let previous = *fleet.downtime;
-        let mut added_ms = 0;
-        // Downtime is measured when a new leader begins its term, provided that a wall time was recorded before.
-        if self.begins && previous.wall_time != WallTime::ZERO {
-            let wall_elapsed_ms = self.wall_time.ms_since(previous.wall_time);
-            let fleet_elapsed_ms = cx.fleet_time.ms_since(previous.at);
-            added_ms = wall_elapsed_ms.saturating_sub(fleet_elapsed_ms).min(DOWNTIME_MAX_MS);
+        if self.begins
+            && let Some(start) = fleet.agreed_wall_time(cx.fleet_time)
+            && self.wall_time.ms_since(start) >= DOWNTIME_NOTED_MS
+            && fleet.groups(None).next().is_some()
+        {
+            fleet.note_monitoring_gap(cx, start, self.wall_time);
         }
-        if added_ms >= DOWNTIME_NOTED_MS && fleet.groups(None).next().is_some() {
-            fleet.note_monitoring_gap(cx, self.wall_time - added_ms, self.wall_time);
-        }
-        let downtime = Downtime {
-            total_ms: previous.total_ms.saturating_add(added_ms),
-            wall_time: self.wall_time,
-            at: cx.fleet_time,
-        };
-        fleet.downtime.set(cx, downtime);
+        let record = fleet.clock.with_reading(self.wall_time, cx.fleet_time);
+        fleet.clock.set(cx, record);
         Ok(())
     }
 }
 
 impl Fleet {
-    /// Converts fleet time to deadline time, which determines when dispatches and tokens expire.
-    pub fn deadline_time(&self, fleet_time: FleetTime) -> DeadlineTime {
-        DeadlineTime::from_ms(fleet_time.as_ms()) + self.downtime.total_ms
+    /// Returns the deadline time of a moment, given by its fleet time and its cluster time. Deadlines are set by it, and
+    /// what has passed its deadline is refused. It equals fleet time until cluster time has been recorded.
+    pub fn deadline_time(&self, fleet_time: FleetTime, wall_time: WallTime) -> DeadlineTime {
+        self.clock.to_deadline_time(wall_time).unwrap_or(DeadlineTime::from_ms(fleet_time.as_ms()))
     }
 
-    /// Converts fleet time to the wall time on which the majority of voters agree; `None` until that is recorded.
+    /// Returns the time by which old things may be deleted. It advances only under a leader, and takes over a jump of
+    /// cluster time only after an hour. It is [`WallTime::ZERO`] until cluster time has been recorded.
+    pub fn trusted_time(&self, fleet_time: FleetTime) -> WallTime {
+        self.clock.trusted_time(fleet_time).unwrap_or(WallTime::ZERO)
+    }
+
+    /// Returns [`Self::trusted_time`] as deadline time. What has passed its deadline by it may be deleted.
+    pub fn trusted_deadline_time(&self, fleet_time: FleetTime) -> DeadlineTime {
+        self.deadline_time(fleet_time, self.trusted_time(fleet_time))
+    }
+
+    /// Converts fleet time to cluster time; `None` until that is recorded.
     pub fn agreed_wall_time(&self, fleet_time: FleetTime) -> Option<WallTime> {
-        let Downtime { wall_time, at, .. } = *self.downtime;
-        (wall_time != WallTime::ZERO).then(|| wall_time + fleet_time.ms_since(at))
+        self.clock.wall_time_at(fleet_time)
     }
 
-    /// The total time without a leader, and the most recently recorded pair of wall time and fleet time.
-    pub fn downtime(&self) -> Downtime {
-        *self.downtime
+    /// Returns the last recorded reading of cluster time.
+    pub fn clock_record(&self) -> ClockRecord {
+        *self.clock
     }
 }

@@ -40,7 +40,8 @@ impl Command for PutAuthority {
         if encoded_bytes(self) > AUTHORITY_BYTES_MAX {
             return Err(Rejection::TooLarge("certificate and key of the authority".into()));
         }
-        let unneeded = fleet.authorities().filter(|authority| authority.needed_until < cx.wall_time);
+        let now = fleet.trusted_time(cx.fleet_time);
+        let unneeded = fleet.authorities().filter(|authority| authority.needed_until <= now);
         let unneeded: Vec<_> = unneeded.map(|authority| authority.number).collect();
         if fleet.authorities.len().saturating_sub(unneeded.len()) >= AUTHORITIES_MAX {
             return Err(limit_reached("authorities whose certificates are still valid", AUTHORITIES_MAX));

@@ -29,9 +29,10 @@ impl Command for ExpireDeliveries {
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<ChangedDeliveries, Rejection> {
         let limit = usize::from(self.limit).min(DELIVERIES_PER_ENTRY_MAX);
+        let now = fleet.trusted_deadline_time(cx.fleet_time);
         let mut expired = 0;
         while let Some((deadline, id)) = first(&fleet.derived.expiry) {
-            if deadline > cx.deadline_time {
+            if deadline > now {
                 break;
             }
             if expired >= limit || cx.rows_left() < ROWS_PER_EXPIRY {

@@ -61,8 +61,8 @@ declare::tables! {
     17 liveness: ExternalKeyTable<Liveness> as Liveness(node: NodeId), parts: 1, on_restore: clear;
     /// A named lease.
     18 leases: Table<Lease> as Lease(name: Arc<str>), parts: 1, on_restore: clear;
-    /// The total time for which the cluster had no leader.
-    19 downtime: Single<Downtime> as Downtime, parts: 1;
+    /// The last recorded reading of cluster time.
+    19 clock: Single<ClockRecord> as Downtime, parts: 1;
     /// The address and key of a node.
     20 peers: Table<Peer> as Peer(id: NodeId), parts: 1, on_restore: clear;
     /// A token with which new nodes join the cluster.
@@ -132,6 +132,8 @@ declare::tables! {
     69 samples: Table<Sample> as Sample(id: Arc<str>), parts: 1, on_restore: clear;
     /// The metadata of a collector package. Its files are stored outside the replicated state.
     70 packages: Table<Package> as Package(id: Arc<str>), parts: 5, user_data: "packages";
+    /// The periods from which events of agents are missing.
+    71 history_gaps: Single<HistoryGaps> as HistoryGaps, parts: 1;
 }
 
 /// Describes the rows of one table.

@@ -73,7 +73,7 @@ impl Log {
     }
 
     fn refusal(&mut self, issue: IssueCredential) -> EnrollmentRefusal {
-        let foreseen = issue.is_needed(&self.fleet, self.fleet.deadline_time(self.fleet_time)).unwrap_err();
+        let foreseen = issue.is_needed(&self.fleet, self.fleet.trusted_deadline_time(self.fleet_time)).unwrap_err();
         assert_eq!(self.outcome(issue.into()), Outcome::Rejected(Rejection::NotEnrolled(foreseen)));
         foreseen
     }

@@ -173,7 +173,7 @@ fn a_revoked_token_is_invalid_immediately_and_removed_in_steps() {
     let check = log.fleet.check_enrollment(uid(3_001), "a", DeadlineTime::from_ms(0), LIMITS);
     assert_eq!(check, EnrollmentCheck::Refused(EnrollmentRefusal::Revoked));
     let mut sweeps = 0;
-    while log.fleet.has_tokens_to_sweep(DeadlineTime::from_ms(0)) {
+    while log.fleet.has_tokens_to_sweep(FleetTime::from_ms(0)) {
         let swept = log.apply(Proposal::SweepTokens(SweepTokens { limit: u16::MAX }));
         assert!((1..=2 * SWEEP_STEP + 1).contains(&swept.dirty.len()));
         sweeps += 1;
@@ -237,7 +237,7 @@ fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
     let deletion = log.outcome(delete("a"));
     assert_eq!(deletion, Outcome::Rejected(Rejection::LastAdminToken));
     assert_eq!(log.fleet.token_with_id("v").unwrap().created_by.as_deref(), Some("somebody"));
-    assert!(log.fleet.has_tokens_to_sweep(DeadlineTime::from_ms(100)));
+    assert!(log.fleet.has_tokens_to_sweep(FleetTime::from_ms(100)));
     log.outcome(Proposal::SweepTokens(SweepTokens { limit: 100 }));
     let remaining: Vec<_> = log.fleet.tokens().map(|token| &*token.id).collect();
     assert_eq!(remaining, ["a"]);
@@ -309,7 +309,7 @@ fn enrolling_with_a_new_token_removes_the_labels_of_the_revoked_token() {
     let proposal = set_labels(1, &[("team", "core")]);
     log.outcome(proposal).check().unwrap();
     log.revoke("a");
-    assert!(!log.fleet.has_tokens_to_sweep(DeadlineTime::from_ms(0)), "nothing is left to do");
+    assert!(!log.fleet.has_tokens_to_sweep(FleetTime::from_ms(0)), "nothing is left to do");
     let before = labels(&[("team", "core"), ("zone", "secret")]);
     assert_eq!(log.server_labels(1), before, "revoking keeps the labels");
     assert_eq!(log.fleet.token_labels(uid(1)), []);

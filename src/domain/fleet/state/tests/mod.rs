@@ -6,12 +6,12 @@
 mod audit;
 mod bulk;
 mod changes;
+mod clock;
 mod cluster;
 mod credentials;
 mod deliveries;
 mod desired;
 mod digest;
-mod downtime;
 mod enrollment;
 mod generate;
 mod group_index;

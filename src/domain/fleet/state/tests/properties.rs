@@ -89,7 +89,7 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
 }
 
 /// The kinds of proposals that the generator leaves to tests of their own, and the wrapper that [`kind`] removes.
-const UNCOUNTED_KINDS: [&str; 14] = [
+const UNCOUNTED_KINDS: [&str; 15] = [
     "ByOperator",
     "ChangeRegion",
     "DeleteEnrollmentRule",
@@ -97,6 +97,7 @@ const UNCOUNTED_KINDS: [&str; 14] = [
     "IssueCredential",
     "NextFeature",
     "NoteBackup",
+    "NoteHistoryGap",
     "NoteSilence",
     "PutAuthority",
     "PutEnrollmentRule",

@@ -1,6 +1,6 @@
 //! `SweepTokens`: removes expired API tokens, and the enrollments of revoked enrollment tokens.
 
-use ampora_time::DeadlineTime;
+use ampora_time::FleetTime;
 use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
@@ -26,8 +26,9 @@ impl Command for SweepTokens {
     /// Removes up to `limit` expired API tokens, and up to `limit` enrollments of revoked enrollment tokens.
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<(), Rejection> {
         let limit = usize::from(self.limit).min(SWEEP_STEP);
+        let now = fleet.trusted_deadline_time(cx.fleet_time);
         for _ in 0..limit {
-            let due = first(&fleet.derived.token_expiry).filter(|(at, _)| *at <= cx.deadline_time);
+            let due = first(&fleet.derived.token_expiry).filter(|(at, _)| *at <= now);
             let token = due.and_then(|(_, id)| fleet.tokens.get(&id).cloned());
             let Some(token) = token else { break };
             if cx.rows_left() < TOKEN_ROWS {
@@ -41,8 +42,9 @@ impl Command for SweepTokens {
 }
 
 impl Fleet {
-    /// Returns `true` if a sweep at the time `now` would remove something.
-    pub fn has_tokens_to_sweep(&self, now: DeadlineTime) -> bool {
+    /// Returns `true` if a sweep at this fleet time would remove something.
+    pub fn has_tokens_to_sweep(&self, fleet_time: FleetTime) -> bool {
+        let now = self.trusted_deadline_time(fleet_time);
         first(&self.derived.token_expiry).is_some_and(|(at, _)| at <= now) || self.has_orphans()
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use ampora_base::access::secrets;
 use ampora_fleet::records::{Person, Role, RoleBinding, Token};
-use ampora_fleet::state::Fleet;
 use ampora_time::DeadlineTime;
 
 use super::{Caller, Credential};
@@ -26,7 +25,7 @@ impl Holder {
     pub(crate) fn with_secret(api: &Api, secret: &str) -> Option<Self> {
         let fleet = api.unfiltered().backend.view().fleet;
         let hash = secrets::hash(secret);
-        Self::of_token(api, &fleet, fleet.token(&hash).filter(|token| secrets::equal(&token.hash, &hash))?)
+        Self::of_token(api, fleet.token(&hash).filter(|token| secrets::equal(&token.hash, &hash))?)
     }
 
     /// Returns the token or the person with this ID.
@@ -34,7 +33,7 @@ impl Holder {
         let fleet = api.unfiltered().backend.view().fleet;
         match fleet.person(id) {
             Some(person) => Some(Self::of_person(person, fleet.binding_of(person)?)),
-            None => Self::of_token(api, &fleet, fleet.token_with_id(id)?),
+            None => Self::of_token(api, fleet.token_with_id(id)?),
         }
     }
 
@@ -74,7 +73,7 @@ impl Holder {
         Self { caller, expires_at: None, token_hash: None }
     }
 
-    fn of_token(api: &Api, fleet: &Fleet, token: &Token) -> Option<Self> {
+    fn of_token(api: &Api, token: &Token) -> Option<Self> {
         let caller = Caller {
             actor: Arc::clone(token.owner.as_ref().map_or(&token.name, |owner| owner.text())),
             person: token.owner.clone(),
@@ -85,7 +84,7 @@ impl Holder {
             team: token.team.clone(),
             credential: Credential::Token,
         };
-        let now = fleet.deadline_time(api.backend.now().fleet_time);
+        let now = api.deadline_time();
         let holder = Self { caller, expires_at: token.expires_at, token_hash: Some(token.hash) };
         token.expires_at.is_none_or(|at| now < at).then_some(holder)
     }

@@ -68,7 +68,7 @@ impl SessionScope {
     pub(crate) fn now(self, api: &Api) -> DeadlineTime {
         let now = api.backend.now();
         match self {
-            SessionScope::Cluster => api.backend.view().fleet.deadline_time(now.fleet_time),
+            SessionScope::Cluster => api.backend.view().fleet.deadline_time(now.fleet_time, now.wall_time),
             SessionScope::Node => DeadlineTime::from_ms(now.boot_time.as_ms()),
         }
     }

@@ -13,7 +13,7 @@ use axum::extract::State;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::parse_uid;
+use super::{coverage, parse_uid};
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, parse_time_parameter};
 use crate::http::paging::{PageKey, PageRequest};
@@ -39,8 +39,10 @@ pub(crate) fn history_item(item: Item) -> HistoryItem {
     let body = parse_body(&item);
     let version =
         if item.kind == EventKind::ConfigStatus { DesiredVersion::deserialize(&body["version"]).ok() } else { None };
+    // An event whose day had no partition is stored at another time, with its own in the body.
+    let at = body["at"].as_str().map_or_else(|| rfc3339(item.position.at), str::to_owned);
     HistoryItem {
-        at: rfc3339(item.position.at),
+        at,
         node: item.node.0,
         seq: item.position.seq,
         stream: item.position.stream.to_string(),
@@ -77,7 +79,7 @@ pub(super) async fn history(
     let items = found.page.items;
     let is_empty = items.is_empty() && found.page.next.is_none() && below.is_none();
     // An unreachable store might have events of the agent, so only a complete result justifies a 404.
-    let is_certainly_empty = is_empty && found.complete;
+    let is_certainly_empty = is_empty && found.coverage.is_complete();
     if is_certainly_empty && view.fleet.agent(agent).is_none() && !has_history(&api, agent).await? {
         let text = format_args!("there is no agent {agent} in the fleet or in history");
         return Err(Problem::new(Code::AgentNotFound, text));
@@ -87,7 +89,8 @@ pub(super) async fn history(
         r#continue: found.page.next.map(|next| page.token(&encode_position(next))),
         items: items.await.map_err(|error| read_error(&error))?,
         applied_index: view.applied_index,
-        complete: found.complete,
+        complete: found.coverage.is_complete(),
+        coverage: coverage::present(&api, &found.coverage),
     }))
 }
 

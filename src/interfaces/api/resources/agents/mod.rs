@@ -4,6 +4,7 @@ mod adoption;
 #[cfg(test)]
 mod body_tests;
 mod counts;
+pub(crate) mod coverage;
 pub(crate) mod credential;
 mod desired_config;
 #[cfg(test)]
@@ -100,8 +101,7 @@ fn routes() -> Vec<Route> {
         Route::new(LIST_AGENT_HISTORY, VIEWER, history::history)
             .description(
                 "Secrets are redacted. The history of a forgotten agent is retained for \
-                 `history.retention_days`. `complete` is false if a node that stores part of the \
-                 history is unreachable.",
+                 `history.retention_days`. `coverage` says which events the page may lack.",
             )
             .returns(200, "A page of results")
             .errors(&[Code::AgentNotFound, Code::HistoryUnavailable, Code::HistoryUnsupported, Code::InvalidParameter]),

@@ -9,6 +9,7 @@ use ampora_storage_history::query::{AgentSnapshot, Item};
 use ampora_time::timestamp::rfc3339;
 use serde_json::Value;
 
+use super::coverage;
 use super::history::{history_error, parse_body};
 use super::list::criteria_parameters;
 use crate::Api;
@@ -76,7 +77,8 @@ pub(super) async fn list(api: &Api, query: &AgentListQuery, at: &str) -> Result<
         r#continue: found.next.map(|uid| page.token(uid.as_bytes())),
         items: items.await.map_err(|error| read_error(&error))?,
         applied_index: view.applied_index,
-        complete: found.complete,
+        complete: found.coverage.is_complete(),
+        coverage: coverage::present(api, &found.coverage),
         at: rfc3339(time),
     })
 }

@@ -218,17 +218,13 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
 }
 
 #[tokio::test]
-async fn downtime_counts_toward_token_expiry() {
+async fn a_token_expires_by_cluster_time_while_fleet_time_stands_still() {
     const HOUR_MS: u64 = 3_600_000;
     let app = TestApp::new();
-    // Tokens expire by *deadline time*. Each new leader advances that time by the duration of the preceding outage.
-    let new_leader = |wall_time| Proposal::NoteClock(NoteClock { begins: true, wall_time });
-    app.apply(new_leader(WALL_TIME));
-    app.add_token("short", Role::Viewer, Some(DeadlineTime::from_ms(5_000 + HOUR_MS)));
+    app.apply(Proposal::NoteClock(NoteClock { begins: true, wall_time: WALL_TIME }));
+    app.add_token("short", Role::Viewer, Some(DeadlineTime::from_ms(WALL_TIME.as_ms() + HOUR_MS)));
     let request = || app.request(Method::GET, "/api/v1/groups").role("short").send();
     assert_eq!(request().await.status, 200);
     app.advance_wall_time(HOUR_MS);
-    assert_eq!(request().await.status, 200, "wall time alone does not expire a token");
-    app.apply(new_leader(WALL_TIME + HOUR_MS));
     request().await.problem(401, "unauthenticated");
 }

@@ -65,7 +65,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
     let hash = token.derive_holder_key().map_err(|error| Problem::new(Code::Internal, error))?.key_hash();
     let step = RegionStep::Invite(Invitation {
         hash,
-        expires_at: view.fleet.deadline_time(now.fleet_time) + ttl_ms,
+        expires_at: view.fleet.deadline_time(now.fleet_time, now.wall_time) + ttl_ms,
         grant,
         selector: form.selector.map(Arc::from),
         max_affected: form.max_affected,
@@ -78,7 +78,8 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
     let fleet = api.backend.view().fleet;
     let stored = fleet.regions().invitations.get(&*form.name);
     let token_text = stored.filter(|stored| stored.hash == hash).map(|_| token.encode_invitation());
-    let remaining_ms = stored.map_or(0, |stored| stored.expires_at.ms_since(fleet.deadline_time(now.fleet_time)));
+    let remaining_ms =
+        stored.map_or(0, |stored| stored.expires_at.ms_since(fleet.deadline_time(now.fleet_time, now.wall_time)));
     let name_argument = own_name.as_deref().unwrap_or("NAME");
     let body = CreatedInvitation {
         // `printf` is a shell builtin, so the token appears in no process's arguments.
@@ -95,7 +96,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
 
 async fn list(State(api): State<Api>, _: QueryParams<NoQuery>) -> Json<InvitationList> {
     let view = api.backend.view();
-    let now = view.fleet.deadline_time(api.backend.now().fleet_time);
+    let now = api.deadline_time();
     let items = view.fleet.regions().invitations.iter().map(|(name, invitation)| rest::Invitation {
         name: Arc::clone(name),
         state: match invitation.roster {

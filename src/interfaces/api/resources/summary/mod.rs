@@ -66,7 +66,7 @@ pub(crate) fn summarize(api: &Api, index: &AgentIndex, status: &RaftStatus) -> F
             .map(|state| (state.to_string(), index.count_config_state(*state)))
             .collect(),
         rollouts: RolloutTotals { running: fleet.open_rollouts().count() - paused_count, paused: paused_count },
-        change_requests: fleet.open_requests(fleet.deadline_time(api.backend.now().fleet_time)).count(),
+        change_requests: fleet.open_requests(api.deadline_time()).count(),
         cluster: ClusterSummary {
             name: api.cluster_name(fleet),
             quorum: status.quorum,

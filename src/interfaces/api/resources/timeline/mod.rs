@@ -13,6 +13,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use ampora_api_types::agents::Coverage;
 use ampora_api_types::timeline::{EventKind, LIST_TIMELINE, Timeline, TimelineEvent, TimelineQuery};
 use ampora_fleet::records::{AuditRecord, Incident};
 use ampora_fleet::state::Fleet;
@@ -31,6 +32,7 @@ use crate::http::paging::{PageKey, PageRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::resource::Resource;
 use crate::http::route::{Route, VIEWER};
+use crate::resources::agents::coverage;
 use crate::resources::agents::history::{history_error, history_item};
 use crate::resources::groups::require_known_group;
 
@@ -123,6 +125,8 @@ struct OtherEvents<'a> {
     events: Vec<(Position, OtherEvent<'a>)>,
     /// Whether older reports exist that were not read. The page then ends with the last of `events`.
     has_older: bool,
+    /// What the reports may lack, if they were asked for.
+    coverage: Option<Coverage>,
 }
 
 /// `GET /timeline`.
@@ -181,7 +185,7 @@ async fn list(
         items.extend(event.filter(|event| filter.accepts(event)));
     };
     let r#continue = has_more.then(|| page.token(cursor.encode().as_flattened()));
-    Ok(Json(Timeline { applied_index: view.applied_index, r#continue, items }))
+    Ok(Json(Timeline { applied_index: view.applied_index, r#continue, items, coverage: others.coverage }))
 }
 
 fn event_of_record(fleet: &Fleet, filter: &TimelineFilter, record: &AuditRecord) -> Option<TimelineEvent> {
@@ -212,11 +216,14 @@ async fn other_events<'a>(
     }
     // The time of the oldest report that was read, if there are older ones.
     let mut read_until = None;
+    let mut coverage = None;
     if let Some(agent) = filter.agent
         && filter.kinds.contains(&EventKind::Agent)
     {
         let found = api.backend.history(report_query(agent, filter.since, below.at, limit)).await;
-        let found = found.map_err(history_error)?.page;
+        let found = found.map_err(history_error)?;
+        coverage = Some(coverage::present(api, &found.coverage));
+        let found = found.page;
         read_until = found.next.and(found.items.last()).map(|item| item.position.at);
         for item in found.items {
             let position = Position { at: item.position.at, tie: REPORT_BIT | item.position.seq };
@@ -226,7 +233,7 @@ async fn other_events<'a>(
     events.retain(|(position, _)| *position < below && position.at >= read_until.unwrap_or(filter.since));
     events.sort_unstable_by_key(|(position, _)| *position);
     let has_older = read_until.is_some() && !events.is_empty();
-    Ok(OtherEvents { events, has_older })
+    Ok(OtherEvents { events, has_older, coverage })
 }
 
 /// Returns the events of an incident for the timeline of a group, or for the whole timeline.

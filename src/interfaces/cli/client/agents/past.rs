@@ -4,11 +4,11 @@ use ampora_api_types::agents::{AgentListQuery, LIST_AGENTS, PastAgentList};
 use serde_json::Value;
 
 use crate::CliError;
+use crate::client::CommandContext;
 use crate::client::cells::{cell, optional, scalar, short_hash};
 use crate::client::output::Renderers;
 use crate::client::table::Table;
 use crate::client::text::RenderOptions;
-use crate::client::{CommandContext, print_note};
 
 const VIEW: Renderers<PastAgentList> =
     Renderers { text, names: |list| list.items.iter().map(|agent| cell(agent.instance_uid)).collect() };
@@ -16,11 +16,7 @@ const VIEW: Renderers<PastAgentList> =
 pub(super) async fn run(context: &CommandContext, at: &str, limit: Option<u32>) -> Result<(), CliError> {
     let query = AgentListQuery { at: Some(at.to_owned()), ..AgentListQuery::default() };
     let reply = context.client.list(LIST_AGENTS.call().query(&query).returning(), limit).await?;
-    context.show_list(&reply, VIEW)?;
-    if !reply.body.complete {
-        print_note("the result may be incomplete: it comes from a replica whose primary is unavailable");
-    }
-    Ok(())
+    context.show_list(&reply, VIEW)
 }
 
 fn text(list: &PastAgentList, options: &RenderOptions) -> String {

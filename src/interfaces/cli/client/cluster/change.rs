@@ -118,7 +118,11 @@ pub(super) async fn set_role(context: &CommandContext, args: &NodeArgs, role: No
 
 pub(super) async fn remove(context: &CommandContext, args: &NodeArgs) -> Result<(), CliError> {
     let id = node_id(context, &args.node).await?.to_string();
-    context.show(&context.client.call(REMOVE_MEMBER.at([&id])).await?, MEMBERSHIP)
+    context.show(&context.client.call(REMOVE_MEMBER.at([&id])).await?, MEMBERSHIP)?;
+    if context.output.is_human_readable() {
+        print_note(&format!("the admin.token of node {id} is revoked: give another token to whoever used it"));
+    }
+    Ok(())
 }
 
 pub(super) async fn transfer_leader(context: &CommandContext, node: Option<String>) -> Result<(), CliError> {

@@ -34,7 +34,7 @@ pub struct RecoverArgs {
 
 /// The kinds of data that a recovery may lose, as shown to the user.
 const POSSIBLE_LOSSES: [&str; 5] = [
-    "Changes that the others accepted after this node's last entry. Agents return to the configurations in this log.",
+    "Changes that were accepted after this node's last entry. Agents return to the configurations in this log.",
     "Revocations among those changes: such tokens are valid again.",
     "Queued restarts and messages, which end as outcome_unknown.",
     "Join tokens, browser sessions, and the admin.token of every other node.",
@@ -110,10 +110,7 @@ fn survivor_report(survivor: &StoppedNode) -> Report {
     let log_end = &survivor.state.end;
     let other_members = fleet.peers().filter(|peer| peer.id != survivor.node);
     let other_members = other_members.map(|peer| RemovedNode { id: peer.id.0, address: peer.address.clone() });
-    // Raft log entries have only a fleet time (the cluster's own clock). The last measurement of downtime has both a
-    // fleet time and a wall time, so use it to convert.
-    let downtime = fleet.downtime();
-    let last_entry_at = downtime.wall_time + fleet.meta().fleet_time.ms_since(downtime.at);
+    let last_entry_at = fleet.agreed_wall_time(fleet.meta().fleet_time).unwrap_or_default();
     Report {
         node_id: survivor.node.0,
         previous_cluster_id: format!("{:032x}", fleet.meta().lineage),

@@ -122,7 +122,8 @@ async fn issue(identities: &Identities, order: Order) -> Result<Option<Certifica
     let Order { agent, material, grant, presented, quota_key } = order;
     let mut proposal = IssueCredential { agent, proof: material.proof(), certificate: None, grant, presented };
     // Check first, because a refused request must neither count against the rate limit nor create the authority.
-    let is_new = proposal.is_needed(&identities.node.consensus.view().fleet, identities.node.deadline_time())?;
+    let is_new =
+        proposal.is_needed(&identities.node.consensus.view().fleet, identities.node.consensus.deadline_time())?;
     // Repeated requests of pods must not count against it either, or they would crowd out new requests.
     if !is_new && matches!(material, Material::Secret(_)) {
         return Ok(None);
@@ -136,7 +137,7 @@ async fn issue(identities: &Identities, order: Order) -> Result<Option<Certifica
     };
     proposal.certificate =
         certificate.as_ref().map(|certificate| (certificate.authority.number, certificate.expires_at));
-    if proposal.is_needed(&identities.node.consensus.view().fleet, identities.node.deadline_time())? {
+    if proposal.is_needed(&identities.node.consensus.view().fleet, identities.node.consensus.deadline_time())? {
         let verdict = identities.node.consensus.propose(origin::of_node(identities.node.id), proposal).await;
         verdict.map_err(|error| Failure::Unavailable(error.to_string().into()))?.map_err(|rejection| {
             if let Rejection::NotEnrolled(refusal) = rejection {
@@ -175,9 +176,12 @@ async fn sign(
     let is_fresh = |end: &WallTime| *end <= latest && latest.ms_since(*end) < lifetime_ms / EXTENSION_DIVISOR;
     let expires_at = stored.filter(is_fresh).unwrap_or(latest);
 
+    // The certificate must stay valid if a fast clock is corrected.
+    let valid_from = now.min(identities.node.consensus.trusted_time());
     let signer = Arc::clone(&authority);
     let vault = Arc::clone(&identities.node.vault);
-    let signed = heavy(move || Signer::open(&signer, &fleet, &vault)?.sign(&request, agent, now, expires_at)).await;
+    let signed =
+        heavy(move || Signer::open(&signer, &fleet, &vault)?.sign(&request, agent, valid_from, expires_at)).await;
     match signed {
         Ok(Ok(der)) => Ok(Certificate { der, expires_at, authority }),
         Ok(Err(AuthorityError::Sealed(_))) => Err(Failure::Unavailable(

@@ -40,6 +40,9 @@ pub const MARKS_MAX: usize = 256;
 /// The retry interval for marks that could not be committed.
 const MARK_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The interval between checks whether cluster time has jumped.
+const JUMP_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Delivery outcomes that are not committed yet. Each sent delivery adds at most one.
 #[derive(Debug, Default)]
 pub struct PendingMarks {
@@ -141,6 +144,10 @@ fn to_delivery_error(error: &DeliveryRefusal) -> DeliveryError {
 
 /// Hands deliveries to the sessions of WebSocket agents whenever the fleet changes, until `stop` is cancelled.
 pub async fn drive_deliveries(offers: Arc<Offers>, stop: CancellationToken) {
+    let latest_jump = || offers.node.consensus.view().fleet.clock_record().jump;
+    let mut seen_jump = latest_jump();
+    let mut jump_check = tokio::time::interval(JUMP_CHECK_INTERVAL);
+    jump_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let any_in_doubt = !offers.pending_marks.in_doubt.is_empty();
         let DeliveryChanges { agents, dispatches_changed } = tokio::select! {
@@ -150,6 +157,14 @@ pub async fn drive_deliveries(offers: Arc<Offers>, stop: CancellationToken) {
                 let unresolved = offers.pending_marks.in_doubt.all().into_iter();
                 let agents = AgentSet::Named(unresolved.map(|(uid, _)| uid).collect());
                 DeliveryChanges { agents, dispatches_changed: false }
+            }
+            _ = jump_check.tick() => {
+                let jump = latest_jump();
+                if std::mem::replace(&mut seen_jump, jump) == jump {
+                    continue;
+                }
+                // A corrected clock makes the deliveries valid again that had looked expired.
+                DeliveryChanges { agents: AgentSet::All, dispatches_changed: false }
             }
             () = stop.cancelled() => return,
         };

@@ -1,13 +1,15 @@
-//! Tests of audit retention and deadlines across restarts. Deadlines use a clock that includes the cluster's downtime.
+//! Tests of audit retention across restarts and jumps of the clock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ampora_cluster::origin;
 use ampora_fleet::effect::Effect;
 use ampora_fleet::outcome::Outcome;
-use ampora_fleet::proposal::{Edit, Proposal, PutGroup, TrimAudit};
+use ampora_fleet::proposal::{Edit, NoteClock, Proposal, PutGroup, TrimAudit};
 use ampora_fleet::records::AuditSubject;
 use ampora_fleet::selector::Selector;
+use ampora_fleet::state::limits::CLOCK_DOUBT_MS;
+use ampora_fleet::time::STEP_MAX_MS;
 use ampora_ids::NodeId;
 use ampora_raft::type_config::Runtime;
 use ampora_raft::{ConsensusConfig, EffectSink, LogLimits, ProposeError, Timings};
@@ -31,7 +33,7 @@ impl Timings for NullSink {
     fn record_proposal(&self, _took: Duration) {}
 }
 
-/// A clock whose wall time is set by the test. Boot time starts at zero and advances by 1 ms each time it is read.
+/// A clock whose wall time is set by the test. Boot time starts at zero, and advances only when the test says so.
 #[derive(Default)]
 struct SettableClock {
     boot_ms: AtomicU64,
@@ -40,7 +42,7 @@ struct SettableClock {
 
 impl Clock for SettableClock {
     fn boot_time(&self) -> BootTime {
-        BootTime::from_ms(self.boot_ms.fetch_add(1, Ordering::Relaxed))
+        BootTime::from_ms(self.boot_ms.load(Ordering::Relaxed))
     }
 
     fn wall_time(&self) -> WallTime {
@@ -48,8 +50,8 @@ impl Clock for SettableClock {
     }
 }
 
-/// Starts the log on `kv` at the given wall time and records the downtime.
-async fn start(kv: &CrashKv, wall_time: WallTime) -> Consensus {
+/// Starts the log on `kv` at the given wall time and records that time. Then lets it run for `run_ms`.
+async fn start(kv: &CrashKv, wall_time: WallTime, run_ms: u64) -> Consensus {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
     let flusher = Flusher::start(kv.clone(), untimed()).unwrap();
     let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).unwrap();
@@ -57,12 +59,14 @@ async fn start(kv: &CrashKv, wall_time: WallTime) -> Consensus {
     let clock = Arc::new(SettableClock::default());
     clock.wall_ms.store(wall_time.as_ms(), Ordering::Relaxed);
     let log = Log::new(kv, flusher);
-    let started = Consensus::start(config, log, rows, clock, Arc::new(NullSink), Arc::new(NullSink));
+    let started = Consensus::start(config, log, rows, clock.clone(), Arc::new(NullSink), Arc::new(NullSink));
     let consensus = started.await.unwrap();
-    let correction_ms = consensus.clocks().await.correction_ms.unwrap();
-    let note = consensus.clock_proposal(true, correction_ms).into();
-    let committed = consensus.submit(ampora_cluster::origin::of_node(NODE), note).await;
-    committed.unwrap();
+    consensus.propose(origin::of_node(NODE), NoteClock { begins: true, wall_time }).await.unwrap().unwrap();
+    for _ in 0..run_ms / STEP_MAX_MS {
+        clock.boot_ms.fetch_add(STEP_MAX_MS, Ordering::Relaxed);
+        // Reading fleet time also advances it.
+        consensus.fleet_time();
+    }
     consensus
 }
 
@@ -116,20 +120,20 @@ fn expired_records_are_removed_and_the_hash_chain_survives_restarts() {
     run(async {
         let kv = CrashKv::default();
         let after_days = |days| WALL_TIME + days * DAY_MS;
-        let first = start(&kv, after_days(0)).await;
+        let first = start(&kv, after_days(0), 0).await;
         for priority in 0..300 {
             change_group(&first, priority).await;
         }
         assert_eq!(trim(&first, NODE, 30 * DAY_MS).await, Ok(false));
         first.shutdown().await;
-        let second = start(&kv, after_days(20)).await;
+        let second = start(&kv, after_days(20), CLOCK_DOUBT_MS).await;
         assert_eq!(verify_chain(&second).await, (1, 300));
         change_group(&second, 300).await;
         assert_eq!(trim(&second, NODE, 30 * DAY_MS).await, Ok(false));
         assert_eq!(verify_chain(&second).await, (1, 301));
         second.shutdown().await;
         // The first 300 records have now expired. One step removes at most 256 of them.
-        let third = start(&kv, after_days(40)).await;
+        let third = start(&kv, after_days(40), CLOCK_DOUBT_MS).await;
         assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(true));
         assert_eq!(verify_chain(&third).await, (257, 301));
         assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(false));
@@ -142,26 +146,19 @@ fn expired_records_are_removed_and_the_hash_chain_survives_restarts() {
 }
 
 #[test]
-fn downtime_counts_toward_deadlines() {
+fn a_start_with_a_fast_clock_removes_no_record() {
     run(async {
         let kv = CrashKv::default();
-        let after_hours = |hours: u64| WALL_TIME + hours * DAY_MS / 24;
-        let deadline_time = |consensus: &Consensus| {
-            let view = consensus.view();
-            view.fleet.deadline_time(view.fleet.meta().fleet_time)
-        };
-        let first = start(&kv, after_hours(5)).await;
-        let before = deadline_time(&first);
+        let first = start(&kv, WALL_TIME, 0).await;
+        change_group(&first, 1).await;
         first.shutdown().await;
-        let second = start(&kv, after_hours(6)).await;
-        let elapsed_ms = deadline_time(&second).ms_since(before);
-        assert!((3_600_000..3_600_500).contains(&elapsed_ms), "{elapsed_ms}");
-        second.shutdown().await;
-        // The wall clock has gone backward.
-        let third = start(&kv, after_hours(1)).await;
-        let elapsed_ms = deadline_time(&third).ms_since(before);
-        assert!((3_600_000..3_601_000).contains(&elapsed_ms), "{elapsed_ms}");
-        third.shutdown().await;
+        for (wall_time, run_ms) in [(WALL_TIME + 40 * DAY_MS, CLOCK_DOUBT_MS / 2), (WALL_TIME + DAY_MS, CLOCK_DOUBT_MS)]
+        {
+            let consensus = start(&kv, wall_time, run_ms).await;
+            assert_eq!(trim(&consensus, NODE, 30 * DAY_MS).await, Ok(false));
+            assert_eq!(verify_chain(&consensus).await, (1, 1));
+            consensus.shutdown().await;
+        }
     });
 }
 
@@ -193,4 +190,5 @@ fn an_unreadable_record_expires_when_a_later_record_does() {
     assert_eq!(count_expired(&[record(99), record(100)], cutoff), 1);
     assert_eq!(count_expired(&[damaged(), Ok(None), record(99), damaged()], cutoff), 3);
     assert_eq!(count_expired(&[damaged(), record(100)], cutoff), 0);
+    assert_eq!(count_expired(&[record(100), record(1)], cutoff), 0, "a slow clock has dated the second record");
 }

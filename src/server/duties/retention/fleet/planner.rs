@@ -178,7 +178,7 @@ impl RetentionPlanner {
             }
             PassPhase::ChangeRequests => {
                 self.phase = PassPhase::Uploads;
-                propose_if(fleet.has_requests_to_sweep(fleet.deadline_time(now)), || Retention::ChangeRequests)
+                propose_if(fleet.has_requests_to_sweep(now), || Retention::ChangeRequests)
             }
             PassPhase::Uploads => self.scan_uploads(fleet, index, now),
             PassPhase::Over => RetentionStep::Done,

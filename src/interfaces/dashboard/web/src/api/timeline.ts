@@ -22,6 +22,16 @@ export const timelineQuery = (filter: TimelineFilter, limit = 100) =>
     ...POLLED,
   })
 
+/** What the pages that {@link timelineQuery} has loaded may lack. It shares their requests. */
+export const coverageQuery = (filter: TimelineFilter) =>
+  infiniteQueryOptions({
+    ...timelineQuery(filter),
+    select: ({ pages }) => ({
+      gaps: [...new Set(pages.flatMap((page) => page.coverage?.gaps ?? []).map((gap) => gap.text))],
+      completeSince: pages.at(-1)?.coverage?.complete_since,
+    }),
+  })
+
 /** The open incidents, and the latest closed ones. */
 export const incidentsQuery = (group?: string) =>
   queryOptions({

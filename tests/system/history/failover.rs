@@ -1,0 +1,159 @@
+//! Tests history while the address in `postgres.url` moves between a real primary and its standby.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+
+use ampora_test_kit::postgres::{Listen, Server, Version};
+use ampora_test_kit::{Agent, Node, eventually, source};
+use tempfile::TempDir;
+
+use super::setup::{postgres_setting, wait_for_export};
+use crate::AMPORA;
+
+const DATABASE: &str = "postgres";
+
+/// An address that leads to one of several servers, like a virtual IP address.
+struct MovingAddress {
+    directory: TempDir,
+    socket: PathBuf,
+    url: String,
+}
+
+fn socket_name(server: &Server) -> String {
+    format!(".s.PGSQL.{}", server.port())
+}
+
+impl MovingAddress {
+    fn of(server: &Server) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let url =
+            format!("postgres:///{DATABASE}?user=postgres&host={}&port={}", directory.path().display(), server.port());
+        let address = Self { socket: directory.path().join(socket_name(server)), directory, url };
+        address.move_to(server);
+        address
+    }
+
+    fn move_to(&self, server: &Server) {
+        let link = self.directory.path().join("link");
+        symlink(server.socket_dir().join(socket_name(server)), &link).unwrap();
+        ampora_files::rename(&link, &self.socket).unwrap();
+    }
+}
+
+/// Waits until the guide's query for unhealthy agents names exactly this one.
+fn wait_for_unhealthy(server: &Server, agent: &Agent) {
+    let guide = fs::read_to_string(source("docs/guides/history.md")).unwrap();
+    let query = guide.split("-- agents that are unhealthy now\n").nth(1).unwrap().split(';').next().unwrap();
+    eventually("the guide's query names the unhealthy agent", || {
+        let rows = server.sql(DATABASE, query);
+        let is_right = rows.lines().count() == 1 && rows.contains(&agent.uid.to_string()) && !rows.starts_with('|');
+        is_right.then_some(()).ok_or(rows)
+    });
+}
+
+fn connect(node: &Node) -> Agent {
+    let mut agent = Agent::new("edge");
+    agent.labels.push(("host.name".to_owned(), format!("host-{}", agent.uid)));
+    agent.connect(node.opamp_addr);
+    agent.hello();
+    agent
+}
+
+fn promote(standby: &Server) {
+    assert_eq!(standby.sql(DATABASE, "SELECT pg_promote()").trim(), "t");
+}
+
+#[test]
+fn the_latest_state_is_right_and_the_gap_is_shown_after_a_failover_that_loses_commits() {
+    let primary = Server::start(Version::Distribution, Listen::Socket, &[]);
+    let address = MovingAddress::of(&primary);
+    let node = AMPORA.start(&[&postgres_setting(&address.url)]);
+    wait_for_export(&node);
+    let [mut healed, mut leaving] = [(); 2].map(|()| connect(&node));
+    healed.report_unhealthy("broken at first");
+    wait_for_unhealthy(&primary, &healed);
+    let standby = primary.replica(Listen::Socket);
+    standby.stop();
+
+    // Only the primary gets these events.
+    leaving.report_unhealthy("about to leave");
+    leaving.leave();
+    healed.report_healthy();
+    let mut broken = connect(&node);
+    broken.report_unhealthy("an error with \0 in it");
+    wait_for_unhealthy(&primary, &broken);
+    eventually("the spool is trimmed", || node.metric("ampora_history_spool_bytes") == 0.0);
+    primary.kill();
+    let printed = node.try_run(&["timeline", "--agent", &broken.uid.to_string(), "--kind", "agent"]).printed();
+    assert!(printed.contains("Postgres has not answered") && !printed.contains("there are no such"), "{printed}");
+
+    standby.start_again();
+    promote(&standby);
+    address.move_to(&standby);
+    wait_for_unhealthy(&standby, &broken);
+    let page = node.until(&format!("{}/history", broken.path()), "a gap", |page| {
+        page["coverage"]["gaps"][0]["reason"] == "database_went_back"
+    });
+    assert!(page["complete"] == false && page["coverage"]["gaps"][0]["since"].is_string(), "{page}");
+    let past = node.get("/agents?at=2100-01-01T00:00:00Z");
+    for item in past["items"].as_array().unwrap() {
+        let has_left = item["instance_uid"] == leaving.uid.to_string();
+        assert_eq!(item["state"] == "disconnected", has_left, "{past}");
+    }
+
+    // The original primary lacks what has happened since.
+    broken.report_healthy();
+    healed.report_unhealthy("broken again");
+    wait_for_unhealthy(&standby, &healed);
+    eventually("the spool is trimmed", || node.metric("ampora_history_spool_bytes") == 0.0);
+    standby.kill();
+    primary.start_again();
+    address.move_to(&primary);
+    wait_for_unhealthy(&primary, &healed);
+    wait_for_export(&node);
+}
+
+mod nightly {
+    use super::*;
+    use crate::history::setup::wait_for_degraded;
+
+    #[test]
+    fn a_switchover_loses_nothing_even_if_the_address_first_leads_to_a_standby() {
+        let primary = Server::start(Version::Distribution, Listen::Socket, &[]);
+        let address = MovingAddress::of(&primary);
+        let node = AMPORA.start(&[&postgres_setting(&address.url)]);
+        wait_for_export(&node);
+        let mut agent = connect(&node);
+        let [standby, other_standby] = [(); 2].map(|()| primary.replica(Listen::Socket));
+        address.move_to(&other_standby);
+        primary.stop();
+        promote(&standby);
+        agent.report_unhealthy("during the switchover");
+        wait_for_degraded(&node, &["standby"]);
+        address.move_to(&standby);
+        wait_for_unhealthy(&standby, &agent);
+        wait_for_export(&node);
+        assert_eq!(node.get(&format!("{}/history", agent.path()))["complete"], true);
+    }
+
+    #[test]
+    fn an_agent_that_does_not_return_to_a_restored_disk_is_disconnected() {
+        let server = Server::start(Version::Distribution, Listen::Socket, &[]);
+        let mut cluster = AMPORA.cluster_of_one(&[&postgres_setting(&server.url(DATABASE))]);
+        wait_for_export(&cluster[1]);
+        let copy = cluster.snapshot(1);
+        let mut agents = [(); 3].map(|()| connect(&cluster[1]));
+        agents[0].report_unhealthy("before the restore");
+        agents[2].report_healthy();
+        wait_for_unhealthy(&server, &agents[0]);
+        cluster.kill(1);
+        cluster.restore_disk(1, &copy);
+        cluster.start_again(1);
+        // Its new session has a lower fence than the one that Postgres knows.
+        agents[2].connect(cluster[1].opamp_addr);
+        agents[2].hello();
+        agents[2].report_unhealthy("after the restore");
+        wait_for_unhealthy(&server, &agents[2]);
+    }
+}
