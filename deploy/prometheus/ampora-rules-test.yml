@@ -12,33 +12,8 @@ tests:
       - expr: ampora:agents:max
         eval_time: 5m
         exp_samples: [{labels: 'ampora:agents:max{job="ampora",state="connected"}', value: 10}]
-    alert_rule_test:
-      - {eval_time: 20m, alertname: AmporaAgentsLost, exp_alerts: []}
 
-  - name: a scale-down, beside agents that were lost long ago
-    interval: 1m
-    input_series:
-      - {series: 'ampora_agents{state="connected",job="ampora",instance="a"}', values: '10x20 7x20'}
-      - {series: 'ampora_agents{state="disconnected",job="ampora",instance="a"}', values: '5x41'}
-      - {series: 'ampora_agents{state="left",job="ampora",instance="a"}', values: '0x20 3x20'}
-    alert_rule_test:
-      - {eval_time: 30m, alertname: AmporaAgentsLost, exp_alerts: []}
-
-  - name: agents that are gone
-    interval: 1m
-    input_series:
-      - {series: 'ampora_agents{state="connected",job="ampora",instance="a"}', values: '10x20 7x20'}
-      - {series: 'ampora_agents{state="disconnected",job="ampora",instance="a"}', values: '5x20 8x20'}
-    alert_rule_test:
-      - eval_time: 30m
-        alertname: AmporaAgentsLost
-        exp_alerts:
-          - exp_labels: {job: ampora, severity: critical, state: connected}
-            exp_annotations:
-              summary: More than a fifth of the agents that were connected within the last hour are gone without a goodbye.
-              action: ampora status; ampora agents list --state disconnected
-
-  - name: no leader, a full node and a failed configuration
+  - name: no leader and a full node
     interval: 1m
     input_series:
       - {series: 'ampora_raft_leader{job="ampora",instance="a"}', values: '0x40'}
@@ -49,15 +24,13 @@ tests:
       - {series: 'ampora_opamp_connections{job="ampora",instance="b"}', values: '2x40'}
       - {series: 'ampora_opamp_max_connections{job="ampora",instance="b"}', values: '100x40'}
       - {series: 'ampora_opamp_max_connections{job="ampora",instance="a"}', values: '100x40'}
-      - {series: 'ampora_agents_config_not_applied{job="ampora",instance="a"}', values: '2x40'}
-      - {series: 'ampora_agents_config_not_applied{job="ampora",instance="b"}', values: '2x40'}
     alert_rule_test:
       - eval_time: 10m
         alertname: AmporaNoLeader
         exp_alerts:
           - exp_labels: {job: ampora, severity: critical}
             exp_annotations:
-              summary: The cluster has no leader. Agents stay connected; changes are refused.
+              summary: The cluster has no leader. Collectors keep running; changes are refused.
               action: ampora cluster status
       - eval_time: 10m
         alertname: AmporaNodeFull
@@ -66,13 +39,6 @@ tests:
             exp_annotations:
               summary: a is close to its connection limit.
               action: raise opamp.max_connections, or add a node
-      - eval_time: 35m
-        alertname: AmporaConfigNotApplied
-        exp_alerts:
-          - exp_labels: {job: ampora, severity: warning}
-            exp_annotations:
-              summary: 2 agents do not run the configuration of their group.
-              action: ampora groups list names the groups; ampora agents show AGENT shows the reason
 
   - name: a certificate is reported 14 days before its end, which is a Unix time
     interval: 5m
@@ -293,35 +259,6 @@ tests:
               summary: The messages of a notification are not being delivered.
               action: ampora admin notifications list shows the error
 
-  - name: AmporaAgentsUnhealthy
-    interval: 1m
-    input_series:
-      - {series: 'ampora_agents_unhealthy{job="ampora",instance="a"}', values: '0x50 2x70'}
-    alert_rule_test:
-      - {eval_time: 1h, alertname: AmporaAgentsUnhealthy, exp_alerts: []}
-      - eval_time: 2h
-        alertname: AmporaAgentsUnhealthy
-        exp_alerts:
-          - exp_labels: {job: ampora, severity: warning}
-            exp_annotations:
-              summary: "2 agents report that they are unhealthy."
-              action: ampora agents list -o wide; ampora agents show AGENT shows the reason
-
-  - name: AmporaDataLost
-    interval: 1m
-    input_series:
-      - {series: 'ampora_flow_items_total{job="ampora",instance="a",group="edge",signal="logs",outcome="accepted"}', values: '0+1000x120'}
-      - {series: 'ampora_flow_items_total{job="ampora",instance="a",group="edge",signal="logs",outcome="failed"}', values: '0+10x60 1100+500x59'}
-    alert_rule_test:
-      - {eval_time: 1h, alertname: AmporaDataLost, exp_alerts: []}
-      - eval_time: 2h
-        alertname: AmporaDataLost
-        exp_alerts:
-          - exp_labels: {job: ampora, group: edge, signal: logs, severity: warning}
-            exp_annotations:
-              summary: The collectors of edge refuse or fail to deliver over 5 % of their logs.
-              action: ampora flow names the destination; ampora agents list --filter flow=losing lists the agents
-
   - name: AmporaPackageMissing
     interval: 1m
     input_series:
@@ -336,44 +273,6 @@ tests:
             exp_annotations:
               summary: Every node lacks the file of a collector, so new hosts cannot download it.
               action: upload it again with ampora admin packages put
-
-  - name: AmporaSilence and AmporaIncident
-    interval: 1m
-    input_series:
-      - {series: 'ampora_incidents{job="ampora",instance="a",kind="silence"}', values: '0x60 1x60'}
-      - {series: 'ampora_incidents{job="ampora",instance="a",kind="agents_refused"}', values: '0x60 2x60'}
-      - {series: 'ampora_incidents{job="ampora",instance="a",kind="data_loss"}', values: '1x120'}
-    alert_rule_test:
-      - {eval_time: 1h, alertname: AmporaSilence, exp_alerts: []}
-      - {eval_time: 1h, alertname: AmporaIncident, exp_alerts: []}
-      - eval_time: 2h
-        alertname: AmporaSilence
-        exp_alerts:
-          - exp_labels: {job: ampora, severity: critical}
-            exp_annotations:
-              summary: A steady source has stopped, or a group has lost all its agents.
-              action: ampora status names the group; ampora timeline --group GROUP shows what changed
-      - eval_time: 2h
-        alertname: AmporaIncident
-        exp_alerts:
-          - exp_labels: {job: ampora, kind: agents_refused, severity: warning}
-            exp_annotations:
-              summary: An incident of the kind agents_refused is open.
-              action: ampora status describes it
-
-  - name: AmporaRevisionBlocked
-    interval: 1m
-    input_series:
-      - {series: 'ampora_groups_blocked{job="ampora",instance="a"}', values: '0x60 1x60'}
-    alert_rule_test:
-      - {eval_time: 1h, alertname: AmporaRevisionBlocked, exp_alerts: []}
-      - eval_time: 2h
-        alertname: AmporaRevisionBlocked
-        exp_alerts:
-          - exp_labels: {job: ampora, severity: warning}
-            exp_annotations:
-              summary: A gate has blocked the revision of a group.
-              action: ampora status; then ampora rollouts rollback GROUP or a corrected version
 
   - name: AmporaRolloutPaused
     interval: 1m
@@ -493,7 +392,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: ampora, severity: critical}
             exp_annotations:
-              summary: The cluster has no leader. Agents stay connected; changes are refused.
+              summary: The cluster has no leader. Collectors keep running; changes are refused.
               action: ampora cluster status
 
   - name: an issuer fails once
@@ -510,3 +409,123 @@ tests:
             exp_annotations:
               summary: Sign-ins or JWTs fail at a, because their issuer does not answer.
               action: the log of the node states the reason; API tokens keep working
+
+  - name: AmporaCriticalIncident
+    interval: 1m
+    input_series:
+      - {series: 'ampora_incidents{job="ampora",instance="a",kind="data_loss"}', values: '0x60 1x60'}
+      - {series: 'ampora_incidents{job="ampora",instance="a",kind="agents_failing"}', values: '0x60 1x60'}
+      - {series: 'ampora_incidents{job="ampora",instance="a",kind="node_down"}', values: '0x57 1x63'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaCriticalIncident, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaCriticalIncident
+        exp_alerts:
+          - exp_labels: {job: ampora, kind: data_loss, severity: critical}
+            exp_annotations:
+              summary: "Telemetry is being lost: an incident of the kind data_loss is open."
+              action: ampora status describes it; ampora timeline shows what changed
+
+  - name: AmporaIncident
+    interval: 1m
+    input_series:
+      - {series: 'ampora_incidents{job="ampora",instance="a",kind="data_loss"}', values: '0x60 1x60'}
+      - {series: 'ampora_incidents{job="ampora",instance="a",kind="agents_failing"}', values: '0x60 1x60'}
+      - {series: 'ampora_incidents{job="ampora",instance="a",kind="node_down"}', values: '0x57 1x63'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaIncident, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaIncident
+        exp_alerts:
+          - exp_labels: {job: ampora, kind: agents_failing, severity: warning}
+            exp_annotations:
+              summary: "An incident of the kind agents_failing is open."
+              action: ampora status describes it
+
+  - name: a dead member whose target is gone
+    interval: 1m
+    input_series:
+      - {series: 'ampora_incidents{job="ampora",instance="a",kind="node_down"}', values: '0x58 1x62'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaNodeDown, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaNodeDown
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: critical}
+            exp_annotations:
+              summary: "A member of the cluster is dead or cut off."
+              action: ampora cluster status at another node
+
+  - name: AmporaClusterSplit
+    interval: 1m
+    input_series:
+      - {series: 'ampora_cluster_info{job="ampora",instance="a",cluster_id="1"}', values: '1x120'}
+      - {series: 'ampora_cluster_info{job="ampora",instance="b",cluster_id="1"}', values: '1x120'}
+      - {series: 'ampora_cluster_info{job="ampora",instance="c",cluster_id="2"}', values: '_x60 1x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaClusterSplit, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaClusterSplit
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: critical}
+            exp_annotations:
+              summary: "The nodes belong to different clusters, as when one has started with an empty disk."
+              action: stop the node whose cluster_id differs in ampora_cluster_info, and follow docs/runbooks/node-lost.md
+
+  - name: AmporaNodeRestarting
+    interval: 1m
+    input_series:
+      - {series: 'process_start_time_seconds{job="ampora",instance="a"}', values: '0x57 1 2 3 4+1x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaNodeRestarting, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaNodeRestarting
+        exp_alerts:
+          - exp_labels: {job: ampora, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a has restarted more than three times in half an hour."
+              action: read the end of its previous log, and check its memory limit
+
+  - name: AmporaClockWrong
+    interval: 1m
+    input_series:
+      - {series: 'ampora_clock_offset_seconds{job="ampora",instance="a"}', values: '59x60 -61x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaClockWrong, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaClockWrong
+        exp_alerts:
+          - exp_labels: {job: ampora, instance: a, severity: warning}
+            exp_annotations:
+              summary: "The clock of a differs from cluster time by more than a minute."
+              action: repair its time synchronization; the cluster uses the time of the majority meanwhile
+
+  - name: AmporaClockInDoubt
+    interval: 1m
+    input_series:
+      - {series: 'ampora_clock_in_doubt{job="ampora",instance="a"}', values: '1x120'}
+      - {series: 'ampora_clock_in_doubt{job="ampora",instance="b"}', values: '0x60 1x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaClockInDoubt, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaClockInDoubt
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning}
+            exp_annotations:
+              summary: "The time has jumped, the cluster was down for long, or its clocks disagree."
+              action: check the clocks of all nodes, and correct a wrong time within the hour
+
+  - name: history that was lost before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'ampora_history_dropped_total{job="ampora",instance="a",reason="damaged"}', values: '_x110 97x10'}
+      - {series: 'process_start_time_seconds{job="ampora",instance="a"}', values: '_x110 6590x10'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaHistoryLost, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaHistoryLost
+        exp_alerts:
+          - exp_labels: {job: ampora, instance: a, reason: damaged, severity: warning}
+            exp_annotations:
+              summary: "a drops history: damaged."
+              action: docs/guides/monitoring.md explains each reason

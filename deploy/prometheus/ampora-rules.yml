@@ -1,7 +1,7 @@
 # Recording and alerting rules for Prometheus. Add this file to `rule_files`, and scrape every node as job "ampora".
 #
 # Each node reports the whole fleet in ampora_agents, ampora_agents_config*, ampora_agents_unhealthy and
-# ampora_groups_blocked: take max() over the nodes of a cluster, never sum(). Sessions and counters belong to one
+# ampora_incidents, unless it is cut off: take max() over the nodes of a cluster, never sum(). Sessions and counters belong to one
 # node each: take sum(). Every selector names the job, so that a copy of this file can watch another cluster;
 # the Helm chart makes such a copy. docs/guides/monitoring.md has a runbook line for each alert.
 groups:
@@ -14,68 +14,23 @@ groups:
       - record: ampora:sessions:sum
         expr: sum by (job, namespace) (ampora_opamp_active_sessions{job="ampora"})
 
-      - alert: AmporaAgentsLost
-        expr: |
-          ampora:agents:max{job="ampora", state="connected"}
-            < 0.8 * max_over_time(ampora:agents:max{job="ampora", state="connected"}[1h])
-          and ignoring (state)
-          ampora:agents:max{job="ampora", state="disconnected"}
-            - min_over_time(ampora:agents:max{job="ampora", state="disconnected"}[1h])
-            > ignoring (state) 0.2 * max_over_time(ampora:agents:max{job="ampora", state="connected"}[1h])
-        for: 5m
+      - alert: AmporaCriticalIncident
+        expr: max by (job, namespace, kind) (ampora_incidents{job="ampora",kind=~"data_loss|silence|agents_lost"}) > 0
         labels: {severity: critical}
         annotations:
-          summary: More than a fifth of the agents that were connected within the last hour are gone without a goodbye.
-          action: ampora status; ampora agents list --state disconnected
+          summary: "Telemetry is being lost: an incident of the kind {{ $labels.kind }} is open."
+          action: ampora status describes it; ampora timeline shows what changed
 
-      - alert: AmporaAgentsUnhealthy
-        expr: max by (job, namespace) (ampora_agents_unhealthy{job="ampora"}) > 0
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $value }} agents report that they are unhealthy."
-          action: ampora agents list -o wide; ampora agents show AGENT shows the reason
-
-      # An agent that waits for its stage is `updating` in ampora_agents_config, but does not count here.
-      - alert: AmporaConfigNotApplied
-        expr: max by (job, namespace) (ampora_agents_config_not_applied{job="ampora"}) > 0
-        for: 30m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $value }} agents do not run the configuration of their group."
-          action: ampora groups list names the groups; ampora agents show AGENT shows the reason
-
-      - alert: AmporaDataLost
-        expr: >-
-          sum by (job, namespace, group, signal) (rate(ampora_flow_items_total{job="ampora",outcome=~"failed|refused"}[5m]))
-          > 0.05 * sum by (job, namespace, group, signal) (rate(ampora_flow_items_total{job="ampora",outcome=~"accepted|refused"}[5m]))
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "The collectors of {{ $labels.group }} refuse or fail to deliver over 5 % of their {{ $labels.signal }}."
-          action: ampora flow names the destination; ampora agents list --filter flow=losing lists the agents
-
-      - alert: AmporaSilence
-        expr: max by (job, namespace) (ampora_incidents{job="ampora",kind="silence"}) > 0
-        labels: {severity: critical}
-        annotations:
-          summary: A steady source has stopped, or a group has lost all its agents.
-          action: ampora status names the group; ampora timeline --group GROUP shows what changed
-
-      # The other kinds of incident have alerts of their own.
+      # Every other kind of incident, also a future one. AmporaNodeDown and AmporaNoLeader cover the two that are left out.
       - alert: AmporaIncident
-        expr: max by (job, namespace, kind) (ampora_incidents{job="ampora",kind=~"agents_refused|monitoring_gap"}) > 0
+        expr: |
+          max by (job, namespace, kind) (
+            ampora_incidents{job="ampora",kind!~"data_loss|silence|agents_lost|node_down|no_quorum"}
+          ) > 0
         labels: {severity: warning}
         annotations:
           summary: "An incident of the kind {{ $labels.kind }} is open."
           action: ampora status describes it
-
-      - alert: AmporaRevisionBlocked
-        expr: max by (job, namespace) (ampora_groups_blocked{job="ampora"}) > 0
-        labels: {severity: warning}
-        annotations:
-          summary: A gate has blocked the revision of a group.
-          action: ampora status; then ampora rollouts rollback GROUP or a corrected version
 
       - alert: AmporaRolloutPaused
         expr: max by (job, namespace) (ampora_rollouts{job="ampora",state="paused"}) > 0
@@ -87,13 +42,47 @@ groups:
 
   - name: ampora-nodes
     rules:
+      # Service discovery may drop the target of a dead node, so the other nodes report it too.
       - alert: AmporaNodeDown
-        expr: up{job="ampora"} == 0
+        expr: |
+          up{job="ampora"} == 0
+            or max by (job, namespace) (ampora_incidents{job="ampora",kind="node_down"}) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "Node {{ $labels.instance }} cannot be scraped."
+          summary: "{{ with $labels.instance }}Node {{ . }} cannot be scraped.{{ else }}A member of the cluster is dead or cut off.{{ end }}"
           action: ampora cluster status at another node
+
+      - alert: AmporaClusterSplit
+        expr: count by (job, namespace) (count by (job, namespace, cluster_id) (ampora_cluster_info{job="ampora"})) > 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The nodes belong to different clusters, as when one has started with an empty disk.
+          action: stop the node whose cluster_id differs in ampora_cluster_info, and follow docs/runbooks/node-lost.md
+
+      - alert: AmporaNodeRestarting
+        expr: changes(process_start_time_seconds{job="ampora"}[30m]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has restarted more than three times in half an hour."
+          action: read the end of its previous log, and check its memory limit
+
+      - alert: AmporaClockWrong
+        expr: abs(ampora_clock_offset_seconds{job="ampora"}) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from cluster time by more than a minute."
+          action: repair its time synchronization; the cluster uses the time of the majority meanwhile
+
+      - alert: AmporaClockInDoubt
+        expr: min by (job, namespace) (ampora_clock_in_doubt{job="ampora"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The time has jumped, the cluster was down for long, or its clocks disagree.
+          action: check the clocks of all nodes, and correct a wrong time within the hour
 
       # A leader that has lost its quorum still calls itself the leader.
       - alert: AmporaNoLeader
@@ -103,7 +92,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The cluster has no leader. Agents stay connected; changes are refused.
+          summary: The cluster has no leader. Collectors keep running; changes are refused.
           action: ampora cluster status
 
       - alert: AmporaNodeDegraded
@@ -122,8 +111,14 @@ groups:
           summary: "{{ $labels.instance }} is close to its connection limit."
           action: raise opamp.max_connections, or add a node
 
+      # A node may lose events before its first scrape, which no rate shows.
       - alert: AmporaHistoryLost
-        expr: sum by (job, namespace, instance, reason) (rate(ampora_history_dropped_total{job="ampora", reason!="superseded"}[15m])) > 0
+        expr: |
+          sum by (job, namespace, instance, reason) (rate(ampora_history_dropped_total{job="ampora", reason!="superseded"}[15m])) > 0
+            or sum by (job, namespace, instance, reason) (
+              ampora_history_dropped_total{job="ampora", reason!="superseded"} > 0
+                and on (job, namespace, instance) time() - process_start_time_seconds{job="ampora"} < 900
+            )
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::process::Command;
 
 use ampora_api_types::flow::Switch;
@@ -15,7 +15,7 @@ use ampora_proto::wire::{AgentDescription, AgentToServer};
 use ampora_test_kit::Signal;
 use ampora_test_kit::postgres::{Listen, Server, Version, sql_at};
 use ampora_test_kit::requests::{assigning_at_once, put_group};
-use ampora_test_kit::{Api, Cluster, Process, Signer, TestProvider, script_of_size, source};
+use ampora_test_kit::{Agent, Api, Cluster, Process, Signer, TestProvider, script_of_size, source};
 use prost::Message;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -23,6 +23,7 @@ use tempfile::TempDir;
 use super::{items, output, text, wait_for};
 use crate::AMPORA;
 use crate::cli::host::{Host, SECRET, exchange_token};
+use crate::cluster::clocks::MachineClock;
 use crate::listeners::certificates::{Authority, Home};
 
 const RULES: &str = include_str!("../../../deploy/prometheus/ampora-rules.yml");
@@ -41,6 +42,15 @@ const SCALED_DOWN: [(&str, &str); 9] = [
     ("> 0.5\n", "> 0.001\n"),
 ];
 
+fn scaled_down_rules() -> String {
+    let mut rules: String = RULES.split_inclusive('\n').filter(|line| !line.trim().starts_with("for:")).collect();
+    for (original, scaled) in SCALED_DOWN {
+        assert!(rules.contains(original), "{original}");
+        rules = rules.replace(original, scaled);
+    }
+    rules
+}
+
 struct Prometheus {
     _process: Process,
     address: String,
@@ -49,14 +59,8 @@ struct Prometheus {
 
 impl Prometheus {
     /// Starts a Prometheus without targets.
-    fn start() -> Self {
+    fn start(rules: &str) -> Self {
         let home = tempfile::tempdir().unwrap();
-        let lines = RULES.split_inclusive('\n');
-        let mut rules: String = lines.filter(|line| !line.trim().starts_with("for:")).collect();
-        for (original, scaled) in SCALED_DOWN {
-            assert!(rules.contains(original), "{original}");
-            rules = rules.replace(original, scaled);
-        }
         let config = json!({
             "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
             "rule_files": ["rules.yml"],
@@ -75,9 +79,13 @@ impl Prometheus {
     }
 
     fn scrape(&self, cluster: &Cluster) {
-        let targets = [1, 2, 3].map(|slot| cluster[slot].admin_addr);
-        fs::write(self.home.path().join("targets.json"), json!([{"targets": targets}]).to_string()).unwrap();
+        self.discover(&[1, 2, 3].map(|slot| cluster[slot].admin_addr));
         wait_for("three nodes are scraped", || self.has_result("sum(up) == 3"));
+    }
+
+    /// Replaces the targets, as service discovery does.
+    fn discover(&self, targets: &[SocketAddr]) {
+        fs::write(self.home.path().join("targets.json"), json!([{"targets": targets}]).to_string()).unwrap();
     }
 
     /// Returns whether a query has a result.
@@ -89,8 +97,10 @@ impl Prometheus {
         !items(&response["data"]["result"]).is_empty()
     }
 
+    /// Returns whether an alert has fired. Its name may be followed by a space and the kind of an incident.
     fn has_fired(&self, alert: &str) -> bool {
-        self.has_result(&format!("ALERTS{{alertname='Ampora{alert}', alertstate='firing'}}[1h]"))
+        let (alert, kind) = alert.split_once(' ').unwrap_or((alert, ".*"));
+        self.has_result(&format!("ALERTS{{alertname='Ampora{alert}', kind=~'{kind}', alertstate='firing'}}[1h]"))
     }
 
     fn wait_for_alerts(&self, alerts: &[&str]) {
@@ -128,7 +138,7 @@ fn every_alert_has_a_unit_test_and_a_runbook_line() {
 
 #[test]
 fn every_alert_fires_and_every_panel_has_data() {
-    let prometheus = Prometheus::start();
+    let prometheus = Prometheus::start(&scaled_down_rules());
     let postgres = Server::start(Version::Distribution, Listen::Socket, &[]);
     let url = postgres.database().url;
     let mut cluster = AMPORA.cluster_of_three(&[
@@ -158,6 +168,7 @@ fn every_alert_fires_and_every_panel_has_data() {
     trigger_node_alerts(&prometheus, &mut cluster);
     trigger_certificate_alert(&prometheus);
     trigger_incident_and_package_alerts(&prometheus);
+    trigger_cluster_alerts(&prometheus);
     // Nothing makes a node panic on purpose, so only `promtool` sees this alert fire.
     let mut alerts = alert_names(RULES, "alert: Ampora");
     assert!(alerts.remove("TaskPanicked"));
@@ -170,16 +181,17 @@ fn trigger_agent_alerts(prometheus: &Prometheus, cluster: &Cluster) {
     let excess_agents = prometheus.assert_fires_after(&["NodeFull", "MessagesRejected"], || {
         cluster[1].simulate_agents("--count 22 --profile refusing --label conf=edge --seed 1")
     });
-    prometheus.assert_fires_after(&["RevisionBlocked", "ConfigNotApplied", "NotificationsDelayed"], || {
+    prometheus.assert_fires_after(&["Incident rollout_stopped", "NotificationsDelayed"], || {
         let nobody = PutNotification { url: Some("http://127.0.0.1:1/".to_owned()), ..PutNotification::default() };
         cluster[1].call(&PUT_NOTIFICATION.at(["chat"]).body(&nobody));
         cluster[1].assign("edge", "bad: simulate-bad\n")
     });
     cluster[1].assign("edge", "good: 1\n");
-    prometheus.assert_fires_after(&["AgentsUnhealthy"], || {
-        cluster[2].simulate_agents("--count 2 --profile crash-looping --seed 2")
-    });
-    prometheus.assert_fires_after(&["AgentsLost"], || drop(excess_agents));
+    let mut unhealthy = Agent::connected("unhealthy", cluster[2].opamp_addr);
+    unhealthy.report_unhealthy("broken");
+    prometheus.wait_for_alerts(&["Incident agents_failing"]);
+    drop(excess_agents);
+    cluster[1].until_cluster("the agents are gone", |view| view.agents_by_state.disconnected > 10);
     prometheus.assert_fires_after(&["DispatchesMissAgents"], || {
         let line = "agents restart --selector conf=edge --include-offline --no-wait --yes";
         cluster[1].run(&Vec::from_iter(line.split(' ')))
@@ -195,7 +207,7 @@ fn trigger_agent_alerts(prometheus: &Prometheus, cluster: &Cluster) {
 fn trigger_data_alert(prometheus: &Prometheus, cluster: &Cluster) {
     let yaml = "receivers: {otlp: {protocols: {http: {}}}}\nexporters: {debug: {}} # simulate-loss\n\
                 service: {pipelines: {logs: {receivers: [otlp], exporters: [debug]}}}\n";
-    prometheus.assert_fires_after(&["DataLost"], || {
+    prometheus.assert_fires_after(&["CriticalIncident data_loss"], || {
         cluster[3].create_version("lossy", yaml);
         let group = PutGroup { flow: Some(Switch::On), ..assigning_at_once("lossy", "conf=lossy") };
         cluster[3].call(&put_group("lossy", &group));
@@ -274,8 +286,7 @@ fn trigger_node_alerts(prometheus: &Prometheus, cluster: &mut Cluster) {
 fn trigger_certificate_alert(prometheus: &Prometheus) {
     let files = Home::new();
     let node = files.start(&["opamp"], &["opamp.auth=token", "agents.certificate_lifetime_seconds=1"]);
-    fs::write(prometheus.home.path().join("targets.json"), json!([{"targets": [node.admin_addr]}]).to_string())
-        .unwrap();
+    prometheus.discover(&[node.admin_addr]);
     let (host, url) =
         (Host::new(files.dir(), ["/bin/true"; 2].map(Into::into)), format!("https://{}", node.opamp_addr));
     let uid = host.enroll(&format!("--url={url} --ca-file=ca.pem"), &exchange_token(&node));
@@ -298,11 +309,7 @@ fn trigger_certificate_alert(prometheus: &Prometheus) {
 /// Scrapes two nodes of their own. One loses its agents and a package, and the other keeps refusing a cloned host.
 fn trigger_incident_and_package_alerts(prometheus: &Prometheus) {
     let (open, guarded) = (AMPORA.start(&[]), AMPORA.start(&["opamp.auth=token", "rollout.confirm_timeout_seconds=1"]));
-    let scrape = |node: &ampora_test_kit::Node| {
-        let targets = json!([{"targets": [node.admin_addr]}]);
-        fs::write(prometheus.home.path().join("targets.json"), targets.to_string()).unwrap();
-    };
-    scrape(&open);
+    prometheus.discover(&[open.admin_addr]);
     open.assign("quiet", "a: 1\n");
     open.run(&["groups", "put", "quiet", "--silence-after", "5s"]);
     let agents = open.simulate_agents("--count 2 --label conf=quiet --seed 6");
@@ -313,15 +320,67 @@ fn trigger_incident_and_package_alerts(prometheus: &Prometheus) {
         files.for_each(|file| fs::remove_file(file.unwrap().path()).unwrap());
     });
     drop(agents);
-    prometheus.wait_for_alerts(&["Silence"]);
+    prometheus.wait_for_alerts(&["CriticalIncident silence"]);
 
-    scrape(&guarded);
+    prometheus.discover(&[guarded.admin_addr]);
     let host = Host::new(&guarded.home().join("host"), ["/bin/true"; 2].map(Into::into));
     let mut clones = host.enroll_and_clone(&guarded);
     wait_for("Incident", || {
         for agent in &mut clones {
             agent.try_hello();
         }
-        prometheus.has_fired("Incident")
+        prometheus.has_fired("Incident agents_refused")
     });
+}
+
+/// Scrapes another cluster, whose third node gets a wrong clock, crashes again and again, and returns with an empty disk.
+fn trigger_cluster_alerts(prometheus: &Prometheus) {
+    let mut cluster = AMPORA.cluster_of_three(&[]);
+    let clock = MachineClock::new("+0");
+    cluster.program = clock.program();
+    cluster.keep_addresses(3);
+    prometheus.scrape(&cluster);
+    prometheus.assert_fires_after(&["NodeRestarting"], || {
+        for restarts in 1..=4 {
+            cluster.kill(3);
+            cluster.start_again(3);
+            let seen = format!(
+                "changes(process_start_time_seconds{{instance='{}'}}[30m]) >= {restarts}",
+                cluster[3].admin_addr
+            );
+            wait_for("the restart is scraped", || prometheus.has_result(&seen));
+        }
+    });
+    prometheus.assert_fires_after(&["ClockWrong"], || clock.set("+2h"));
+
+    cluster.kill(3);
+    prometheus.discover(&[cluster[1].admin_addr, cluster[2].admin_addr]);
+    wait_for("a member without a target is down", || {
+        prometheus.has_result("ALERTS{alertname='AmporaNodeDown', instance=''}")
+    });
+    let stranger = AMPORA.start(&[]);
+    let is_split = || prometheus.has_result("ALERTS{alertname='AmporaClusterSplit'}");
+    assert!(!is_split());
+    prometheus.discover(&[cluster[1].admin_addr, cluster[2].admin_addr, stranger.admin_addr]);
+    wait_for("ClusterSplit", is_split);
+}
+
+/// The rules are the shipped ones. No alert may be left pending either.
+#[test]
+fn a_rolling_restart_raises_no_alert() {
+    let prometheus = Prometheus::start(RULES);
+    let mut cluster = AMPORA.cluster_of_three(&[]);
+    prometheus.scrape(&cluster);
+    let _agents = cluster[1].simulate_agents("--count 10 --label conf=edge");
+    cluster[1].assign("edge", "good: 1\n");
+    for slot in [1, 2, 3] {
+        cluster.keep_addresses(slot);
+        cluster.stop(slot);
+        wait_for("the node is missed", || prometheus.has_result("up == 0"));
+        cluster.start_again(slot);
+        wait_for("the node is scraped again", || prometheus.has_result("count(ampora_agents{state='connected'}) == 3"));
+    }
+    cluster[1].until_cluster("the agents are back", |view| view.agents_by_state.healthy == 10);
+    wait_for("no alert is pending", || prometheus.has_result("absent(ALERTS)"));
+    assert!(!prometheus.has_result("ALERTS{alertstate='firing'}[1h]"));
 }
