@@ -165,7 +165,8 @@ async fn set_cluster_time(consensus: &Consensus, node: NodeId) -> Result<(), Run
     // The founder may not know yet that it is a voter. It must record the time all the same, because a deadline that is set
     // before the first record would be over at once.
     let is_founder = consensus.view().fleet.meta().lineage == 0;
-    if !is_founder && !(may_lead && consensus.clock_status().is_agreed) {
+    let must_record = is_founder || (may_lead && consensus.clock_status().is_agreed);
+    if !must_record {
         return Ok(());
     }
     propose_at_startup(consensus, node, NoteClock { begins: true, wall_time: consensus.clock().wall_time() }).await

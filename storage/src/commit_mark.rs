@@ -12,8 +12,9 @@ use std::path::Path;
 /// The name of the file in the data directory. It holds the cluster ID, the index and a checksum, all big-endian.
 const FILE_NAME: &str = "commit-mark";
 
-/// Returns the marked index of this cluster's log. Returns 0 if the mark belongs to another cluster, as after a recovery. If
-/// the cluster is unknown, because the node's identity was lost, any mark counts.
+/// Returns the marked index of this cluster's log; 0 if the mark belongs to another cluster, as after a recovery.
+///
+/// If the cluster is unknown, because the node's identity was lost, any mark counts.
 ///
 /// # Errors
 /// Fails if the file is missing, unreadable or damaged.

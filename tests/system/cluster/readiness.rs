@@ -20,6 +20,7 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
     // leave the node with an identity but no data, as if it had been accepted but had not received a log entry yet
     let home = cluster.home_of(2);
     std::fs::remove_dir_all(home.join("data/store")).unwrap();
+    std::fs::remove_file(home.join("data/commit-mark")).unwrap();
     let free = TcpListener::bind("127.0.0.2:0").unwrap();
     let admin: SocketAddr = free.local_addr().unwrap();
     drop(free);
