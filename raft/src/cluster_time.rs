@@ -26,7 +26,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Smaller differences are not corrected, so that rounding does not move cluster time back and forth.
 const CORRECTION_MIN_MS: u64 = 20;
 
-/// What a node knows about the time.
+/// The state of cluster time, as one node sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClockStatus {
     /// Whether the clocks of a majority of the voters agreed at the last comparison.

@@ -43,7 +43,9 @@ pub(super) fn open_data_dir(config: &Config) -> Result<OpenedDataDir, RunError> 
     let identity = NodeIdentity::read(data_dir, config.node.id)?;
     let history_queue = HistoryQueue::new();
     let mut opened = Store::open(data_dir, &store_options());
-    if let (Err(OpenError::DiskFull(_)), Some(identity)) = (&opened, identity) {
+    if matches!(opened, Err(OpenError::DiskFull(_)))
+        && let Some(identity) = identity
+    {
         history::free_disk_space(config, identity.node, &history_queue);
         opened = Store::open(data_dir, &store_options());
     }
@@ -120,10 +122,13 @@ pub(super) async fn may_use_log(
     store: &Store,
     peering: &Arc<Peering>,
 ) -> Result<bool, RunError> {
-    let (Some(identity), LogState::Normal) = (stored_identity, log_state) else {
+    if log_state == LogState::Emptied {
+        return Ok(true);
+    }
+    let Some(identity) = stored_identity else {
         return Ok(true);
     };
-    let last_log_index = last_index(store.log(), &*store.rows()).await.map_err(RunError::Damaged)?;
+    let last_log_index = last_index(store.log(), &*store.rows()).await.map_err(OpenError::Damaged)?;
     let marked_index = marked_index(peering.data_dir(), identity);
     let is_member = identity.cluster.is_some();
     if last_log_index < marked_index

@@ -106,9 +106,6 @@ pub enum RunError {
         /// The entry that the commit mark names.
         marked_index: u64,
     },
-    /// The store cannot be read.
-    #[error("cannot read the store")]
-    Damaged(#[source] io::Error),
     /// This file of the data directory does not fit the store.
     #[error("{0} was lost, or does not fit the rest of the data directory")]
     UnfitFile(&'static str),
@@ -163,13 +160,12 @@ impl RunError {
         matches!(
             self,
             Self::Store(OpenError::Foreign(_) | OpenError::Newer { .. } | OpenError::Damaged(_))
-                | Self::Store(OpenError::Io { step: "read the format", .. })
+                | Self::Store(OpenError::UnreadableFormat { .. })
                 | Self::Identity(IdentityError::Damaged(_) | IdentityError::InvalidClusterId(_))
                 | Self::Peering(PeeringError::Key(_) | PeeringError::Book(_))
                 | Self::SecretsKey(KeyFileError::Malformed(_))
                 | Self::OtherCluster { .. }
                 | Self::LostChanges { .. }
-                | Self::Damaged(_)
                 | Self::UnfitFile(_)
                 | Self::Consensus(_)
         )

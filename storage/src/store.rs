@@ -80,6 +80,13 @@ pub enum OpenError {
         /// Its format version.
         found: String,
     },
+    /// The file `format` exists, but cannot be read.
+    #[error("cannot read the format in {path}")]
+    UnreadableFormat {
+        /// The directory.
+        path: PathBuf,
+        source: io::Error,
+    },
     /// The store cannot be opened or read.
     #[error("cannot read the store")]
     Damaged(#[source] io::Error),
@@ -271,7 +278,7 @@ fn check_format(path: &Path) -> Result<bool, OpenError> {
         Ok(Format::Foreign) => Err(OpenError::Foreign(path.to_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound && is_unused(path) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(OpenError::Foreign(path.to_owned())),
-        Err(source) => Err(OpenError::Io { path: path.to_owned(), step: "read the format", source }),
+        Err(source) => Err(OpenError::UnreadableFormat { path: path.to_owned(), source }),
     }
 }
 

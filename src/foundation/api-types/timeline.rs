@@ -88,7 +88,7 @@ pub struct Timeline {
     pub applied_index: u64,
     pub r#continue: Option<String>,
     pub items: Vec<TimelineEvent>,
-    /// What the reports of the agent may lack. Omitted unless the page includes them.
+    /// The gaps in the agent's reports. Omitted unless the page includes reports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub coverage: Option<Coverage>,

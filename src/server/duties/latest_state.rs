@@ -32,21 +32,28 @@ const PASSES_MAX: u32 = 3;
 /// The number of rows that are read at a time, and the most agents that are written at a time.
 const PAGE_AGENTS: u16 = 1_000;
 
-/// What may have made the table wrong if it changes: the start of the primary, and the gaps of history.
-type Circumstances = (Option<i64>, HistoryGaps);
+/// The facts whose change starts a comparison, because the table may have become wrong.
+#[derive(Debug, PartialEq, Eq)]
+struct Triggers {
+    /// The time at which the primary of Postgres started, in microseconds; `None` if it does not answer.
+    primary_started_us: Option<i64>,
+    gaps: HistoryGaps,
+}
 
 /// Runs the task while the lease is held.
 pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle) {
     let node = lease.node();
-    let mut seen: Option<Circumstances> = None;
+    let mut seen = None;
     let mut routine_at = BootTime::ZERO;
     let mut passes_left = 0;
     loop {
         postgres.wait_for_schema().await;
         let gaps = node.consensus.view().fleet.history_gaps().clone();
-        let present = Some((postgres.servers.primary_started_us().await, gaps));
+        let present = Some(Triggers { primary_started_us: postgres.servers.primary_started_us().await, gaps });
         if present != seen || node.clock.boot_time() >= routine_at {
-            (seen, routine_at, passes_left) = (present, node.clock.boot_time() + ROUTINE_MS, PASSES_MAX);
+            seen = present;
+            routine_at = node.clock.boot_time() + ROUTINE_MS;
+            passes_left = PASSES_MAX;
         }
         tokio::time::sleep(PAUSE).await;
         if passes_left > 0 && lease.is_held() {

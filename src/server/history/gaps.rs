@@ -101,7 +101,7 @@ pub enum MissingSource {
     Primary,
 }
 
-/// What an answer from history may lack. The default is an answer that lacks nothing.
+/// The gaps and limits of an answer from history. The default is an answer that lacks nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     /// The time to which history reaches back, if the answer would otherwise include older events.

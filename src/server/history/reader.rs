@@ -30,7 +30,7 @@ use super::postgres::PostgresHandle;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HistorySlice {
     pub page: PartialPage,
-    /// What the page may lack.
+    /// The gaps in the period of the page.
     pub coverage: Coverage,
 }
 
@@ -41,7 +41,7 @@ pub struct FleetSnapshot {
     pub agents: Vec<AgentSnapshot>,
     /// The cursor for the next page; `None` on the last page.
     pub next: Option<InstanceUid>,
-    /// What the events before that time may lack.
+    /// The gaps in the events before that time.
     pub coverage: Coverage,
 }
 
@@ -95,7 +95,7 @@ pub struct HistoryReader {
     pub retention_days: u32,
 }
 
-/// What a Postgres server says about itself.
+/// The state that a Postgres server reports about itself.
 #[derive(Clone, Copy)]
 struct DatabaseState {
     /// Whether it is up to date.
@@ -167,7 +167,9 @@ impl HistoryReader {
                 last_error = Some(format!("the history of this node cannot be read: {error}"));
             }
         }
-        if let (true, Some(reason)) = (parts.is_empty(), last_error) {
+        if parts.is_empty()
+            && let Some(reason) = last_error
+        {
             return Err(HistoryError::Unavailable(reason));
         }
         for (node, part) in peer_pages {
@@ -197,7 +199,9 @@ impl HistoryReader {
         let start = retained_since.max(database.and_then(|database| database.first_use).unwrap_or_default());
         let is_cut = start > fleet.meta().founded_at + FIRST_USE_TOLERANCE_MS;
         let mut coverage = Coverage::of(period, gaps, is_cut.then_some(start));
-        coverage.missing_sources.extend(database.filter(|database| !database.is_fresh).map(|_| MissingSource::Primary));
+        if database.is_some_and(|database| !database.is_fresh) {
+            coverage.missing_sources.push(MissingSource::Primary);
+        }
         coverage
     }
 

@@ -85,7 +85,7 @@ fn wait_for_stage(node: &Node) -> Value {
     node.until("/rollouts", "the stage succeeds", has_succeeded)["items"][0].clone()
 }
 
-/// What users see of a cluster.
+/// The state of a cluster that its users can see.
 #[derive(Debug, PartialEq)]
 struct Outcome {
     rollout_counts: Value,

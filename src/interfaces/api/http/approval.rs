@@ -21,8 +21,7 @@ use crate::Api;
 impl Api {
     /// Returns the current time on the clock by which tokens and change requests expire.
     pub(crate) fn deadline_time(&self) -> DeadlineTime {
-        let now = self.backend.now();
-        self.backend.view().fleet.deadline_time(now.fleet_time, now.wall_time)
+        self.backend.now().deadline_time(&self.backend.view().fleet)
     }
 
     /// Returns a change request as this node has it now.

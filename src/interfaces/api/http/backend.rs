@@ -14,6 +14,7 @@ use ampora_cluster::peer::Reading;
 use ampora_fleet::proposal::{Origin, Proposal};
 use ampora_fleet::records::{AuditRecord, NodeRole, Transport};
 use ampora_fleet::rows::{Row, RowKey};
+use ampora_fleet::state::Fleet;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
 use ampora_index::flow::{Answer, Archive, ClusterFlow, Question};
@@ -21,7 +22,7 @@ use ampora_index::incidents::Alerts;
 pub use ampora_raft::{ClockStatus, Committed, MemberStep, Progress, ProposeError, RaftStatus, View};
 use ampora_secrets::Vault;
 use ampora_storage_history::query::Query;
-use ampora_time::{BootTime, FleetTime, WallTime};
+use ampora_time::{BootTime, DeadlineTime, FleetTime, WallTime};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
@@ -303,10 +304,17 @@ pub struct LastSeen {
 pub struct Now {
     /// The monotonic time that starts when the host boots.
     pub boot_time: BootTime,
-    /// The time of day, for display.
+    /// Cluster time: the time of day on which most voters agree.
     pub wall_time: WallTime,
     /// The replicated monotonic time (fleet time) that a new Raft log entry would get.
     pub fleet_time: FleetTime,
+}
+
+impl Now {
+    /// Returns this moment on the clock by which tokens and change requests expire.
+    pub(crate) fn deadline_time(self, fleet: &Fleet) -> DeadlineTime {
+        fleet.deadline_time(self.fleet_time, self.wall_time)
+    }
 }
 
 /// The health state of a subsystem.

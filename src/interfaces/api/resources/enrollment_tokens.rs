@@ -201,7 +201,7 @@ pub(super) fn validate_labels(
 
 fn to_body(view: &View, now: Now, token: &EnrollmentToken) -> rest::EnrollmentToken {
     let used = view.fleet.used_count(token);
-    let state = if token.expires_at.is_some_and(|at| at <= view.fleet.deadline_time(now.fleet_time, now.wall_time)) {
+    let state = if token.expires_at.is_some_and(|at| at <= now.deadline_time(&view.fleet)) {
         EnrollmentTokenState::Expired
     } else if token.max_uses.is_some_and(|max_uses| used >= max_uses) {
         EnrollmentTokenState::Spent

@@ -23,7 +23,7 @@ use crate::queue::PendingEvent;
 /// A stored report is replaced only if the record has not changed for this long. Until then, the row may be the newer one.
 const SETTLE_MS: u64 = 5_000;
 
-/// What is the same for all agents of a comparison.
+/// The inputs that all agents of a comparison share.
 #[derive(Clone, Copy, Debug)]
 pub struct Comparison {
     /// The number under which this cluster writes.

@@ -66,10 +66,9 @@ impl SessionScope {
     /// The replicated clock does not advance without a leader, so boot time takes its place for the sessions that
     /// are stored on this node. Times of different scopes must not be compared.
     pub(crate) fn now(self, api: &Api) -> DeadlineTime {
-        let now = api.backend.now();
         match self {
-            SessionScope::Cluster => api.backend.view().fleet.deadline_time(now.fleet_time, now.wall_time),
-            SessionScope::Node => DeadlineTime::from_ms(now.boot_time.as_ms()),
+            SessionScope::Cluster => api.deadline_time(),
+            SessionScope::Node => DeadlineTime::from_ms(api.backend.now().boot_time.as_ms()),
         }
     }
 

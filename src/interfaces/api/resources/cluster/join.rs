@@ -87,7 +87,7 @@ async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Res
         hash,
         max_uses,
         // Deadline time is the replicated clock for expiries. It also advances while there is no leader.
-        expires_at: view.fleet.deadline_time(now.fleet_time, now.wall_time) + ttl_ms,
+        expires_at: now.deadline_time(&view.fleet) + ttl_ms,
         created_at: now.wall_time,
         // Set by `Fleet::apply`.
         created_by: Arc::default(),

@@ -45,7 +45,7 @@ async fn delete(
 }
 
 fn summarize(view: &View, now: Now, token: &records::JoinToken) -> JoinTokenSummary {
-    let deadline_time = view.fleet.deadline_time(now.fleet_time, now.wall_time);
+    let deadline_time = now.deadline_time(&view.fleet);
     let is_spent = token.redeemed.len() >= token.max_uses as usize;
     JoinTokenSummary {
         created_at: rfc3339(token.created_at),

@@ -65,7 +65,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
     let hash = token.derive_holder_key().map_err(|error| Problem::new(Code::Internal, error))?.key_hash();
     let step = RegionStep::Invite(Invitation {
         hash,
-        expires_at: view.fleet.deadline_time(now.fleet_time, now.wall_time) + ttl_ms,
+        expires_at: now.deadline_time(&view.fleet) + ttl_ms,
         grant,
         selector: form.selector.map(Arc::from),
         max_affected: form.max_affected,
@@ -78,8 +78,7 @@ async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCo
     let fleet = api.backend.view().fleet;
     let stored = fleet.regions().invitations.get(&*form.name);
     let token_text = stored.filter(|stored| stored.hash == hash).map(|_| token.encode_invitation());
-    let remaining_ms =
-        stored.map_or(0, |stored| stored.expires_at.ms_since(fleet.deadline_time(now.fleet_time, now.wall_time)));
+    let remaining_ms = stored.map_or(0, |stored| stored.expires_at.ms_since(now.deadline_time(&fleet)));
     let name_argument = own_name.as_deref().unwrap_or("NAME");
     let body = CreatedInvitation {
         // `printf` is a shell builtin, so the token appears in no process's arguments.

@@ -33,7 +33,7 @@ pub(super) fn list(api: &Api, fleet: &Fleet, backup_overdue: Option<Duration>) -
     });
     let pauses =
         fleet.open_rollouts().filter(|rollout| rollout.state == RolloutState::Paused && rollout.gate.is_none());
-    let requests = fleet.open_requests(fleet.deadline_time(now.fleet_time, now.wall_time)).take(LISTED_MAX);
+    let requests = fleet.open_requests(now.deadline_time(fleet)).take(LISTED_MAX);
     let mut warnings: Vec<_> = backup
         .into_iter()
         .chain(super::secrets::warnings(fleet, api.backend.vault()))

@@ -125,7 +125,7 @@ struct OtherEvents<'a> {
     events: Vec<(Position, OtherEvent<'a>)>,
     /// Whether older reports exist that were not read. The page then ends with the last of `events`.
     has_older: bool,
-    /// What the reports may lack, if they were asked for.
+    /// The gaps in the agent's reports, if those were asked for.
     coverage: Option<Coverage>,
 }
 

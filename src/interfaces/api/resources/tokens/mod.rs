@@ -133,7 +133,7 @@ impl TokenExpiry {
             ));
         }
         Ok(TokenExpiry {
-            deadline_time: Some(view.fleet.deadline_time(now.fleet_time, now.wall_time) + seconds * 1_000),
+            deadline_time: Some(now.deadline_time(&view.fleet) + seconds * 1_000),
             wall_time: Some(now.wall_time + seconds * 1_000),
         })
     }
@@ -164,7 +164,7 @@ fn validate_owner(name: &str) -> Result<PersonName, Problem> {
 }
 
 fn to_body(view: &View, now: Now, token: &Token) -> rest::Token {
-    let deadline_time = view.fleet.deadline_time(now.fleet_time, now.wall_time);
+    let deadline_time = now.deadline_time(&view.fleet);
     let expired = token.expires_at.is_some_and(|at| at <= deadline_time);
     let sessions = view.fleet.browser_sessions(&token.id);
     rest::Token {
