@@ -129,12 +129,15 @@ pub(super) async fn may_use_log(
         return Ok(true);
     };
     let last_log_index = last_index(store.log(), &*store.rows()).await.map_err(OpenError::Damaged)?;
-    let marked_index = marked_index(peering.data_dir(), identity);
+    let committed_index = known_committed_index(peering.data_dir(), identity);
     let is_member = identity.cluster.is_some();
-    if last_log_index < marked_index
+    if last_log_index < committed_index
         && !(is_member && ampora_cluster::has_leader_without(peering.clone(), identity.node).await)
     {
-        return Err(RunError::LostChanges { last_index: last_log_index, marked_index });
+        return Err(match last_log_index {
+            0 => RunError::LostStore,
+            last_index => RunError::LostChanges { last_index, committed_index },
+        });
     }
     if !is_member {
         return Ok(true);
@@ -143,8 +146,8 @@ pub(super) async fn may_use_log(
     // Also ask all peers whether the cluster was recovered without this node.
     let (check, ()) = tokio::try_join!(checking, Superseded::check_peers(peering, identity))?;
     let confirmed_index = match check {
-        RestartCheck::Resume if last_log_index >= marked_index => return Ok(true),
-        RestartCheck::Resume => marked_index,
+        RestartCheck::Resume if last_log_index >= committed_index => return Ok(true),
+        RestartCheck::Resume => committed_index,
         RestartCheck::Lost { confirmed_index, .. } => confirmed_index,
         RestartCheck::Copied { address } => return Err(RunError::Copied { node: identity.node, address }),
     };
@@ -158,18 +161,20 @@ pub(super) async fn may_use_log(
     Ok(false)
 }
 
-/// Returns the index that the log must reach according to the commit mark; 0 if that is unknown, or during a rebuild.
-fn marked_index(data_dir: &Path, identity: NodeIdentity) -> u64 {
+/// Returns the index that the log must reach, according to the files outside the store; 0 during a rebuild.
+fn known_committed_index(data_dir: &Path, identity: NodeIdentity) -> u64 {
     if rebuild::is_unfinished(data_dir) {
         return 0;
     }
-    commit_mark::read(data_dir, identity.cluster).unwrap_or_else(|error| {
-        // The first mark is written after the cluster ID.
-        if identity.cluster.is_some() {
-            tracing::warn!(%error, "cannot read the commit mark, so this start does not check the store for lost changes");
-        }
-        0
-    })
+    let marked_index = commit_mark::read(data_dir, identity.cluster);
+    if !identity.has_had_log() {
+        return marked_index.unwrap_or(0);
+    }
+    if let Err(error) = &marked_index {
+        tracing::warn!(%error, "cannot read the commit mark, so this start notices lost changes only if the store is empty");
+    }
+    // With an empty log, this node would vote for any member, however far behind that member is.
+    marked_index.unwrap_or(0).max(1)
 }
 
 /// Refuses files with which this node would wait for ever, because its log has other voters that it could never talk to.

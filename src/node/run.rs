@@ -96,7 +96,7 @@ pub enum RunError {
     },
     /// The store ends before the commit mark, and no other member can replace it.
     #[error(
-        "the store has lost acknowledged changes: its log ends at entry {last_index}, but entry {marked_index} was committed. \
+        "the store has lost acknowledged changes: its log ends at entry {last_index}, but entry {committed_index} was committed. \
          If the cluster has other voters, start them, and this node rebuilds itself. Otherwise, restore a backup, or accept \
          the loss with `ampora cluster recover`"
     )]
@@ -104,8 +104,14 @@ pub enum RunError {
         /// The last entry in the store.
         last_index: u64,
         /// The entry that the commit mark names.
-        marked_index: u64,
+        committed_index: u64,
     },
+    /// The store is empty although the node has had a log, and no other member can replace it.
+    #[error(
+        "the store has lost acknowledged changes: it is empty. If the cluster has other voters, start them, and this node \
+         rebuilds itself. Otherwise, restore a backup"
+    )]
+    LostStore,
     /// This file of the data directory does not fit the store.
     #[error("{0} was lost, or does not fit the rest of the data directory")]
     UnfitFile(&'static str),
@@ -166,6 +172,7 @@ impl RunError {
                 | Self::SecretsKey(KeyFileError::Malformed(_))
                 | Self::OtherCluster { .. }
                 | Self::LostChanges { .. }
+                | Self::LostStore
                 | Self::UnfitFile(_)
                 | Self::Consensus(_)
         )

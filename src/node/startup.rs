@@ -209,13 +209,13 @@ pub(super) async fn register(
     Ok(propose_with_retries(consensus, node, origin, proposal).await?.epoch)
 }
 
-/// Stores the cluster's lineage in the identity file.
+/// Stores in the identity file that this node has the log of its cluster, and that cluster's lineage.
 ///
 /// # Errors
 /// Fails if the file cannot be written.
 pub(super) fn store_lineage(consensus: &Consensus, bootstrap: Bootstrap, data_dir: &Path) -> Result<(), RunError> {
     let lineage = consensus.view().fleet.meta().lineage;
-    let identity = NodeIdentity { node: bootstrap.identity.node, cluster: Some(lineage) };
+    let identity = NodeIdentity::member(bootstrap.identity.node, lineage);
     if identity == bootstrap.identity {
         return Ok(());
     }

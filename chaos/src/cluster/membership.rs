@@ -94,7 +94,7 @@ pub(super) fn spawn(environment: &Environment, consensus: &Consensus, tasks: &Ta
     let book = AddressBook { node, members: environment.members.clone(), addresses: addresses.clone() };
     // `cluster.join` names the first node
     let configured = vec![addresses.of(NodeId(1))];
-    tasks.spawn(rendezvous::run_rounds(book, consensus.clone(), NodeIdentity { node, cluster: None }, configured));
+    tasks.spawn(rendezvous::run_rounds(book, consensus.clone(), NodeIdentity::founder(Some(node.0)), configured));
     tasks.spawn(consensus.clone().drive_progress());
 
     let (log, nodes, stop) = (consensus.clone(), environment.members.len(), tasks.stopping());

@@ -127,7 +127,7 @@ fn store_membership(
     peering: &Peering,
 ) -> Result<NodeIdentity, IdentityError> {
     peering.set_peers(member_endpoints(joined, joining_node));
-    let identity = NodeIdentity { node: joined.node, cluster: Some(joined.cluster_id) };
+    let identity = NodeIdentity::joining(joined.node, joined.cluster_id);
     identity.write(peering.data_dir())?;
     Ok(identity)
 }

@@ -23,6 +23,8 @@ struct StoredIdentity {
     /// 32 hexadecimal digits. Absent before the cluster is founded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cluster_id: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_joining: bool,
 }
 
 /// The persistent identity of a node.
@@ -31,6 +33,8 @@ pub struct NodeIdentity {
     pub node: NodeId,
     /// The ID of the node's cluster, once it is known. This ID is also called the lineage.
     pub cluster: Option<u128>,
+    /// Whether the cluster has accepted the node, but the node has not completed a start in it yet.
+    pub(crate) is_joining: bool,
 }
 
 /// The contents of `node.json`, which is written when the node is ready and removed when it stops.
@@ -96,7 +100,7 @@ impl NodeIdentity {
             let number = u128::from_str_radix(&text, 16);
             number.ok().filter(|number| is_hex && *number != 0).ok_or(IdentityError::InvalidClusterId(text))
         });
-        Ok(Some(Self { node: NodeId(id), cluster: cluster.transpose()? }))
+        Ok(Some(Self { node: NodeId(id), cluster: cluster.transpose()?, is_joining: stored.is_joining }))
     }
 
     /// Stores the identity durably.
@@ -104,8 +108,8 @@ impl NodeIdentity {
     /// # Errors
     /// Fails if the file cannot be written.
     pub fn write(&self, data_dir: &Path) -> Result<(), IdentityError> {
-        let stored =
-            StoredIdentity { node_id: self.node.0, cluster_id: self.cluster.map(|cluster| format!("{cluster:032x}")) };
+        let cluster_id = self.cluster.map(|cluster| format!("{cluster:032x}"));
+        let stored = StoredIdentity { node_id: self.node.0, cluster_id, is_joining: self.is_joining };
         let bytes = serde_json::to_vec(&stored).map_err(io::Error::from)?;
         Ok(ampora_files::replace(&data_dir.join(IDENTITY_FILE), &bytes)?)
     }
@@ -113,7 +117,24 @@ impl NodeIdentity {
     /// Returns the identity of a node that is about to found a cluster. The ID defaults to 1.
     #[must_use]
     pub fn founder(configured_id: Option<u64>) -> Self {
-        Self { node: NodeId(configured_id.unwrap_or(FOUNDER_ID)), cluster: None }
+        Self { node: NodeId(configured_id.unwrap_or(FOUNDER_ID)), cluster: None, is_joining: false }
+    }
+
+    /// Returns the identity of a node that `cluster` has accepted, and that has yet to receive the log.
+    #[must_use]
+    pub fn joining(node: NodeId, cluster: u128) -> Self {
+        Self { node, cluster: Some(cluster), is_joining: true }
+    }
+
+    /// Returns the identity of a node whose store holds the log of `cluster`.
+    #[must_use]
+    pub fn member(node: NodeId, cluster: u128) -> Self {
+        Self { node, cluster: Some(cluster), is_joining: false }
+    }
+
+    /// Returns `true` if the node has stored log entries before, so that an empty store means that it has lost them.
+    pub fn has_had_log(self) -> bool {
+        self.cluster.is_some() && !self.is_joining
     }
 }
 
@@ -155,13 +176,25 @@ mod tests {
     }
 
     #[test]
+    fn only_a_member_has_had_a_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let has_had_log = |identity: NodeIdentity| {
+            identity.write(dir.path()).unwrap();
+            NodeIdentity::read(dir.path(), None).unwrap().unwrap().has_had_log()
+        };
+        assert!(!has_had_log(NodeIdentity::founder(None)));
+        assert!(!has_had_log(NodeIdentity::joining(NodeId(2), 7)));
+        assert!(has_had_log(NodeIdentity::member(NodeId(2), 7)));
+    }
+
+    #[test]
     fn cluster_id_is_optional_and_validated() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join(IDENTITY_FILE);
         std::fs::write(&file, br#"{"node_id":7}"#).unwrap();
         let old = NodeIdentity::read(dir.path(), None).unwrap();
         assert_eq!(old, Some(NodeIdentity::founder(Some(7))));
-        let member = NodeIdentity { node: NodeId(7), cluster: Some(0xa1) };
+        let member = NodeIdentity::member(NodeId(7), 0xa1);
         member.write(dir.path()).unwrap();
         let read = NodeIdentity::read(dir.path(), Some(7)).unwrap();
         assert_eq!(read, Some(member));

@@ -126,7 +126,7 @@ impl PendingMove {
         let book = AddressBook::new();
         book.set(entries.collect::<BTreeMap<_, _>>());
         book.save(data_dir)?;
-        let identity = NodeIdentity { node: NodeId(self.node_id), cluster: Some(self.cluster_id) };
+        let identity = NodeIdentity::joining(NodeId(self.node_id), self.cluster_id);
         Ok(identity.write(data_dir)?)
     }
 }

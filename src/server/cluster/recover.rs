@@ -73,6 +73,7 @@ impl StoppedNode {
         );
         let options = StoreOptions { watermark_bytes: Some(READ_WATERMARK_BYTES), ..StoreOptions::default() };
         let state = ReplayedStore::new(Store::open(&data_dir, &options)?)?;
+        ensure!(state.end.index > 0, "the store of node {node} is empty: use another node or a backup");
         ensure!(
             state.fleet.node(node).is_some(),
             "node {node} was removed or has never caught up: use another node or a backup"
@@ -155,7 +156,7 @@ impl StoppedNode {
         let cluster = NewCluster { node, lineage, wall_time, is_survivor: true };
         VerifiedBackup::read(backup)?.restore(building_dir, cluster, &StoreOptions::default())?.finish()?;
         fs::create_dir(building_dir.join(PREVIOUS_DIR))?;
-        NodeIdentity { node, cluster: Some(lineage) }.write(building_dir)?;
+        NodeIdentity::member(node, lineage).write(building_dir)?;
         // The former members have higher Raft terms, so they must never be trusted again. Remove them from the address
         // book, but keep this node's own entry, so that the node still opens its peer listener.
         let book = AddressBook::load(&self.data_dir)?;

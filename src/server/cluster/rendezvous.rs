@@ -165,7 +165,7 @@ pub async fn run_rounds(
         // The old members can have a quorum after a recovery, but the node on which the cluster was recovered is then
         // not live among them.
         let should_ask = |peer| !has_quorum || fleet.node(peer).is_none_or(|peer| !peer.live);
-        let asking = directory.exclusion(NodeIdentity { node, cluster }, should_ask);
+        let asking = directory.exclusion(NodeIdentity { node, cluster, ..identity }, should_ask);
         let searching = async {
             if has_quorum { search.follow_fleet(&directory, fleet).await } else { search.announce(&directory).await }
         };

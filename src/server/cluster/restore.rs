@@ -76,7 +76,7 @@ pub fn restore(
     let summary = verified.summary().clone();
     let header = verified.header().clone();
     let restored = verified.restore(data_dir, new_cluster, &StoreOptions::default())?;
-    NodeIdentity { node: new_cluster.node, cluster: Some(new_cluster.lineage) }.write(data_dir)?;
+    NodeIdentity::member(new_cluster.node, new_cluster.lineage).write(data_dir)?;
     // A missing mark would only cause a warning at the first start.
     drop(CommitMarkFile::open(data_dir).and_then(|mark| mark.write(new_cluster.lineage, 0)));
     restored.finish()?;

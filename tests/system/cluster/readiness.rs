@@ -4,6 +4,8 @@
 
 use std::net::{SocketAddr, TcpListener};
 
+use ampora_cluster::identity::NodeIdentity;
+use ampora_ids::NodeId;
 use ampora_test_kit::{eventually, fetch};
 
 use crate::AMPORA;
@@ -21,6 +23,8 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
     let home = cluster.home_of(2);
     std::fs::remove_dir_all(home.join("data/store")).unwrap();
     std::fs::remove_file(home.join("data/commit-mark")).unwrap();
+    let cluster_id = NodeIdentity::read(&home.join("data"), None).unwrap().unwrap().cluster.unwrap();
+    NodeIdentity::joining(NodeId(2), cluster_id).write(&home.join("data")).unwrap();
     let free = TcpListener::bind("127.0.0.2:0").unwrap();
     let admin: SocketAddr = free.local_addr().unwrap();
     drop(free);

@@ -97,8 +97,41 @@ fn a_new_identity_does_not_hide_lost_changes() {
     assert!(printed.contains("has lost acknowledged changes"), "{printed}");
 }
 
+fn delete_store_and_mark(home: &Path) {
+    fs::remove_dir_all(home.join("data/store")).unwrap();
+    fs::remove_file(home.join("data/commit-mark")).unwrap();
+}
+
+#[test]
+fn a_single_node_without_its_store_and_its_mark_asks_for_a_backup() {
+    let (home, _) = stopped_node();
+    delete_store_and_mark(home.path());
+    let printed = AMPORA.start_failing(home.path(), &[]);
+    assert!(printed.contains("it is empty") && printed.contains("restore a backup"), "{printed}");
+    let printed = AMPORA.run(home.path(), &["cluster", "recover", "--data-dir", "data", "--dry-run"]).printed();
+    assert!(printed.contains("the store of node 1 is empty"), "{printed}");
+}
+
 mod nightly {
     use super::*;
+
+    #[test]
+    fn a_member_without_its_store_and_its_mark_does_not_elect_one_that_is_behind() {
+        let mut cluster = AMPORA.cluster_of_three(&[]);
+        cluster.stop(3);
+        add_configurations(&cluster[1]);
+        cluster.kill(1);
+        cluster.kill(2);
+        delete_store_and_mark(&cluster.home_of(2));
+        let behind = cluster.spawn(3);
+        let printed = cluster.start_failing(2, &[]);
+        assert!(printed.contains("has lost acknowledged changes"), "{printed}");
+
+        cluster.start_again(1);
+        cluster.admit(3, behind);
+        cluster.start_again(2);
+        assert_eq!([1, 2, 3].map(|slot| count_configurations(&cluster[slot])), [CONFIGURATIONS; 3]);
+    }
 
     #[test]
     fn a_member_without_its_identity_key_or_addresses_refuses_to_start() {
