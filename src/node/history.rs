@@ -157,6 +157,7 @@ impl HistoryParts {
         let context = ExportContext {
             postgres: postgres.clone(),
             spool: self.spool.clone(),
+            data_dir: config.node.data_dir.clone(),
             flushed: self.flushed.clone(),
             gaps: self.queue.gaps(),
             clock: server.node.clock.clone(),

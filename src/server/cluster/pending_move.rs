@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use ampora_ids::NodeId;
 use ampora_storage::store::{OpenError, check_empty};
+use ampora_storage_history::export::ExportMark;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +23,8 @@ use crate::peer::{AddressBook, AddressBookError, JoinAccepted, KeyHash, PeerEndp
 const MOVE_FILE: &str = "moving.json";
 
 /// The files of the old cluster. The node's key is not archived, because it identifies the node in the new cluster.
-const ARCHIVED_FILES: [&str; 4] = ["store", "bodies", "history", "identity.json"];
+const ARCHIVED_FILES: [&str; 6] =
+    ["store", "bodies", "history", ExportMark::FILE_NAME, "history-gaps.json", "identity.json"];
 
 /// An error in completing a move.
 #[derive(Debug, thiserror::Error)]

@@ -26,15 +26,12 @@ impl PendingGaps {
     pub fn lose(&self, reason: DropReason, events: u64, period: RangeInclusive<WallTime>) {
         let cause = match reason {
             DropReason::QueueFull | DropReason::Stopped | DropReason::Superseded => GapCause::Overload,
-            DropReason::Collapsed | DropReason::SpoolFull | DropReason::Overdue => GapCause::NoSpace,
+            DropReason::Collapsed | DropReason::SpoolFull | DropReason::DiskFull | DropReason::Overdue => {
+                GapCause::NoSpace
+            }
             DropReason::SpoolFailed | DropReason::Damaged => GapCause::Damage,
             DropReason::DatabaseRestored => GapCause::DatabaseWentBack,
         };
-        self.lose_by(cause, reason, events, period);
-    }
-
-    /// Like [`Self::lose`], for a caller that knows the cause better than `reason` does.
-    pub(crate) fn lose_by(&self, cause: GapCause, reason: DropReason, events: u64, period: RangeInclusive<WallTime>) {
         if events > 0 {
             reason.count(events);
             self.add(HistoryGap { cause, since: *period.start(), until: *period.end(), events: Some(events) });

@@ -12,7 +12,6 @@ use std::time::Duration;
 use ampora_base::observability::history::{self as history_metrics, DropReason};
 use ampora_base::observability::names;
 use ampora_base::tasks::{TaskName, isolate};
-use ampora_fleet::records::GapCause;
 use ampora_ids::BodyHash;
 use ampora_storage_history::event::{Document, Event};
 use ampora_time::{BootTime, Clock, WallTime};
@@ -115,7 +114,7 @@ struct HistoryWriter {
     /// The time of the oldest of those events.
     unflushed_since: WallTime,
     /// The cause of the last failure.
-    failure_cause: GapCause,
+    failure_cause: DropReason,
     /// Whether an append has succeeded since the last flush.
     has_appended: bool,
     /// Whether the current failure has been logged.
@@ -135,7 +134,7 @@ impl HistoryWriter {
             startups: Startups::default(),
             unflushed_events: 0,
             unflushed_since: WallTime::MAX,
-            failure_cause: GapCause::Damage,
+            failure_cause: DropReason::SpoolFailed,
             has_appended: false,
             is_failure_logged: false,
         };
@@ -204,7 +203,7 @@ impl HistoryWriter {
             history_metrics::count_written(written);
         }
         let since = std::mem::replace(&mut self.unflushed_since, WallTime::MAX);
-        self.queue.gaps().lose_by(self.failure_cause, DropReason::SpoolFailed, dropped, since..=WallTime::MAX);
+        self.queue.gaps().lose(self.failure_cause, dropped, since..=WallTime::MAX);
         if std::mem::take(&mut self.has_appended) && dropped == 0 && std::mem::take(&mut self.is_failure_logged) {
             tracing::info!("history is written again");
         }
@@ -230,7 +229,7 @@ impl HistoryWriter {
 
     fn note_failure(&mut self, error: &io::Error) {
         self.failure_cause =
-            if error.kind() == io::ErrorKind::StorageFull { GapCause::NoSpace } else { GapCause::Damage };
+            if error.kind() == io::ErrorKind::StorageFull { DropReason::DiskFull } else { DropReason::SpoolFailed };
         if !std::mem::replace(&mut self.is_failure_logged, true) {
             tracing::warn!(%error, "history cannot be written: events are dropped and counted until it can");
         }

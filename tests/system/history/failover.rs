@@ -138,6 +138,36 @@ mod nightly {
     }
 
     #[test]
+    fn a_database_that_went_back_while_the_node_was_down_leaves_a_gap() {
+        let primary = Server::start(Version::Distribution, Listen::Socket, &[]);
+        let address = MovingAddress::of(&primary);
+        let mut cluster = AMPORA.cluster_of_one(&[&postgres_setting(&address.url)]);
+        wait_for_export(&cluster[1]);
+        let standby = primary.replica(Listen::Socket);
+        standby.stop();
+        let mut agent = connect(&cluster[1]);
+        agent.report_unhealthy("only the primary knows this");
+        wait_for_unhealthy(&primary, &agent);
+        let history = format!("{}/history", agent.path());
+
+        // A run that exports nothing finds no gap, and keeps the mark of the run before it.
+        cluster.stop(1);
+        cluster.start_again(1);
+        wait_for_export(&cluster[1]);
+        assert_eq!(cluster[1].get(&history)["complete"], true);
+        cluster.stop(1);
+
+        primary.kill();
+        standby.start_again();
+        promote(&standby);
+        address.move_to(&standby);
+        cluster.start_again(1);
+        let page =
+            cluster[1].until(&history, "a gap", |page| page["coverage"]["gaps"][0]["reason"] == "database_went_back");
+        assert!(page["coverage"]["gaps"][0]["events"].is_null(), "a part of the number is not the number: {page}");
+    }
+
+    #[test]
     fn an_agent_that_does_not_return_to_a_restored_disk_is_disconnected() {
         let server = Server::start(Version::Distribution, Listen::Socket, &[]);
         let mut cluster = AMPORA.cluster_of_one(&[&postgres_setting(&server.url(DATABASE))]);

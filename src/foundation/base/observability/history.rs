@@ -17,7 +17,9 @@ pub enum DropReason {
     Collapsed,
     /// The spool was full, and the event was among the oldest.
     SpoolFull,
-    /// Writing to the spool failed.
+    /// The disk had no room for the event.
+    DiskFull,
+    /// Writing to the spool failed for another reason.
     SpoolFailed,
     /// The process ended before the event was written.
     Stopped,

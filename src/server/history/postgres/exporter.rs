@@ -1,13 +1,16 @@
 //! Exports this node's events from its spool (the history files on its disk) to Postgres.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::observability::history::{self as history_metrics, DropReason};
+use ampora_base::observability::log_limiter::FOR_TEN_SECONDS;
 use ampora_base::observability::names;
 use ampora_base::tasks::Tasks;
+use ampora_fleet::records::{GapCause, HistoryGap};
 use ampora_raft::Consensus;
-use ampora_storage_history::export::{ExportLimits, ExportStep, Exporter, SinkError};
+use ampora_storage_history::export::{ExportLimits, ExportMark, ExportStep, Exporter, SinkError};
 use ampora_storage_history::postgres::sink::PostgresSink;
 use ampora_storage_history::postgres::{Error, lineage};
 use ampora_storage_history::spool::Spool;
@@ -31,6 +34,9 @@ const LATEST_STATE_INTERVAL_MS: u64 = 1_000;
 /// The interval between checks of the schema and partitions.
 const SCHEMA_CHECK_INTERVAL_MS: u64 = 60_000;
 
+/// The shortest interval between two saves of the export mark, each of which flushes the disk.
+const MARK_INTERVAL_MS: u64 = 5_000;
+
 /// The dependencies of the export task.
 #[derive(Clone)]
 pub struct ExportContext {
@@ -38,6 +44,8 @@ pub struct ExportContext {
     pub postgres: PostgresHandle,
     /// The files from which events are read.
     pub spool: Arc<Spool>,
+    /// The directory that holds the export mark.
+    pub data_dir: PathBuf,
     /// Signals newly flushed events.
     pub flushed: FlushWatch,
     /// Takes note of the events that Postgres loses.
@@ -116,8 +124,36 @@ impl PostgresChecks {
     }
 }
 
+/// The export mark as it is on disk. An outdated mark raises no false alarm, so failures only cause a warning.
+struct SavedMark(Option<ExportMark>);
+
+impl SavedMark {
+    fn load(data_dir: &Path) -> Self {
+        Self(ExportMark::load(data_dir).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read {}, so this start does not check Postgres for lost events", ExportMark::FILE_NAME);
+            None
+        }))
+    }
+
+    /// Saves the mark of `exporter` if it has changed.
+    fn update(&mut self, exporter: &Exporter, data_dir: &Path) {
+        let Some(mark) = exporter.mark().filter(|mark| self.0 != Some(*mark)) else { return };
+        match mark.save(data_dir) {
+            Ok(()) => self.0 = Some(mark),
+            Err(error) => {
+                tracing::warn!(suppressed = FOR_TEN_SECONDS, %error, "cannot write {}", ExportMark::FILE_NAME)
+            }
+        }
+    }
+}
+
 async fn export_loop(mut context: ExportContext) {
     let mut exporter = Exporter::new(ExportLimits::default());
+    let mut saved_mark = SavedMark::load(&context.data_dir);
+    if let Some(mark) = saved_mark.0 {
+        exporter.resume_at(mark);
+    }
+    let mut mark_saved_at = BootTime::ZERO;
     let mut checks = PostgresChecks::default();
     let mut latest_state_requested_at = BootTime::ZERO;
     let mut backoff = Backoff::default();
@@ -126,6 +162,10 @@ async fn export_loop(mut context: ExportContext) {
         if now >= latest_state_requested_at + LATEST_STATE_INTERVAL_MS {
             latest_state_requested_at = now;
             exporter.make_latest_due();
+        }
+        if now >= mark_saved_at + MARK_INTERVAL_MS {
+            mark_saved_at = now;
+            saved_mark.update(&exporter, &context.data_dir);
         }
         match export_flushed(&context, &mut exporter, &mut checks).await {
             Ok(()) => {
@@ -152,6 +192,7 @@ async fn export_loop(mut context: ExportContext) {
     if let Err(error) = export_flushed(&context, &mut exporter, &mut checks).await {
         tracing::warn!(reason = error_reason(&*error), "the last history events stay in the spool");
     }
+    saved_mark.update(&exporter, &context.data_dir);
 }
 
 /// Exports all flushed events.
@@ -169,7 +210,10 @@ async fn export_flushed(
         history_metrics::count_written(exported_events);
         if let Some(since) = exporter.take_lost_since() {
             tracing::warn!(events = lost_events, "Postgres lost events that are no longer in the spool");
-            context.gaps.lose(DropReason::DatabaseRestored, lost_events, since..=WallTime::MAX);
+            DropReason::DatabaseRestored.count(lost_events);
+            // A loss without a known start may include earlier streams, whose events were not counted.
+            let events = (!since.is_zero()).then_some(lost_events);
+            context.gaps.add(HistoryGap { cause: GapCause::DatabaseWentBack, since, until: WallTime::MAX, events });
         }
         // Report success after each step, because a backlog can take long to drain.
         context.postgres.report_success(PostgresTask::Export);

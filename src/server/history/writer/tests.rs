@@ -188,7 +188,7 @@ fn each_event_is_counted_as_written_or_as_dropped() {
     // Of the 15 events, the sink accepted 7 and rejected 8.
     let rendered = metrics_handle.render();
     assert!(rendered.contains("ampora_history_written_total 7\n"), "{rendered}");
-    let dropped = "ampora_history_dropped_total{reason=\"spool_failed\"} 8\n";
+    let dropped = "ampora_history_dropped_total{reason=\"disk_full\"} 8\n";
     assert!(rendered.contains(dropped), "{rendered}");
     assert_eq!(flush_watch.number(), 7);
 }

@@ -5,8 +5,10 @@
 //!
 //! [`sink`] defines what a sink must provide, and [`step`] is the export loop.
 
+mod mark;
 pub mod sink;
 pub mod step;
 
+pub use mark::ExportMark;
 pub use sink::{Batch, Cursors, Sink, SinkError};
 pub use step::{ExportLimits, ExportStep, Exporter};

@@ -9,6 +9,7 @@ use std::io;
 use ampora_ids::InstanceUid;
 use ampora_time::WallTime;
 
+use super::mark::ExportMark;
 use super::sink::{Batch, Cursors, Sink, SinkError};
 use crate::event::{EventKind, SpooledEvent, StreamId};
 use crate::spool::{Spool, Stream};
@@ -75,6 +76,8 @@ pub struct Exporter {
     unreported_lost: u64,
     /// The last known events cursor of each stream. Unlike `stream_states`, it is kept after an error.
     last_cursors: BTreeMap<StreamId, u64>,
+    /// The stream from which events were last exported. Its cursor is checked even after the spool has removed the stream.
+    last_stream: Option<Stream>,
     /// How many times the batch size is currently halved. Each failure halves it, in case the batch was too large.
     halvings: u32,
     /// The event numbers of a batch whose response was lost. The next cursor read from the sink reveals which of them
@@ -95,11 +98,24 @@ impl Exporter {
             unreported_exported: 0,
             unreported_lost: 0,
             last_cursors: BTreeMap::new(),
+            last_stream: None,
             halvings: 0,
             unconfirmed: None,
             batch_starts: Vec::new(),
             lost_since: None,
         }
+    }
+
+    /// Takes over the mark of an earlier exporter, so that the next step notices if the sink has gone back since.
+    pub fn resume_at(&mut self, mark: ExportMark) {
+        self.last_stream = Some(mark.stream);
+        self.last_cursors.insert(mark.stream.id, mark.cursor);
+    }
+
+    /// Returns the position of the export; `None` if nothing has been exported yet.
+    pub fn mark(&self) -> Option<ExportMark> {
+        let stream = self.last_stream?;
+        Some(ExportMark { stream, cursor: *self.last_cursors.get(&stream.id)? })
     }
 
     /// Makes the next step read the cursors again, so that an idle exporter notices a sink that has gone back.
@@ -108,7 +124,8 @@ impl Exporter {
     }
 
     /// Returns the time from which the sink has lost events, if it has lost any since the last call. It is
-    /// [`WallTime::ZERO`] if the sink has gone back further than this exporter remembers.
+    /// [`WallTime::ZERO`] if the sink has gone back further than this exporter remembers. It may then have lost more
+    /// events than the steps have counted.
     pub fn take_lost_since(&mut self) -> Option<WallTime> {
         self.lost_since.take()
     }
@@ -148,7 +165,12 @@ impl Exporter {
 
     /// Returns whether there may be more to do.
     async fn try_step(&mut self, spool: &Spool, sink: &dyn Sink) -> Result<bool, SinkError> {
-        let streams = spool.streams(STREAMS_MAX);
+        let mut streams = spool.streams(STREAMS_MAX);
+        if let Some(last_stream) = self.last_stream
+            && !streams.contains(&last_stream)
+        {
+            streams.insert(0, last_stream);
+        }
         self.stream_states.retain(|id, _| streams.iter().any(|stream| stream.id == *id));
         self.last_cursors.retain(|id, _| streams.iter().any(|stream| stream.id == *id));
         for stream in streams {
@@ -242,6 +264,7 @@ impl Exporter {
         };
         self.halvings = self.halvings.saturating_sub(1);
         self.record_cursor(spool, stream, cursor)?;
+        self.last_stream = Some(stream);
         if stream == spool.current() && cursor > from {
             self.remember_batch(from, &page.events);
         }

@@ -238,3 +238,27 @@ fn events_that_may_be_in_the_sink_are_not_counted_as_dropped() {
     assert_eq!(exported_seqs(&sink), [1, 2, 3, 4]);
     assert_eq!(dropped, 2);
 }
+
+#[test]
+fn the_mark_shows_a_loss_from_an_earlier_run_once() {
+    let disk = CrashDisk::default();
+    let sink = ModelSink::default();
+    let mut exporter = Exporter::new(limits(9, 1));
+    let spool = open(&disk, 1);
+    append_and_flush(&spool, 5);
+    export_all(&mut exporter, &spool, &sink);
+    drop(spool);
+
+    let mut mark = exporter.mark().unwrap();
+    let mut restart = |stream_id, sink: &ModelSink| {
+        let mut exporter = Exporter::new(limits(9, 1));
+        exporter.resume_at(mark);
+        let lost = export_all(&mut exporter, &open(&disk, stream_id), sink);
+        mark = exporter.mark().unwrap();
+        (lost, exporter.take_lost_since())
+    };
+    let empty_sink = ModelSink::default();
+    assert_eq!(restart(2, &sink), (0, None));
+    assert_eq!(restart(3, &empty_sink), (5, Some(WallTime::ZERO)));
+    assert_eq!(restart(4, &empty_sink), (0, None));
+}
