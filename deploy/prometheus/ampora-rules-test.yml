@@ -442,6 +442,22 @@ tests:
               summary: "An incident of the kind agents_failing is open."
               action: ampora status describes it
 
+  - name: a stopped rollout that goes on losing data
+    interval: 1m
+    input_series:
+      - {series: 'ampora_incidents{job="ampora",instance="a",kind="rollout_stopped",severity="warning"}', values: '1x60 0x60'}
+      - {series: 'ampora_incidents{job="ampora",instance="a",kind="rollout_stopped",severity="error"}', values: '0x60 1x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaCriticalIncident, exp_alerts: []}
+      - {eval_time: 2h, alertname: AmporaIncident, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaCriticalIncident
+        exp_alerts:
+          - exp_labels: {job: ampora, kind: rollout_stopped, severity: critical}
+            exp_annotations:
+              summary: "Telemetry is being lost: an incident of the kind rollout_stopped is open."
+              action: ampora status describes it; ampora timeline shows what changed
+
   - name: a dead member whose target is gone
     interval: 1m
     input_series:

@@ -14,18 +14,24 @@ groups:
       - record: ampora:sessions:sum
         expr: sum by (job, namespace) (ampora_opamp_active_sessions{job="ampora"})
 
+      # A loss that a revision causes belongs to the incident of its rollout, which is an error while the loss lasts.
       - alert: AmporaCriticalIncident
-        expr: max by (job, namespace, kind) (ampora_incidents{job="ampora",kind=~"data_loss|silence|agents_lost"}) > 0
+        expr: |
+          max by (job, namespace, kind) (
+            ampora_incidents{job="ampora",kind=~"data_loss|silence|agents_lost"}
+              or ampora_incidents{job="ampora",kind=~"rollout_stopped|agents_reverted",severity="error"}
+          ) > 0
         labels: {severity: critical}
         annotations:
           summary: "Telemetry is being lost: an incident of the kind {{ $labels.kind }} is open."
           action: ampora status describes it; ampora timeline shows what changed
 
-      # Every other kind of incident, also a future one. AmporaNodeDown and AmporaNoLeader cover the two that are left out.
+      # Every other incident, also of a future kind. AmporaNodeDown and AmporaNoLeader cover the two that are left out.
       - alert: AmporaIncident
         expr: |
           max by (job, namespace, kind) (
             ampora_incidents{job="ampora",kind!~"data_loss|silence|agents_lost|node_down|no_quorum"}
+              unless ampora_incidents{job="ampora",kind=~"rollout_stopped|agents_reverted",severity="error"}
           ) > 0
         labels: {severity: warning}
         annotations:

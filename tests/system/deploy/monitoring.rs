@@ -85,7 +85,8 @@ impl Prometheus {
 
     /// Replaces the targets, as service discovery does.
     fn discover(&self, targets: &[SocketAddr]) {
-        fs::write(self.home.path().join("targets.json"), json!([{"targets": targets}]).to_string()).unwrap();
+        let text = json!([{"targets": targets}]).to_string();
+        ampora_files::replace(&self.home.path().join("targets.json"), text.as_bytes()).unwrap();
     }
 
     /// Returns whether a query has a result.
@@ -154,7 +155,7 @@ fn every_alert_fires_and_every_panel_has_data() {
     crate::regions::connect(&region, "eu", &cluster, &ampora_test_kit::requests::invitation("us"));
     prometheus.assert_fires_after(&["RegionUnreachable"], || drop(region));
     trigger_agent_alerts(&prometheus, &cluster);
-    trigger_data_alert(&prometheus, &cluster);
+    trigger_data_alerts(&prometheus, &cluster);
     cluster[1].run(&["groups", "put", "empty", "--selector", "conf=none", "--config", "edge"]);
     cluster[1].run(&["rollouts", "pause", "--all"]);
     prometheus.wait_for_alerts(&["RolloutPaused"]);
@@ -181,6 +182,9 @@ fn trigger_agent_alerts(prometheus: &Prometheus, cluster: &Cluster) {
     let excess_agents = prometheus.assert_fires_after(&["NodeFull", "MessagesRejected"], || {
         cluster[1].simulate_agents("--count 22 --profile refusing --label conf=edge --seed 1")
     });
+    // With a revision to go back to, the refused one harms no agent, and its alert is not critical.
+    cluster[1].assign("edge", "good: 0\n");
+    cluster[1].until("/rollouts", "the first revision has settled", |list| list["items"][0]["state"] == "succeeded");
     prometheus.assert_fires_after(&["Incident rollout_stopped", "NotificationsDelayed"], || {
         let nobody = PutNotification { url: Some("http://127.0.0.1:1/".to_owned()), ..PutNotification::default() };
         cluster[1].call(&PUT_NOTIFICATION.at(["chat"]).body(&nobody));
@@ -204,15 +208,17 @@ fn trigger_agent_alerts(prometheus: &Prometheus, cluster: &Cluster) {
     });
 }
 
-fn trigger_data_alert(prometheus: &Prometheus, cluster: &Cluster) {
+fn trigger_data_alerts(prometheus: &Prometheus, cluster: &Cluster) {
     let yaml = "receivers: {otlp: {protocols: {http: {}}}}\nexporters: {debug: {}} # simulate-loss\n\
                 service: {pipelines: {logs: {receivers: [otlp], exporters: [debug]}}}\n";
-    prometheus.assert_fires_after(&["CriticalIncident data_loss"], || {
+    // The gate pauses the rollout, but the agents of a first revision have nothing to go back to.
+    let _agents = prometheus.assert_fires_after(&["CriticalIncident rollout_stopped"], || {
         cluster[3].create_version("lossy", yaml);
         let group = PutGroup { flow: Some(Switch::On), ..assigning_at_once("lossy", "conf=lossy") };
         cluster[3].call(&put_group("lossy", &group));
         cluster[3].simulate_agents("--count 2 --label conf=lossy --own-metrics --export-seconds 1 --seed 5")
     });
+    prometheus.assert_fires_after(&["CriticalIncident data_loss"], || cluster[3].run(&["rollouts", "resume", "lossy"]));
 }
 
 fn trigger_issuer_alert(prometheus: &Prometheus, cluster: &Cluster) {

@@ -179,7 +179,7 @@ declare! {
     CHANGE_REQUEST_AGE: Gauge = "ampora_change_request_age_seconds",
         "Age of the oldest open change request";
     INCIDENTS: Gauge = "ampora_incidents",
-        "Open incidents, by kind";
+        "Open incidents, by kind and severity";
     ROLLOUTS: Gauge = "ampora_rollouts",
         "Stored rollouts, by state";
     /// Labels: `from`, `to`.

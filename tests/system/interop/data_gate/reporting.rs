@@ -85,7 +85,7 @@ fn silence_is_announced_once_and_ends_when_the_data_returns() {
     site.traffic.set_pattern(Pattern::Nothing);
     let opened = receiver.until_messages(1).remove(0);
     assert_eq!((&opened["type"], &opened["data"]["kind"]), (&"incident.opened".into(), &"silence".into()), "{opened}");
-    eventually("the gauge", || node.metric(r#"ampora_incidents{kind="silence"}"#) > 0.0);
+    eventually("the gauge", || node.metric(r#"ampora_incidents{kind="silence",severity="error"}"#) > 0.0);
     assert!(node.run(&["status"]).contains("everyone receives no traces and logs"));
 
     site.traffic.set_pattern(Pattern::Steady);

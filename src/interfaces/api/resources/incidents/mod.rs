@@ -66,6 +66,10 @@ impl IncidentView {
         Self { id: Some(incident.id), alert, until: incident.until }
     }
 
+    fn severity(&self) -> IncidentSeverity {
+        if self.alert.is_error { IncidentSeverity::Error } else { IncidentSeverity::Warning }
+    }
+
     pub(crate) fn body(&self) -> rest::Incident {
         let alert = &self.alert;
         let kind = alert.code.kind().as_str();
@@ -73,7 +77,7 @@ impl IncidentView {
             id: self.id.map_or_else(|| format!("{kind}-{}", alert.since.as_ms()), |id| id.to_string()),
             kind: IncidentKind::from(kind),
             code: IncidentCode::from(alert.code.as_str()),
-            severity: if alert.is_error { IncidentSeverity::Error } else { IncidentSeverity::Warning },
+            severity: self.severity(),
             group: alert.only_group().cloned(),
             groups: alert.groups.clone(),
             text: format!("{}. {}", alert.title, alert.detail).trim_end().to_owned(),
@@ -133,8 +137,12 @@ pub(crate) fn open(api: &Api, fleet: &Fleet, status: &RaftStatus, limit: usize) 
 pub(crate) fn set_gauges(api: &Api) {
     let open = open(api, &api.backend.view().fleet, &api.backend.status(), usize::MAX);
     for kind in IncidentKind::ALL {
-        let count = open.iter().filter(|incident| incident.alert.code.kind().as_str() == kind.as_str()).count();
-        metrics::gauge!(names::INCIDENTS, "kind" => kind.to_string()).set(u32::try_from(count).unwrap_or(u32::MAX));
+        for severity in IncidentSeverity::ALL {
+            let of_kind = open.iter().filter(|incident| incident.alert.code.kind().as_str() == kind.as_str());
+            let count = of_kind.filter(|incident| incident.severity() == *severity).count();
+            metrics::gauge!(names::INCIDENTS, "kind" => kind.to_string(), "severity" => severity.to_string())
+                .set(u32::try_from(count).unwrap_or(u32::MAX));
+        }
     }
 }
 
