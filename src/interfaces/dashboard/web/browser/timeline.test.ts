@@ -1,4 +1,6 @@
 /** Revisions, incidents and the timeline of one group. */
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
 import { beforeAll, expect, it } from 'vitest'
 import { open, press, sees } from './chromium'
 import { newTab } from './fixture'
@@ -77,4 +79,16 @@ it('a group that loses its agents is an incident, and the link of its notificati
   await sees(page, `${title}.`)
   await open(page, `/timeline?${new URLSearchParams({ group: 'prod', since })}`)
   await page.getByRole('listitem').filter({ hasText: title }).getByText('ongoing').waitFor()
+})
+
+it('the timeline of an agent says that history has lost its events', async () => {
+  const [agent] = (await node.get('/agents')).items
+  await node.program.stop()
+  rmSync(join(node.directory, 'history'), { recursive: true })
+  node = await AmporaNode.serve([], node.directory)
+  const page = await newTab(node)
+  await open(page, `/agents/${agent.instance_uid}?tab=timeline`)
+  await sees(page, 'History has gaps')
+  await sees(page, /are lost, because the files of a node were unwritable, damaged or missing/)
+  expect(await defects(page)).toEqual([])
 })
