@@ -132,6 +132,13 @@ impl Cluster {
         self.nodes.values().next().context("no node runs")
     }
 
+    /// Returns the slot of the leader, provided that the nodes have joined in the order of their slots.
+    pub(crate) async fn leader_slot(&self) -> anyhow::Result<u8> {
+        let leader = self.call(SHOW_CLUSTER.call()).await?.leader_id.context("there is no leader")?;
+        // Nodes are numbered from 1.
+        Ok(u8::try_from(leader - 1)?)
+    }
+
     async fn wait_for<R: DeserializeOwned, Q>(
         &self,
         call: Call<R, Q>,

@@ -6,6 +6,7 @@ mod assign;
 mod churn;
 mod cluster;
 mod collector;
+mod commits;
 mod credentials;
 mod downloads;
 mod events;
@@ -16,6 +17,7 @@ mod flow;
 mod heartbeats;
 mod idle;
 mod incidents;
+mod latest_state;
 mod nodes;
 mod operator;
 mod parts;
@@ -59,6 +61,10 @@ enum Benchmark {
     /// Kills the leader of three nodes during a rollout, adds a node, and restores a backup. Fails if the leader
     /// changes at another time, or if the API stops answering.
     Failover(failover::Failover),
+    /// Measures a single change in a cluster of three, and the time without changes after the leader is killed.
+    Commits(commits::Commits),
+    /// Measures how soon the table `agent_latest` is correct again after Postgres has lost commits.
+    LatestState(latest_state::LatestState),
     /// Compares the cost of a rollout of parts and labels with that of one plain file.
     Parts(parts::Parts),
     /// Measures what policies add to a change, and the cost of applying an unchanged directory.
@@ -116,6 +122,8 @@ async fn measure() -> anyhow::Result<()> {
         Benchmark::Assign(assign) => assign.run().await?,
         Benchmark::Scale(scale) => scale.run().await?,
         Benchmark::Failover(failover) => failover.run().await?,
+        Benchmark::Commits(commits) => commits.run().await?,
+        Benchmark::LatestState(latest_state) => latest_state.run().await?,
         Benchmark::Parts(parts) => parts.run().await?,
         Benchmark::Policies(policies) => policies.run().await?,
         Benchmark::Returning(returning) => returning.run().await?,

@@ -6,6 +6,7 @@
 //! Tests share one server for each version ([`Server::shared`]) and create a database for each test
 //! ([`Server::database`]). A test that stops, freezes or configures a server starts its own.
 
+mod address;
 mod home;
 mod pooler;
 mod process;
@@ -20,6 +21,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU16, Ordering};
 
+pub use address::MovingAddress;
 use home::{Account, Programs};
 use process::Process;
 

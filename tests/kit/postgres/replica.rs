@@ -17,4 +17,9 @@ impl Server {
         let settings = settings.map(str::to_owned).to_vec();
         Self::run(self.programs.clone(), home, listen, settings, None)
     }
+
+    /// Makes this standby a primary.
+    pub fn promote(&self) {
+        assert_eq!(self.sql("postgres", "SELECT pg_promote()").trim(), "t");
+    }
 }

@@ -1,45 +1,14 @@
 //! Tests history while the address in `postgres.url` moves between a real primary and its standby.
 
 use std::fs;
-use std::os::unix::fs::symlink;
-use std::path::PathBuf;
 
-use ampora_test_kit::postgres::{Listen, Server, Version};
+use ampora_test_kit::postgres::{Listen, MovingAddress, Server, Version};
 use ampora_test_kit::{Agent, Node, eventually, source};
-use tempfile::TempDir;
 
 use super::setup::{postgres_setting, wait_for_export};
 use crate::AMPORA;
 
-const DATABASE: &str = "postgres";
-
-/// An address that leads to one of several servers, like a virtual IP address.
-struct MovingAddress {
-    directory: TempDir,
-    socket: PathBuf,
-    url: String,
-}
-
-fn socket_name(server: &Server) -> String {
-    format!(".s.PGSQL.{}", server.port())
-}
-
-impl MovingAddress {
-    fn of(server: &Server) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let url =
-            format!("postgres:///{DATABASE}?user=postgres&host={}&port={}", directory.path().display(), server.port());
-        let address = Self { socket: directory.path().join(socket_name(server)), directory, url };
-        address.move_to(server);
-        address
-    }
-
-    fn move_to(&self, server: &Server) {
-        let link = self.directory.path().join("link");
-        symlink(server.socket_dir().join(socket_name(server)), &link).unwrap();
-        ampora_files::rename(&link, &self.socket).unwrap();
-    }
-}
+const DATABASE: &str = MovingAddress::DATABASE;
 
 /// Waits until the guide's query for unhealthy agents names exactly this one.
 fn wait_for_unhealthy(server: &Server, agent: &Agent) {
@@ -58,10 +27,6 @@ fn connect(node: &Node) -> Agent {
     agent.connect(node.opamp_addr);
     agent.hello();
     agent
-}
-
-fn promote(standby: &Server) {
-    assert_eq!(standby.sql(DATABASE, "SELECT pg_promote()").trim(), "t");
 }
 
 #[test]
@@ -89,7 +54,7 @@ fn the_latest_state_is_right_and_the_gap_is_shown_after_a_failover_that_loses_co
     assert!(printed.contains("Postgres has not answered") && !printed.contains("there are no such"), "{printed}");
 
     standby.start_again();
-    promote(&standby);
+    standby.promote();
     address.move_to(&standby);
     wait_for_unhealthy(&standby, &broken);
     let page = node.until(&format!("{}/history", broken.path()), "a gap", |page| {
@@ -128,7 +93,7 @@ mod nightly {
         let [standby, other_standby] = [(); 2].map(|()| primary.replica(Listen::Socket));
         address.move_to(&other_standby);
         primary.stop();
-        promote(&standby);
+        standby.promote();
         agent.report_unhealthy("during the switchover");
         wait_for_degraded(&node, &["standby"]);
         address.move_to(&standby);
@@ -159,7 +124,7 @@ mod nightly {
 
         primary.kill();
         standby.start_again();
-        promote(&standby);
+        standby.promote();
         address.move_to(&standby);
         cluster.start_again(1);
         let page =
