@@ -82,6 +82,7 @@ impl Consensus {
             lease_ends_at: fleet.liveness(node).map_or(FleetTime::ZERO, |lease| lease.expires_at),
             wall_time: self.clock.machine.wall_time(),
             address: fleet.peer(node).map(|peer| peer.address.clone()),
+            follows_requester: status.leader == Some(node),
         }
     }
 

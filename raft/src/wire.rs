@@ -203,6 +203,16 @@ pub struct MemberState {
     pub wall_time: WallTime,
     /// The address of the requesting node, as known to the fleet.
     pub address: Option<Arc<str>>,
+    /// Whether the responding member takes the requesting node for the leader, as it does for a moment after a crash of that node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows_requester: bool,
+}
+
+impl MemberState {
+    /// Returns `true` if the cluster has a leader other than the requesting node, which could therefore send it the log.
+    pub fn has_other_leader(&self) -> bool {
+        self.has_leader && !self.follows_requester
+    }
 }
 
 /// An upper bound for the size of a row in a [`SnapshotPart`].

@@ -90,7 +90,7 @@ pub async fn has_leader_without(peering: Arc<Peering>, node: NodeId) -> bool {
     let asking = runtime.spawn(async move {
         let others: Vec<NodeId> = peering.addresses().into_keys().filter(|other| *other != node).collect();
         let wait = async {
-            while !query_members(&peering.peers, &others).await.iter().any(|state| state.has_leader) {
+            while !query_members(&peering.peers, &others).await.iter().any(MemberState::has_other_leader) {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         };
@@ -150,7 +150,7 @@ fn decide(last_index: u64, states: &[MemberState], waited: Duration) -> Option<R
     if confirmed_index <= last_index || mutants::is_active(Mutant::OldDiskAccepted) {
         return Some(RestartCheck::Resume);
     }
-    if states.iter().any(|state| state.has_leader) {
+    if states.iter().any(MemberState::has_other_leader) {
         return Some(RestartCheck::Lost { last_index, confirmed_index });
     }
     (waited >= LEADER_TIMEOUT).then_some(RestartCheck::Resume)
@@ -236,6 +236,12 @@ mod tests {
         assert_eq!(decide(6, &[state(7, false)], FIRST_RESPONSE_TIMEOUT), None);
         let resume = Some(RestartCheck::Resume);
         assert_eq!(decide(6, &[state(7, false)], LEADER_TIMEOUT), resume);
+    }
+
+    #[test]
+    fn a_leader_that_lost_entries_does_not_take_itself_for_the_source_of_a_rebuild() {
+        let follower = MemberState { follows_requester: true, ..state(7, true) };
+        assert_eq!(decide(6, &[follower], NO_WAIT), None);
     }
 
     #[test]

@@ -134,6 +134,17 @@ mod nightly {
     }
 
     #[test]
+    fn the_only_voter_starts_no_rebuild_because_its_learner_still_follows_it() {
+        let mut cluster = AMPORA.cluster_of_one(&[]);
+        let join = cluster[1].join_setting(1);
+        cluster.start(2, &[&join]);
+        cluster.kill(1);
+        delete_store_and_mark(&cluster.home_of(1));
+        let printed = cluster.start_failing(1, &[]);
+        assert!(printed.contains("has lost acknowledged changes"), "{printed}");
+    }
+
+    #[test]
     fn a_member_without_its_identity_key_or_addresses_refuses_to_start() {
         let mut cluster = AMPORA.cluster_of_three(&[]);
         cluster.stop(3);
