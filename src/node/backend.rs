@@ -42,6 +42,7 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use super::catch_up::LagStatus;
+use super::flush_monitor::FlushMonitor;
 use super::listeners::ListenerCertificates;
 use super::peer_service::PeerService;
 use super::{health, spans, startup};
@@ -61,6 +62,7 @@ pub(super) struct NodeParts {
     pub(super) consensus: Consensus,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) store: Arc<Store>,
+    pub(super) flushes: FlushMonitor,
     pub(super) metrics: Metrics,
     /// The connections to other nodes.
     pub(super) peering: Arc<Peering>,
@@ -393,6 +395,7 @@ impl Backend for NodeBackend {
             status: &status,
             unreachable: &self.unreachable_members(),
             disk: self.parts.store.disk(),
+            flush_duration: self.parts.flushes.running_for(),
             history_error: self.history.get().and_then(|history| history.last_error()),
             postgres_address: self.history.get().and_then(|history| history.postgres_address()),
             lag_reason: self.parts.lag.reason(),

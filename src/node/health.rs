@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ampora_agents::ownership::capacity;
 use ampora_agents::server::AgentServer;
@@ -16,6 +17,9 @@ use ampora_storage::disk::DiskState;
 /// How long a node may lack its lease without being degraded. The first renewal after a start or a join takes a moment.
 const LEASE_LOSS_SHOWN_MS: u64 = 3_000;
 
+/// The duration of a flush at which the disk counts as hanging.
+const HANGING_FLUSH: Duration = Duration::from_secs(5);
+
 /// The state of the node's parts.
 pub(super) struct Observations<'a> {
     pub(super) status: &'a RaftStatus,
@@ -23,6 +27,8 @@ pub(super) struct Observations<'a> {
     /// For how long this node has had no liveness lease.
     pub(super) without_lease_ms: u64,
     pub(super) disk: io::Result<DiskState>,
+    /// How long the running flush of the store has taken so far.
+    pub(super) flush_duration: Duration,
     pub(super) history_error: Option<String>,
     pub(super) postgres_address: Option<Arc<str>>,
     pub(super) lag_reason: Option<String>,
@@ -38,6 +44,7 @@ pub(super) fn of(observed: Observations<'_>) -> NodeHealth {
         unreachable,
         without_lease_ms,
         disk,
+        flush_duration,
         history_error,
         postgres_address,
         lag_reason,
@@ -50,6 +57,9 @@ pub(super) fn of(observed: Observations<'_>) -> NodeHealth {
         // A node that is behind would offer outdated configurations.
         raft: lag_reason.map_or_else(|| raft_health(status, unreachable, without_lease_ms), |reason| failed(&reason)),
         storage: match disk {
+            Ok(_) if flush_duration >= HANGING_FLUSH => {
+                degraded(&format!("the disk hangs: a flush has not ended after {} s", flush_duration.as_secs()))
+            }
             Ok(state) => state.refusal().map_or_else(SubsystemHealth::ok, |reason| degraded(&reason)),
             Err(error) => failed(&format!("the disk does not answer: {error}")),
         },

@@ -11,6 +11,7 @@ mod catch_up;
 mod commit_mark;
 mod drain;
 mod duties;
+mod flush_monitor;
 mod health;
 mod history;
 mod listeners;

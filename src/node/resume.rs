@@ -6,10 +6,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ampora_base::clock::SystemClock;
 use ampora_base::config::Config;
 use ampora_base::entropy;
-use ampora_base::observability::names;
 use ampora_cluster::identity::{NodeIdentity, RunningNode};
 use ampora_cluster::{Peering, PendingMove, RestartCheck, Superseded, rebuild};
 use ampora_history::queue::HistoryQueue;
@@ -18,6 +16,7 @@ use ampora_storage::commit_mark;
 use ampora_storage::store::{OpenError, Store, StoreOptions, check_version};
 
 use super::catch_up::LagStatus;
+use super::flush_monitor::FlushMonitor;
 use super::history;
 use super::peer_service::PeerService;
 use super::run::{DAMAGE_RUNBOOK, RunError, setup_error};
@@ -28,6 +27,7 @@ pub(super) struct OpenedDataDir {
     /// The identity that the directory holds.
     pub(super) identity: Option<NodeIdentity>,
     pub(super) store: Arc<Store>,
+    pub(super) flushes: FlushMonitor,
     /// The queue for history. It already knows the history that was missing, or was deleted to make room.
     pub(super) history_queue: HistoryQueue,
 }
@@ -42,12 +42,13 @@ pub(super) fn open_data_dir(config: &Config) -> Result<OpenedDataDir, RunError> 
     let log_state = set_aside(data_dir)?;
     let identity = NodeIdentity::read(data_dir, config.node.id)?;
     let history_queue = HistoryQueue::new();
-    let mut opened = Store::open(data_dir, &store_options());
+    let flushes = FlushMonitor::default();
+    let mut opened = Store::open(data_dir, &store_options(&flushes));
     if matches!(opened, Err(OpenError::DiskFull(_)))
         && let Some(identity) = identity
     {
         history::free_disk_space(config, identity.node, &history_queue);
-        opened = Store::open(data_dir, &store_options());
+        opened = Store::open(data_dir, &store_options(&flushes));
     }
     let store = Arc::new(opened?);
     let has_entries = store.rows().durable_index() > 0;
@@ -59,23 +60,17 @@ pub(super) fn open_data_dir(config: &Config) -> Result<OpenedDataDir, RunError> 
     }
     history::load_pending_gaps(config, &history_queue);
     RunningNode::remove(data_dir).map_err(setup_error("node.json"))?;
-    Ok(OpenedDataDir { log_state, identity, store, history_queue })
+    Ok(OpenedDataDir { log_state, identity, store, flushes, history_queue })
 }
 
 /// Returns store options that exit the process on a disk failure and measure each flush.
-fn store_options() -> StoreOptions {
+fn store_options(flushes: &FlushMonitor) -> StoreOptions {
     StoreOptions {
         watermark_bytes: None,
         on_fatal_error: Arc::new(|error| {
             super::fatal("the disk failed", &format_args!("{error}; if the store is damaged, see {DAMAGE_RUNBOOK}"))
         }),
-        timer: Arc::new(|flush| {
-            let started = SystemClock.micros();
-            let flushed = flush();
-            let took = SystemClock.elapsed(started).as_secs_f64();
-            ::metrics::histogram!(names::RAFT_APPEND_DURATION).record(took);
-            flushed
-        }),
+        timer: flushes.timer(),
     }
 }
 

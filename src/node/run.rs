@@ -203,7 +203,7 @@ pub async fn run(
     let certificates = ListenerCertificates::load(&config)?;
     let vault = Arc::new(Vault::open(KeyFile::of(&config))?);
     let metrics = Metrics::install()?;
-    let OpenedDataDir { log_state, identity: stored, store, history_queue } = resume::open_data_dir(&config)?;
+    let OpenedDataDir { log_state, identity: stored, store, flushes, history_queue } = resume::open_data_dir(&config)?;
     let (listeners, operator_listeners) = BoundListeners::open(&config)?;
     let runtime = DedicatedRuntime::for_raft()?;
     let peering = Peering::new(&config, Some(runtime.handle()))?;
@@ -225,6 +225,7 @@ pub async fn run(
         consensus: log.consensus.clone(),
         clock: log.consensus.clock(),
         store: store.clone(),
+        flushes,
         metrics: metrics.clone(),
         peering: peering.clone(),
         peer_service: peer_service.clone(),

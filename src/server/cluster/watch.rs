@@ -66,7 +66,7 @@ pub async fn watch_quorum(consensus: Consensus, peers: Peers, stop: Cancellation
         let status = consensus.status();
         match loss.observe(status.quorum, SystemClock.boot_time()) {
             Some(QuorumEvent::Lost) => tracing::warn!(
-                "the cluster accepts no changes: {}; agents that are connected stay connected",
+                "this node accepts no changes: {}; collectors keep running",
                 explain_no_leader(&status, &peers.unreachable())
             ),
             Some(QuorumEvent::Restored(duration)) => {

@@ -5,6 +5,7 @@
 pub(crate) mod damage;
 mod directory;
 pub(crate) mod disk;
+mod hanging;
 mod kills;
 mod load;
 mod mount;

@@ -12,9 +12,9 @@ use tokio::sync::Notify;
 /// The lease expiry time of a standalone node, which no other node could declare dead.
 pub(crate) const NEVER_EXPIRES: BootTime = BootTime::MAX;
 
-/// How long after the loss of the lease the first connections are closed. With default settings, that is less than 30 s after
-/// the fault.
-const SHED_AFTER_MS: u64 = 15_000;
+/// How long after the loss of the lease the first connections are closed. With default settings, that is at most 26 s after
+/// the fault: a leader that nobody can call renews its own lease for six more seconds, and a lease lasts for ten.
+const SHED_AFTER_MS: u64 = 10_000;
 
 /// The longest time for which a connection is kept without a lease.
 const KEPT_MS_MAX: u64 = 600_000;
@@ -68,8 +68,8 @@ impl LocalLiveness {
         lost_at
     }
 
-    /// Whether a connection should be closed, so that its agents try another node. One that keeps coming back is closed 15,
-    /// 60, 195 and 600 seconds after the loss of the lease, and then every ten minutes.
+    /// Whether a connection should be closed, so that its agents try another node. One that keeps coming back is closed 10,
+    /// 40, 130 and 400 seconds after the loss of the lease, and then every ten minutes.
     pub(crate) fn should_shed(&self, opened_at: BootTime, now: BootTime) -> bool {
         self.lost_at().is_some_and(|lost_at| {
             let kept_ms = (SHED_AFTER_MS + 2 * opened_at.ms_since(lost_at)).min(KEPT_MS_MAX);
@@ -146,7 +146,7 @@ mod tests {
                 opened_at = now;
             }
         }
-        assert_eq!(shed_after_seconds, [15, 60, 195, 600, 1_200, 1_800]);
+        assert_eq!(shed_after_seconds, [10, 40, 130, 400, 1_000, 1_600]);
         liveness.set_valid_until(BootTime::MAX);
         assert!(!liveness.should_shed(BootTime::from_ms(1), opened_at), "the lease is back");
     }

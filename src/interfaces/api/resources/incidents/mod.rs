@@ -116,7 +116,7 @@ fn no_quorum(api: &Api, status: &RaftStatus) -> Option<IncidentView> {
     }
     let alert = Alert {
         is_error: true,
-        title: "The cluster has no quorum and accepts no changes".into(),
+        title: "This node reaches no quorum, and accepts no changes".into(),
         detail: "Agents keep what they run, and other incidents are not up to date.".into(),
         since: api.backend.now().wall_time - status.leader_contact_ms.unwrap_or(0),
         ..Alert::new(AlertCode::NoQuorum)
