@@ -1,7 +1,7 @@
 //! Makes the table `agent_latest` agree with the fleet again after either of them has gone back.
 //!
 //! The task compares all agents when it gets the lease, when the primary of Postgres is another one or has restarted, when
-//! history gets a gap, and once an hour.
+//! the table was restored, when history gets a gap, and once an hour.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,7 +37,20 @@ const PAGE_AGENTS: u16 = 1_000;
 struct Triggers {
     /// The time at which the primary of Postgres started, in microseconds; `None` if it does not answer.
     primary_started_us: Option<i64>,
+    /// The file of the table, which a restore replaces; `None` if Postgres does not answer.
+    table_file: Option<String>,
     gaps: HistoryGaps,
+}
+
+impl Triggers {
+    async fn read(lease: &LeaseGuard, postgres: &PostgresHandle) -> Self {
+        let table_file = async { latest::file_path(&mut postgres.servers.primary().await?).await };
+        Self {
+            primary_started_us: postgres.servers.primary_started_us().await,
+            table_file: table_file.await.ok(),
+            gaps: lease.node().consensus.view().fleet.history_gaps().clone(),
+        }
+    }
 }
 
 /// Runs the task while the lease is held.
@@ -48,8 +61,7 @@ pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle) {
     let mut passes_left = 0;
     loop {
         postgres.wait_for_schema().await;
-        let gaps = node.consensus.view().fleet.history_gaps().clone();
-        let present = Some(Triggers { primary_started_us: postgres.servers.primary_started_us().await, gaps });
+        let present = Some(Triggers::read(&lease, &postgres).await);
         if present != seen || node.clock.boot_time() >= routine_at {
             seen = present;
             routine_at = node.clock.boot_time() + ROUTINE_MS;

@@ -96,6 +96,8 @@ pub enum MissingSource {
     Postgres,
     /// Only a replica of Postgres has answered, which may be behind.
     Primary,
+    /// Postgres has answered, but a dump is still being restored into it.
+    UnfinishedRestore,
 }
 
 /// The gaps and limits of an answer from history. The default is an answer that lacks nothing.

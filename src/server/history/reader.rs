@@ -202,6 +202,9 @@ impl HistoryReader {
         if database.is_some_and(|database| !database.is_fresh) {
             coverage.missing_sources.push(MissingSource::Primary);
         }
+        if database.is_some() && self.postgres.as_ref().is_some_and(PostgresHandle::is_schema_incomplete) {
+            coverage.missing_sources.push(MissingSource::UnfinishedRestore);
+        }
         coverage
     }
 

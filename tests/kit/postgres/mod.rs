@@ -189,6 +189,12 @@ impl Server {
         run_psql(&self.programs, &self.url(database), ["-f", file.to_str().unwrap()]);
     }
 
+    /// Dumps one section of a database into a file: `pre-data`, `data` or `post-data`.
+    pub fn dump_section(&self, database: &str, section: &str, file: &Path) {
+        let mut dump = Command::new(self.programs.join("pg_dump"));
+        Output::of(dump.args(["--dbname", &self.url(database), "--section", section, "--file"]).arg(file)).succeeded();
+    }
+
     /// Writes a file, readable only by the server, into the data directory.
     pub fn write(&self, name: &str, text: &str) {
         let path = self.home.join("data").join(name);

@@ -133,6 +133,41 @@ mod nightly {
     }
 
     #[test]
+    fn a_dump_can_be_restored_twice_while_the_node_runs() {
+        let server = Server::start(Version::Distribution, Listen::Socket, &[]);
+        let node = AMPORA.start(&[&postgres_setting(&server.url(DATABASE))]);
+        wait_for_export(&node);
+        let [mut healed, mut broken] = [(); 2].map(|()| connect(&node));
+        healed.report_unhealthy("in the dump");
+        wait_for_unhealthy(&server, &healed);
+        let [tables, rows, indexes] = ["pre-data", "data", "post-data"].map(|section| {
+            let file = node.home().join(format!("{section}.sql"));
+            server.dump_section(DATABASE, section, &file);
+            file
+        });
+        healed.report_healthy();
+        broken.report_unhealthy("after the dump");
+        wait_for_unhealthy(&server, &broken);
+        eventually("the spool is trimmed", || node.metric("ampora_history_spool_bytes") == 0.0);
+
+        // The second restore loses only corrections, so it causes no further gap.
+        for _ in 0..2 {
+            server.sql("template1", &format!("DROP DATABASE {DATABASE} WITH (FORCE)"));
+            server.sql("template1", &format!("CREATE DATABASE {DATABASE}"));
+            wait_for_degraded(&node, &["has lost its tables"]);
+            server.run_file(DATABASE, &tables);
+            server.run_file(DATABASE, &rows);
+            wait_for_degraded(&node, &["a dump is being restored"]);
+            let printed = node.try_run(&["agents", "list", "--at", "1s"]).printed();
+            assert!(printed.contains("Postgres is being restored"), "{printed}");
+            server.run_file(DATABASE, &indexes);
+            wait_for_unhealthy(&server, &broken);
+            healed.listen();
+            broken.listen();
+        }
+    }
+
+    #[test]
     fn an_agent_that_does_not_return_to_a_restored_disk_is_disconnected() {
         let server = Server::start(Version::Distribution, Listen::Socket, &[]);
         let mut cluster = AMPORA.cluster_of_one(&[&postgres_setting(&server.url(DATABASE))]);

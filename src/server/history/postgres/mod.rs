@@ -24,8 +24,20 @@ pub struct PostgresHandle {
     /// The primary and the optional read replica.
     pub servers: Arc<Postgres>,
     errors: Arc<Mutex<TaskErrors>>,
-    /// Whether the schema has the version that this build expects.
-    is_schema_current: Arc<watch::Sender<bool>>,
+    schema: Arc<watch::Sender<SchemaState>>,
+}
+
+/// The result of the last check of the schema. Tasks write only while it is current.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SchemaState {
+    /// This process has not seen a schema yet.
+    Unknown,
+    /// The schema has the version that this build expects.
+    Current,
+    /// A newer build has migrated it.
+    Newer,
+    /// Tables or indexes are missing, as before and during a restore.
+    Incomplete,
 }
 
 /// The current error of each task.
@@ -67,7 +79,7 @@ impl PostgresHandle {
                 audit_export: None,
                 retention: None,
             })),
-            is_schema_current: Arc::new(watch::Sender::new(false)),
+            schema: Arc::new(watch::Sender::new(SchemaState::Unknown)),
         }))
     }
 
@@ -81,7 +93,12 @@ impl PostgresHandle {
     /// Waits until the schema is known to be current.
     pub async fn wait_for_schema(&self) {
         // Cannot fail, because `self` owns the sender.
-        drop(self.is_schema_current.subscribe().wait_for(|ready| *ready).await);
+        drop(self.schema.subscribe().wait_for(|state| *state == SchemaState::Current).await);
+    }
+
+    /// Returns `true` if the database was being restored at the last check, so that its answers may lack any event.
+    pub(crate) fn is_schema_incomplete(&self) -> bool {
+        *self.schema.borrow() == SchemaState::Incomplete
     }
 
     /// Clears a task's error and logs the recovery.
@@ -145,9 +162,17 @@ async fn prepare_schema(handle: &PostgresHandle) -> Result<(), Error> {
     match servers.check().await {
         Ok(_version) => {}
         Err(error @ Error::SchemaNewer { .. }) => {
-            // Stop all writers on this node.
-            handle.is_schema_current.send_replace(false);
+            handle.schema.send_replace(SchemaState::Newer);
             return Err(error);
+        }
+        Err(error @ Error::SchemaIncomplete) => {
+            handle.schema.send_replace(SchemaState::Incomplete);
+            return Err(error);
+        }
+        // Somebody may be about to restore a dump, which fails if its tables exist.
+        Err(Error::SchemaOlder { found: 0, .. }) if *handle.schema.borrow() != SchemaState::Unknown => {
+            handle.schema.send_replace(SchemaState::Incomplete);
+            return Err(Error::SchemaLost);
         }
         Err(Error::SchemaOlder { .. }) => {
             let migrated = servers.migrate().await?;
@@ -164,6 +189,6 @@ async fn prepare_schema(handle: &PostgresHandle) -> Result<(), Error> {
         // Until the missing partitions are created, rows go to the nearest existing one.
         Err(error) => handle.report_failure(PostgresTask::Partitions, error.reason()),
     }
-    handle.is_schema_current.send_replace(true);
+    handle.schema.send_replace(SchemaState::Current);
     Ok(())
 }

@@ -86,6 +86,14 @@ pub enum Error {
         /// The version that this binary needs.
         known: u32,
     },
+    /// The tables exist, but not yet their indexes.
+    #[error(
+        "a table in Postgres has no index, as while a dump is being restored: the export waits until that has ended"
+    )]
+    SchemaIncomplete,
+    /// The database had the schema, and now has none.
+    #[error("the database has lost its tables: restore its backup, or create them with `ampora cluster migrate`")]
+    SchemaLost,
     /// The connection goes through a pooler that assigns another backend to each transaction.
     #[error(
         "Postgres at {server} is behind a pooler in transaction mode, through which a migration cannot hold its lock: \
@@ -147,6 +155,8 @@ impl Error {
             | Self::Empty { .. }
             | Self::SchemaNewer { .. }
             | Self::SchemaOlder { .. }
+            | Self::SchemaIncomplete
+            | Self::SchemaLost
             | Self::BehindPooler { .. }
             | Self::Migration { .. }
             | Self::TypeMismatch { .. }
@@ -212,6 +222,8 @@ impl Error {
             | Self::Empty { .. }
             | Self::SchemaNewer { .. }
             | Self::SchemaOlder { .. }
+            | Self::SchemaIncomplete
+            | Self::SchemaLost
             | Self::BehindPooler { .. }
             | Self::Migration { .. }
             | Self::Migrating { .. }

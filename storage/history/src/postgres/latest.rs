@@ -18,7 +18,7 @@ use super::jsonb::Jsonb;
 use super::repair::BatchBodies;
 use super::rows::{Parameter, get};
 use super::storable::unescaped;
-use super::{Error, PooledConnection, Purpose, Transaction, cursor, days};
+use super::{Error, PooledConnection, Purpose, Transaction, cursor, days, pool};
 use crate::event::{Event, EventKind, SpooledEvent, StreamId};
 use crate::export::Batch;
 use crate::spool::Stream;
@@ -201,6 +201,16 @@ pub async fn read_states(
         })
     };
     rows.iter().map(to_state).collect()
+}
+
+/// Returns the path of the table's file on the server. It changes whenever the table is truncated, or restored from a dump.
+///
+/// # Errors
+/// Fails if the query fails.
+pub async fn file_path(connection: &mut PooledConnection) -> Result<String, Error> {
+    let tx = connection.begin(Purpose::Read).await?;
+    let rows = tx.query("schema", "SELECT pg_relation_filepath('agent_latest')", &[]).await?;
+    pool::single_value(&rows, "schema")
 }
 
 /// The columns of the rows to write.

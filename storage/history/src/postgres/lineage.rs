@@ -23,7 +23,8 @@ pub async fn number(connection: &mut PooledConnection, lineage: u128) -> Result<
     let select = "SELECT number FROM history_lineage WHERE lineage = $1";
     let mut rows = tx.query("lineage", select, &parameters).await?;
     if rows.is_empty() {
-        let insert = "INSERT INTO history_lineage (lineage) VALUES ($1) ON CONFLICT DO NOTHING";
+        // With the column named, this fails while a restore has not created the key yet. The row would otherwise be there twice.
+        let insert = "INSERT INTO history_lineage (lineage) VALUES ($1) ON CONFLICT (lineage) DO NOTHING";
         tx.execute("lineage", insert, &parameters).await?;
         rows = tx.query("lineage", select, &parameters).await?;
         tx.commit().await?;

@@ -32,6 +32,14 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 const SELECT_VERSION: &str = "SELECT coalesce(max(version), 0)::bigint FROM ampora_schema_history";
 const HAS_TABLE: &str = "SELECT to_regclass('ampora_schema_history') IS NOT NULL";
 
+/// Selects whether a dump is being restored. A restore creates all tables, then loads them, and then creates their indexes. A
+/// migration creates `history_lineage` only after each of the other tables has an index.
+const IS_INCOMPLETE: &str = "\
+SELECT to_regclass('history_lineage') IS NOT NULL AND EXISTS (
+    SELECT FROM unnest(ARRAY['agent_latest', 'agent_status_history', 'audit_events', 'dispatch_envelopes', 'history_cursor',
+                             'history_documents', 'history_lease', 'history_lineage']) AS name
+    WHERE NOT EXISTS (SELECT FROM pg_index WHERE indrelid = to_regclass(name) AND indisvalid))";
+
 const SELECT_BACKEND_PID: &str = "SELECT pg_backend_pid()";
 const HOLDS_LOCK: &str = "SELECT EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND granted \
      AND pid = pg_backend_pid() AND objsubid = 1 AND (classid::bigint << 32 | objid::bigint) = $1)";
@@ -62,7 +70,7 @@ impl Postgres {
     /// permissions, and works through any pooler.
     ///
     /// # Errors
-    /// Fails with [`Error::SchemaNewer`] or [`Error::SchemaOlder`], or if the query fails.
+    /// Fails with [`Error::SchemaNewer`], [`Error::SchemaIncomplete`] or [`Error::SchemaOlder`], or if the query fails.
     pub async fn check(&self) -> Result<u32, Error> {
         let mut connection = self.primary().await?;
         let transaction = connection.begin(Purpose::Read).await?;
@@ -72,10 +80,13 @@ impl Postgres {
             found = version_of(pool::single_value(&transaction.query("schema", SELECT_VERSION, &[]).await?, "schema")?);
         }
         let known = known_version();
+        reject_newer(found, known)?;
+        if pool::single_value(&transaction.query("schema", IS_INCOMPLETE, &[]).await?, "schema")? {
+            return Err(Error::SchemaIncomplete);
+        }
         if found < known {
             return Err(Error::SchemaOlder { found, known });
         }
-        reject_newer(found, known)?;
         Ok(found)
     }
 

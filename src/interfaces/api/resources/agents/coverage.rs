@@ -24,6 +24,7 @@ fn unavailable(source: MissingSource) -> HistoryGap {
         MissingSource::Node(node) => format!("node {node} has not answered"),
         MissingSource::Postgres => "Postgres has not answered".to_owned(),
         MissingSource::Primary => "only a replica of Postgres has answered, which may be behind".to_owned(),
+        MissingSource::UnfinishedRestore => "Postgres is being restored".to_owned(),
     };
     let text = format!("events of agents may be missing, because {why}");
     HistoryGap { since: None, until: None, reason: GapReason::Unavailable, events: None, text }
@@ -42,6 +43,6 @@ fn lost(gap: records::HistoryGap) -> HistoryGap {
     let period =
         since.as_ref().map_or_else(|| format!("before {until}"), |since| format!("between {since} and {until}"));
     let number = gap.events.map(|events| format!(" ({events} in all)")).unwrap_or_default();
-    let text = format!("events of agents {period} are lost{number}, because {why}");
+    let text = format!("some events of agents {period} are lost{number}, because {why}");
     HistoryGap { since, until: Some(until), reason, events: gap.events, text }
 }
