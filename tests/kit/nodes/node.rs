@@ -86,7 +86,8 @@ impl Program {
     /// Starts a node that must exit with code 1. Returns its error output.
     #[track_caller]
     pub fn start_failing(&self, home: &Path, settings: &[&str]) -> String {
-        Output::of(&mut self.serve(home, settings)).failed(1)
+        let mut serve = self.serve(home, settings);
+        Process::spawn(serve.stdout(Stdio::piped()).stderr(Stdio::piped())).wait_for_output().failed(1)
     }
 
     fn serve(&self, home: &Path, settings: &[&str]) -> Command {
