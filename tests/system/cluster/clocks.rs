@@ -242,14 +242,15 @@ fn deadlines_pass_while_a_single_node_is_paused() {
 #[test]
 fn a_change_window_that_closed_during_an_outage_holds_offers() {
     let clock = MachineClock::new("+0");
-    let mut node = clock.program().start(&[]);
-    let first = roll_out(&node, "first: 1\n");
+    let mut cluster = clock.program().cluster_of_three(&[]);
+    let node = &cluster[1];
+    let first = roll_out(node, "first: 1\n");
     let mut agents = [(); 2].map(|()| Agent::connected("edge", node.opamp_addr));
     for agent in &mut agents {
         agent.wait_for_offer_of(&first);
         agent.apply();
     }
-    wait_for_stage(&node);
+    wait_for_stage(node);
     let [mut present, mut absent] = agents;
     absent.leave();
     let time_of_day = |offset_ms: i64| rfc3339(SystemClock.wall_time().offset_by(offset_ms))[11..16].to_owned();
@@ -261,13 +262,21 @@ fn a_change_window_that_closed_during_an_outage_holds_offers() {
     let (version, second) = node.create_version("edge", "second: 2\n");
     node.try_run(&["groups", "put", "edge", "--config", &format!("edge@{version}"), "--plan", "plan.yaml"]).succeeded();
     present.wait_for_offer_of(&second);
-    node.kill();
+    [1, 2, 3].into_iter().for_each(|slot| cluster.kill(slot));
 
     clock.set("+6h");
-    node.start_again();
+    // The founder holds the lease of the planner. While it is down, nothing holds the rollout until that lease ends.
+    cluster.start_together(&[2, 3]);
+    let node = &cluster[2];
     absent.connect(node.opamp_addr);
     absent.hello();
     node.until_agent(absent.uid, "the agent is back", |view| view.owner_node.is_some());
+    // A node that has just started makes no offer until it has renewed its lease. A restart needs that lease too.
+    node.restart(absent.uid);
+    eventually("the node acts for the agent", || {
+        absent.listen();
+        absent.restarts == 1
+    });
     absent.send_heartbeat();
     absent.listen();
     assert!(absent.offers.iter().all(|offer| hex::encode(&offer.config_hash) == first));

@@ -99,7 +99,7 @@ fn a_new_identity_does_not_hide_lost_changes() {
 
 fn delete_store_and_mark(home: &Path) {
     fs::remove_dir_all(home.join("data/store")).unwrap();
-    fs::remove_file(home.join("data/commit-mark")).unwrap();
+    ampora_storage::disk::remove_file(&home.join("data/commit-mark")).unwrap();
 }
 
 #[test]

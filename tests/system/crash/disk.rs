@@ -225,6 +225,12 @@ fn a_report_that_was_dropped_for_lack_of_space_is_requested_again() {
         agent.listen();
         ampora_test_kit::sum_of_samples(&node.metrics(), "ampora_reported_bodies_dropped_total", &[]) > 0.0
     });
+    // A node also asks for missing reports within a second of its claim. That answer must be dropped too.
+    let since_drop = ampora_test_kit::Stopwatch::now();
+    eventually("the request after the claim is over", || {
+        agent.listen();
+        since_drop.elapsed().as_secs() >= 3
+    });
     let requests_before = agent.full_states;
     disk.remove_filler();
     eventually("the report is stored", || is_served(&mut agent) && agent.full_states > requests_before);
