@@ -131,9 +131,10 @@ pub struct Consensus {
     pub(super) is_silent: Arc<AtomicBool>,
     /// The parts of a snapshot that have been received so far.
     pub(super) incoming: Arc<Mutex<IncomingSnapshot>>,
-    /// The boot clock's reading at the last message from the leader, or at the last confirmation of this leader by a
-    /// quorum; 0 if neither has happened.
-    pub(super) last_contact_boot_ms: Arc<AtomicU64>,
+    /// The boot clock's reading when a leader last sent this node entries, a heartbeat or a snapshot; 0 if none has.
+    pub(super) last_received_boot_ms: Arc<AtomicU64>,
+    /// The boot clock's reading when a quorum last confirmed this node as its leader; 0 if none has.
+    pub(super) last_confirmed_boot_ms: Arc<AtomicU64>,
     /// Detects when the state of this node diverges from the leader's.
     pub(super) digest_comparison: Arc<DigestComparison>,
     log_usage: Arc<Mutex<LogUsage>>,
@@ -198,7 +199,8 @@ impl Consensus {
             callers: Arc::default(),
             is_silent,
             incoming: Arc::default(),
-            last_contact_boot_ms: Arc::default(),
+            last_received_boot_ms: Arc::default(),
+            last_confirmed_boot_ms: Arc::default(),
             digest_comparison,
             log_usage,
             stamper: Arc::default(),

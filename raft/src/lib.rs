@@ -40,7 +40,7 @@ pub use machine::StateMachine;
 pub use members::MembershipBasis;
 pub use ports::{AppliedState, EffectSink, EntryChanges, LoadedState, NoPeers, PeerNetwork, RowStore, Timings};
 pub use snapshot::SnapshotData;
-pub use status::{CONTACT_MAX_MS, RaftStatus};
+pub use status::{CONTACT_MAX_MS, RaftStatus, majority};
 pub use wire::{
     Committed, MESSAGE_BYTES_MAX, MemberState, MemberStep, Progress, ProposeError, RaftRequest, RaftResponse,
 };

@@ -11,7 +11,7 @@ use ampora_time::FleetTime;
 
 use crate::handle::Consensus;
 use crate::propose::unexpected_response;
-use crate::status::RaftStatus;
+use crate::status::{RaftStatus, majority};
 use crate::wire::{MemberState, MemberStep, ProposeError, RaftRequest, RaftResponse, Request, Response};
 
 impl RaftRequest {
@@ -113,7 +113,7 @@ fn can_commit_without(status: &RaftStatus, responsive: &BTreeSet<NodeId>, node: 
     }
     let live = status.voters.iter().filter(|voter| **voter != node && responsive.contains(voter)).count();
     let voters = status.voters.len();
-    let majority = status.majority();
+    let majority = majority(status.voters.len());
     if live >= majority {
         return Ok(());
     }

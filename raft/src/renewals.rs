@@ -100,7 +100,7 @@ impl Consensus {
     pub async fn renew(&self, epoch: Epoch) -> Result<bool, ProposeError> {
         let status = self.status();
         // A node that can call the leader, but does not receive the log, would act on an outdated fleet for ever.
-        let receives_log = status.leader_contact_ms.is_some_and(|ms| ms <= self.renewals.ttl_ms / 2)
+        let receives_log = self.ms_since_leader_message().is_some_and(|ms| ms <= self.renewals.ttl_ms / 2)
             || mutants::is_active(Mutant::LeaseWithoutLog);
         match status.leader {
             None => Err(ProposeError::not_leader(None)),

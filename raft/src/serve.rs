@@ -83,7 +83,7 @@ impl Consensus {
                 }
                 let response = self.raft.append_entries(append).await;
                 if response.is_ok() {
-                    self.last_contact_boot_ms.store(self.clock.boot_time().as_ms(), Ordering::Relaxed);
+                    self.last_received_boot_ms.store(self.clock.boot_time().as_ms(), Ordering::Relaxed);
                 }
                 or_refused(response.map(Response::Append))
             }
@@ -120,7 +120,7 @@ impl Consensus {
             Ok(None) => return Response::SnapshotPart,
             Err(reason) => return Response::Refused(reason),
         };
-        self.last_contact_boot_ms.store(self.clock.boot_time().as_ms(), Ordering::Relaxed);
+        self.last_received_boot_ms.store(self.clock.boot_time().as_ms(), Ordering::Relaxed);
         let snapshot = SnapshotData::from_rows(rows);
         let snapshot = SnapshotOf::<TypeConfig, SnapshotData> { meta, snapshot };
         match self.raft.install_full_snapshot(vote, snapshot).await {

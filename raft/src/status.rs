@@ -1,6 +1,6 @@
 //! The state of the log, as known to this node.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ampora_ids::NodeId;
@@ -46,11 +46,10 @@ pub struct RaftStatus {
     pub matched: Vec<(NodeId, u64)>,
 }
 
-impl RaftStatus {
-    /// Returns the smallest number of voters that is a majority.
-    pub(super) fn majority(&self) -> usize {
-        self.voters.len() / 2 + 1
-    }
+/// Returns the smallest number that is a majority of this many voters.
+#[must_use]
+pub const fn majority(voters: usize) -> usize {
+    voters / 2 + 1
 }
 
 impl Consensus {
@@ -127,10 +126,20 @@ impl Consensus {
             if let Some(elapsed) = elapsed {
                 let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
                 let acked_at = now - elapsed_ms;
-                self.last_contact_boot_ms.fetch_max(acked_at.as_ms().max(1), Ordering::Relaxed);
+                self.last_confirmed_boot_ms.fetch_max(acked_at.as_ms().max(1), Ordering::Relaxed);
             }
         }
-        let contact_ms = self.last_contact_boot_ms.load(Ordering::Relaxed);
-        (contact_ms > 0).then(|| now.ms_since(BootTime::from_ms(contact_ms)))
+        [&self.last_received_boot_ms, &self.last_confirmed_boot_ms].into_iter().filter_map(|at| ms_since(at, now)).min()
     }
+
+    /// Milliseconds since the last message from a leader. Contacts that this node had as a leader do not count.
+    pub(super) fn ms_since_leader_message(&self) -> Option<u64> {
+        ms_since(&self.last_received_boot_ms, self.clock.boot_time())
+    }
+}
+
+/// Milliseconds since a stored reading of the boot clock; `None` if none has been stored.
+fn ms_since(boot_ms: &AtomicU64, now: BootTime) -> Option<u64> {
+    let at = BootTime::from_ms(boot_ms.load(Ordering::Relaxed));
+    (!at.is_zero()).then(|| now.ms_since(at))
 }

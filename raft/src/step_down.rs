@@ -16,7 +16,7 @@ use ampora_time::{BootTime, Clock};
 use parking_lot::Mutex;
 
 use crate::handle::Consensus;
-use crate::status::RaftStatus;
+use crate::status::{RaftStatus, majority};
 
 /// The interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -61,7 +61,7 @@ impl Leadership {
 /// Returns `true` if the leader and the voters that have called it at `since` or later are a majority.
 fn is_reached_by_majority(status: &RaftStatus, last_calls: &BTreeMap<NodeId, BootTime>, since: BootTime) -> bool {
     let has_called = |voter: &&NodeId| **voter == status.node || last_calls.get(voter).is_some_and(|at| *at >= since);
-    status.voters.iter().filter(has_called).count() >= status.majority()
+    status.voters.iter().filter(has_called).count() >= majority(status.voters.len())
 }
 
 impl Consensus {
@@ -110,7 +110,7 @@ impl Consensus {
     /// Returns `true` if the other voters that answer this leader are a majority by themselves.
     async fn can_others_elect(&self, status: &RaftStatus) -> bool {
         let others: BTreeSet<_> = status.voters.iter().copied().filter(|voter| *voter != status.node).collect();
-        self.answering_among(&others).await.is_ok_and(|answering| answering.len() >= status.majority())
+        self.answering_among(&others).await.is_ok_and(|answering| answering.len() >= majority(status.voters.len()))
     }
 
     /// Sends no log entries and no heartbeats for a moment.

@@ -207,6 +207,21 @@ async fn nodes_that_do_not_renew_their_liveness_expire() {
     assert_eq!(members[2].consensus().renew(Epoch(1)).await, Ok(false));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_former_leader_that_nobody_can_call_gets_no_renewal_from_its_successor() {
+    let (cluster, members) = start_cluster().await;
+    let [former, other, _] = &members;
+    former.submit(register_node(former.id.0)).await.unwrap();
+    transfer_leadership(former.consensus(), Some(former.id)).await;
+    cluster.block_inbound(former.id);
+    cluster.isolate(former.id);
+    put_group(other, "under-the-successor").await;
+    cluster.reconnect(former.id);
+    eventually("the former leader gives way", || former.consensus().status().leader != Some(former.id)).await;
+    let renewal = former.consensus().renew(Epoch(1)).await;
+    assert!(matches!(renewal, Err(ProposeError::NotLeader { .. })), "{renewal:?}");
+}
+
 /// Transfers leadership until `member` reports the expected leader.
 async fn transfer_leadership(member: &Consensus, to: Option<NodeId>) {
     let transfer = async {

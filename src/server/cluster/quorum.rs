@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ampora_ids::NodeId;
-use ampora_raft::RaftStatus;
+use ampora_raft::{RaftStatus, majority};
 use ampora_text::pluralize;
 
 /// The voters and the live nodes of a cluster.
@@ -82,12 +82,6 @@ pub enum Ineligible {
     NotVoter,
     /// The node is not live.
     NotLive,
-}
-
-/// Returns the size of a quorum.
-#[must_use]
-pub const fn majority(voters: usize) -> usize {
-    voters / 2 + 1
 }
 
 /// Explains why this node has no working leader. If too few voters are reachable, the text states how many are needed.

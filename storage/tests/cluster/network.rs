@@ -54,6 +54,8 @@ pub(crate) async fn eventually(description: &str, mut condition: impl FnMut() ->
 pub(crate) struct Cluster {
     nodes: Mutex<BTreeMap<NodeId, Consensus>>,
     isolated: Mutex<BTreeSet<NodeId>>,
+    /// The nodes that can call others, but cannot be called.
+    firewalled: Mutex<BTreeSet<NodeId>>,
     slow: Mutex<BTreeSet<NodeId>>,
     started_at: TestClock,
 }
@@ -110,13 +112,20 @@ impl Cluster {
     fn connect(&self, from: NodeId, target: NodeId) -> io::Result<Consensus> {
         let isolated = self.isolated.lock();
         let nodes = self.nodes.lock();
-        let receiver = nodes.get(&target).filter(|_| !isolated.contains(&from) && !isolated.contains(&target));
+        let is_blocked =
+            isolated.contains(&from) || isolated.contains(&target) || self.firewalled.lock().contains(&target);
+        let receiver = nodes.get(&target).filter(|_| !is_blocked);
         receiver.cloned().ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 
     /// Cuts all connections of a node.
     pub(crate) fn isolate(&self, node: NodeId) {
         self.isolated.lock().insert(node);
+    }
+
+    /// Refuses all calls to a node from now on. Its own calls still work.
+    pub(crate) fn block_inbound(&self, node: NodeId) {
+        self.firewalled.lock().insert(node);
     }
 
     /// Delays messages to a node from now on, and limits them to 1 MB/s.

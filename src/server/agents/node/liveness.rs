@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 /// The lease expiry time of a standalone node, which no other node could declare dead.
 pub(crate) const NEVER_EXPIRES: BootTime = BootTime::MAX;
 
-/// How long after the loss of the lease the first connections are closed. With default settings, that is at most 26 s after
+/// How long after the loss of the lease the first connections are closed. With default settings, that is up to about 27 s after
 /// the fault: a leader that nobody can call renews its own lease for six more seconds, and a lease lasts for ten.
 const SHED_AFTER_MS: u64 = 10_000;
 
