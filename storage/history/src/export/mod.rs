@@ -5,6 +5,7 @@
 //!
 //! [`sink`] defines what a sink must provide, and [`step`] is the export loop.
 
+mod losses;
 mod mark;
 pub mod sink;
 pub mod step;

@@ -9,6 +9,7 @@ use std::io;
 use ampora_ids::InstanceUid;
 use ampora_time::WallTime;
 
+use super::losses::CountedLosses;
 use super::mark::ExportMark;
 use super::sink::{Batch, Cursors, Sink, SinkError};
 use crate::event::{EventKind, SpooledEvent, StreamId};
@@ -74,6 +75,8 @@ pub struct Exporter {
     unreported_exported: u64,
     /// Events that the sink has lost and that no step has reported yet.
     unreported_lost: u64,
+    /// The events that were already counted as lost by the sink.
+    counted_losses: CountedLosses,
     /// The last known events cursor of each stream. Unlike `stream_states`, it is kept after an error.
     last_cursors: BTreeMap<StreamId, u64>,
     /// The stream from which events were last exported. Its cursor is checked even after the spool has removed the stream.
@@ -97,6 +100,7 @@ impl Exporter {
             stream_states: BTreeMap::new(),
             unreported_exported: 0,
             unreported_lost: 0,
+            counted_losses: CountedLosses::default(),
             last_cursors: BTreeMap::new(),
             last_stream: None,
             halvings: 0,
@@ -290,7 +294,8 @@ impl Exporter {
         if cursor < last_cursor {
             let next_page = spool.read_with_documents(stream.id, cursor, 1, 0)?;
             let first_spooled_seq = next_page.events.first().map_or(last_cursor + 1, |event| event.seq);
-            let lost_events = first_spooled_seq.min(last_cursor + 1) - (cursor + 1);
+            let missing = cursor + 1..first_spooled_seq.min(last_cursor + 1);
+            let lost_events = self.counted_losses.add(stream.id, missing);
             self.unreported_lost += lost_events;
             if lost_events > 0 {
                 // A sink without any event of the stream may have lost earlier streams too.

@@ -182,15 +182,21 @@ fn events_missing_from_both_sink_and_spool_are_counted_as_lost() {
     append_and_flush(&spool, 6);
     while step(&mut exporter, &spool, &sink).unwrap().more {}
     assert_eq!(spool.events(), 0);
-    {
+    let restore_sink = || {
         let mut tables = sink.tables.lock();
         tables.events.truncate(2);
         let cursors = Cursors { events: 2, latest: 2 };
         tables.cursors.insert(StreamId(1), cursors);
-    }
+    };
+    restore_sink();
     append_and_flush(&spool, 3);
     let lost = export_all(&mut exporter, &spool, &sink);
     assert_eq!((exported_seqs(&sink), lost), (vec![1, 2, 7, 8, 9], 4));
+
+    restore_sink();
+    append_and_flush(&spool, 1);
+    let lost = export_all(&mut exporter, &spool, &sink);
+    assert_eq!((exported_seqs(&sink), lost), (vec![1, 2, 10], 3), "events 3 to 6 were counted at the first restore");
 }
 
 #[test]
