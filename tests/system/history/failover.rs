@@ -83,6 +83,11 @@ mod nightly {
     use super::*;
     use crate::history::setup::wait_for_degraded;
 
+    fn empty_database(server: &Server) {
+        server.sql("template1", &format!("DROP DATABASE {DATABASE} WITH (FORCE)"));
+        server.sql("template1", &format!("CREATE DATABASE {DATABASE}"));
+    }
+
     #[test]
     fn a_switchover_loses_nothing_even_if_the_address_first_leads_to_a_standby() {
         let primary = Server::start(Version::Distribution, Listen::Socket, &[]);
@@ -152,8 +157,7 @@ mod nightly {
 
         // The second restore loses only corrections, so it causes no further gap.
         for _ in 0..2 {
-            server.sql("template1", &format!("DROP DATABASE {DATABASE} WITH (FORCE)"));
-            server.sql("template1", &format!("CREATE DATABASE {DATABASE}"));
+            empty_database(&server);
             wait_for_degraded(&node, &["has lost its tables"]);
             server.run_file(DATABASE, &tables);
             server.run_file(DATABASE, &rows);
@@ -165,6 +169,20 @@ mod nightly {
             healed.listen();
             broken.listen();
         }
+    }
+
+    #[test]
+    fn a_restarted_node_leaves_an_emptied_database_alone_until_a_person_migrates_it() {
+        let server = Server::start(Version::Distribution, Listen::Socket, &[]);
+        let setting = postgres_setting(&server.url(DATABASE));
+        let mut cluster = AMPORA.cluster_of_one(&[&setting]);
+        wait_for_export(&cluster[1]);
+        cluster.stop(1);
+        empty_database(&server);
+        cluster.start_again(1);
+        wait_for_degraded(&cluster[1], &["has lost its tables"]);
+        AMPORA.run(&cluster.home_of(1), &["cluster", "migrate", "--set", &setting]).succeeded();
+        wait_for_export(&cluster[1]);
     }
 
     #[test]

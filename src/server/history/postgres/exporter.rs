@@ -100,7 +100,7 @@ impl PostgresChecks {
         let now = context.clock.boot_time();
         let is_recent = |at: Option<BootTime>, ms| at.is_some_and(|at| now < at + ms);
         if !is_recent(self.schema_checked_at, SCHEMA_CHECK_INTERVAL_MS) {
-            prepare_schema(&context.postgres).await?;
+            prepare_schema(&context.postgres, exporter.mark().is_some()).await?;
             self.schema_checked_at = Some(now);
         }
         if !is_recent(self.health_checked_at, HEALTH_CHECK_INTERVAL_MS) {

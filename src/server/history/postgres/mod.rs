@@ -156,9 +156,11 @@ pub fn options(config: &config::PostgresSection) -> Option<Options> {
     })
 }
 
-/// Migrates the schema and creates partitions for the coming days.
-async fn prepare_schema(handle: &PostgresHandle) -> Result<(), Error> {
+/// Migrates the schema and creates partitions for the coming days. `has_mark` says whether this node has an export
+/// mark, which shows that it has used the tables, even before its last start.
+async fn prepare_schema(handle: &PostgresHandle, has_mark: bool) -> Result<(), Error> {
     let servers = &handle.servers;
+    let has_seen_tables = has_mark || *handle.schema.borrow() != SchemaState::Unknown;
     match servers.check().await {
         Ok(_version) => {}
         Err(error @ Error::SchemaNewer { .. }) => {
@@ -170,7 +172,7 @@ async fn prepare_schema(handle: &PostgresHandle) -> Result<(), Error> {
             return Err(error);
         }
         // Somebody may be about to restore a dump, which fails if its tables exist.
-        Err(Error::SchemaOlder { found: 0, .. }) if *handle.schema.borrow() != SchemaState::Unknown => {
+        Err(Error::SchemaOlder { found: 0, .. }) if has_seen_tables => {
             handle.schema.send_replace(SchemaState::Incomplete);
             return Err(Error::SchemaLost);
         }

@@ -21,7 +21,7 @@ impl ExportMark {
     /// The name of the file in the data directory.
     pub const FILE_NAME: &str = "history-export.json";
 
-    /// Reads the mark. Returns `None` if the node has never exported an event.
+    /// Reads the mark. Returns `None` if the node has never reached a sink.
     ///
     /// # Errors
     /// Fails if the file is unreadable or damaged.

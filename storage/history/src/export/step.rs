@@ -79,7 +79,8 @@ pub struct Exporter {
     counted_losses: CountedLosses,
     /// The last known events cursor of each stream. Unlike `stream_states`, it is kept after an error.
     last_cursors: BTreeMap<StreamId, u64>,
-    /// The stream from which events were last exported. Its cursor is checked even after the spool has removed the stream.
+    /// The stream from which events were last exported or, before any export, the first one whose cursor was read. Its cursor
+    /// is checked even after the spool has removed the stream.
     last_stream: Option<Stream>,
     /// How many times the batch size is currently halved. Each failure halves it, in case the batch was too large.
     halvings: u32,
@@ -116,7 +117,7 @@ impl Exporter {
         self.last_cursors.insert(mark.stream.id, mark.cursor);
     }
 
-    /// Returns the position of the export; `None` if nothing has been exported yet.
+    /// Returns the position of the export; `None` if no sink has ever answered.
     pub fn mark(&self) -> Option<ExportMark> {
         let stream = self.last_stream?;
         Some(ExportMark { stream, cursor: *self.last_cursors.get(&stream.id)? })
@@ -199,6 +200,7 @@ impl Exporter {
             self.unreported_exported += stored.count() as u64;
         }
         self.record_cursor(spool, stream, cursors.events)?;
+        self.last_stream.get_or_insert(stream);
         spool.confirm_sent(stream.id, cursors.events)?;
         Ok(StreamState { cursors, lagging_steps: 0 })
     }

@@ -88,11 +88,14 @@ pub enum Error {
     },
     /// The tables exist, but not yet their indexes.
     #[error(
-        "a table in Postgres has no index, as while a dump is being restored: the export waits until that has ended"
+        "a table in Postgres has no index, as while a dump is being restored: the export waits until that has ended; \
+         if the restore was aborted, empty the database and repeat it"
     )]
     SchemaIncomplete,
-    /// The database had the schema, and now has none.
-    #[error("the database has lost its tables: restore its backup, or create them with `ampora cluster migrate`")]
+    /// The database has no schema, although this node has seen one.
+    #[error(
+        "the database is new, or has lost its tables: restore its backup, or create them with `ampora cluster migrate`"
+    )]
     SchemaLost,
     /// The connection goes through a pooler that assigns another backend to each transaction.
     #[error(

@@ -246,6 +246,14 @@ fn events_that_may_be_in_the_sink_are_not_counted_as_dropped() {
 }
 
 #[test]
+fn a_node_without_events_has_a_mark_once_the_sink_has_answered() {
+    let mut exporter = Exporter::new(limits(9, 1));
+    assert_eq!(exporter.mark(), None);
+    export_all(&mut exporter, &open(&CrashDisk::default(), 1), &ModelSink::default());
+    assert!(exporter.mark().is_some());
+}
+
+#[test]
 fn the_mark_shows_a_loss_from_an_earlier_run_once() {
     let disk = CrashDisk::default();
     let sink = ModelSink::default();
