@@ -97,8 +97,8 @@ pub enum RunError {
     /// The store ends before the commit mark, and no other member can replace it.
     #[error(
         "the store has lost acknowledged changes: its log ends at entry {last_index}, but entry {committed_index} was committed. \
-         If the cluster has other voters, start them, and this node rebuilds itself. Otherwise, restore a backup, or accept \
-         the loss with `ampora cluster recover`"
+         If the cluster has other voters, start them, and this node rebuilds itself. If it has a learner, recover that node. \
+         Otherwise, restore a backup, or accept the loss with `ampora cluster recover`"
     )]
     LostChanges {
         /// The last entry in the store.
@@ -109,7 +109,7 @@ pub enum RunError {
     /// The store is empty although the node has had a log, and no other member can replace it.
     #[error(
         "the store has lost acknowledged changes: it is empty. If the cluster has other voters, start them, and this node \
-         rebuilds itself. Otherwise, restore a backup"
+         rebuilds itself. If it has a learner, recover that node. Otherwise, restore a backup"
     )]
     LostStore,
     /// This file of the data directory does not fit the store.
