@@ -111,11 +111,10 @@ impl Cluster {
 
     fn connect(&self, from: NodeId, target: NodeId) -> io::Result<Consensus> {
         let isolated = self.isolated.lock();
-        let nodes = self.nodes.lock();
-        let is_blocked =
-            isolated.contains(&from) || isolated.contains(&target) || self.firewalled.lock().contains(&target);
-        let receiver = nodes.get(&target).filter(|_| !is_blocked);
-        receiver.cloned().ok_or_else(|| io::ErrorKind::NotConnected.into())
+        if isolated.contains(&from) || isolated.contains(&target) || self.firewalled.lock().contains(&target) {
+            return Err(io::ErrorKind::NotConnected.into());
+        }
+        self.nodes.lock().get(&target).cloned().ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 
     /// Cuts all connections of a node.

@@ -171,7 +171,7 @@ async fn prepare_schema(handle: &PostgresHandle, has_mark: bool) -> Result<(), E
             handle.schema.send_replace(SchemaState::Incomplete);
             return Err(error);
         }
-        // Somebody may be about to restore a dump, which fails if its tables exist.
+        // An administrator may be about to restore a dump. That restore would fail if this node created the tables first.
         Err(Error::SchemaOlder { found: 0, .. }) if has_seen_tables => {
             handle.schema.send_replace(SchemaState::Incomplete);
             return Err(Error::SchemaLost);

@@ -184,7 +184,7 @@ async fn the_primary_is_found_among_several_hosts_of_a_url() {
     primary.stop();
     let error = write("INSERT INTO t VALUES (1)").await.unwrap_err();
     assert!(error.is_transient(), "{}", error.reason());
-    replica.sql("postgres", "SELECT pg_promote()");
+    replica.promote();
     write("INSERT INTO t VALUES (2)").await.unwrap();
     assert_eq!(replica.sql("postgres", "SELECT n FROM t"), "2");
 }
