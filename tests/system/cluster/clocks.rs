@@ -98,7 +98,7 @@ struct Outcome {
 }
 
 /// Runs a cluster whose leader starts with a clock that is off by `at_start`, and later by `later`. Meanwhile, an agent of the
-/// leader gets a revision and becomes unhealthy. Then the clock is corrected.
+/// leader gets a revision, and another becomes unhealthy. Then the clock is corrected.
 fn run_with_clock(at_start: &str, later: &str) -> Outcome {
     let began = rfc3339(SystemClock.wall_time() - 1_000);
     let clock = MachineClock::new("+0");
@@ -123,15 +123,19 @@ fn run_with_clock(at_start: &str, later: &str) -> Outcome {
     agent.wait_for_offer_of(&hash);
     agent.apply();
     let rollout = wait_for_stage(&cluster[2]);
-    agent.report_unhealthy("broken");
-    cluster[2].until_agent(agent.uid, "the report arrives", |view| ampora_test_kit::is_healthy(view) == Some(false));
+    // A member of the group would race against the end of the rollout, and so cause one of two kinds of incident.
+    let mut outsider = Agent::connected("other", cluster[1].opamp_addr);
+    outsider.report_unhealthy("broken");
+    cluster[2].until_agent(outsider.uid, "the report arrives", |view| ampora_test_kit::is_healthy(view) == Some(false));
     let accepted_tokens = [1, 2, 3].into_iter().flat_map(|slot| tokens.iter().map(move |token| (slot, token)));
     let accepted_tokens = accepted_tokens.map(|(slot, token)| is_accepted(&cluster[slot], token)).collect();
     clock.set("+0");
 
     let incidents = cluster[2].until("/incidents", "an incident", |list| {
         agent.listen();
-        list["items"][0].is_object()
+        outsider.listen();
+        // During an election, which a busy machine can cause, the list begins with `no_quorum`.
+        list["items"][0].is_object() && list["items"][0]["kind"] != "no_quorum"
     });
     let ended = rfc3339(SystemClock.wall_time() + 1_000);
     let column =
