@@ -107,6 +107,11 @@ impl Composition {
             self.attributes = Some(attributes.clone());
         }
         self.layers.push(Layer::File(text));
+        // In the collector's merge, a key without a value erases what earlier files have put below it.
+        let extensions = root.get("extensions");
+        if extensions.is_some_and(|section| section.get("opamp").unwrap_or(section).is_null()) {
+            self.layers.push(Layer::Extension);
+        }
         Ok(())
     }
 
@@ -185,8 +190,7 @@ fn extension(settings: &Settings, RuntimeParameters { uid, port, token, .. }: &R
     json!({"extensions": {"opamp": {
         "instance_uid": uid.to_string(),
         "server": {"ws": {"endpoint": endpoint, "headers": {"Authorization": token}, "tls": {"insecure": true}}},
-        // The collector must watch its parent itself: the kernel's parent-death signal does not apply to a program with
-        // file capabilities.
+        // This ends the collector if both the supervisor and the guard were killed.
         "ppid": std::process::id(),
         "ppid_poll_interval": format!("{}ms", settings.orphan_detection_interval.as_millis()),
         "capabilities": {"reports_available_components": settings.has(REPORTS_AVAILABLE_COMPONENTS)},
