@@ -5,12 +5,20 @@ use std::time::Duration;
 use ampora_base::loopback::has_loopback_host;
 use ampora_time::duration::parse_retry_after;
 use anyhow::{Context as _, Result};
-use reqwest::header::RETRY_AFTER;
-use reqwest::{Certificate, Client, ClientBuilder, Identity, Response, redirect};
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::proxy::matcher::Matcher;
+use reqwest::header::{HeaderMap, RETRY_AFTER};
+use reqwest::{Certificate, Client, ClientBuilder, Identity, redirect};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tower::ServiceExt as _;
 use url::Url;
 
 use crate::settings::{Pem, Tls, read_text};
 
+/// The value of the header `User-Agent`.
+pub(crate) const PRODUCT: &str = concat!("ampora-supervisor/", env!("CARGO_PKG_VERSION"));
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(900);
@@ -56,7 +64,7 @@ impl Credentials {
     fn builder(&self, tls: &Tls, url: &Url, trusts_system: bool) -> Result<ClientBuilder> {
         let own_cas = Certificate::from_pem_bundle(self.authorities.as_deref().unwrap_or_default().as_bytes())?;
         let mut builder = Client::builder()
-            .user_agent(concat!("ampora-supervisor/", env!("CARGO_PKG_VERSION")))
+            .user_agent(PRODUCT)
             .http1_only()
             .connect_timeout(CONNECT_TIMEOUT)
             .tls_version_min(tls.min_version)
@@ -70,8 +78,30 @@ impl Credentials {
     }
 }
 
+/// Converts a WebSocket URL to HTTP, and leaves others as they are.
+pub(crate) fn as_http(url: &Url) -> Result<Url> {
+    let Some(rest) = url.as_str().strip_prefix("ws") else { return Ok(url.clone()) };
+    Ok(format!("http{rest}").parse()?)
+}
+
+/// Opens a tunnel with `CONNECT` if `endpoint` is a `ws://` URL behind a proxy. The HTTP client does that only for TLS,
+/// and a proxy does not pass an upgrade on.
+pub(crate) async fn tunnel(endpoint: &Url) -> Result<Option<TcpStream>> {
+    if endpoint.scheme() != "ws" || has_loopback_host(endpoint) {
+        return Ok(None);
+    }
+    let target =
+        format!("http://{}:{}", endpoint.host_str().unwrap_or_default(), endpoint.port().unwrap_or(80)).parse()?;
+    let Some(proxy) = Matcher::from_env().intercept(&target) else { return Ok(None) };
+    let mut tunnel = Tunnel::new(proxy.uri().clone(), HttpConnector::new());
+    if let Some(authorization) = proxy.basic_auth() {
+        tunnel = tunnel.with_auth(authorization.clone());
+    }
+    Ok(Some(timeout(CONNECT_TIMEOUT, tunnel.oneshot(target)).await??.into_inner()))
+}
+
 /// Returns the pause that a response asks for.
-pub(crate) fn retry_after(response: &Response) -> Option<Duration> {
-    let pause = parse_retry_after(response.headers().get(RETRY_AFTER))?;
+pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let pause = parse_retry_after(headers.get(RETRY_AFTER))?;
     Some(pause.clamp(RETRY_AFTER_MIN, RETRY_AFTER_MAX))
 }

@@ -158,7 +158,7 @@ impl Download {
             StatusCode::RANGE_NOT_SATISFIABLE => return Ok(()),
             status if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
                 let transient = || DownloadError::Transient(format!("the server answers {status}"));
-                return Err(retry_after(&response).map_or_else(transient, DownloadError::Busy));
+                return Err(retry_after(response.headers()).map_or_else(transient, DownloadError::Busy));
             }
             status => return Err(refusal(format!("the server answers {status}"))),
         }
