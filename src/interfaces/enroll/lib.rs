@@ -38,8 +38,8 @@ use url::Url;
 
 use self::credential::{CredentialFiles, Identity, PrivateCredential};
 use self::files::Owner;
-pub use self::own::OwnArgs;
 use self::own::OwnCommand;
+pub use self::own::{CONNECTED_MARKER, OwnArgs};
 use self::proxy::Proxy;
 use self::supervisor::SupervisorFile;
 

@@ -26,6 +26,9 @@ const UNIT: &str = include_str!("../../../deploy/systemd/opampsupervisor.service
 /// The system user that is created if the host has no user for its collector.
 const USER: &str = "ampora-supervisor";
 
+/// The empty file that `ampora-supervisor` creates in its storage when the server first answers it.
+pub const CONNECTED_MARKER: &str = "ampora_connected";
+
 /// The options that `ampora-supervisor enroll` has in addition to those of `ampora enroll`.
 #[derive(Debug, Args)]
 pub struct OwnArgs {

@@ -3,17 +3,18 @@
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::tasks::heavy;
-use ampora_packaging::{Content, Fault, archive};
+use ampora_packaging::Fault;
 use ampora_proto::wire::{AgentToServer, ServerToAgent, ServerToAgentFlags};
 use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _, stream};
 use rustix::process::Signal;
+use semver::Version;
 use sha2::{Digest as _, Sha256};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
@@ -26,6 +27,7 @@ use crate::composition::{Composition, RuntimeParameters};
 use crate::link::{frame, receive, socket_limits};
 use crate::machine::{Failure, RemoteConfig};
 use crate::process::{Exit, NOT_EXECUTABLE, Process};
+use crate::program::{Program, VerifiedProgram};
 use crate::settings::Settings;
 
 /// The size at which `agent.log` becomes `agent.log.1`.
@@ -33,39 +35,33 @@ const LOG_BYTES_MAX: u64 = 8 << 20;
 const HANDSHAKES_MAX: usize = 64;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The executable of a collector.
-pub(crate) struct Program {
-    pub(crate) path: PathBuf,
-    /// The signed size and hash; `None` for the host's own collector.
-    pub(crate) content: Option<Content>,
-}
-
 /// A verified collector binary and its configuration.
 pub(crate) struct Launch {
-    program: PathBuf,
+    program: VerifiedProgram,
     pub(crate) composition: Composition,
 }
 
 impl Launch {
     /// Verifies the executable and reads the configuration files. With `validation`, also runs the collector's
-    /// `validate` command on them.
+    /// `validate` command on them. With `min_version`, also asks the collector for its version.
     pub(crate) async fn check(
         settings: Arc<Settings>,
         program: Program,
         remote_config: RemoteConfig,
         validation: Option<RuntimeParameters>,
+        min_version: Option<Version>,
     ) -> Result<Self, Failure> {
         let shared = Arc::clone(&settings);
         let read = heavy(move || {
-            let Program { path, content } = program;
-            if content.is_some() && File::open(&path).and_then(archive::measure).ok() != content {
-                return Err(Failure(Fault::Checksum, "the stored program is not the one that was signed".to_owned()));
-            }
+            let program = program.verify()?;
             let composition = Composition::read(&shared, &remote_config)
                 .map_err(|error| Failure(Fault::Refused, format!("{error:#}")))?;
-            Ok(Self { program: path, composition })
+            Ok(Self { program, composition })
         });
         let launch = read.await.map_err(|error| Failure(Fault::Refused, error.to_string()))??;
+        if let Some(minimum) = min_version {
+            launch.check_version(&settings, &minimum).await?;
+        }
         let Some(parameters) = validation else { return Ok(launch) };
         let files = launch.composition.files(&settings, &parameters);
         let exit =
@@ -77,12 +73,22 @@ impl Launch {
         }
     }
 
+    async fn check_version(&self, settings: &Settings, minimum: &Version) -> Result<(), Failure> {
+        let output = Process::run(settings, &self.program, &["--version"], &[]).await.tail;
+        let version = output.split_whitespace().find_map(|word| Version::parse(word.trim_start_matches('v')).ok());
+        if version.is_some_and(|version| version >= *minimum) {
+            return Ok(());
+        }
+        let detail = format!("the host takes no version below {minimum}, and its own collector reports `{output}`");
+        Err(Failure(Fault::Untrusted, detail))
+    }
+
     fn feature_gates(&self) -> &'static [&'static str] {
         if self.composition.has_pipelines { &[] } else { &["--feature-gates=service.AllowNoPipelines"] }
     }
 
-    pub(crate) fn start(&self, settings: &Settings, files: &[Bytes]) -> io::Result<Process> {
-        tracing::info!(program = %self.program.display(), "starting the collector");
+    pub(crate) fn start(&self, settings: &Settings, files: &[Bytes]) -> Result<Process, Exit> {
+        tracing::info!(program = %self.program.path.display(), "starting the collector");
         Process::start(settings, &self.program, self.feature_gates(), files)
     }
 }
@@ -105,7 +111,7 @@ pub(crate) struct Endpoint {
 /// `stop` stops the collector.
 pub(crate) async fn supervise(
     settings: Arc<Settings>,
-    process: io::Result<Process>,
+    process: Result<Process, Exit>,
     endpoint: Endpoint,
     stop: oneshot::Receiver<()>,
 ) {
@@ -115,7 +121,7 @@ pub(crate) async fn supervise(
             exit = wait(&settings, process, stop) => exit,
             never = endpoint.serve() => match never {},
         },
-        Err(error) => Exit::not_started(&error),
+        Err(exit) => exit,
     };
     let _ = events.send(Event::Exited(exit)).await;
 }

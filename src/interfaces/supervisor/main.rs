@@ -6,18 +6,20 @@ mod client;
 mod collector;
 mod composition;
 mod description;
+mod guard;
 mod link;
 mod machine;
 mod packages;
 mod process;
+mod program;
 mod settings;
 mod storage;
 mod supervisor;
 
-use std::ffi::OsString;
 use std::io::Read as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use ampora_enroll::{EnrollArgs, Environment, OwnArgs};
 use anyhow::{Context as _, ensure};
@@ -53,14 +55,9 @@ Examples:
     },
     /// Run the collector, and take its configurations and versions from the server
     Run(RunArgs),
-    /// Become a program that ends with the supervisor
+    /// End this process group when the supervisor dies
     #[command(hide = true)]
-    Exec {
-        parent: i32,
-        program: PathBuf,
-        #[arg(last = true)]
-        arguments: Vec<OsString>,
-    },
+    Guard { grace_period_ms: u64 },
 }
 
 #[derive(Debug, Args)]
@@ -71,7 +68,7 @@ struct RunArgs {
     /// The public keys that may sign packages. Only root may be able to change the file
     #[arg(long, value_name = "FILE", default_value = "/etc/ampora-supervisor/trusted-keys.pem")]
     trust: PathBuf,
-    /// Refuse packages below this version
+    /// Refuse packages below this version, and a switch from a package to an older collector of the host
     #[arg(long, value_name = "VERSION")]
     min_version: Option<semver::Version>,
     /// Run as root, which gives root to everybody who can change a configuration
@@ -87,10 +84,7 @@ fn main() -> ExitCode {
     let result = match Command::parse() {
         Command::Enroll { own, args } => enroll(&args, &own),
         Command::Run(args) => run(args),
-        Command::Exec { parent, program, arguments } => {
-            eprintln!("cannot run {}: {}", program.display(), process::exec(parent, &program, &arguments));
-            return ExitCode::from(process::NOT_EXECUTABLE);
-        }
+        Command::Guard { grace_period_ms } => guard::run(Duration::from_millis(grace_period_ms)).map_err(Into::into),
     };
     let Err(error) = result else { return ExitCode::SUCCESS };
     eprintln!("error: {error:#}");
@@ -136,7 +130,7 @@ fn run(args: RunArgs) -> anyhow::Result<()> {
         tracing::warn!("ampora-supervisor ignores the setting {key}");
     }
     let trust = Trust::read(&args.trust, args.min_version, args.allow_writable_keys);
-    // One thread starts all processes, because they are killed when the thread that started them ends.
+    // One thread starts all processes, so that none inherits the open files that are meant for another.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(supervisor::run(settings, trust));
     runtime.shutdown_background();

@@ -1,26 +1,22 @@
-//! Starts programs so that none outlives the supervisor.
-//!
-//! Only a process itself can ask the kernel to kill it when its parent dies. The supervisor therefore starts its own
-//! hidden command `exec`, which makes that request and then executes the program. Ambient capabilities pass through
-//! both steps.
+//! Starts programs, each with a [`Guard`] so that none outlives the supervisor, and reads their output.
 
-use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::fd::AsRawFd as _;
-use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
 use bytes::Bytes;
 use rustix::fs::{MemfdFlags, memfd_create};
-use rustix::process::{Pid, Signal, getppid, kill_process_group, set_parent_process_death_signal};
+use rustix::process::Signal;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
+use crate::guard::Guard;
+use crate::program::VerifiedProgram;
 use crate::settings::Settings;
 
 /// The exit code for a program that cannot be run, as in shells.
@@ -29,15 +25,6 @@ pub(crate) const NOT_EXECUTABLE: u8 = 126;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to read after an exit. Another process may hold the pipe open.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
-
-/// Replaces this process with a program. Returns only if that fails.
-pub(crate) fn exec(parent: i32, program: &Path, arguments: &[OsString]) -> io::Error {
-    match set_parent_process_death_signal(Some(Signal::KILL)) {
-        Err(error) => error.into(),
-        Ok(()) if getppid() != Pid::from_raw(parent) => io::Error::other("the supervisor has ended"),
-        Ok(()) => std::process::Command::new(program).args(arguments).exec(),
-    }
-}
 
 /// How a process has ended.
 pub(crate) struct Exit {
@@ -48,8 +35,8 @@ pub(crate) struct Exit {
 }
 
 impl Exit {
-    pub(crate) fn not_started(error: &io::Error) -> Self {
-        Self { code: NOT_EXECUTABLE.into(), tail: format!("cannot start a process: {error}") }
+    pub(crate) fn not_started(program: &VerifiedProgram, error: &io::Error) -> Self {
+        Self { code: NOT_EXECUTABLE.into(), tail: format!("cannot run {}: {error}", program.path.display()) }
     }
 
     /// Describes the exit. The server recognizes this wording.
@@ -61,18 +48,46 @@ impl Exit {
 /// A child process in its own process group. Dropping this value kills the group.
 pub(crate) struct Process {
     child: Child,
-    group: Option<Pid>,
+    guard: Guard,
     output: pipe::Receiver,
     tail: Vec<u8>,
     tail_bytes: usize,
 }
 
 impl Process {
+    /// Starts a collector while no other one runs. It is started by its path, which gives the process its name.
+    pub(crate) fn start(
+        settings: &Settings,
+        program: &VerifiedProgram,
+        arguments: &[&str],
+        files: &[Bytes],
+    ) -> Result<Self, Exit> {
+        let started = program.unchanged_file().and_then(|_| Self::spawn(settings, &program.path, arguments, files));
+        started.map_err(|error| Exit::not_started(program, &error))
+    }
+
+    /// Starts the very file that was verified, because a running collector could give its path to another one.
+    fn start_beside_collector(
+        settings: &Settings,
+        program: &VerifiedProgram,
+        arguments: &[&str],
+        files: &[Bytes],
+    ) -> io::Result<Self> {
+        let Some(file) = program.unchanged_file()? else {
+            return Self::spawn(settings, &program.path, arguments, files);
+        };
+        // The interpreter of a script opens the path again, so it has to inherit the descriptor.
+        let inherited = rustix::io::dup(file)?;
+        Self::spawn(settings, format!("/proc/self/fd/{}", inherited.as_raw_fd()).as_ref(), arguments, files)
+    }
+
     /// Starts a program, and adds `--config` for each file. The files are in memory, so a full disk cannot prevent the
     /// start.
-    pub(crate) fn start(settings: &Settings, program: &Path, arguments: &[&str], files: &[Bytes]) -> io::Result<Self> {
-        let mut command = Command::new("/proc/self/exe");
-        command.arg("exec").arg(std::process::id().to_string()).arg(program).arg("--").args(arguments);
+    fn spawn(settings: &Settings, program: &Path, arguments: &[&str], files: &[Bytes]) -> io::Result<Self> {
+        let (reader, writer) = io::pipe()?;
+        let guard = Guard::start(reader.try_clone()?, settings.stop_grace_period)?;
+        let mut command = Command::new(program);
+        command.args(arguments).process_group(guard.group.as_raw_pid());
         let mut inherited = Vec::new();
         for text in files {
             let mut file = File::from(memfd_create("config", MemfdFlags::empty())?);
@@ -83,28 +98,30 @@ impl Process {
         if !files.is_empty() {
             command.args(&settings.args);
         }
-        let (reader, writer) = io::pipe()?;
         let output = pipe::Receiver::from_owned_fd(reader.into())?;
-        command.envs(&settings.env).process_group(0).stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
+        command.envs(&settings.env).stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
         let child = command.spawn()?;
-        let group = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
-        Ok(Self { child, group, output, tail: Vec::new(), tail_bytes: settings.log_tail_bytes })
+        Ok(Self { child, guard, output, tail: Vec::new(), tail_bytes: settings.log_tail_bytes })
     }
 
     /// Runs a short command to its end.
-    pub(crate) async fn run(settings: &Settings, program: &Path, arguments: &[&str], files: &[Bytes]) -> Exit {
-        match Self::start(settings, program, arguments, files) {
+    pub(crate) async fn run(
+        settings: &Settings,
+        program: &VerifiedProgram,
+        arguments: &[&str],
+        files: &[Bytes],
+    ) -> Exit {
+        match Self::start_beside_collector(settings, program, arguments, files) {
             Ok(mut process) => timeout(COMMAND_TIMEOUT, process.wait(|_| {})).await.unwrap_or_else(|_| Exit {
                 code: 124,
                 tail: format!("the supervisor has ended it after {COMMAND_TIMEOUT:?}"),
             }),
-            Err(error) => Exit::not_started(&error),
+            Err(error) => Exit::not_started(program, &error),
         }
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
-        // The only possible error is that the group has ended.
-        let _ = self.group.map(|group| kill_process_group(group, signal));
+        self.guard.signal_group(signal);
     }
 
     /// Passes the output to `log` until the process has ended. It is cancel safe.
@@ -127,11 +144,5 @@ impl Process {
         let text = String::from_utf8_lossy(tail);
         let whole = if tail.len() < *tail_bytes { &text } else { text.split_once('\n').unwrap_or_default().1 };
         Exit { code: status.ok().and_then(|status| status.code()).unwrap_or(-1), tail: whole.trim().to_owned() }
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.signal(Signal::KILL);
     }
 }

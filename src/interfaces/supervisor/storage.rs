@@ -6,21 +6,25 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use ampora_packaging::Fault;
 use ampora_proto::wire::{RemoteConfigStatus, RemoteConfigStatuses};
 use anyhow::Context as _;
 use bytes::Bytes;
 use prost::Message;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::json;
 use uuid::Uuid;
 use yaml_serde::Value;
 
-use crate::machine::{Failure, Record, RemoteConfig, has_package};
+use crate::machine::{Record, RemoteConfig, has_package};
 
 pub(crate) const RECORD: &str = "ampora_state.dat";
+/// A second copy of the record, which only holds the space for the next one.
+const SPARE_RECORD: &str = "ampora_state.spare";
+/// Both files have room for a record of twice the present size, and this much more.
+const RECORD_RESERVE_BYTES: usize = 256 << 10;
 /// The description and the components that a collector has reported last.
 pub(crate) const DESCRIPTION: &str = "ampora_description.dat";
 pub(crate) const OWN_TELEMETRY: &str = "last_recv_own_telemetry_config.dat";
@@ -100,8 +104,24 @@ impl Storage {
 
     pub(crate) fn save(&mut self, record: Record) -> io::Result<()> {
         self.record = record;
-        self.write(RECORD, &self.record.encode_to_vec())?;
+        if self.read(RECORD).as_ref() != Some(&self.record) || !self.directory.join(SPARE_RECORD).try_exists()? {
+            self.write_record()?;
+        }
         self.write_stock_files()
+    }
+
+    /// Replaces the record atomically, also on a full disk: overwrites the spare file, and swaps the two.
+    fn write_record(&self) -> io::Result<()> {
+        let record = self.record.encode_to_vec();
+        let path = self.directory.join(RECORD);
+        let spare = self.directory.join(SPARE_RECORD);
+        overwrite_with_reserve(&spare, &record)?;
+        match renameat_with(CWD, &spare, CWD, &path, RenameFlags::EXCHANGE) {
+            Ok(()) => ampora_files::sync_directory(&self.directory)?,
+            // There is no record yet, or the file system cannot swap files.
+            Err(_) => ampora_files::rename(&spare, &path)?,
+        }
+        overwrite_with_reserve(&spare, &record)
     }
 
     /// Writes the stock supervisor's files: the uid, and a configuration that it can run. A configuration that needs a
@@ -151,8 +171,26 @@ impl Storage {
     }
 }
 
-/// Converts a disk error into a failure: `Fault::NoSpace` if the disk is full, and `fault` otherwise.
-pub(crate) fn disk_failure(fault: Fault, error: &io::Error) -> Failure {
-    let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-    Failure(if is_full { Fault::NoSpace } else { fault }, format!("cannot write to the storage directory: {error}"))
+/// A field that [`Record`] does not have, and therefore skips.
+#[derive(Message)]
+struct Padding {
+    #[prost(bytes, tag = 2047)]
+    zeros: Vec<u8>,
+}
+
+/// Writes an encoded record over the content of a file, and pads it. If the file cannot grow, it keeps its blocks.
+fn overwrite_with_reserve(path: &Path, record: &[u8]) -> io::Result<()> {
+    const PADDING_HEADER_BYTES_MAX: usize = 8;
+    const BLOCK_BYTES_MIN: usize = 512;
+    let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+    let allocated = usize::try_from(file.metadata()?.len()).unwrap_or_default().next_multiple_of(BLOCK_BYTES_MIN);
+    let write = |size: usize| {
+        let zeros = vec![0; size.saturating_sub(record.len() + PADDING_HEADER_BYTES_MAX)];
+        let padded = [record, &Padding { zeros }.encode_to_vec()].concat();
+        file.write_all_at(&padded, 0)?;
+        file.set_len(padded.len() as u64)?;
+        file.sync_all()
+    };
+    let wanted = 2 * record.len() + RECORD_RESERVE_BYTES;
+    write(wanted).or_else(|_| write(allocated.min(wanted)))
 }

@@ -28,12 +28,14 @@ use tokio::time::{sleep, timeout};
 
 use crate::collector::{self, Endpoint, Event, Launch};
 use crate::composition::RuntimeParameters;
-use crate::description;
 use crate::link::{Link, new_uid};
-use crate::machine::{CheckedConfig, Effect, Failure, Input, Machine, Record, RemoteConfig, Rules, choice_of};
+use crate::machine::{
+    CheckDepth, CheckedConfig, Effect, Failure, Input, Machine, Record, RemoteConfig, Rules, choice_of,
+};
 use crate::packages::{Packages, Trust};
 use crate::settings::Settings;
-use crate::storage::{DESCRIPTION, OWN_TELEMETRY, Storage, disk_failure};
+use crate::storage::{DESCRIPTION, OWN_TELEMETRY, Storage};
+use crate::{description, guard};
 
 const NO_STATUS: &str = "";
 
@@ -67,6 +69,7 @@ struct Supervisor {
     state: watch::Sender<AgentToServer>,
     /// The description and the components of the last collector.
     described: AgentToServer,
+    has_connected: bool,
     server_capabilities: Option<CustomCapabilities>,
     custom_messages: mpsc::Sender<CustomMessage>,
     listener: Arc<TcpListener>,
@@ -81,6 +84,10 @@ struct Supervisor {
 pub(crate) async fn run(mut settings: Settings, trust: Trust) -> Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    // A handler stays installed after its stream is dropped, so these signals have no effect.
+    for kind in [SignalKind::hangup(), SignalKind::user_defined1(), SignalKind::user_defined2()] {
+        drop(signal(kind)?);
+    }
     if trust.has_keys() && settings.has(agent::ACCEPTS_REMOTE_CONFIG) {
         settings.capabilities |= agent::ACCEPTS_PACKAGES | agent::REPORTS_PACKAGE_STATUSES;
     }
@@ -88,6 +95,10 @@ pub(crate) async fn run(mut settings: Settings, trust: Trust) -> Result<()> {
     let (custom_sender, custom_messages) = mpsc::channel(QUEUE_LENGTH);
     let (received_sender, mut received) = mpsc::channel(1);
     let mut supervisor = Supervisor::open(Arc::new(settings), trust, event_sender, custom_sender).await?;
+    let process_lock = guard::wait_for_former_collector(&supervisor.settings).await;
+    if let Err(error) = &process_lock {
+        tracing::warn!("cannot make sure that no former collector runs: {error}");
+    }
     supervisor.packages_changed();
     supervisor.set_health("StatusStarting", String::new());
     if supervisor.described.agent_description.is_some() {
@@ -165,6 +176,7 @@ impl Supervisor {
             },
             state: watch::Sender::new(state),
             described: storage.read(DESCRIPTION).unwrap_or_default(),
+            has_connected: false,
             server_capabilities: None,
             custom_messages,
             listener: Arc::new(listener),
@@ -193,10 +205,12 @@ impl Supervisor {
     fn carry_out(&mut self, effect: Effect) -> Option<Input> {
         match effect {
             Effect::Save(record) => {
-                let saved = self.storage.save(*record).map_err(|error| disk_failure(Fault::Refused, &error));
-                return Some(Input::Saved(saved.inspect_err(|failure| tracing::error!("{}", failure.1))));
+                if let Err(error) = self.storage.save(*record) {
+                    tracing::error!("cannot write to the storage directory: {error}");
+                    return Some(Input::SaveFailed);
+                }
             }
-            Effect::Check { remote_config, validates } => self.check = Some(self.begin_check(remote_config, validates)),
+            Effect::Check { remote_config, depth } => self.check = Some(self.begin_check(remote_config, depth)),
             Effect::Stop => {
                 tracing::info!("stopping the collector");
                 self.running.iter_mut().for_each(|running| running.stop = None);
@@ -213,13 +227,14 @@ impl Supervisor {
         None
     }
 
-    fn begin_check(&self, remote_config: RemoteConfig, validates: bool) -> Check {
+    fn begin_check(&self, remote_config: RemoteConfig, depth: CheckDepth) -> Check {
         let choice = choice_of(&remote_config)
             .map_err(|error| Failure(Fault::Refused, format!("{}: {error}", CollectorChoice::FILE_NAME)));
         let program = choice.clone().and_then(|choice| self.packages.program(choice.as_ref()));
         let settings = Arc::clone(&self.settings);
-        let validation = validates.then(|| self.parameters.clone());
-        let result = async move { Launch::check(settings, program?, remote_config, validation).await };
+        let validation = (depth != CheckDepth::Read).then(|| self.parameters.clone());
+        let min_version = if depth == CheckDepth::ValidateWithMinVersion { self.packages.min_version() } else { None };
+        let result = async move { Launch::check(settings, program?, remote_config, validation, min_version).await };
         Check { choice: choice.ok().flatten(), result: result.boxed_local() }
     }
 
@@ -308,6 +323,9 @@ impl Supervisor {
     }
 
     fn handle_server_message(&mut self, message: ServerToAgent) {
+        if !std::mem::replace(&mut self.has_connected, true) {
+            self.storage.write_optional(ampora_enroll::CONNECTED_MARKER, &[]);
+        }
         let is_restart = message.command.is_some_and(|command| command.r#type == CommandType::Restart as i32);
         let mut restarts = is_restart && self.settings.has(agent::ACCEPTS_RESTART_COMMAND);
         if restarts {

@@ -251,8 +251,10 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
         let pids = fs::read_dir("/proc").unwrap().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
         let children = pids.filter(|pid: &u32| {
             let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+            // `ampora-supervisor` starts a guard beside each collector, as `/proc/self/exe`.
+            let is_guard = stat.contains(" (exe) ");
             // the name in parentheses may contain anything
-            stat.rsplit(')').next().unwrap_or_default().split_whitespace().nth(1) == Some(&parent)
+            !is_guard && stat.rsplit(')').next().unwrap_or_default().split_whitespace().nth(1) == Some(&parent)
         });
         // The highest ID normally belongs to the child that started last.
         children.max()

@@ -3,8 +3,10 @@
 //! An offered [`RemoteConfig`] is checked while the old collector runs, recorded as the *trial*, and only then started.
 //! It becomes the working configuration once it has been healthy for the apply timeout. If it exits or does not become
 //! healthy, the working configuration runs again. No input describes the connection to the server, so a trial depends
-//! only on the collector.
+//! only on the collector. A record that cannot be saved holds nothing up, because the offer may be the very remedy for a
+//! full disk.
 
+mod content;
 mod record;
 #[cfg(test)]
 mod tests;
@@ -16,10 +18,14 @@ use ampora_proto::wire::RemoteConfigStatus;
 use ampora_proto::wire::RemoteConfigStatuses::{self, Applied, Applying, Failed};
 use ampora_time::BootTime;
 
+use self::content::has_same_content;
+use self::record::without_package;
 pub(crate) use self::record::{Record, RemoteConfig, choice_of, has_package};
 
 /// The pause before a collector that has failed is started again.
 const RETRY_MS: u64 = 5_000;
+/// The pause before a record that could not be saved is saved again.
+const SAVE_RETRY_MS: u64 = 30_000;
 /// How often a trial is resumed after the supervisor has ended during it. The limit exists because the trial itself may
 /// be what crashes the host.
 const INTERRUPTIONS_MAX: u32 = 3;
@@ -62,8 +68,8 @@ pub(crate) enum Input {
     Stored(Vec<CollectorChoice>),
     /// The answer to [`Effect::Check`].
     Checked(Result<CheckedConfig, Failure>),
-    /// The answer to [`Effect::Save`], which must come before any other input.
-    Saved(Result<(), Failure>),
+    /// An [`Effect::Save`] has failed.
+    SaveFailed,
     /// The collector has reported its health. `failing` lists the types of the failing components, except exporters.
     Health {
         has_started: bool,
@@ -73,15 +79,24 @@ pub(crate) enum Input {
     Exited(String),
 }
 
+/// How much an [`Effect::Check`] does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CheckDepth {
+    /// Read the configuration's files, and verify its executable.
+    Read,
+    /// Also run the collector's `validate` command.
+    Validate,
+    /// Also require the minimum version of the host's own collector, which is to replace a package.
+    ValidateWithMinVersion,
+}
+
 /// An action that the state machine asks for. Actions must be carried out in order.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Effect {
     Save(Box<Record>),
-    /// Read the configuration's files and verify its executable. If `validates`, also run the collector's `validate`
-    /// command on them.
     Check {
         remote_config: RemoteConfig,
-        validates: bool,
+        depth: CheckDepth,
     },
     Stop,
     /// Start the configuration that was checked last.
@@ -94,9 +109,12 @@ pub(crate) enum Effect {
 enum Phase {
     Idle,
     CheckingOffer(RemoteConfig),
-    /// Holds the record to return to if the trial cannot be saved.
-    SavingTrial(Box<Record>),
     CheckingCurrent(RemoteConfig),
+    /// The program of `lost` is damaged or gone, and the host's own collector is checked with the same files.
+    CheckingStandIn {
+        lost: RemoteConfig,
+        failure: Failure,
+    },
     Stopping,
 }
 
@@ -115,6 +133,8 @@ pub(crate) struct Machine {
     record: Record,
     /// The record as of the last `Effect::Save`.
     saved: Record,
+    /// The time at which a failed save is repeated.
+    save_at: Option<BootTime>,
     /// The status in the last `Effect::Report`.
     reported: Option<RemoteConfigStatus>,
     /// The newest offer, while it waits for its package or for the phase to become `Idle`.
@@ -137,6 +157,7 @@ impl Machine {
         let mut machine = Self {
             rules,
             saved: record.clone(),
+            save_at: None,
             record,
             reported: None,
             offer: None,
@@ -165,7 +186,7 @@ impl Machine {
             Input::Restart => self.start_at = Some(now),
             Input::Stored(stored) => self.stored = stored,
             Input::Checked(result) => self.on_checked(now, result),
-            Input::Saved(result) => self.on_saved(now, result),
+            Input::SaveFailed => self.save_at = Some(now + SAVE_RETRY_MS),
             Input::Health { has_started, failing } => {
                 if let Some(run) = &mut self.run {
                     run.has_started = has_started;
@@ -177,15 +198,14 @@ impl Machine {
         if matches!(self.phase, Phase::Idle) {
             self.take_offer();
         }
-        if !matches!(self.phase, Phase::SavingTrial(_)) {
-            self.evaluate_health(now);
-        }
+        self.evaluate_health(now);
         if matches!(self.phase, Phase::Idle) && self.start_at.is_some_and(|at| at <= now) {
-            self.effects.push(Effect::Check { remote_config: self.record.current(), validates: false });
+            self.effects.push(Effect::Check { remote_config: self.record.current(), depth: CheckDepth::Read });
             self.phase = Phase::CheckingCurrent(self.record.current());
         }
         // Save the record before any other effect, including the report to the server.
-        if self.saved != self.record || matches!(self.phase, Phase::SavingTrial(_)) {
+        if self.saved != self.record || self.save_at.is_some_and(|at| at <= now) {
+            self.save_at = None;
             self.saved = self.record.clone();
             self.effects.insert(0, Effect::Save(Box::new(self.record.clone())));
         }
@@ -202,7 +222,7 @@ impl Machine {
         let judged = if awaits_verdict { self.run.as_ref() } else { None };
         let verdict = judged.and_then(|run| run.healthy_since.map(|since| since + self.rules.apply_ms).or(run.due_at));
         let start_at = if matches!(self.phase, Phase::Idle) { self.start_at } else { None };
-        verdict.into_iter().chain(start_at).min()
+        verdict.into_iter().chain(start_at).chain(self.save_at).min()
     }
 
     /// Returns the packages that must not be deleted.
@@ -221,19 +241,23 @@ impl Machine {
             return;
         };
         let is_answered = self.status_of(&remote_config).is_some_and(|status| status != Failed);
-        if remote_config.config != self.record.current().config {
+        if !has_same_content(&remote_config, &self.record.current()) {
             // The hash does not cover what the server fills in for each agent, such as the reader of own metrics.
             if !is_answered || remote_config.config_hash == self.record.current().config_hash {
                 // Validating protects a working configuration. Without one, the new configuration is tried until it
                 // works.
-                self.effects.push(Effect::Check {
-                    remote_config: remote_config.clone(),
-                    validates: self.record.working.is_some(),
-                });
+                let depth = match &self.record.working {
+                    None => CheckDepth::Read,
+                    Some(working) if has_package(working) && !has_package(&remote_config) => {
+                        CheckDepth::ValidateWithMinVersion
+                    }
+                    Some(_) => CheckDepth::Validate,
+                };
+                self.effects.push(Effect::Check { remote_config: remote_config.clone(), depth });
                 self.phase = Phase::CheckingOffer(remote_config);
             }
         } else if !is_answered || self.record.current() != remote_config {
-            // The running collector already has these files, so its trial needs no restart.
+            // The running collector already has this content, so its trial needs no restart.
             self.begin_trial(remote_config);
         }
     }
@@ -254,8 +278,8 @@ impl Machine {
         match (mem::replace(&mut self.phase, Phase::Idle), result) {
             (Phase::CheckingOffer(_), _) if self.offer.is_some() => {}
             (Phase::CheckingOffer(remote_config), Ok(_)) => {
-                self.phase = Phase::SavingTrial(Box::new(self.record.clone()));
                 self.begin_trial(remote_config);
+                self.replace_collector(now);
             }
             (Phase::CheckingOffer(remote_config), Err(failure)) => {
                 self.set_status(&remote_config, Failed, failure.message());
@@ -267,27 +291,44 @@ impl Machine {
                 }
                 self.replace_collector(now);
             }
-            (Phase::CheckingCurrent(_), Err(failure)) => {
+            (Phase::CheckingCurrent(remote_config), Err(failure)) => {
                 self.start_at = Some(now + RETRY_MS);
                 self.fail(now, &failure);
+                if failure.0 == Fault::Checksum && remote_config == self.record.current() {
+                    self.replace_lost_program(now, remote_config, failure);
+                }
             }
-            (phase @ (Phase::Idle | Phase::SavingTrial(_) | Phase::Stopping), _) => self.phase = phase,
+            (Phase::CheckingStandIn { lost, failure }, Ok(_)) if lost == self.record.current() => {
+                self.fall_back(now, without_package(&lost), &failure);
+            }
+            (Phase::CheckingStandIn { .. }, _) => {}
+            (phase @ (Phase::Idle | Phase::Stopping), _) => self.phase = phase,
         }
     }
 
-    /// Handles the result of a save. Only a failure to save a new trial matters: if a later record is lost, the next
-    /// start repeats the trial.
-    fn on_saved(&mut self, now: BootTime, result: Result<(), Failure>) {
-        let Phase::SavingTrial(before) = &mut self.phase else { return };
-        let before = mem::take(&mut **before);
-        self.phase = Phase::Idle;
-        match result {
-            Ok(()) => self.replace_collector(now),
-            Err(failure) => {
-                let remote_config = mem::replace(&mut self.record, before).current();
-                self.set_status(&remote_config, Failed, failure.message());
-            }
+    /// Prefers the previous configuration, if it has another collector, because that pair is known to work.
+    fn replace_lost_program(&mut self, now: BootTime, lost: RemoteConfig, failure: Failure) {
+        if let Some(previous) = self.record.previous.take_if(|previous| choice_of(previous) != choice_of(&lost)) {
+            self.fall_back(now, previous, &failure);
+        } else {
+            let depth = CheckDepth::ValidateWithMinVersion;
+            self.effects.push(Effect::Check { remote_config: without_package(&lost), depth });
+            self.phase = Phase::CheckingStandIn { lost, failure };
         }
+    }
+
+    /// Runs `substitute` until the package of the current configuration is back.
+    fn fall_back(&mut self, now: BootTime, substitute: RemoteConfig, failure: &Failure) {
+        let lost = self.record.current();
+        // The server may still wait for the failure of a later offer.
+        if self.record.status.as_ref().is_none_or(|status| status.status() != Failed) {
+            self.set_status(&lost, Failed, failure.message());
+        }
+        self.offer.get_or_insert(lost);
+        self.record.working = Some(substitute);
+        self.record.trial = None;
+        self.run = None;
+        self.start_at = Some(now);
     }
 
     fn replace_collector(&mut self, now: BootTime) {
@@ -369,21 +410,10 @@ impl Machine {
         } else if is_awaited {
             let fault = if self.record.working.is_some() { Fault::RollbackFailed } else { failure.0 };
             self.mark_failed(fault.message(&failure.1));
-        } else if let Some(first) = &self.record.failure {
-            if self.record.status.as_ref().is_some_and(|status| status.status() == Applying) {
-                self.mark_failed(Fault::RollbackFailed.message(format!("{}\nThe trial before it: {first}", failure.1)));
-            }
-        } else if failure.0 == Fault::Checksum
-            && let Some(previous) =
-                self.record.previous.take_if(|previous| choice_of(previous) != choice_of(&remote_config))
+        } else if let Some(first) = &self.record.failure
+            && self.record.status.as_ref().is_some_and(|status| status.status() == Applying)
         {
-            // The configuration is tried again as soon as its package is back.
-            self.set_status(&remote_config, Failed, failure.message());
-            self.offer.get_or_insert(remote_config);
-            self.record.working = Some(previous);
-            self.record.trial = None;
-            self.run = None;
-            self.start_at = Some(now);
+            self.mark_failed(Fault::RollbackFailed.message(format!("{}\nThe trial before it: {first}", failure.1)));
         }
     }
 

@@ -3,6 +3,8 @@
 use ampora_packaging::{CollectorChoice, SyntaxError};
 use ampora_proto::wire::{AgentRemoteConfig, RemoteConfigStatus};
 
+use super::content::has_same_content;
+
 /// An offered configuration. Its file [`CollectorChoice::FILE_NAME`], if present, names the package of the collector to
 /// run. The default value stands for the host's own files and collector.
 pub(crate) type RemoteConfig = AgentRemoteConfig;
@@ -16,6 +18,15 @@ pub(crate) fn choice_of(remote_config: &RemoteConfig) -> Result<Option<Collector
 /// Returns `true` unless a configuration runs on the host's own collector.
 pub(crate) fn has_package(remote_config: &RemoteConfig) -> bool {
     choice_of(remote_config) != Ok(None)
+}
+
+/// Returns the same files for the host's own collector. They have no hash, because no server has offered them.
+pub(super) fn without_package(remote_config: &RemoteConfig) -> RemoteConfig {
+    let mut files = remote_config.config.clone().unwrap_or_default();
+    files.config_map.remove(CollectorChoice::FILE_NAME);
+    // A configuration without any file would also end the pipelines of the host's files.
+    files.config_map.entry(String::new()).or_default();
+    RemoteConfig { config: Some(files), ..RemoteConfig::default() }
 }
 
 /// The state on disk. It is replaced as a whole.
@@ -53,8 +64,8 @@ impl Record {
         self.trial.as_ref().or(self.working.as_ref()).cloned().unwrap_or_default()
     }
 
-    /// Returns `true` if there is a working configuration whose files differ from those of `remote_config`.
+    /// Returns `true` if there is a working configuration whose content differs from that of `remote_config`.
     pub(super) fn can_roll_back_from(&self, remote_config: &RemoteConfig) -> bool {
-        self.working.as_ref().is_some_and(|working| working.config != remote_config.config)
+        self.working.as_ref().is_some_and(|working| !has_same_content(working, remote_config))
     }
 }

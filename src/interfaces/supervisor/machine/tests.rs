@@ -27,7 +27,11 @@ fn works(name: &str) -> bool {
 #[derive(Clone, Default)]
 struct Host {
     disk: Record,
-    is_disk_full: bool,
+    /// How many more saves fail.
+    failing_saves: usize,
+    is_disk_outdated: bool,
+    /// Whether the collector of the host refuses the files of a package.
+    refuses_to_stand_in: bool,
     /// The offers that the server has yet to get an answer to.
     offers: VecDeque<&'static str>,
     /// Whether the server is out of reach after a power cut.
@@ -89,14 +93,21 @@ impl Host {
     fn carry_out(&mut self, effect: Effect, checked: &mut Option<RemoteConfig>, inputs: &mut VecDeque<Input>) {
         let failure = |fault| Failure(fault, "as expected".to_owned());
         match effect {
-            Effect::Save(_) if self.is_disk_full => inputs.push_front(Input::Saved(Err(failure(Fault::NoSpace)))),
+            Effect::Save(_) if self.failing_saves > 0 => {
+                self.failing_saves -= 1;
+                self.is_disk_outdated = true;
+                inputs.push_front(Input::SaveFailed);
+            }
             Effect::Save(record) => {
                 self.disk = *record;
-                inputs.push_front(Input::Saved(Ok(())));
+                self.is_disk_outdated = false;
             }
-            Effect::Check { remote_config, validates } => {
+            Effect::Check { remote_config, depth } => {
                 inputs.push_back(Input::Checked(match name(&remote_config) {
-                    "refused" if validates => Err(failure(Fault::Refused)),
+                    "" if self.refuses_to_stand_in && depth == CheckDepth::ValidateWithMinVersion => {
+                        Err(failure(Fault::Refused))
+                    }
+                    "refused" if depth != CheckDepth::Read => Err(failure(Fault::Refused)),
                     "damaged" => Err(failure(Fault::Checksum)),
                     name => Ok(CheckedConfig { has_pipelines: !name.is_empty() }),
                 }));
@@ -108,11 +119,8 @@ impl Host {
             }
             Effect::Start => {
                 let remote_config = checked.take().unwrap();
-                assert_eq!(
-                    (&self.collector, &remote_config),
-                    (&None, &self.disk.current()),
-                    "an unrecorded or second collector"
-                );
+                assert_eq!(self.collector, None, "a second collector");
+                assert!(self.is_disk_outdated || remote_config == self.disk.current(), "an unrecorded collector");
                 let failing = if name(&remote_config).starts_with("ill") {
                     vec!["receiver:kafka".to_owned()]
                 } else {
@@ -128,7 +136,7 @@ impl Host {
                 }
             }
             Effect::Report(status) => {
-                assert!(self.is_disk_full || self.disk.status.as_ref() == Some(&status), "an unrecorded status");
+                assert!(self.is_disk_outdated || self.disk.status.as_ref() == Some(&status), "an unrecorded status");
                 self.status = Some(status);
             }
         }
@@ -197,11 +205,31 @@ fn a_trial_that_takes_the_host_down_is_given_up() {
 }
 
 #[test]
-fn a_refusal_or_a_full_disk_never_stops_the_collector() {
+fn a_refusal_never_stops_the_collector() {
     let host = Host::running("old", &["refused"]).settled();
     assert_eq!((host.stops, &*host.outcome()), (0, "old runs, refused Failed refused"));
-    let host = Host { is_disk_full: true, ..Host::running("old", &["new"]) }.settled();
-    assert_eq!((host.stops, &*host.outcome()), (0, "old runs, new Failed no_space"));
+}
+
+#[test]
+fn a_full_disk_holds_nothing_up_and_the_record_is_saved_once_there_is_space() {
+    for (offer, expected) in [("older", "older runs, older Applied"), ("exits", "old runs, exits Failed exited")] {
+        let host = Host::running("old", &[offer]);
+        assert_eq!(Host { failing_saves: usize::MAX, ..host.clone() }.settled().outcome(), expected);
+        assert_eq!(Host { failing_saves: 5, ..host.clone() }.settled().disk, host.settled().disk);
+    }
+}
+
+#[test]
+fn the_collector_of_the_host_stands_in_only_if_it_accepts_the_files() {
+    for offers in [&[][..], &["exits"]] {
+        let host = Host::running("damaged", offers);
+        assert_eq!(host.clone().settled().collector, Some(without_package(&remote_config("damaged"))));
+        assert_eq!(Host { refuses_to_stand_in: true, ..host }.settled().collector, None);
+    }
+    // The program may also turn out to be lost when a trial has failed.
+    let mut host = Host::running("damaged", &[]);
+    host.disk.failure = Some("exited: as expected".to_owned());
+    assert!(host.settled().collector.is_some());
 }
 
 #[test]
@@ -239,6 +267,6 @@ fn other_files_under_the_running_hash_are_checked_but_the_same_files_are_not() {
     for (offer, is_checked) in [(running.clone(), false), (with_reader, true)] {
         let record = Record { working: Some(running.clone()), ..Host::running("old", &[]).disk };
         let effects = Machine::new(RULES, record).handle(BootTime::ZERO, Input::Offer(offer.clone()));
-        assert_eq!(effects.contains(&Effect::Check { remote_config: offer, validates: true }), is_checked);
+        assert_eq!(effects.contains(&Effect::Check { remote_config: offer, depth: CheckDepth::Validate }), is_checked);
     }
 }

@@ -1,7 +1,7 @@
 //! Downloads, verifies, unpacks and test-runs one package, in a folder from which no collector is started.
 
 use std::fs::{self, File};
-use std::io::{self, SeekFrom};
+use std::io::{self, ErrorKind, SeekFrom};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,21 +18,20 @@ use reqwest::{RequestBuilder, StatusCode};
 use tokio::io::{AsyncSeekExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+use url::Url;
 
 use super::SIGNATURE;
-use crate::client::{Credentials, retry_after};
+use crate::client::{Credentials, as_http, retry_after};
 use crate::machine::Failure;
 use crate::process::Process;
+use crate::program::{self, Program, VerifiedProgram};
 use crate::settings::Settings;
-use crate::storage::disk_failure;
 
 const FILE: &str = ".download";
 /// The space that a package must leave free, for the supervisor's state and the collector's log.
 const RESERVE_BYTES: u64 = 32 << 20;
-/// How long a download may make no progress.
+/// How long a download may make no progress. Waiting as told by `Retry-After` does not count.
 pub(super) const STALL: Duration = Duration::from_secs(60);
-/// How long a download may make no progress while the server answers with `Retry-After`.
-const BUSY_MS_MAX: u64 = 3_600_000;
 const PAUSE: Duration = Duration::from_millis(500);
 /// The minimum progress and time between two progress reports. Each report is written to the server's replicated log.
 const REPORT_PERCENT: u64 = 10;
@@ -90,8 +89,7 @@ impl Download {
             return Err(Failure(Fault::NoSpace, detail));
         }
         self.fetch(&path, bytes).await?;
-        let target = program.clone();
-        heavy(move || unpack(&manifest, &path, &target)).await.map_err(unwritable)??;
+        let program = heavy(move || unpack(&manifest, &path, &program)).await.map_err(unwritable)??;
         let exit = Process::run(&self.settings, &program, &["--version"], &[]).await;
         if exit.code != 0 {
             let detail = format!("`--version` has ended with the exit code {}: {}", exit.code, exit.tail);
@@ -106,18 +104,16 @@ impl Download {
         let mut busy_until = BootTime::ZERO;
         loop {
             let Err(error) = self.continue_file(&request, path, &mut progress).await else { return Ok(()) };
-            let since = |time| SystemClock.boot_time().ms_since(time);
             let reason = match error {
                 DownloadError::Permanent(failure) => return Err(failure),
-                DownloadError::Busy(pause) if since(progress.at) < BUSY_MS_MAX => {
+                DownloadError::Busy(pause) => {
                     sleep(pause).await;
                     busy_until = SystemClock.boot_time();
                     continue;
                 }
-                DownloadError::Busy(_) => "the server has been busy for too long".to_owned(),
                 DownloadError::Transient(reason) => reason,
             };
-            let stalled = Duration::from_millis(since(progress.at.max(busy_until)));
+            let stalled = Duration::from_millis(SystemClock.boot_time().ms_since(progress.at.max(busy_until)));
             if stalled >= self.stall {
                 return Err(Failure(Fault::Download, reason));
             }
@@ -126,7 +122,7 @@ impl Download {
     }
 
     fn request(&self) -> anyhow::Result<RequestBuilder> {
-        let url = self.source.download_url.parse()?;
+        let url = download_url(&self.settings.endpoint, &self.source)?;
         let tls = &self.settings.tls;
         let request = Credentials::read(tls)?.for_download(tls, &url)?.get(url);
         let headers = self.source.headers.iter().flat_map(|headers| &headers.headers);
@@ -193,14 +189,29 @@ impl Download {
     }
 }
 
+/// Returns the URL of a file. A node can only guess the scheme and the port by which a host reaches it, so those come
+/// from the host's endpoint. Another host name is kept, as an agent behind a gateway needs, unless that would give up
+/// TLS. The URL of a mirror, which gets no credential, is always kept.
+fn download_url(endpoint: &Url, source: &DownloadableFile) -> anyhow::Result<Url> {
+    let mut own = as_http(endpoint)?;
+    let offered = own.join(&source.download_url)?;
+    let gives_up_tls = own.scheme() == "https" && offered.scheme() != "https";
+    if source.headers.is_none() || (offered.host() != own.host() && !gives_up_tls) {
+        return Ok(offered);
+    }
+    own.set_path(offered.path());
+    own.set_query(offered.query());
+    Ok(own)
+}
+
 /// Unpacks the executable from the downloaded file at `path`, and deletes that file. An archive is opened only after
 /// its hash has matched the signed one.
-fn unpack(manifest: &Manifest, path: &Path, program: &Path) -> Result<(), Failure> {
+fn unpack(manifest: &Manifest, path: &Path, program: &Path) -> Result<VerifiedProgram, Failure> {
     let mismatch = |what| Failure(Fault::Checksum, format!("the {what} is not the one that was signed"));
     if File::open(path).and_then(archive::measure).map_err(unwritable)? != manifest.file {
         return Err(mismatch("downloaded file"));
     }
-    let output = File::options().write(true).create_new(true).mode(0o700).open(program).map_err(unwritable)?;
+    let output = File::options().write(true).create_new(true).mode(program::MODE).open(program).map_err(unwritable)?;
     let unpacked = archive::unpack(File::open(path).map_err(unwritable)?, &output).map_err(|error| match error {
         ArchiveError::Io(error) if error.raw_os_error().is_some() => unwritable(error),
         error @ (ArchiveError::Io(_)
@@ -211,11 +222,14 @@ fn unpack(manifest: &Manifest, path: &Path, program: &Path) -> Result<(), Failur
     if unpacked.program != manifest.program {
         return Err(mismatch("program in the file"));
     }
-    output.sync_all().and_then(|()| fs::remove_file(path)).map_err(unwritable)
+    output.sync_all().and_then(|()| fs::remove_file(path)).map_err(unwritable)?;
+    Program { path: program.to_owned(), content: Some(manifest.program) }.verify()
 }
 
 pub(super) fn unwritable(error: io::Error) -> Failure {
-    disk_failure(Fault::Download, &error)
+    let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+    let fault = if is_full { Fault::NoSpace } else { Fault::Download };
+    Failure(fault, format!("cannot write to the storage directory: {error}"))
 }
 
 #[cfg(test)]
@@ -224,6 +238,22 @@ mod tests {
     use ampora_packaging::{Content, Digest, Platform};
 
     use super::*;
+
+    #[test]
+    fn a_download_with_a_credential_is_as_secure_as_the_endpoint() {
+        for (endpoint, offered, has_credential, expected) in [
+            ("wss://a:1/v1/opamp", "http://a/file", true, "https://a:1/file"),
+            ("wss://a/v1/opamp", "http://b/file", true, "https://a/file"),
+            ("https://a/v1/opamp", "/file", true, "https://a/file"),
+            ("ws://a/v1/opamp", "https://a/file", true, "http://a/file"),
+            ("ws://gateway/v1/opamp", "https://a/file", true, "https://a/file"),
+            ("wss://a/v1/opamp", "http://mirror/file", false, "http://mirror/file"),
+        ] {
+            let headers = has_credential.then(Default::default);
+            let source = DownloadableFile { download_url: offered.to_owned(), headers, ..Default::default() };
+            assert_eq!(download_url(&endpoint.parse().unwrap(), &source).unwrap().as_str(), expected);
+        }
+    }
 
     #[tokio::test]
     async fn a_download_that_stalls_is_given_up() {

@@ -23,8 +23,8 @@ use tokio::sync::watch;
 
 use self::download::{Download, STALL, unwritable};
 pub(crate) use self::trust::Trust;
-use crate::collector::Program;
 use crate::machine::Failure;
+use crate::program::Program;
 use crate::settings::{Settings, read_text};
 
 /// The file beside an executable that holds all its signatures, so that the package stays usable if the host changes
@@ -70,6 +70,10 @@ impl Packages {
 
     pub(crate) fn stored(&self) -> Vec<CollectorChoice> {
         self.stored.iter().map(choice_of).collect()
+    }
+
+    pub(crate) fn min_version(&self) -> Option<semver::Version> {
+        self.trust.min_version.clone()
     }
 
     /// Returns the program of a package, or the host's own.

@@ -15,7 +15,7 @@ const SIGNATURES_MAX: usize = 64;
 
 pub(crate) struct Trust {
     keys: Vec<PublicKey>,
-    min_version: Option<Version>,
+    pub(super) min_version: Option<Version>,
 }
 
 impl Trust {

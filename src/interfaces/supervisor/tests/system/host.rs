@@ -27,6 +27,10 @@ fn script(name: &str) -> Vec<u8> {
     include_str!("collector.sh").replace("@NAME@", name).into_bytes()
 }
 
+fn is_alive(pid: u32) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+}
+
 /// A file that the server has.
 #[derive(Clone)]
 pub(crate) struct Package {
@@ -47,6 +51,8 @@ pub(crate) struct Host {
     pub(crate) server: Server,
     /// The words of the command line.
     pub(crate) command: Vec<String>,
+    /// How long [`Self::until`] waits.
+    pub(crate) patience_seconds: u32,
     process: Option<Child>,
     dir: TempDir,
 }
@@ -54,12 +60,22 @@ pub(crate) struct Host {
 impl Host {
     /// Prepares a host whose own collector is named `own`, and that trusts the key 1.
     pub(crate) fn new() -> Self {
+        Self::with_collector(&script("own"))
+    }
+
+    pub(crate) fn with_collector(script: &[u8]) -> Self {
         let words =
             [PROGRAM, "run", "--config=config.yaml", "--trust=keys.pem", "--allow-root", "--allow-writable-keys"];
         let command = words.map(str::to_owned).into();
-        let host = Self { server: Server::start(), command, process: None, dir: TempDir::new().unwrap() };
+        let host = Self {
+            server: Server::start(),
+            command,
+            patience_seconds: 30,
+            process: None,
+            dir: TempDir::new().unwrap(),
+        };
         host.write("keys.pem", key(1).public_key().to_pem());
-        host.write("collector.sh", script("own"));
+        host.write("collector.sh", script);
         // No thread of this process may have the program open for writing when another one forks.
         assert!(Command::new("cp").arg(host.path("collector.sh")).arg(host.path("own")).status().unwrap().success());
         fs::set_permissions(host.path("own"), Permissions::from_mode(0o755)).unwrap();
@@ -82,7 +98,13 @@ impl Host {
         let text = format!(
             "server: {{headers: {{X-Opamp: [private]}}, {keys}}}
 capabilities: {{accepts_remote_config: true, accepts_restart_command: true}}
-agent: {{executable: ./own, config_apply_timeout: 100ms}}
+agent:
+  executable: ./own
+  config_apply_timeout: 100ms
+  bootstrap_timeout: 30s
+  stop_grace_period: 30s
+  orphan_detection_interval: 1s
+telemetry: {{logs: {{level: debug}}}}
 storage: {{directory: store}}"
         );
         self.write("config.yaml", text);
@@ -92,12 +114,26 @@ storage: {{directory: store}}"
         self.command.splice(..0, words.iter().map(|word| (*word).to_owned()));
     }
 
+    /// Makes the storage a file system in memory, with these options.
+    pub(crate) fn mount_storage(&mut self, options: &str) {
+        let script = format!("mkdir store && mount -t tmpfs -o {options} none store && exec \"$@\"");
+        self.wrap(&["unshare", "--map-root-user", "--mount", "sh", "-c", &script, "sh"]);
+    }
+
     pub(crate) fn start(&mut self) {
         self.server.script().heard.clear();
         let log = File::options().append(true).create(true).open(self.path("log")).unwrap();
         let mut command = Command::new(&self.command[0]);
         command.args(&self.command[1..]).current_dir(&self.dir).stdout(log.try_clone().unwrap()).stderr(log);
         self.process = Some(command.spawn().unwrap());
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(self.process.as_ref().unwrap()), signal).unwrap();
+    }
+
+    pub(crate) fn is_alive(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| is_alive(process.id()))
     }
 
     pub(crate) fn end(&mut self, signal: Signal) {
@@ -134,13 +170,13 @@ storage: {{directory: store}}"
     pub(crate) fn collector(&self) -> Option<(String, u32)> {
         let starts = self.read("starts");
         let (name, pid) = starts.lines().last()?.split_once(' ')?;
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        (!stat.contains(") Z ")).then(|| (name.to_owned(), pid.parse().unwrap()))
+        let pid = pid.parse().ok()?;
+        is_alive(pid).then(|| (name.to_owned(), pid))
     }
 
     #[track_caller]
     pub(crate) fn until<T>(&self, what: &str, found: impl Fn() -> Option<T>) -> T {
-        for _ in 0..3_000 {
+        for _ in 0..self.patience_seconds * 100 {
             if let Some(value) = found() {
                 return value;
             }
@@ -230,21 +266,26 @@ storage: {{directory: store}}"
 impl Drop for Host {
     fn drop(&mut self) {
         self.end(Signal::KILL);
+        // The collector of a stock supervisor may outlive it.
+        if let Some(pid) = self.collector().and_then(|(_, pid)| Pid::from_raw(pid.cast_signed())) {
+            let _ = kill_process(pid, Signal::KILL);
+        }
     }
 }
 
-/// Returns a configuration that has this line as a comment and as its hash.
+/// Returns a configuration that has this line in a value and as its hash.
 pub(crate) fn remote_config(line: &str, package: Option<&Package>) -> AgentRemoteConfig {
+    remote_config_of(line, format!("line: '# {line}'"), package)
+}
+
+pub(crate) fn remote_config_of(hash: &str, text: String, package: Option<&Package>) -> AgentRemoteConfig {
     let choice =
         package.map(|it| CollectorChoice { package: it.manifest.package.clone(), file: it.manifest.file.sha256 });
-    let files = choice
-        .map(|choice| (CollectorChoice::FILE_NAME, choice.to_string()))
-        .into_iter()
-        .chain([("", format!("# {line}"))]);
+    let files = choice.map(|choice| (CollectorChoice::FILE_NAME, choice.to_string())).into_iter().chain([("", text)]);
     let files =
         files.map(|(name, body)| (name.to_owned(), AgentConfigFile { body: body.into(), ..Default::default() }));
     AgentRemoteConfig {
         config: Some(AgentConfigMap { config_map: files.collect() }),
-        config_hash: line.to_owned().into(),
+        config_hash: hash.to_owned().into(),
     }
 }

@@ -24,6 +24,40 @@ fn a_killed_supervisor_leaves_no_collector() {
 }
 
 #[test]
+fn the_collector_of_a_killed_supervisor_shuts_down_before_the_next_one_starts() {
+    let mut host = Host::working();
+    host.apply("linger: own", None);
+    let collector = host.until_running("own");
+    host.end(Signal::KILL);
+    host.until("the shutdown", || host.path("ending").is_file().then_some(()));
+    host.start();
+    host.until("the wait", || host.read("log").contains("waiting for the collector").then_some(()));
+    assert_eq!(host.until_running("own"), collector);
+    host.write("may-end", "");
+    host.until("the next collector", || host.collector().filter(|(_, pid)| *pid != collector));
+}
+
+#[test]
+fn the_collector_of_a_killed_supervisor_is_killed_if_it_does_not_shut_down() {
+    let mut host = Host::new();
+    host.write("config.yaml", host.read("config.yaml").replace("period: 30s", "period: 100ms"));
+    host = host.configured();
+    host.apply("linger: own", None);
+    host.end(Signal::KILL);
+    host.until("the end of the collector", || host.collector().is_none().then_some(()));
+}
+
+#[test]
+fn only_an_answer_of_the_server_tells_enroll_that_the_supervisor_has_connected() {
+    let mut host = Host::new();
+    host.start();
+    host.until("a message", || host.server.last(|message| &message.health));
+    assert!(!host.path("store/ampora_connected").is_file());
+    host.apply("first", None);
+    assert!(host.path("store/ampora_connected").is_file());
+}
+
+#[test]
 fn a_host_without_a_collector_connects_and_can_be_repaired() {
     let mut host = Host::new();
     fs::remove_file(host.path("own")).unwrap();

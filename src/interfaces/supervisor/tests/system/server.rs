@@ -1,4 +1,4 @@
-//! A server that says what a test tells it to. One port serves OpAMP and files, and is a proxy for itself with TLS.
+//! A server that says what a test tells it to. One port serves OpAMP and files, and is a proxy for itself.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
@@ -31,6 +31,11 @@ pub(crate) struct Script {
     pub(crate) requests: Vec<String>,
     /// Whether OpAMP is answered with 429.
     pub(crate) is_refusing: bool,
+    /// Whether WebSockets stay open, but send nothing, not even the answer to a ping.
+    pub(crate) is_silent: bool,
+    /// The size above which a poll is answered with 413.
+    pub(crate) poll_bytes_max: Option<usize>,
+    pub(crate) oversized_polls: usize,
     pub(crate) files: Vec<Vec<u8>>,
     /// The next answers for files. Later ones are complete.
     pub(crate) answers: VecDeque<Answer>,
@@ -78,23 +83,27 @@ impl Server {
 
     #[expect(clippy::unwrap_in_result, reason = "a malformed request fails the test")]
     fn serve(&self, stream: &mut dyn Stream, socket: &TcpStream) -> io::Result<()> {
-        let mut head = String::new();
-        while !head.ends_with("\r\n\r\n") {
-            let mut byte = [0];
-            stream.read_exact(&mut byte)?;
-            head.push(byte[0].into());
-        }
+        let head = read_until(stream, "\r\n\r\n")?;
         self.script().requests.push(head.to_lowercase());
-        let header =
-            |name| head.lines().find_map(|line| line.split_once(": ").filter(|it| it.0 == name)).map(|it| it.1);
+        let header = |name| {
+            head.lines()
+                .find_map(|line| line.split_once(": ").filter(|it| it.0.eq_ignore_ascii_case(name)))
+                .map(|it| it.1)
+        };
         let (is_refusing, path) = (self.script().is_refusing, head.split(' ').nth(1).unwrap());
         if head.starts_with("CONNECT") {
             stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
-            let mut tls = rustls::ServerConnection::new(self.script().tls.clone().unwrap()).unwrap();
+            let Some(tls) = self.script().tls.clone() else { return self.serve(stream, socket) };
+            let mut tls = rustls::ServerConnection::new(tls).unwrap();
             self.serve(&mut rustls::Stream::new(&mut tls, &mut socket.try_clone()?), socket)
         } else if let Some(index) = path.strip_prefix("/files/") {
             let start = header("range").map_or(0, |range| range["bytes=".len()..range.len() - 1].parse().unwrap());
             self.send_file(stream, index.parse().unwrap(), start)
+        } else if head.starts_with("GET http://") {
+            // A proxy does not pass the header `Upgrade` on.
+            respond(stream, "426 Upgrade Required", 0, &[])
+        } else if path == "/moved" {
+            respond(stream, &format!("307 Moved\r\nlocation: http://{}/v1/opamp", self.address), 0, &[])
         } else if is_refusing {
             respond(stream, "429 Too Many Requests", 0, &[])
         } else if let Some(key) = header("sec-websocket-key") {
@@ -104,8 +113,14 @@ impl Server {
             socket.set_read_timeout(Some(Duration::from_millis(10)))?;
             self.converse(WebSocket::from_raw_socket(stream, Role::Server, None))
         } else {
-            let mut body = vec![0; header("content-length").unwrap().parse().unwrap()];
-            stream.read_exact(&mut body)?;
+            let body = match header("content-length") {
+                Some(length) => read_bytes(stream, length.parse().unwrap())?,
+                None => read_chunks(stream)?,
+            };
+            if self.script().poll_bytes_max.is_some_and(|limit| body.len() > limit) {
+                self.script().oversized_polls += 1;
+                return respond(stream, "413 Too Large", 0, &[]);
+            }
             self.script().heard.push(AgentToServer::decode(&*body)?);
             let reply = self.script().outbox.pop_front().unwrap_or_default().encode_to_vec();
             respond(stream, "200 OK", reply.len(), &reply)
@@ -116,6 +131,11 @@ impl Server {
         while !self.script().is_refusing {
             match socket.read() {
                 Ok(Message::Binary(bytes)) => self.script().heard.push(AgentToServer::decode(&bytes[1..])?),
+                // A new WebSocket on the same stream forgets the pong that the library has queued.
+                Ok(Message::Ping(_)) if self.script().is_silent => {
+                    socket = WebSocket::from_raw_socket(socket.into_inner(), Role::Server, None);
+                }
+                Ok(Message::Ping(_)) => {}
                 Err(tungstenite::Error::Io(error)) if error.kind() == ErrorKind::WouldBlock => {}
                 _ => break,
             }
@@ -146,6 +166,32 @@ impl Server {
 trait Stream: Read + Write {}
 
 impl<S: Read + Write> Stream for S {}
+
+fn read_bytes(stream: &mut dyn Stream, length: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; length];
+    stream.read_exact(&mut bytes)?;
+    Ok(bytes)
+}
+
+fn read_until(stream: &mut dyn Stream, end: &str) -> io::Result<String> {
+    let mut text = String::new();
+    while !text.ends_with(end) {
+        text.push(read_bytes(stream, 1)?[0].into());
+    }
+    Ok(text)
+}
+
+fn read_chunks(stream: &mut dyn Stream) -> io::Result<Vec<u8>> {
+    let mut body = Vec::new();
+    loop {
+        let length = usize::from_str_radix(read_until(stream, "\r\n")?.trim(), 16).map_err(io::Error::other)?;
+        body.extend(read_bytes(stream, length)?);
+        read_until(stream, "\r\n")?;
+        if length == 0 {
+            return Ok(body);
+        }
+    }
+}
 
 fn respond(stream: &mut dyn Stream, status: &str, length: usize, body: &[u8]) -> io::Result<()> {
     write!(stream, "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n")?;

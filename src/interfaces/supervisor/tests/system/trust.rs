@@ -74,7 +74,9 @@ fn a_damaged_program_is_replaced_while_the_previous_configuration_runs() {
     let package = host.store("new");
     host.apply("second", Some(&package));
     host.end(Signal::TERM);
-    host.write(&format!("store/packages/new@1.0.0_{}/new", package.manifest.file.sha256), "#!/bin/sh\ntouch planted");
+    let program = format!("store/packages/new@1.0.0_{}/new", package.manifest.file.sha256);
+    fs::set_permissions(host.path(&program), Permissions::from_mode(0o700)).unwrap();
+    host.write(&program, "#!/bin/sh\ntouch planted");
     host.start();
     assert!(host.until_package(&package, InstallFailed).error_message.starts_with("checksum: "));
     assert!(host.until_config("second", Failed).starts_with("checksum: "));
@@ -145,4 +147,59 @@ fn a_key_can_be_replaced_once_the_new_one_has_signed_the_running_package() {
     host.start();
     host.until_running("new");
     assert!(!host.read("log").contains("not using"));
+}
+
+#[test]
+fn a_program_that_changes_while_the_old_collector_stops_is_not_started() {
+    for is_replaced in [false, true] {
+        let host = Host::working();
+        host.apply("linger: own", None);
+        let package = host.store("new");
+        let program = host.path(&format!("store/packages/new@1.0.0_{}/new", package.manifest.file.sha256));
+        let mode = program.metadata().unwrap().permissions().mode();
+        host.offer("second", Some(&package));
+        host.until("the shutdown", || host.path("ending").is_file().then_some(()));
+        fs::set_permissions(&program, Permissions::from_mode(0o700)).unwrap();
+        if is_replaced {
+            fs::remove_file(&program).unwrap();
+        }
+        fs::write(&program, "#!/bin/sh\ntouch planted").unwrap();
+        fs::set_permissions(&program, Permissions::from_mode(mode)).unwrap();
+        host.write("may-end", "");
+        let error = host.until_config("second", Failed);
+        assert!(!host.path("planted").is_file());
+        assert!(error.contains("has changed since it was verified"), "{error}");
+        assert_eq!(mode & 0o777, 0o500);
+        host.until_running("own");
+    }
+}
+
+#[test]
+fn the_minimum_version_holds_for_a_switch_to_the_collector_of_the_host() {
+    for (minimum, status, running) in [("0.9.0", Applied, "own"), ("1.0.0", Failed, "new")] {
+        let mut host = Host::new();
+        host.command.push(format!("--min-version={minimum}"));
+        host = host.configured();
+        host.apply("second", Some(&host.store("new")));
+        host.offer("third", None);
+        assert_eq!(host.until_config("third", status).starts_with("untrusted: "), status == Failed);
+        host.until_running(running);
+    }
+}
+
+#[test]
+fn the_collector_of_the_host_stands_in_for_a_lost_program() {
+    let mut host = Host::working();
+    let package = host.store("new");
+    host.apply("second", Some(&package));
+    host.apply("third", Some(&package));
+    host.end(Signal::TERM);
+    fs::remove_dir_all(host.path("store/packages")).unwrap();
+    host.start();
+    host.until_running("own");
+    assert!(host.read("store/effective.yaml").contains("# third"));
+    assert!(host.until_config("third", Failed).starts_with("checksum: "));
+    host.offer_packages(&[&package]);
+    host.until_config("third", Applied);
+    host.until_running("new");
 }
