@@ -9,7 +9,7 @@ use ampora_base::terminal::print_note;
 use super::collector::{self, Collector};
 use super::credential::CredentialFiles;
 use super::files::{self, Owner};
-use super::own::{self, OwnArgs, OwnCommand};
+use super::own::{self, CONNECTED_MARKER, OwnArgs, OwnCommand};
 use super::proxy::Proxy;
 use super::supervisor::{COLLECTORS, SupervisorFile};
 use super::switch::PreviousService;
@@ -66,6 +66,8 @@ enum Program {
 pub(super) struct Units {
     directory: PathBuf,
     supervisor: Program,
+    /// Whether the supervisor is this very program, and therefore known to create [`CONNECTED_MARKER`].
+    reports_connection: bool,
     former: PreviousService,
     /// The program that runs this command, and renews the certificate.
     enroller: PathBuf,
@@ -119,6 +121,7 @@ impl Units {
         Ok(Self {
             directory: files::absolute(&args.unit_dir)?,
             supervisor,
+            reports_connection: own_args.is_some_and(|own| !own.stock),
             former,
             enroller,
             neighbors: services.into_iter().map(|(name, _)| name).filter(stays).collect(),
@@ -208,8 +211,7 @@ impl Units {
         let is_changed = self.write(SUPERVISOR, &unit)? || self.former.runs_other_than(self.own().is_some());
         let can_restore_former =
             is_changed && self.former.exists() && self.own().or(self.former.own.as_ref()).is_some();
-        let needs_collector = can_restore_former && self.former.has_collector;
-        match self.activate(file, credentials, is_changed || needs_restart, needs_collector) {
+        match self.activate(file, credentials, is_changed || needs_restart, can_restore_former) {
             Err(error) if can_restore_former => {
                 former_owner.filter(|owner| owner.user != user).map_or(Ok(()), give_to)?;
                 self.former.restore()?;
@@ -232,12 +234,15 @@ impl Units {
         file: &mut SupervisorFile<'_>,
         credentials: &CredentialFiles,
         needs_restart: bool,
-        needs_collector: bool,
+        replaces_former: bool,
     ) -> Result<(), EnrollError> {
         systemctl(&["daemon-reload"])?;
         systemctl(&["enable", SUPERVISOR])?;
         let Some(collector) = &self.replaced else {
-            return start(if needs_restart { "restart" } else { "start" }, needs_collector, file);
+            if replaces_former {
+                return self.start_as_successor(self.former.has_collector, file);
+            }
+            return start(if needs_restart { "restart" } else { "start" }, false, file);
         };
         if let Err(error) = self.take_over(collector, file) {
             self.give_back(collector, file, credentials)?;
@@ -245,6 +250,20 @@ impl Units {
         }
         print_note(&format!("{} is disabled, and the supervisor runs its pipelines.", collector.service));
         Ok(())
+    }
+
+    /// Starts the supervisor in the place of a service that has worked. `ampora-supervisor` also has to connect, because
+    /// nobody could repair the host from afar otherwise.
+    fn start_as_successor(&self, needs_collector: bool, file: &SupervisorFile<'_>) -> Result<(), EnrollError> {
+        let marker = file.storage().join(CONNECTED_MARKER);
+        files::remove(&marker)?;
+        start("restart", needs_collector, file)?;
+        if !self.reports_connection || systemd::comes_true(|| marker.is_file()) {
+            return Ok(());
+        }
+        Err(EnrollError::Host(format!(
+            "ampora-supervisor has not connected to the cluster: see `journalctl -u {SUPERVISOR}`"
+        )))
     }
 
     /// Starts the supervisor in the place of a collector.
@@ -262,7 +281,7 @@ impl Units {
         file.take_over(collector);
         file.save()?;
         systemctl(&["daemon-reload"])?;
-        start("restart", true, file)?;
+        self.start_as_successor(true, file)?;
         systemctl(&["disable", service])
     }
 

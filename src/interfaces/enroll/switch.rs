@@ -1,4 +1,4 @@
-//! Changes which supervisor the unit starts, and returns to the former one if the new one does not keep running.
+//! Changes which supervisor the unit starts, and returns to the former one if the new one does not work.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -64,6 +64,18 @@ pub(super) fn keeps_running(service: &str, needs_child: impl Fn() -> bool) -> Re
     Ok(false)
 }
 
+/// Returns whether a condition comes true in the time that a service gets to start.
+#[expect(clippy::disallowed_methods, reason = "the command has nothing else to do")]
+pub(super) fn comes_true(condition: impl Fn() -> bool) -> bool {
+    for _ in 0..POLLS_MAX {
+        if condition() {
+            return true;
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    false
+}
+
 pub(super) fn child_of(parent: u32) -> Option<u32> {
     let line = format!("\nPPid:\t{parent}\n");
     let mut pids = fs::read_dir("/proc").ok()?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());

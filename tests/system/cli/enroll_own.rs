@@ -123,6 +123,20 @@ mod nightly {
     use super::*;
 
     #[test]
+    fn a_supervisor_that_does_not_connect_gives_way_to_the_former_one() {
+        let (node, token, url) = start();
+        let host = new_host(&node);
+        host.enroll(&format!("{url} --install"), &token);
+        let stock_unit = host.read(UNIT);
+        // The marker of an earlier run does not count.
+        host.write("supervisor-store/ampora_connected", "");
+        host.write("supervisor-is-cut-off", "");
+        let error = enroll(&host, "--install", "").failed(1);
+        assert_contains(&error, &["the former supervisor runs again", "has not connected"]);
+        assert_eq!(host.read(UNIT), stock_unit);
+    }
+
+    #[test]
     fn the_minimum_and_the_supervisor_stay_whichever_program_enrolls_again() {
         let (node, token, url) = start();
         let host = new_host(&node);
