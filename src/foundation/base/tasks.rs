@@ -6,49 +6,25 @@
 //! The method that spawns a task decides what its panic does. A task that runs as long as the node must use
 //! [`Tasks::spawn_critical`] or [`Tasks::spawn_restarting`]. See `docs/adr/2026-12-31-panics.md`.
 
+mod heavy;
 mod restart;
 mod scope;
 
-use std::io;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+pub use self::heavy::{Requester, heavy, heavy_cancellable};
 pub use self::restart::RESTART_DELAY_MIN;
 use self::restart::TaskFactory;
 use self::scope::SCOPE;
 pub use self::scope::{PanicScope, TaskName, critical, isolate};
 
 const SHORT_LIVED: PanicScope = PanicScope::Recoverable(TaskName::ShortLived);
-
-/// The maximum number of concurrent CPU-heavy jobs, so that they do not starve agents.
-const HEAVY_JOBS_MAX: usize = 2;
-
-static HEAVY_PERMITS: Semaphore = Semaphore::const_new(HEAVY_JOBS_MAX);
-
-/// Runs CPU-heavy work, such as parsing a reported body, on a blocking thread. At most two such
-/// jobs run at a time in the process.
-///
-/// # Errors
-/// Fails if the work panics.
-pub async fn heavy<F, T>(work: F) -> io::Result<T>
-where
-    F: FnOnce() -> T + Send + 'static,
-    T: Send + 'static,
-{
-    let permit = HEAVY_PERMITS.acquire().await.map_err(io::Error::other)?;
-    // The job holds the permit, even if the caller stops waiting.
-    let job = Tasks::new().spawn_blocking(move || {
-        let _permit = permit;
-        work()
-    });
-    job.await.map_err(io::Error::other)
-}
 
 /// A handle to spawn and stop a group of tasks. Clones share the group.
 #[derive(Clone, Debug, Default)]
@@ -175,23 +151,6 @@ mod tests {
         assert_eq!(other.running_count(), 1);
         parent.stop();
         assert!(other.finished(Duration::from_secs(5)).await);
-    }
-
-    #[tokio::test]
-    async fn heavy_jobs_hold_their_permits_after_the_caller_is_cancelled() {
-        let mut releases = Vec::new();
-        for _ in 0..2 {
-            let (started, has_started) = tokio::sync::oneshot::channel();
-            let (release, released) = tokio::sync::oneshot::channel::<()>();
-            releases.push(release);
-            tokio::select! {
-                _ = heavy(move || (started.send(()), released.blocking_recv())) => panic!("the job ended early"),
-                _ = has_started => {}
-            }
-        }
-        assert_eq!(HEAVY_PERMITS.available_permits(), 0);
-        drop(releases);
-        heavy(|| ()).await.unwrap();
     }
 
     #[tokio::test]

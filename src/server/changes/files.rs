@@ -3,7 +3,7 @@
 
 use ampora_api_types::checks::Finding;
 use ampora_api_types::problem::ProblemDetail;
-use ampora_base::tasks::{Tasks, heavy};
+use ampora_base::tasks::heavy;
 use ampora_collector::files::{CheckedFiles, check_files, parses_with_content};
 use ampora_fleet::state::Fleet;
 use ampora_packaging::CollectorChoice;
@@ -19,7 +19,7 @@ use crate::{Bodies, ChangeError};
 /// Fails if a file has a syntax error, or if a file is empty and `allow_empty` is not set.
 pub async fn validate_files(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, ChangeError> {
     let files = files.clone();
-    let task = Tasks::new().spawn_blocking(move || validate_blocking(&files, allow_empty));
+    let task = heavy(move || validate_blocking(&files, allow_empty));
     task.await.map_err(ChangeError::check_failed)?
 }
 

@@ -5,6 +5,7 @@
 
 use ampora_api_types::change_requests::{ChangeRequest, SHOW_CHANGE_REQUEST};
 use ampora_api_types::changes::Effect;
+use ampora_base::tasks::Requester;
 use ampora_changes::members::GroupCounts;
 use ampora_changes::versions::{is_stored, staging_proposals};
 use ampora_changes::{ChangeContext, ChangeError, Planned, RequestedChange};
@@ -123,6 +124,10 @@ impl IntoResponse for NotApplied {
 #[derive(Default)]
 struct ChangeLock(Mutex<()>);
 
+/// Lets only one change of a team wait for the [`ChangeLock`], so that teams take turns.
+#[derive(Default)]
+struct TeamTurn(Mutex<()>);
+
 /// Plans a request, and proposes it unless `is_dry_run` is set.
 ///
 /// # Errors
@@ -135,10 +140,9 @@ pub(crate) async fn run_change<P: Plannable>(
     request: &P,
     is_dry_run: bool,
 ) -> Result<ChangeOutcome<P::Report>, NotApplied> {
-    let context = || api.change_context_for(write.step_origin(), write.caller.role);
     if is_dry_run {
         // A dry run leaves no audit record, so another cluster must not be able to confirm guesses with it.
-        let local = context();
+        let local = api.change_context_for(write.step_origin(), write.caller.role);
         let is_foreign = write.calling_cluster.is_some();
         let context = ChangeContext {
             hides_secrets: local.hides_secrets || is_foreign,
@@ -153,12 +157,26 @@ pub(crate) async fn run_change<P: Plannable>(
     if let Some(earlier) = earlier_result(api, write, &api.backend.view())? {
         return Ok(earlier);
     }
-    let mut is_current = request.needs_basis();
-    if is_current {
-        api.backend.read_barrier().await?;
+    let attempts = Box::pin(plan_and_propose(api, write, request));
+    if !request.needs_basis() {
+        return attempts.await;
     }
+    api.backend.read_barrier().await?;
+    let turn = api.state::<TeamTurn>();
+    let _turn_guard = turn.0.lock().await;
     let lock = api.unfiltered().state::<ChangeLock>();
-    let _change_guard = if request.needs_basis() { Some(lock.0.lock().await) } else { None };
+    let _change_guard = lock.0.lock().await;
+    Requester::CurrentChange.scope(attempts).await
+}
+
+/// Plans and proposes a change, and repeats both while the change is outdated.
+async fn plan_and_propose<P: Plannable>(
+    api: &Api,
+    write: &WriteRequest,
+    request: &P,
+) -> Result<ChangeOutcome<P::Report>, NotApplied> {
+    let context = || api.change_context_for(write.step_origin(), write.caller.role);
+    let mut is_current = request.needs_basis();
     for _ in 0..ATTEMPTS_MAX {
         let view = api.backend.view();
         if let Some(earlier) = earlier_result(api, write, &view)? {

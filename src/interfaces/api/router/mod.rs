@@ -13,6 +13,7 @@ mod teams_tests;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
+use ampora_base::tasks::Requester;
 use ampora_fleet::records::Role;
 use axum::Router;
 use axum::extract::{Request, State};
@@ -175,7 +176,10 @@ async fn guard(State((api, rules)): State<(Api, AccessRules)>, mut request: Requ
             if !rules.takes_body {
                 request.extensions_mut().insert(NoBody);
             }
-            let response = regions::route_by_region(&api, rules.across_regions, request, next).await.into_response();
+            let requester =
+                caller.team.clone().map_or_else(|| Requester::Token(caller.token_id.clone()), Requester::Team);
+            let handler = regions::route_by_region(&api, rules.across_regions, request, next);
+            let response = requester.scope(handler).await.into_response();
             drop(permit);
             response
         }

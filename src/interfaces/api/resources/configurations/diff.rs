@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ampora_api_types::configurations::{DiffQuery, VersionDiff};
-use ampora_base::tasks::Tasks;
+use ampora_base::tasks::heavy;
 use ampora_changes::diff::{DiffLimits, DiffSide, compare};
 use ampora_changes::versions::{find_configuration, read_files};
 use axum::Json;
@@ -37,7 +37,7 @@ pub(super) async fn diff(
     }
     let old = DiffSide { label: format!("{name}@{}", from.number), files: read_files(&api, from.hash).await? };
     let new = DiffSide { label: format!("{name}@{}", to.number), files: read_files(&api, to.hash).await? };
-    let task = Tasks::new().spawn_blocking(move || compare(&old, &new, is_raw, LIMITS));
+    let task = heavy(move || compare(&old, &new, is_raw, LIMITS));
     let files = task.await.map_err(|error| {
         tracing::error!(%error, "a comparison of versions panicked");
         Problem::new(Code::Internal, "the versions could not be compared")
