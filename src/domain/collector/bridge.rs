@@ -134,6 +134,8 @@ fn check_config(file: &File, root: &YamlNode) -> Option<CheckReport> {
         return Some(CheckReport { findings: vec![finding], ..CheckReport::default() });
     }
     let mut report = check::check(&[SourceFile { name: "", body: text.as_bytes() }]);
+    // The operator runs its collectors without a supervisor.
+    report.findings.retain(|finding| finding.rule != check::EMPTY_SECTION);
     for finding in &mut report.findings {
         finding.path = format!("spec::config::{}", finding.path).trim_end_matches(':').to_owned();
     }

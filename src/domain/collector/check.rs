@@ -22,6 +22,7 @@ mod references;
 mod settings;
 mod signals;
 mod structure;
+mod supervised;
 #[cfg(test)]
 mod tests;
 mod walk;
@@ -40,6 +41,7 @@ use self::outline::Outline;
 pub(crate) use self::plain_secrets::locate as locate_secrets;
 pub(crate) use self::purpose::{FOREIGN_FILE, foreign_file, is_for_collector};
 pub use self::settings::SETTING_RULES;
+pub(crate) use self::supervised::EMPTY_SECTION;
 pub(crate) use self::walk::walk;
 use super::components::{Component, ComponentKind};
 use super::own_metrics;
@@ -181,12 +183,17 @@ fn read_merged(files: &[SourceFile<'_>], findings: &mut Findings) -> Option<Yaml
     let mut has_unread_file = false;
     let mut has_foreign_file = false;
     for (file_index, file) in sorted_files {
-        match (read_file(file.body, file_index, findings), &mut merged) {
-            (None, _) => has_unread_file = true,
-            (Some(root), _) if root.entries().is_empty() => {}
-            (Some(root), _) if !purpose::check(&root, findings) => has_foreign_file = true,
-            (Some(root), Some(merged)) => merge::merge(merged, root),
-            (Some(root), None) => merged = Some(root),
+        match read_file(file.body, file_index, findings) {
+            None => has_unread_file = true,
+            Some(root) if root.entries().is_empty() => {}
+            Some(root) if !purpose::check(&root, findings) => has_foreign_file = true,
+            Some(root) => {
+                supervised::check(&root, findings);
+                match &mut merged {
+                    Some(merged) => merge::merge(merged, root),
+                    None => merged = Some(root),
+                }
+            }
         }
     }
     if has_unread_file {

@@ -94,15 +94,16 @@ fn configurations_without_pipelines_are_reported() {
     for text in [
         "",
         "# a comment",
-        "service:\n",
         "receivers: {otlp: }",
         "receivers: {otlp: }\n<<: {service: {}}",
-        "exporters: {debug: }\nservice:",
         "extensions: {a: }\nservice: {extensions: [a]}",
         "processors: {a: }\nservice: {pipelines: }",
         "connectors: {a: }\nservice: {pipelines: {}}",
     ] {
         assert_eq!(violated_rules(text), ["no_pipelines"], "{text}");
+    }
+    for text in ["service:\n", "exporters: {debug: }\nservice:"] {
+        assert_eq!(violated_rules(text), ["no_pipelines", "empty_section"], "{text}");
     }
     for text in [
         "receivers: {nop: }\nservice: ${file:service.yaml}",
@@ -354,4 +355,19 @@ fn a_report_says_what_was_not_checked() {
 fn a_key_with_a_long_path_does_not_exhaust_the_stack() {
     let text = format!("? receivers{}\n: 1\n", "::a".repeat(100_000));
     assert_eq!(violated_rules(&text), ["no_pipelines"]);
+}
+
+#[test]
+fn an_empty_key_that_erases_settings_of_the_supervisor_is_found_in_any_file() {
+    for (text, lines) in [
+        ("extensions:\n\nreceivers:\n", &[1][..]),
+        ("extensions:\n  opamp:\n", &[2]),
+        ("service::telemetry: ~\n", &[1]),
+        ("extensions: {}\nservice: {extensions: }\n", &[]),
+    ] {
+        let files = [("a.yaml", text), ("b.yaml", COMPLETE)];
+        let report = check(&files.map(|(name, text)| SourceFile { name, body: text.as_bytes() }));
+        let found = report.findings.iter().filter(|finding| finding.rule == "empty_section");
+        assert_eq!(Vec::from_iter(found.map(|finding| finding.location.line)), lines, "{text}");
+    }
 }

@@ -94,7 +94,7 @@ const ODDITIES: &[(&str, &str)] = &[
     ("[nop]", "['${env:A:-nop}']"),
     ("[batch]", "'${env:A:-[batch]}'"),
     ("logs:", "logs/a/b.c-ä@1:"),
-    ("service:", "connectors:\nextensions: {}\nservice:\n  extensions:\n  telemetry:"),
+    ("service:", "connectors:\nextensions: {}\nservice:\n  extensions:\n  telemetry: {}"),
     ("service:", "service:\n  telemetry: {resource: {a: \"$${1} $1 ${env:${env:A:-B}} ${A} \\' ${env:A\"}}"),
 ];
 
