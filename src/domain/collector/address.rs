@@ -13,7 +13,7 @@ static VARIABLE: LazyLock<Regex> = LazyLock::new(|| {
 });
 /// Matches an address, a URL or a gRPC target, after each character of its references has been replaced with `$`.
 static ADDRESS: LazyLock<Regex> = LazyLock::new(|| {
-    let pattern = r"(?x) ^ (?: (?: dns | passthrough ) :// [^/]* / | (?<scheme> [A-Za-z0-9+.$-]+ ) :// )?
+    let pattern = r"(?x) ^ (?: (?i: dns | passthrough ) :// [^/]* / | (?<scheme> [A-Za-z0-9+.$-]+ ) :// )?
         (?<user> [^/?\#]* @ )?
         (?<host> \[ [0-9A-Fa-f]* : [0-9A-Za-z:.%]{1,64} \] | [^\s:/?\#@\[\]{}]+ )
         (?: : (?<port> [0-9$]+ ) )?
@@ -83,7 +83,8 @@ pub(crate) fn host_and_port(endpoint: &str, default_port: Option<&str>) -> Optio
 
 /// Returns the DNS server in a gRPC target of the form `dns://SERVER/NAME`.
 pub(crate) fn resolver(endpoint: &str) -> Option<String> {
-    host_and_port(endpoint.trim().strip_prefix("dns://")?.split_once('/')?.0, None)
+    let (scheme, rest) = endpoint.trim().split_once("://")?;
+    if scheme.eq_ignore_ascii_case("dns") { host_and_port(rest.split_once('/')?.0, None) } else { None }
 }
 
 /// Removes possible credentials from each reference. Only the name of a variable, and the host and port of its default,

@@ -19,6 +19,7 @@ use crate::topology::Topology;
 use crate::tree::YamlNode;
 use crate::{bridge, pipelines, synopsis, yaml};
 
+const SIGNALS: [&str; 4] = ["logs", "metrics", "profiles", "traces"];
 /// The maximum number of addresses, and of exporters without one, that are listed for a configuration.
 const LISTED_MAX: usize = 256;
 /// The maximum length of a listed address or exporter ID.
@@ -29,6 +30,8 @@ const TEXT_BYTES_MAX: usize = 512;
 pub struct Destinations {
     /// The addresses, each as `HOST:PORT`. A reference such as `${env:GATEWAY}` stays as it is written.
     pub addresses: BTreeSet<String>,
+    /// The addresses of the exporters that no pipeline names. A pipeline in a local file of the host may use them.
+    pub unused: BTreeSet<String>,
     /// Each address with each signal that it gets. The name of an unknown signal is empty.
     pub signals: BTreeSet<(String, &'static str)>,
     /// The IDs of the exporters that send data to an address which is missing from their settings or cannot be parsed.
@@ -124,6 +127,13 @@ pub(crate) fn first_address(root: &YamlNode, id: &str, signal: &str) -> Option<A
 }
 
 impl Destinations {
+    /// Returns the addresses that may begin to get data if these destinations replace the `old` ones.
+    #[must_use]
+    pub fn added_since(&self, old: &Self) -> BTreeSet<String> {
+        let defined = self.unused.difference(&old.unused);
+        self.addresses.iter().chain(defined).filter(|address| !old.addresses.contains(*address)).cloned().collect()
+    }
+
     fn add_resource(&mut self, root: &YamlNode) {
         let Some(config) = root.at(&["spec", "config"]) else { return };
         // Older resources hold the configuration as text.
@@ -136,7 +146,17 @@ impl Destinations {
 
     fn add_collector(&mut self, root: &YamlNode) {
         let [exporters, connectors] = ["exporters", "connectors"].map(|section| components(root, section));
-        for (id, signal) in self.used_exporters(root) {
+        let used = self.used_exporters(root);
+        let used_ids: BTreeSet<_> = used.iter().map(|(id, _)| id).collect();
+        for (id, settings) in &exporters {
+            let kind = id.split('/').next().unwrap_or_default();
+            if !used_ids.contains(id) && !LOCAL_EXPORTERS.contains(&kind) {
+                for address in SIGNALS.iter().flat_map(|signal| addresses(kind, settings, signal)).flatten() {
+                    self.is_incomplete |= !insert(&mut self.unused, &address);
+                }
+            }
+        }
+        for (id, signal) in used {
             let kind = id.split('/').next().unwrap_or_default();
             if LOCAL_EXPORTERS.contains(&kind) || connectors.contains_key(&id) {
                 continue;
@@ -162,7 +182,7 @@ impl Destinations {
         self.is_incomplete |= root.get("service").into_iter().chain(pipelines).any(is_reference);
         for (name, pipeline) in pipelines.map_or(&[][..], YamlNode::entries) {
             let name = name.text().unwrap_or_default().trim_start();
-            let signal = ["logs", "metrics", "profiles", "traces"].into_iter().find(|signal| name.starts_with(signal));
+            let signal = SIGNALS.into_iter().find(|signal| name.starts_with(signal));
             let list = pipeline.get("exporters").unwrap_or(pipeline);
             self.is_incomplete |= is_reference(list) || list.items().iter().any(is_reference);
             let ids = list.items().iter().filter(|id| !is_reference(id)).filter_map(component_id);

@@ -40,7 +40,7 @@ pub struct Entry {
     pub place: Place,
     /// The value, in which references stay as they are written.
     pub value: Value,
-    /// Set for a component that is in use.
+    /// Set for every component. One that these files do not use may be used by a local file of the host.
     usage: Option<Usage>,
     node: YamlNode,
     /// The names of the files, by the index in a position.
@@ -51,6 +51,8 @@ pub struct Entry {
 struct Usage {
     kind: ComponentKind,
     id: String,
+    /// Whether these files start the component.
+    is_used: bool,
     signals: BTreeSet<String>,
     /// The positions of the secrets that the component holds in plain text, in order.
     secrets: Vec<SourceRange>,
@@ -127,8 +129,7 @@ impl Inventory {
             let kind = ComponentKind::ALL.into_iter().find(|kind| path.len() == 2 && path[0] == kind.section());
             let id = Id::of(key).text;
             let is_pushing = *path == ["service", OWN_TELEMETRY] && !endpoints::of_own_telemetry(node).is_empty();
-            let kind =
-                kind.filter(|kind| outline.is_used(*kind, &id)).or(is_pushing.then_some(ComponentKind::Exporter));
+            let kind = kind.or(is_pushing.then_some(ComponentKind::Exporter));
             let usage = kind.map(|kind| {
                 let lists_component = |(role, ids): (ComponentKind, &Ids)| kind.can_act_as(role) && ids.contains(&id);
                 let pipelines =
@@ -139,7 +140,13 @@ impl Inventory {
                     own_secrets.extend(secrets_in(child, secrets).iter().take(SECRETS_PER_VALUE_MAX).copied());
                 });
                 own_secrets.sort_unstable_by_key(start_of);
-                Usage { kind, id: id.clone(), signals, secrets: own_secrets }
+                Usage {
+                    kind,
+                    id: id.clone(),
+                    is_used: is_pushing || outline.is_used(kind, &id),
+                    signals,
+                    secrets: own_secrets,
+                }
             });
             let place = place(file_names, key.location);
             let file_names = Arc::clone(file_names);
@@ -158,10 +165,17 @@ impl Inventory {
         Self { name, entries, knows_components, skeleton }
     }
 
-    /// Returns the configuration with only these entries.
+    /// Returns the configuration with only these entries, and with the connectors from which their pipelines receive.
+    /// Without its definition, a connector would look like a receiver.
     pub fn config<'a>(&self, entries: impl IntoIterator<Item = &'a Entry>) -> Value {
         let mut config = self.skeleton.clone();
-        for entry in entries {
+        let entries = Vec::from_iter(entries);
+        let receivers = entries.iter().filter_map(|entry| entry.value["receivers"].as_array()).flatten();
+        let receivers: BTreeSet<_> = receivers.filter_map(Value::as_str).collect();
+        let connectors = self.entries.iter().filter(|entry| {
+            matches!(&entry.path[..], [section, id] if section == "connectors" && receivers.contains(id.as_str()))
+        });
+        for entry in connectors.chain(entries.iter().copied()) {
             *entry.path.iter().fold(&mut config, |map, key| &mut map[key]) = entry.value.clone();
         }
         config
@@ -189,21 +203,21 @@ impl Entry {
     /// Returns `true` if two entries differ at most in their places.
     #[must_use]
     pub fn is_like(&self, other: &Self) -> bool {
-        let [own, others] =
-            [self, other].map(|entry| entry.usage.as_ref().map(|usage| (&usage.signals, usage.secrets.len())));
+        let [own, others] = [self, other]
+            .map(|entry| entry.usage.as_ref().map(|usage| (usage.is_used, &usage.signals, usage.secrets.len())));
         (&self.path, &self.value, own) == (&other.path, &other.value, others)
     }
 
-    /// Returns `true` for a component that is in use.
+    /// Returns `true` for a component.
     #[must_use]
     pub fn is_component(&self) -> bool {
         self.usage.is_some()
     }
 
-    /// Describes a component that is in use, as `docs/reference/policies.md` documents it.
+    /// Describes a component, as `docs/reference/policies.md` documents it.
     #[must_use]
     pub fn component(&self) -> Option<Value> {
-        let Usage { kind, id, signals, secrets } = self.usage.as_ref()?;
+        let Usage { kind, id, is_used, signals, secrets } = self.usage.as_ref()?;
         let (type_name, name) = id.split_once('/').unwrap_or((id, ""));
         let mut plain_secrets = BTreeSet::new();
         walk(&self.node, &mut Vec::new(), &mut |path, node| {
@@ -219,14 +233,14 @@ impl Entry {
         Some(json!({
             "kind": <&str>::from(kind), "type": current_type(*kind, type_name), "name": name, "id": id,
             "settings": if self.value.is_null() { json!({}) } else { self.value.clone() }, "signals": signals,
-            "endpoints": endpoints.collect::<Vec<_>>(), "plain_secrets": plain_secrets,
+            "endpoints": endpoints.collect::<Vec<_>>(), "plain_secrets": plain_secrets, "in_use": is_used,
         }))
     }
 
-    /// Returns the line of each endpoint of [`Self::component`].
+    /// Returns the endpoints of [`Self::component`], each with its line.
     #[must_use]
-    pub fn endpoint_places(&self) -> Vec<Place> {
-        self.endpoints().iter().map(|endpoint| place(&self.file_names, endpoint.location)).collect()
+    pub fn placed_endpoints(&self) -> Vec<(Place, Endpoint)> {
+        self.endpoints().into_iter().map(|endpoint| (place(&self.file_names, endpoint.location), endpoint)).collect()
     }
 
     /// Iterates over the leaf settings. Yields the line of each, with a copy of this entry from which that setting is

@@ -1,12 +1,10 @@
-//! Finds the policies that a group breaks, tells new violations from existing ones, and finds the line that causes
-//! each.
+//! Finds the policies that a group breaks, and tells new violations from existing ones.
 //!
 //! An *inventory* is the configuration of one collector. Its *entries* are the components, the pipelines and the other
 //! settings of `service`.
 
-use std::cell::LazyCell;
+use std::cell::{LazyCell, OnceCell};
 use std::collections::BTreeMap;
-use std::mem::discriminant;
 use std::sync::{Arc, OnceLock};
 
 use ampora_api_types::checks::Severity;
@@ -14,18 +12,16 @@ use ampora_api_types::policies::Violation;
 use ampora_collector::files::{check_files, is_valid_after_merge};
 use ampora_collector::inventory::{self, Entry, Inventory};
 use ampora_collector::parts::{Merged, Origin};
-use ampora_collector::template::Place;
 use ampora_collector::yaml::SyntaxError;
 use ampora_fleet::records::{Policy, PolicyMode};
 use ampora_fleet::selector::Selector;
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use crate::blame::{Cause, blame};
+use crate::budget::{Budget, TOO_COSTLY};
 use crate::expression::{Expression, Verdict};
 use crate::scope::{ClauseId, FileValues, GroupContext, PolicyClause, Scope};
 use crate::{change_value, mode_name};
-
-/// The maximum number of entries, and of settings in one, that are tried to find the line of a violation.
-const SUSPECTS_MAX: usize = 256;
 
 /// Evaluates a set of policies. Each is parsed on first use, and has one evaluation budget for all groups.
 pub struct PolicyEvaluator {
@@ -156,9 +152,10 @@ impl PolicyEvaluator {
         let is_for_team = |(_, rule): &(usize, &Rule)| rule.policy.team.is_none() || rule.policy.team == facts.team;
         for (number, Rule { policy, parsed }) in self.rules.iter().enumerate().filter(is_for_team) {
             let parse = || {
+                let budget = Arc::new(Budget::new(policy.team.as_deref()));
                 Ok((
-                    Expression::of_policy(&policy.expression)?,
-                    policy.groups.as_deref().map(Expression::of_groups).transpose()?,
+                    Expression::of_policy(&policy.expression, Arc::clone(&budget))?,
+                    policy.groups.as_deref().map(|groups| Expression::of_groups(groups, budget)).transpose()?,
                 ))
             };
             match parsed.get_or_init(|| parse().map_err(|error: SyntaxError| error.to_string())) {
@@ -178,6 +175,7 @@ impl<'a> GroupEvaluation<'a> {
         expression: &'a Expression,
         groups: Option<&Expression>,
     ) {
+        expression.budget.begin_group();
         let selects = |setting: &GroupContext| {
             let verdicts = groups.iter().flat_map(|expression| {
                 expression.clauses.iter().map(|clause| setting.evaluate(expression, clause, FileValues::default()))
@@ -213,27 +211,31 @@ impl<'a> GroupEvaluation<'a> {
     }
 
     /// Evaluates the files of one combination of parts. `old_files` returns the files that the same members have before
-    /// the change. Unless `is_in_use` is set, violations are ignored in files with which no collector would start.
-    pub fn evaluate(&mut self, files: &Files, old_files: impl FnOnce() -> Files, is_in_use: bool) {
-        // Violations in incomplete files may have been ignored. They must count as new once the files are complete.
+    /// the change.
+    pub fn evaluate(&mut self, files: &Files, old_files: impl FnOnce() -> Files) {
+        // Incomplete files may never have run, so their violations count as new once the files are complete.
         let baseline = || Some(old_files()).filter(|old| !old.are_incomplete() || files.are_incomplete());
         let new = LazyCell::new(|| files.read());
         let old = LazyCell::new(|| baseline().unwrap_or(Files::None).read());
-        let is_excused = LazyCell::new(|| !is_in_use && files.are_incomplete());
         let scopes = LazyCell::new(|| {
-            Vec::from_iter(new.iter().flatten().map(|inventory| Scope::whole(&self.setting, inventory)))
+            Vec::from_iter(
+                new.iter().flatten().map(|inventory| (Scope::whole(&self.setting, inventory), OnceCell::new())),
+            )
         });
         let mut broken = Vec::new();
         for &ApplyingPolicy { number, policy, expression, applied_before } in &self.applying {
             // Finding the line is costly, so do it only for a policy's first violation, and for its first new one.
             let mut known_is_new = self.found.get(&number).map(|found| found.is_new);
+            if known_is_new == Some(true) {
+                continue;
+            }
             let earlier = if applied_before { self.earlier.as_ref() } else { None };
             for (index, clause) in
                 expression.clauses.iter().enumerate().filter(|(_, clause)| !self.setting.lacks_input_of(clause))
             {
                 let test = PolicyClause { id: ClauseId { policy: number, clause: index }, expression, clause };
-                let mut note = |is_new, verdict, blame: &dyn Fn() -> Option<Place>| {
-                    if known_is_new < Some(is_new) {
+                let mut note = |is_new, verdict, blame: &dyn Fn() -> Option<Cause>| {
+                    if known_is_new < Some(is_new) && !expression.budget.is_exceeded() {
                         known_is_new = Some(is_new);
                         broken.push((number, policy, is_new, verdict, blame()));
                     }
@@ -247,23 +249,40 @@ impl<'a> GroupEvaluation<'a> {
                 } else if let Err(reason) = &*new {
                     note(earlier.is_none() || !self.keeps_files, Verdict::Failed(reason.clone()), &|| None);
                 } else {
-                    for scope in &*scopes {
+                    for (scope, difference) in &*scopes {
                         let verdict = scope.evaluate(test);
-                        if verdict != Verdict::Holds && !*is_excused {
-                            let before = earlier.and_then(|earlier| {
-                                Some((earlier, old.iter().flatten().find(|old| old.name == scope.inventory.name)?))
-                            });
-                            let ClauseViolation { is_new, suspects } = compare(test, scope, before);
-                            note(is_new, verdict, &|| blame(test, scope, &suspects));
+                        if verdict == Verdict::Holds {
+                            continue;
+                        }
+                        let difference = earlier.and_then(|earlier| {
+                            let old = old.iter().flatten().find(|old| old.name == scope.inventory.name)?;
+                            Some(difference.get_or_init(|| Difference::new(Scope::whole(earlier, old), scope)))
+                        });
+                        match difference {
+                            Some(difference) => note(difference.newly_breaks(test), verdict, &|| {
+                                blame(test, scope, &difference.suspects)
+                            }),
+                            None => {
+                                note(true, verdict, &|| blame(test, scope, &Vec::from_iter(&scope.inventory.entries)))
+                            }
                         }
                     }
                 }
             }
+            // The evaluations that were cut short might have found a new violation.
+            if expression.budget.is_exceeded() && known_is_new != Some(true) {
+                broken.push((number, policy, true, Verdict::Failed(TOO_COSTLY.to_owned()), None));
+            }
         }
         drop(scopes);
-        for (number, policy, is_new, verdict, place) in broken {
+        for (number, policy, is_new, mut verdict, cause) in broken {
+            if verdict == Verdict::Broken
+                && let Some(Cause { unknown: Some(unknown), .. }) = cause
+            {
+                verdict = Verdict::Failed(unknown.to_owned());
+            }
             let origin =
-                if let Files::Merged(merged) = files { place.map(|place| merged.origin(&place)) } else { None };
+                if let Files::Merged(merged) = files { cause.map(|cause| merged.origin(&cause.place)) } else { None };
             self.record(number, policy, is_new, &verdict, origin);
         }
     }
@@ -290,70 +309,38 @@ impl<'a> GroupEvaluation<'a> {
     }
 }
 
-/// The violation of one clause.
-struct ClauseViolation<'a> {
-    is_new: bool,
-    /// The entries that may cause it, changed ones first.
+/// The difference between one collector's files before and after the change. All clauses share it, so that its values
+/// are built only once.
+struct Difference<'a> {
+    old: Scope<'a>,
+    /// The new files with only their changed entries.
+    changed: Scope<'a>,
+    /// The new files without any entry.
+    empty: Scope<'a>,
+    /// Whether entries have changed in files whose components are not all known.
+    is_opaque: bool,
+    /// All entries of the new files, changed ones first.
     suspects: Vec<&'a Entry>,
 }
 
-/// Compares the violation of a clause with the state before the change.
-fn compare<'a>(
-    test: PolicyClause<'_>,
-    new: &Scope<'a>,
-    before: Option<(&GroupContext, &Inventory)>,
-) -> ClauseViolation<'a> {
-    let entries = &new.inventory.entries;
-    let Some((setting, old)) = before else {
-        return ClauseViolation { is_new: true, suspects: entries.iter().collect() };
-    };
-    let by_path: BTreeMap<_, _> = old.entries.iter().map(|entry| (&entry.path, entry)).collect();
-    let (kept, changed): (Vec<_>, Vec<_>) =
-        entries.iter().partition(|entry| by_path.get(&entry.path).is_some_and(|old| old.is_like(entry)));
-    let is_new = Scope::whole(setting, old).evaluate(test) == Verdict::Holds
-        || !new.inventory.knows_components && !changed.is_empty()
-        || break_by_themselves(test, new, changed.clone(), &new.only(Vec::new()).evaluate(test));
-    ClauseViolation { is_new, suspects: [changed, kept].concat() }
-}
-
-/// Returns `true` if these entries alone break a clause, and their verdict is of another kind than `empty_verdict`, the
-/// verdict on files without any entry.
-fn break_by_themselves(
-    test: PolicyClause<'_>,
-    scope: &Scope<'_>,
-    entries: Vec<&Entry>,
-    empty_verdict: &Verdict,
-) -> bool {
-    let verdict = scope.only(entries).evaluate(test);
-    verdict != Verdict::Holds && discriminant(&verdict) != discriminant(empty_verdict)
-}
-
-/// Finds the first entry that breaks a clause by itself. Returns the line of the setting whose removal changes the
-/// verdict, or else the line of the endpoint that breaks the clause, or else the line of the entry.
-fn blame(test: PolicyClause<'_>, scope: &Scope<'_>, suspects: &[&Entry]) -> Option<Place> {
-    let empty_verdict = scope.only(Vec::new()).evaluate(test);
-    let mut suspects = suspects.iter().take(SUSPECTS_MAX);
-    let entry = suspects.find(|entry| break_by_themselves(test, scope, vec![entry], &empty_verdict))?;
-    // An expression may fail without the setting that it reads.
-    let with_all = discriminant(&scope.only(vec![entry]).evaluate(test));
-    let is_cause = |(_, without): &(Place, Entry)| discriminant(&scope.only(vec![without]).evaluate(test)) != with_all;
-    let setting = entry.without_each_setting().take(SUSPECTS_MAX).find(is_cause).map(|(place, _)| place);
-    let endpoint = || {
-        if test.clause.reads("config") {
-            return None;
+impl<'a> Difference<'a> {
+    fn new(old: Scope<'a>, new: &Scope<'a>) -> Self {
+        let by_path: BTreeMap<_, _> = old.inventory.entries.iter().map(|entry| (&entry.path, entry)).collect();
+        let is_kept = |entry: &&Entry| by_path.get(&entry.path).is_some_and(|old| old.is_like(entry));
+        let (kept, changed): (Vec<_>, Vec<_>) = new.inventory.entries.iter().partition(is_kept);
+        Self {
+            old,
+            changed: new.only(changed.clone()),
+            empty: new.only(Vec::new()),
+            is_opaque: !new.inventory.knows_components && !changed.is_empty(),
+            suspects: [changed, kept].concat(),
         }
-        let component = entry.component()?;
-        let holds_with = |endpoints: Value| {
-            let mut component = component.clone();
-            component["endpoints"] = endpoints;
-            scope.setting.evaluate_with(test.expression, test.clause, component) == Verdict::Holds
-        };
-        let endpoints = component["endpoints"].as_array()?;
-        if !holds_with(json!([])) {
-            return None;
-        }
-        let mut placed = endpoints.iter().zip(entry.endpoint_places()).take(SUSPECTS_MAX);
-        placed.find(|(endpoint, _)| !holds_with(json!([endpoint]))).map(|(_, place)| place)
-    };
-    setting.or_else(endpoint).or_else(|| Some(entry.place.clone()))
+    }
+
+    /// Returns `true` if the violation of a clause by the new files is a new one.
+    fn newly_breaks(&self, test: PolicyClause<'_>) -> bool {
+        self.is_opaque
+            || self.old.evaluate(test) == Verdict::Holds
+            || self.changed.breaks_by_itself(test, &self.empty.evaluate(test))
+    }
 }

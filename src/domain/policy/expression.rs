@@ -6,7 +6,6 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use ampora_collector::inventory::correct_spelling;
@@ -20,6 +19,7 @@ use cel::context::VariableResolver;
 use cel::{Context, Env, ExecutionError, IdedExpr};
 use regex::bytes::{Regex, RegexBuilder};
 
+use crate::budget::{Budget, TOO_COSTLY};
 use crate::values::size;
 
 /// The names of the variables, by their index in [`Variables`].
@@ -27,15 +27,14 @@ const VARIABLES: [&str; 4] = ["group", "change", "components", "config"];
 /// The names that stand for types, and the namespace of optional values.
 const TYPES: &str = "bool bytes double int list map null_type optional optional_type string type uint";
 
+/// The functions of CEL's extension for strings that are offered. Most others can take more than linear time.
+const STRING_FUNCTIONS: [&str; 6] = ["charAt", "lowerAscii", "split", "substring", "trim", "upperAscii"];
+const COMPARE_VERSIONS: &str = "compareVersions";
+
 /// The deepest nesting. It keeps the interpreter within the stack of any thread.
 const DEPTH_MAX: u16 = 24;
 /// The stack of the parser, which needs about 150 kB for each level of nesting unless it is optimized.
 const PARSER_STACK_BYTES: usize = 32 * 1024 * 1024;
-/// The maximum total [`size`] of the values that one evaluation may read.
-const BUDGET: usize = 1_000_000;
-/// Before each evaluation, the budget is refilled by this multiple of the size of its input. The time of all
-/// evaluations of an expression is thus proportional to the size of the evaluated files.
-const BUDGET_REFILL_FACTOR: usize = 64;
 /// The cost of matching one byte with a regular expression.
 const MATCHED_BYTE_COST: usize = 8;
 /// The maximum size of a compiled regular expression.
@@ -43,6 +42,7 @@ const PATTERN_BYTES_MAX: usize = 32 * 1024;
 
 /// The names of the functions that are added to an expression. They are not valid in CEL, so no user can call them.
 const CHARGE: &str = "@charge";
+const CHARGE_BYTES: &str = "@charge_bytes";
 const MATCHES: &str = "@matches";
 
 /// Returns an error that has no particular position.
@@ -89,44 +89,38 @@ impl Clause {
     }
 }
 
-/// A parsed expression with the rest of its budget.
+/// A parsed expression with the budget of its policy.
 pub(crate) struct Expression {
     pub(crate) clauses: Vec<Clause>,
     text: Arc<str>,
     env: Arc<Env>,
-    /// The remaining budget.
-    budget_left: Arc<AtomicUsize>,
-}
-
-fn charge(budget_left: &AtomicUsize, units: usize) -> Result<(), ExecutionError> {
-    let rest = budget_left.load(Ordering::Relaxed).saturating_sub(units);
-    budget_left.store(rest, Ordering::Relaxed);
-    if rest == 0 { Err(ExecutionError::Interrupted) } else { Ok(()) }
+    pub(crate) budget: Arc<Budget>,
 }
 
 impl Expression {
     /// Parses the condition of a policy.
-    pub(crate) fn of_policy(text: &str) -> Result<Self, SyntaxError> {
-        Self::parse(text, &VARIABLES)
+    pub(crate) fn of_policy(text: &str, budget: Arc<Budget>) -> Result<Self, SyntaxError> {
+        Self::parse(text, &VARIABLES, budget)
     }
 
     /// Parses the condition that selects the groups of a policy.
-    pub(crate) fn of_groups(text: &str) -> Result<Self, SyntaxError> {
-        Self::parse(text, &VARIABLES[..1])
+    pub(crate) fn of_groups(text: &str, budget: Arc<Budget>) -> Result<Self, SyntaxError> {
+        Self::parse(text, &VARIABLES[..1], budget)
     }
 
-    fn parse(text: &str, variables: &[&str]) -> Result<Self, SyntaxError> {
+    fn parse(text: &str, variables: &[&str], budget: Arc<Budget>) -> Result<Self, SyntaxError> {
         if text.len() > EXPRESSION_BYTES_MAX {
             return Err(error_at_start(format!("an expression can have {EXPRESSION_BYTES_MAX} bytes")));
         }
         thread::scope(|scope| {
             let parser = thread::Builder::new().stack_size(PARSER_STACK_BYTES);
-            let parser = parser.spawn_scoped(scope, || Self::parse_here(text, variables)).map_err(error_at_start)?;
+            let parser =
+                parser.spawn_scoped(scope, || Self::parse_here(text, variables, budget)).map_err(error_at_start)?;
             parser.join().map_err(|_| error_at_start("the expression cannot be read"))?
         })
     }
 
-    fn parse_here(text: &str, variables: &[&str]) -> Result<Self, SyntaxError> {
+    fn parse_here(text: &str, variables: &[&str], budget: Arc<Budget>) -> Result<Self, SyntaxError> {
         let mut env = Env::stdlib().with_optional_support(true);
         let parsed = env.parser().max_recursion_depth(DEPTH_MAX).parse_with_source_info(text);
         let (root, source) = parsed.map_err(|mut errors| {
@@ -164,23 +158,23 @@ impl Expression {
             clauses.push(Clause { expr, reads, is_per_component: is_all && reads[2..] == [1, 0] });
         }
         let patterns = rewriter.patterns;
-        let budget_left = Arc::new(AtomicUsize::new(BUDGET));
-        add_functions(&mut env, &budget_left, patterns).map_err(error_at_start)?;
-        Ok(Self { clauses, text: text.into(), env: Arc::new(env), budget_left })
+        add_functions(&mut env, &budget, patterns).map_err(error_at_start)?;
+        Ok(Self { clauses, text: text.into(), env: Arc::new(env), budget })
     }
 
-    /// Evaluates one of the clauses. `input` is the [`size`] of the variables.
-    pub(crate) fn evaluate(&self, clause: &Clause, variables: &Variables<'_>, input: usize) -> Verdict {
-        let allowance = BUDGET_REFILL_FACTOR.saturating_mul(input + self.text.len() / 32);
-        self.budget_left
-            .store(self.budget_left.load(Ordering::Relaxed).saturating_add(allowance).min(BUDGET), Ordering::Relaxed);
+    /// Evaluates one of the clauses.
+    pub(crate) fn evaluate(&self, clause: &Clause, variables: &Variables<'_>) -> Verdict {
         // Each iteration is charged by the length of the expression, because it may build every literal in it.
-        let is_exhausted = || charge(&self.budget_left, 1 + self.text.len() / 32).is_err();
+        let iteration_cost = 1 + self.text.len() / 32;
+        if !self.budget.begin_evaluation(iteration_cost) {
+            return Verdict::Failed(TOO_COSTLY.to_owned());
+        }
+        let is_exhausted = || self.budget.charge(iteration_cost).is_err();
         let mut context = Context::with_env(Arc::clone(&self.env));
         context.set_variable_resolver(variables);
         context.set_interrupt(&is_exhausted);
         let reason = match context.resolve(&clause.expr) {
-            _ if self.budget_left.load(Ordering::Relaxed) == 0 => "the expression is too costly".to_owned(),
+            _ if self.budget.is_exceeded() => TOO_COSTLY.to_owned(),
             Ok(cel::Value::Bool(holds)) => return if holds { Verdict::Holds } else { Verdict::Broken },
             Ok(_) => "the result is neither true nor false".to_owned(),
             Err(ExecutionError::NoSuchKey(key)) if self.text.contains(&**key) => format!("there is no key {key}"),
@@ -194,25 +188,42 @@ impl Expression {
     }
 }
 
-fn add_functions(
-    env: &mut Env,
-    budget_left: &Arc<AtomicUsize>,
-    patterns: Vec<Regex>,
-) -> Result<(), cel::DeclarationError> {
-    let [for_reads, for_matches] = [budget_left, budget_left].map(Arc::clone);
+fn add_functions(env: &mut Env, budget: &Arc<Budget>, patterns: Vec<Regex>) -> Result<(), cel::DeclarationError> {
+    env.add_extension(cel::extensions::strings)?;
+    env.add_overload_with(COMPARE_VERSIONS, COMPARE_VERSIONS, vec![STRING_TYPE, STRING_TYPE], |args| {
+        let version = |index: usize| {
+            let text = args.get(index)?.as_ref().downcast_ref::<CelString<'_>>()?;
+            semver::Version::parse(text.trim_start_matches('v')).ok()
+        };
+        let (left, right) = version(0).zip(version(1)).ok_or(ExecutionError::MissingArgumentOrTarget)?;
+        Ok(CowVal::owned(CelInt::from(left.cmp_precedence(&right) as i64)))
+    })?;
+    let for_bytes = Arc::clone(budget);
+    env.add_overload_with(CHARGE_BYTES, CHARGE_BYTES, vec![DYN_TYPE], move |mut args| {
+        let value = args.pop().ok_or(ExecutionError::MissingArgumentOrTarget)?;
+        let bytes = value.as_ref().downcast_ref::<CelString<'_>>().map_or(0, |text| text.len());
+        for_bytes.charge(bytes).map(|()| value)
+    })?;
+    let for_reads = Arc::clone(budget);
     env.add_overload_with(CHARGE, CHARGE, vec![DYN_TYPE], move |mut args| {
         let value = args.pop().ok_or(ExecutionError::MissingArgumentOrTarget)?;
-        charge(&for_reads, size(value.as_ref())).map(|()| value)
+        for_reads.charge(size(value.as_ref())).map(|()| value)
     })?;
+    let for_matches = Arc::clone(budget);
     env.add_overload_with(MATCHES, "matches", vec![STRING_TYPE, INT_TYPE], move |args| {
         let text = args.first().and_then(|argument| argument.as_ref().downcast_ref::<CelString<'_>>());
         let index =
             args.last().and_then(|argument| usize::try_from(**argument.as_ref().downcast_ref::<CelInt>()?).ok());
         let (text, pattern) =
             text.zip(index.and_then(|index| patterns.get(index))).ok_or(ExecutionError::MissingArgumentOrTarget)?;
-        charge(&for_matches, MATCHED_BYTE_COST * text.len())?;
+        for_matches.charge(MATCHED_BYTE_COST * text.len())?;
         Ok(CowVal::owned(CelBool::from(pattern.is_match(text.as_bytes()))))
     })
+}
+
+fn wrap_in_call(function: &str, node: &mut IdedExpr) {
+    let call = CallExpr { func_name: function.to_owned(), target: None, args: vec![std::mem::take(node)] };
+    node.expr = Expr::Call(call);
 }
 
 /// The id of the node that has a mistake, and the mistake.
@@ -252,8 +263,7 @@ impl<'a> Rewriter<'a> {
 
     fn rewrite(&mut self, node: &mut IdedExpr) -> Result<(), Mistake> {
         if self.rewrite_within(node)? {
-            let call = CallExpr { func_name: CHARGE.to_owned(), target: None, args: vec![std::mem::take(node)] };
-            node.expr = Expr::Call(call);
+            wrap_in_call(CHARGE, node);
         }
         Ok(())
     }
@@ -304,10 +314,18 @@ impl<'a> Rewriter<'a> {
             .chain(&mut call.args)
             .try_for_each(|node| self.rewrite(node))?;
         let name = &*call.func_name;
+        if STRING_FUNCTIONS.contains(&name)
+            && let Some(target) = &mut call.target
+        {
+            // `split` can turn each byte into a value, so the bytes are charged before the call.
+            wrap_in_call(CHARGE_BYTES, target);
+            return Ok(());
+        }
         if name != "matches" {
             let is_operator = !name.starts_with(|first: char| first.is_ascii_alphabetic());
             let is_known = |name: &str| self.env.function(name).is_some();
-            let exists = is_operator || is_known(name) || is_known(&format!("optional.{name}"));
+            let exists =
+                is_operator || name == COMPARE_VERSIONS || is_known(name) || is_known(&format!("optional.{name}"));
             return if exists { Ok(()) } else { Err((id, format!("there is no function {name}"))) };
         }
         call.args.splice(..0, call.target.take().map(|target| *target));

@@ -1,6 +1,8 @@
 //! Judges the files of groups by policies, which are written in CEL. All functions are pure, and every evaluation has a
 //! budget. `docs/reference/policies.md` has the variables, and `docs/adr/2026-12-29-policies.md` the reasons.
 
+mod blame;
+mod budget;
 mod evaluator;
 mod expression;
 mod scope;
@@ -8,7 +10,7 @@ mod scope;
 mod tests;
 mod values;
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use ampora_api_types::checks::{Finding, Severity};
 use ampora_api_types::policies::{self as rest, LibraryPolicy, NewPolicy, Violation};
@@ -33,8 +35,10 @@ pub fn parse(name: &str, request: NewPolicy) -> Result<Policy, (&'static str, Sy
     if message.trim().is_empty() || message.len() > DETAIL_BYTES_MAX {
         return Err(("message", error_at_start(format!("the message must have 1 to {DETAIL_BYTES_MAX} bytes"))));
     }
-    Expression::of_policy(&expression).map_err(|error| ("expression", error))?;
-    groups.as_deref().map(Expression::of_groups).transpose().map_err(|error| ("groups", error))?;
+    Expression::of_policy(&expression, Arc::default()).map_err(|error| ("expression", error))?;
+    if let Some(groups) = &groups {
+        Expression::of_groups(groups, Arc::default()).map_err(|error| ("groups", error))?;
+    }
     let mode = match mode {
         rest::PolicyMode::Deny => PolicyMode::Deny,
         rest::PolicyMode::Warn => PolicyMode::Warn,

@@ -10,13 +10,14 @@
   summary: Exporters send only to listed hosts
   allowed: hosts, such as otlp.example.com, or .example.com for all below a domain
   mode: deny
-  message: This destination is a reference, or is not on the policy's list of hosts.
+  message: Every destination must be on the policy's list of hosts.
   expression: |
     components.all(c, c.kind != "exporter" || c.endpoints.all(e, e.loopback || !e.host.contains("$") &&
-      $ALLOWED.exists(h, e.host == h || h.startsWith(".") && e.host.endsWith(h))))
+      $ALLOWED.exists(h, e.host == h || h.startsWith(".") && e.host.endsWith(h) ||
+        h.startsWith("*.") && e.host.endsWith(h.substring(1)))))
 
 - name: allowed-components
-  summary: Only listed types of components are used
+  summary: Only listed types of components are defined
   allowed: types in their current spelling, such as batch, or exporter/otlp_http for one kind
   mode: deny
   message: This type of component is not on the policy's list.
@@ -31,12 +32,15 @@
     components.all(c, c.plain_secrets == [])
 
 - name: memory-limiter-first
-  summary: Every pipeline begins with a memory limiter
+  summary: Every pipeline with a receiver begins with a memory limiter
   mode: deny
   message: The first processor of this pipeline must be a memory_limiter.
   expression: |
     config.?service.?pipelines.orValue({}).all(name,
-      config.service.pipelines[name].?processors[?0].orValue("").startsWith("memory_limiter"))
+      config.service.pipelines[name].?processors.orValue(null) != null &&
+        config.service.pipelines[name].processors[?0].orValue("").startsWith("memory_limiter") ||
+      has(config.service.pipelines[name].receivers) &&
+        config.service.pipelines[name].receivers.all(id, has(config.connectors) && id in config.connectors))
 
 - name: keep-destinations
   summary: No change removes a destination that gets data

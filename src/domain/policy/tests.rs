@@ -69,7 +69,7 @@ fn facts() -> GroupFacts {
 fn judged(policy: NewPolicy, facts: &GroupFacts, had: &[&str], wanted: &[&str]) -> Option<Violation> {
     let evaluator = PolicyEvaluator::new([Arc::new(parse("rule", policy).unwrap())]);
     let mut case = evaluator.case(facts);
-    case.evaluate(&merged(wanted), || merged(had), true);
+    case.evaluate(&merged(wanted), || merged(had));
     case.violations().pop()
 }
 
@@ -99,9 +99,15 @@ fn each_policy_of_the_library_accepts_good_files_and_blames_the_line_of_a_bad_ed
         ("allowed-components", "memory_limiter", "batch", 4),
         ("no-plain-secrets", "compression: gzip", "headers: {authorization: Bearer hunter22hunter22}", 8),
         ("memory-limiter-first", "processors: [memory_limiter], ", "", 11),
+        ("memory-limiter-first", "[memory_limiter]", "null", 11),
     ] {
         let violation = judged(shipped(name), &facts(), &[GOOD], &[&GOOD.replace(old, new)]).expect(new);
-        assert_eq!((violation.denies, violation.line, violation.error), (true, Some(line), None), "{name}: {new}");
+        let unknown = new.contains("${").then_some("address unknown");
+        assert_eq!(
+            (violation.denies, violation.line, unknown_fact(&violation)),
+            (true, Some(line), unknown),
+            "{name}: {new}"
+        );
     }
     let stored = GOOD.replace("compression: gzip", "headers: {authorization: 'Bearer ${ampora:secret.key}'}");
     assert_eq!(judged(shipped("no-plain-secrets"), &facts(), &[GOOD], &[&stored]), None);
@@ -113,7 +119,8 @@ fn secrets_in_other_places_do_not_hide_that_of_a_component() {
     let unused: Vec<_> = (0..150).map(|number| format!("  otlphttp/unused{number}: {{{header}}}\n")).collect();
     let text =
         GOOD.replace("compression: gzip", header).replace("exporters:\n", &format!("exporters:\n{}", unused.concat()));
-    let violation = judged(shipped("no-plain-secrets"), &facts(), &[GOOD], &[&text]).unwrap();
+    let policy = request("components.all(c, !c.in_use || c.plain_secrets == [])");
+    let violation = judged(policy, &facts(), &[GOOD], &[&text]).unwrap();
     assert_eq!((violation.denies, violation.error), (true, None));
 }
 
@@ -218,4 +225,166 @@ fn an_expression_that_fails_or_costs_too_much_is_a_violation() {
     for costly in [loops, copies] {
         assert_eq!(error_of(&format!("{costly} || true")).unwrap(), "the expression is too costly");
     }
+}
+
+/// Returns [`GOOD`] with another exporter, which no pipeline names.
+fn defining(exporter: &str) -> String {
+    GOOD.replace("exporters:\n", &format!("exporters:\n  {exporter}\n"))
+}
+
+/// Returns [`GOOD`] with another exporter in its pipeline.
+fn using(exporter: &str) -> String {
+    let (id, _) = exporter.split_once(':').unwrap();
+    defining(exporter).replace("[otlphttp]", &format!("[otlphttp, {id}]"))
+}
+
+fn violation_of(policy: NewPolicy, text: &str) -> Option<Violation> {
+    judged(policy, &facts(), &[GOOD], &[text])
+}
+
+fn allowing(host: &str) -> NewPolicy {
+    let policy = LIBRARY.iter().find(|policy| &*policy.name == "allowed-destinations").unwrap();
+    policy.with_allowed(&["otlp.example.com".to_owned(), host.to_owned()])
+}
+
+#[test]
+fn a_component_is_judged_even_if_only_a_local_file_could_use_it() {
+    for (name, exporter) in [
+        ("verified-tls", "otlphttp/host: {endpoint: 'http://clear.example.com'}"),
+        ("verified-tls", "otlp/host: {tls: {insecure: true}}"),
+        ("allowed-destinations", "otlphttp/host: {endpoint: 'https://example.net'}"),
+        ("allowed-components", "debug:"),
+        ("no-plain-secrets", "otlphttp/host: {headers: {authorization: Bearer hunter22hunter22}}"),
+    ] {
+        let violation = violation_of(shipped(name), &defining(exporter)).expect(exporter);
+        assert_eq!((violation.denies, violation.line), (true, Some(6)), "{exporter}");
+    }
+    let for_one_signal = defining("otlphttp/host: {logs_endpoint: 'https://example.com'}");
+    assert_eq!(violation_of(shipped("verified-tls"), &for_one_signal), None);
+    assert_eq!(violation_of(request("components.all(c, c.in_use == (c.name == ''))"), &for_one_signal), None);
+}
+
+#[test]
+fn enabling_a_forbidden_extension_is_a_new_violation() {
+    let defined = format!("extensions: {{pprof: }}\n{GOOD}");
+    let enabled = format!("{defined}  extensions: [pprof]\n");
+    assert!(judged(shipped("allowed-components"), &facts(), &[&defined], &[&enabled]).unwrap().denies);
+}
+
+#[test]
+fn the_authority_of_a_grpc_target_is_not_its_host() {
+    for scheme in ["dns", "DNS", "Passthrough", "other"] {
+        let text = using(&format!("otlp: {{endpoint: '{scheme}://localhost/example.net:1', tls: {{insecure: true}}}}"));
+        for name in ["verified-tls", "allowed-destinations"] {
+            assert!(violation_of(shipped(name), &text).is_some(), "{name}: {scheme}");
+        }
+    }
+}
+
+#[test]
+fn the_exporters_of_vendors_have_their_hosts_and_use_tls() {
+    for (exporter, host) in [
+        ("datadog: {hostname: web-1, api: {site: datadoghq.eu}}", ".datadoghq.eu"),
+        ("datadog:", "api.datadoghq.com"),
+        ("coralogix: {domain: eu2.coralogix.com}", "ingress.eu2.coralogix.com"),
+        ("coralogix: {logs: {endpoint: 'example.net:443'}}", "example.net"),
+        ("googlecloud: {project: shop}", ".googleapis.com"),
+        ("awsxray: {region: eu-west-1}", "xray.eu-west-1.amazonaws.com"),
+        ("awsxray: {region: eu-west-1, endpoint: 'https://example.net'}", "example.net"),
+        ("awsemf:", ".amazonaws.com"),
+        ("signalfx: {realm: eu0}", ".signalfx.com"),
+    ] {
+        let text = using(exporter);
+        assert_eq!(violation_of(shipped("verified-tls"), &text), None, "{exporter}");
+        assert_eq!(violation_of(allowing(host), &text), None, "{exporter}");
+        assert_eq!(violation_of(allowing("example.org"), &text).expect(exporter).error, None);
+    }
+    for exporter in [
+        "datadog: {tls: {insecure_skip_verify: true}}",
+        "datadog: {logs: {endpoint: 'http://example.net'}}",
+        "datadog: {api: '${file:api.yaml}'}",
+        "datadog: ${file:datadog.yaml}",
+        "coralogix: {domain: eu2.coralogix.com, domain_settings: {tls: {insecure: true}}}",
+        "googlecloud: {log: {endpoint: 'example.net:1', use_insecure: true}}",
+        "googlecloud: {log: '${file:log.yaml}'}",
+        "awsxray: {no_verify_ssl: true}",
+        "awss3: {s3uploader: {disable_ssl: true}}",
+    ] {
+        assert!(violation_of(shipped("verified-tls"), &using(exporter)).is_some(), "{exporter}");
+    }
+}
+
+#[test]
+fn a_denial_says_what_is_unknown() {
+    for (name, exporter, expected) in [
+        ("verified-tls", "acme: {account: shop}", Some("address unknown")),
+        ("verified-tls", "otlphttp/2: {endpoint: '${env:URL}'}", Some("address unknown")),
+        ("verified-tls", "acme: {endpoint: 'example.net:1'}", Some("use of TLS unknown")),
+        ("verified-tls", "otlphttp/2: {endpoint: 'http://${env:HOST}'}", None),
+        ("allowed-destinations", "otlphttp/2: {endpoint: 'http://${env:HOST}'}", Some("address unknown")),
+        ("allowed-destinations", "acme: {endpoint: 'example.net:1'}", None),
+        ("allowed-components", "acme: {account: shop}", None),
+    ] {
+        let violation = violation_of(shipped(name), &using(exporter)).expect(exporter);
+        assert!(violation.denies);
+        assert_eq!(unknown_fact(&violation), expected, "{name}: {exporter}");
+    }
+}
+
+/// Returns the error of a violation without its remedy.
+fn unknown_fact(violation: &Violation) -> Option<&str> {
+    violation.error.as_ref()?.split(';').next()
+}
+
+#[test]
+fn an_allowed_domain_may_begin_with_a_star() {
+    for (host, is_allowed) in [("a.example.net", true), ("example.net", false), ("anexample.net", false)] {
+        let text = GOOD.replace("otlp.example.com", host);
+        assert_eq!(violation_of(allowing("*.example.net"), &text).is_none(), is_allowed, "{host}");
+    }
+}
+
+#[test]
+fn only_a_pipeline_behind_connectors_needs_no_memory_limiter() {
+    let connected = format!("connectors: {{forward: }}\n{GOOD}    logs/2: {{receivers: [forward]}}\n");
+    assert_eq!(violation_of(shipped("memory-limiter-first"), &connected), None);
+    for pipeline in ["{receivers: [forward, otlp]}", "{exporters: [otlphttp]}"] {
+        let broken = format!("{connected}    logs/3: {pipeline}\n");
+        assert_eq!(violation_of(shipped("memory-limiter-first"), &broken).unwrap().line, Some(14));
+        let extended = format!("{broken}    logs/4: {{receivers: [forward]}}\n");
+        assert!(!judged(shipped("memory-limiter-first"), &facts(), &[&broken], &[&extended]).unwrap().denies);
+    }
+}
+
+#[test]
+fn expressions_have_the_functions_of_the_reference() {
+    for expression in [
+        "duration(config.processors.memory_limiter.check_interval) < duration('1m30s')",
+        "timestamp('2027-01-02T00:00:00Z').getHours('Europe/Berlin') == 1",
+        "group.selector.split('=') == ['env', 'prod']",
+        "' Ab '.trim().lowerAscii().substring(1).upperAscii().charAt(0) == 'B'",
+        "compareVersions('0.99.0', '0.164.0') == -1 && compareVersions('v1.0.0', '1.0.0-rc.1') == 1",
+    ] {
+        assert_eq!(violation_of(request(expression), GOOD), None, "{expression}");
+    }
+    assert!(error_of("compareVersions(group.collector.version, '1.0.0') < 0").is_some());
+    assert!(parse("rule", request("group.name.replace('', group.name) == ''")).is_err());
+}
+
+#[test]
+fn a_policy_has_one_budget_for_all_groups_and_takes_none_from_other_policies() {
+    let costly = NewPolicy { team: Some("pay".into()), ..request(&["config == config"; 30].join(" && ")) };
+    let policies = [parse("costly", costly), parse("tls", shipped("verified-tls"))];
+    let evaluator = PolicyEvaluator::new(policies.map(|policy| Arc::new(policy.unwrap())));
+    let files = merged(&[&GOOD.replace("gzip", &"z".repeat(100_000))]);
+    let judge_group = || {
+        let mut case = evaluator.case(&GroupFacts { team: Some("pay".into()), ..facts() });
+        case.evaluate(&files, || files.clone());
+        case.violations()
+    };
+    assert_eq!(judge_group(), []);
+    let violations = std::iter::repeat_with(judge_group).nth(8).unwrap();
+    let [violation] = &violations[..] else { panic!("{violations:?}") };
+    assert_eq!((&*violation.name, violation.error.as_deref()), ("costly", Some("the expression is too costly")));
+    assert!(violation.denies, "a spent budget must not pass for an old violation");
 }

@@ -105,7 +105,9 @@ pub(crate) async fn describe(
             if content.as_ref().is_none_or(|content| content.destinations.is_incomplete) {
                 additions.unread.insert(Arc::clone(&group.name));
             }
-            let addresses = content.iter().flat_map(|content| content.destinations.addresses.iter().cloned());
+            let addresses = content
+                .iter()
+                .flat_map(|content| content.destinations.addresses.union(&content.destinations.unused).cloned());
             additions.by_group.entry(Arc::clone(&group.name)).or_default().gained.extend(addresses.clone());
             added.extend(addresses);
             if temporary_diffs.len() < DIFFS_MAX {
@@ -268,8 +270,9 @@ impl<'a> Reader<'a> {
             };
             let old = &old.destinations;
             let new = &new.destinations;
-            added.agents += if new.addresses.is_subset(&old.addresses) { 0 } else { agents };
-            for address in new.addresses.difference(&old.addresses) {
+            let new_addresses = new.added_since(old);
+            added.agents += if new_addresses.is_empty() { 0 } else { agents };
+            for address in &new_addresses {
                 let (senders, signals) = added.by_address.entry(address.clone()).or_default();
                 *senders += agents;
                 signals.extend(
@@ -279,7 +282,7 @@ impl<'a> Reader<'a> {
             removed.extend(old.addresses.difference(&new.addresses).cloned());
             if let Some(group) = group {
                 let AddressDiff { gained, lost } = added.by_group.entry(Arc::clone(group)).or_default();
-                gained.extend(new.addresses.difference(&old.addresses).cloned());
+                gained.extend(new_addresses);
                 lost.extend(old.addresses.difference(&new.addresses).cloned());
             }
             if new.is_incomplete {

@@ -60,6 +60,10 @@ fn a_refused_group_names_what_exists_and_how_to_finish() {
 #[test]
 fn a_group_that_a_policy_denies_leaves_nothing_in_the_way_of_the_corrected_command() {
     let node = AMPORA.start(&[]);
+    for host in ["https://allowed.example", "allowed.example:443", "Allowed.example", "allowed.*"] {
+        let error = run_line(&node, &format!("admin policies install allowed-destinations --allow {host}")).failed(2);
+        assert!(error.contains("matches no host"), "{error}");
+    }
     run_line(&node, "admin policies install allowed-destinations --allow allowed.example").ok();
     let line = format!("configs new pods {OPTIONS} --selector env=x");
     let error = run_with_input(&node, &words(&line), KEY).failed(1);

@@ -83,12 +83,15 @@ fn each_kind_of_exporter_has_its_own_settings() {
 }
 
 #[test]
-fn only_exporters_in_pipelines_of_the_merged_files_count() {
+fn exporters_outside_the_pipelines_of_the_merged_files_are_listed_separately() {
     let base = "exporters: {otlp: {endpoint: 'old:1'}, otlp/unused: {endpoint: 'unused:1'}}\nconnectors: {count: }\n\
                 service: {pipelines: {logs: {exporters: [otlp, count]}}}";
     let found = destinations(&[("a.yaml", base), ("b.yaml", "exporters::otlp::endpoint: new:1"), ("c.yaml", "# none")]);
     let (addresses, signals) = (["new:1".to_owned()].into(), [("new:1".to_owned(), "logs")].into());
-    assert_eq!(found, Destinations { addresses, signals, ..Destinations::default() });
+    assert_eq!(
+        found,
+        Destinations { addresses, unused: ["unused:1".to_owned()].into(), signals, ..Destinations::default() }
+    );
 }
 
 #[test]

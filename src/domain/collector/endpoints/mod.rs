@@ -5,10 +5,12 @@
 pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
+mod vendors;
 
 use std::net::IpAddr;
 
 use self::settings::{LOCAL_EXPORTERS, Role, TLS_SCHEMES};
+use self::vendors::Vendor;
 use crate::address::{Address, resolver};
 use crate::check::walk;
 use crate::components::ComponentKind;
@@ -19,8 +21,11 @@ const DATA_MAPS: [&str; 6] = ["attributes", "attrs", "labels", "metadata", "tags
 
 /// The keys of maps that can hold an address or TLS settings. If a reference replaces such a map, the endpoint is
 /// unknown.
-const CONNECTION_MAPS: &str = "api auth client connection dns grpc http k8s logs metrics otlp profiles protocol \
-    resolver static tls traces";
+const CONNECTION_MAPS: &str = "api api_tls auth client connection dns domain_settings grpc http ingest_tls k8s log logs \
+    metric metrics otlp profiles protocol resolver s3uploader static tls trace traces";
+
+/// The schemes after which an exporter's URL names the host that it dials. Any other may select a resolver of gRPC.
+const HOST_SCHEMES: &str = "amqp amqps clickhouse http https pulsar pulsar+ssl tcp udp ws wss";
 
 /// The protection of a connection, from the weakest to the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,19 +63,22 @@ type Setting<'a> = (Vec<&'a str>, &'a YamlNode);
 struct Reader<'a> {
     kind: ComponentKind,
     type_name: &'a str,
+    vendor: Option<&'a Vendor>,
     settings: &'a YamlNode,
     /// The settings that switch TLS or its verification off, or may do so.
     switches: Vec<Setting<'a>>,
 }
 
 /// Returns the endpoints of a component. An exporter that sends one of its `signals` to an address which its settings
-/// do not state has an endpoint with an empty host.
+/// do not state has an endpoint with an empty host. So has one without `signals` that states no address at all.
 pub(crate) fn of(kind: ComponentKind, type_name: &str, settings: &YamlNode, signals: &[&str]) -> Vec<Endpoint> {
     let is_exporter = kind == ComponentKind::Exporter;
     if is_exporter && LOCAL_EXPORTERS.contains(&type_name) {
         return Vec::new();
     }
-    let mut reader = Reader { kind, type_name, settings, switches: Vec::new() };
+    let vendor = if is_exporter { Vendor::of_exporter(type_name) } else { None };
+    let vendor = vendor.as_ref();
+    let mut reader = Reader { kind, type_name, vendor, settings, switches: Vec::new() };
     let mut addresses = Vec::new();
     let mut proxies = Vec::new();
     let mut unknown_address_at = None;
@@ -86,9 +94,12 @@ pub(crate) fn of(kind: ComponentKind, type_name: &str, settings: &YamlNode, sign
         let is_hidden_map = node.text().is_some_and(|text| text.contains("${"))
             && CONNECTION_MAPS.split_whitespace().any(|map_key| map_key == key);
         let is_discovery = is_exporter && key != "k8s" && settings::is_discovery(key);
-        unknown_address_at = unknown_address_at.or((is_hidden_map || is_discovery).then_some(node));
+        // The address within a connection string overrides `endpoint`.
+        let is_embedded = is_exporter && key == "connection_string";
+        unknown_address_at = unknown_address_at.or((is_hidden_map || is_discovery || is_embedded).then_some(node));
         match Role::of(&lower) {
             _ if node.text().is_none_or(str::is_empty) => {}
+            _ if vendor.is_some_and(|vendor| vendor.is_no_address(path)) => {}
             _ if settings::weakens_tls(key) && !settings::is_false(node) => reader.switches.push((path.to_vec(), node)),
             Role::Proxy => proxies.push((path.to_vec(), node)),
             Role::Endpoint => addresses.push((path.to_vec(), node)),
@@ -99,11 +110,14 @@ pub(crate) fn of(kind: ComponentKind, type_name: &str, settings: &YamlNode, sign
     });
     let mut found: Vec<_> =
         addresses.iter().map(|setting| reader.endpoint(setting, setting.1.text().unwrap_or_default())).collect();
-    if is_exporter {
+    if let Some((address, node)) = vendor.and_then(|vendor| vendor.address(settings)) {
+        found.push(reader.endpoint(&(Vec::new(), node), &address));
+    } else if is_exporter {
         let stated = signals.iter().map(|signal| settings::addresses(type_name, settings, signal));
         match stated.min_by_key(Vec::len).as_deref() {
             Some([]) => unknown_address_at = unknown_address_at.or(Some(settings)),
             Some([Some(default)]) if found.is_empty() => found.push(reader.endpoint(&(Vec::new(), settings), default)),
+            None if found.is_empty() => unknown_address_at = unknown_address_at.or(Some(settings)),
             Some(_) | None => {}
         }
     }
@@ -134,6 +148,12 @@ pub(crate) fn of_own_telemetry(settings: &YamlNode) -> Vec<Endpoint> {
 }
 
 impl Endpoint {
+    /// Returns `true` if the settings state the whole host.
+    #[must_use]
+    pub fn has_known_host(&self) -> bool {
+        !self.host.is_empty() && !self.host.contains('$')
+    }
+
     fn unknown(setting: &Setting<'_>) -> Self {
         let location = setting.1.location;
         let security = Security::Unknown;
@@ -160,6 +180,10 @@ impl Reader<'_> {
         let port = if is_exporter { settings::default_port(self.type_name, self.settings, &setting.0) } else { None };
         let wildcard_address = text.starts_with(':').then(|| format!("0.0.0.0{text}"));
         let Some(address) = Address::parse(wildcard_address.as_deref().unwrap_or(text), port) else { return unknown };
+        let is_unknown_scheme = |scheme: &str| !HOST_SCHEMES.split(' ').any(|known| known == scheme);
+        if is_exporter && address.scheme.as_deref().is_some_and(is_unknown_scheme) {
+            return unknown;
+        }
         let (security, switch) = self.security(&setting.0, &address);
         let host = if address.may_name_other_host { "${…}" } else { address.host.trim_matches(['[', ']']) };
         // A client that dials the unspecified address reaches its own host.
@@ -180,7 +204,8 @@ impl Reader<'_> {
         let is_tls_scheme = scheme.is_some_and(|scheme| TLS_SCHEMES.contains(&scheme));
         let enclosing = (0..path.len()).filter_map(|length| self.settings.at(&path[..length]));
         let mut tls_blocks = enclosing.flat_map(|map| [map.get("tls"), map.at(&["auth", "tls"])]).flatten();
-        let is_grpc = settings::has_tls_by_default(self.kind.section(), self.type_name);
+        let is_grpc = settings::has_tls_by_default(self.kind.section(), self.type_name)
+            || self.vendor.is_some_and(Vendor::uses_grpc);
         let default_security = match scheme {
             _ if self.settings.get("network").is_some_and(|network| network.text() != Some("tcp")) => {
                 Security::Plaintext
@@ -206,7 +231,7 @@ impl Reader<'_> {
                 // The scheme `https` and a certificate authority both override `insecure`.
                 Some(&"insecure") if is_tls_scheme || has_authority => Security::Verified,
                 _ if node.text().is_some_and(|text| text.contains("${")) => Security::Unknown,
-                Some(&"insecure") => Security::Plaintext,
+                Some(&("insecure" | "use_insecure" | "disable_ssl")) => Security::Plaintext,
                 Some(_) | None => Security::Unverified,
             }
         };

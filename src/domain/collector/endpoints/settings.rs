@@ -7,9 +7,10 @@ use crate::tree::{YamlNode, YamlValue};
 /// The exporters that send nothing over the network. `prometheus` listens at its endpoint.
 pub(crate) const LOCAL_EXPORTERS: [&str; 5] = ["debug", "file", "logging", "nop", "prometheus"];
 /// The settings that hold the destinations of an exporter, each with its default port.
-const ADDRESS_SETTINGS: [(&[&str], Option<&str>); 10] = [
+const ADDRESS_SETTINGS: [(&[&str], Option<&str>); 11] = [
     (&["endpoint"], None),
     (&["http", "endpoint"], None),
+    (&["s3uploader", "endpoint"], None),
     (&["endpoints"], None),
     (&["url"], None),
     (&["api_url"], None),
@@ -29,7 +30,7 @@ const ADDRESS_PART_WORDS: [&str; 4] = ["cloudid", "realm", "region", "subdomain"
 /// The settings that name a host to which the component does not connect.
 const NAME_KEYS: [&str; 3] = ["authority", "server_name", "server_name_override"];
 /// The settings that hold the address of a proxy.
-const PROXY_KEYS: [&str; 2] = ["proxy", "proxy_url"];
+const PROXY_KEYS: [&str; 3] = ["proxy", "proxy_address", "proxy_url"];
 /// The suffixes of the keys that configure service discovery, with which a component finds addresses while it runs.
 const DISCOVERY_ENDINGS: [&str; 6] =
     ["_sd_configs", "aws_cloud_map", "k8s", "relabel_configs", "scrape_config_files", "watch_observers"];
@@ -59,6 +60,8 @@ impl Role {
         match (keys.next().unwrap_or_default(), keys.next()) {
             ("host", Some("headers")) => Self::Name,
             (_, Some("headers")) => Self::Other,
+            // A limit such as `max_idle_conns_per_host`.
+            (key, _) if key.ends_with("_per_host") => Self::Other,
             (key, _) if NAME_KEYS.contains(&key) => Self::Name,
             (key, _) if PROXY_KEYS.contains(&key) => Self::Proxy,
             (key, _) if ends_with_word(key, &ADDRESS_WORDS) => Self::Endpoint,
@@ -86,7 +89,7 @@ pub(crate) fn is_discovery(key: &str) -> bool {
 
 /// Returns whether the setting with this key switches TLS or its verification off, unless it is false.
 pub(crate) fn weakens_tls(key: &str) -> bool {
-    key.contains("insecure") || key.contains("skip_verify")
+    key.contains("insecure") || key.contains("skip_verify") || ["disable_ssl", "no_verify_ssl"].contains(&key)
 }
 
 /// Returns whether a component uses TLS for an address without a scheme, unless a setting [weakens](weakens_tls) it.

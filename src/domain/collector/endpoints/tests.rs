@@ -35,7 +35,11 @@ fn the_weakest_endpoint_shows_how_an_exporter_is_protected() {
         ("kafka", "brokers: ['a:9092']", Plaintext),
         ("kafka", "{brokers: ['a:9092'], tls: {ca_file: ca.pem}}", Verified),
         ("loadbalancing", "{resolver: {dns: {hostname: a}}, protocol: {otlp: {tls: {insecure: true}}}}", Plaintext),
-        ("awsxray", "region: eu-west-1", Unknown),
+        ("acme", "region: eu-west-1", Unknown),
+        ("awsxray", "{region: eu-west-1, proxy_address: 'http://p:3128'}", Verified),
+        ("awss3", "s3uploader: {endpoint: 'https://a'}", Verified),
+        ("azuremonitor", "{endpoint: 'https://a', connection_string: '${env:CONNECTION}'}", Unknown),
+        ("otlphttp", "{endpoint: 'https://a', max_idle_conns_per_host: 10}", Verified),
     ] {
         let weakest = of_exporter(type_name, settings).iter().map(|it| it.security).min();
         assert_eq!(weakest, Some(expected), "{type_name}: {settings}");

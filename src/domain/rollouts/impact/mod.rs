@@ -45,6 +45,8 @@ pub struct Impact {
     pub agents: Vec<InstanceUid>,
     /// The number of those agents in each group.
     pub changed_by_group: BTreeMap<Arc<str>, usize>,
+    /// The number of agents, connected or not, that get another configuration in each group.
+    pub reached_by_group: BTreeMap<Arc<str>, usize>,
     /// The number of connected agents that get another configuration in each group, or lose the one that it assigned.
     pub affected_by_group: BTreeMap<Arc<str>, usize>,
     /// The number of agents, connected or not, that move from one group to another.
@@ -121,6 +123,11 @@ impl Impact {
         let is_connected = after.session_valid(agent);
         if is_connected {
             self.add_connected(agent, &impact);
+        }
+        if impact.is_changed()
+            && let Some(group) = &impact.to_group
+        {
+            *self.reached_by_group.entry(Arc::clone(group)).or_default() += 1;
         }
         if let Some(spec) = impact.revision() {
             *self.switches.entry(Switch::of(before, agent, &impact, spec)).or_default() += 1;

@@ -1,5 +1,6 @@
 //! `ampora admin policies`: manages the rules that warn about a change of a group, or refuse it.
 
+use std::net::Ipv6Addr;
 use std::sync::Arc;
 
 use ampora_api_types::policies::{
@@ -169,11 +170,25 @@ pub(super) async fn run(context: &CommandContext, command: PoliciesCommand) -> R
 fn from_library(library: &PolicyLibrary, name: &str, allowed: &[String]) -> Result<NewPolicy, String> {
     let unknown = || format!("choose one of {}", joined(library.items.iter().map(|policy| &policy.name), ", "));
     let policy = library.items.iter().find(|policy| *policy.name == *name).ok_or_else(unknown)?;
+    if name == "allowed-destinations"
+        && let Some(wrong) = allowed.iter().find(|host| !can_match_host(host))
+    {
+        return Err(format!(
+            "{} matches no host: write a host or .DOMAIN in lower case, without scheme or port",
+            cell(wrong)
+        ));
+    }
     match (&policy.allowed, allowed) {
         (Some(what), []) => Err(format!("{name} needs --allow with {}", cell(what))),
         (None, [_, ..]) => Err(format!("{name} takes no --allow")),
         _ => Ok(policy.with_allowed(allowed)),
     }
+}
+
+fn can_match_host(allowed: &str) -> bool {
+    let name = allowed.strip_prefix("*.").unwrap_or(allowed);
+    let is_name = !name.is_empty() && !name.contains([':', '/', '*', '$', ' ']);
+    (is_name || allowed.parse::<Ipv6Addr>().is_ok()) && !allowed.contains(char::is_uppercase)
 }
 
 async fn save(context: &CommandContext, name: &str, policy: NewPolicy, args: CommonArgs) -> Result<(), CliError> {

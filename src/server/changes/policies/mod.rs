@@ -43,7 +43,7 @@ pub fn present_violations<'a>(
             if reader.reaches(group) {
                 let mut input = PolicyInput::new(facts(group));
                 if let Some(spec) = fleet.target_spec(group).and_then(|target| resolve_spec(fleet, target)) {
-                    input.add(possible::layer_changes(None, (group, &spec)), &in_use(fleet, group, &spec).await);
+                    input.add(possible::layer_changes(None, (group, &spec)));
                 }
                 found.extend(
                     reader.evaluate(input).await?.into_iter().map(|violation| Violation { denies: false, ..violation }),
@@ -93,8 +93,7 @@ pub fn violations_of_draft<'a>(
         }
         steps.truncate(JUDGED_MAX);
         steps.extend(steps.is_empty().then(|| LayerChange { had: None, wanted: vec![own] }));
-        // A draft may still lack what another part adds, so no combination counts as one in use.
-        input.add(Some(steps), &[]);
+        input.add(Some(steps));
         reader.evaluate(input).await
     })
 }
@@ -121,8 +120,7 @@ pub(crate) async fn policy_denying_return(
         earlier: Some(group_value(group, current.reference.collector())),
         ..facts(group)
     });
-    let layers_in_use = in_use(fleet, group, target).await;
-    input.add(possible::layer_changes(Some((group, current)), (group, target)), &layers_in_use);
+    input.add(possible::layer_changes(Some((group, current)), (group, target)));
     let new_files = BTreeMap::new();
     let violations = Reader::new(bodies, &new_files, policies, false).evaluate(input).await?;
     Ok(violations.into_iter().find(|violation| violation.denies).map(|violation| violation.name))

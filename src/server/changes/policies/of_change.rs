@@ -6,24 +6,29 @@ use std::sync::Arc;
 use ampora_api_types::policies::Violation;
 use ampora_collector::composition::Layer;
 use ampora_fleet::proposal::Edit;
-use ampora_fleet::records::{AgentRecord, Group, RevisionSpec};
+use ampora_fleet::records::{AgentRecord, Group, RevisionSpec, RevisionSpecRef};
 use ampora_fleet::state::limits::AUDITED_VIOLATIONS_MAX;
 use ampora_ids::ConfigHash;
 use ampora_policy::{ChangedDestinations, GroupFacts, change_value, group_value};
 use ampora_proto::config::Files;
 use ampora_rollouts::impact::Impact;
 
+use super::facts;
 use super::reader::{PolicyInput, Reader};
-use super::{facts, in_use};
 use crate::content::Additions;
 use crate::effect::Comparison;
 use crate::in_use::resolve_spec;
 use crate::possible::{self, LayerChange};
 use crate::{ChangeContext, ChangeError};
 
+/// The addition to the message of a policy that only the previous revision breaks.
+const PREVIOUS_REVISION_NOTE: &str =
+    "A rollback would give the group's previous revision to further agents. Roll out one more revision first.";
+
 /// Returns the policies that the changed groups break, those that deny the change first.
 ///
-/// Returning to the previous revision is exempt, and so are new values of secrets.
+/// Returning to the previous revision is exempt, and so are new values of secrets. That revision is therefore judged
+/// when agents move in or get other labels.
 pub(crate) async fn evaluate_change(
     context: &ChangeContext<'_>,
     comparison: &Comparison<'_>,
@@ -52,21 +57,49 @@ pub(crate) async fn evaluate_change(
         let facts = GroupFacts { change, earlier: old.map(|old| earlier_value(old, group)), ..facts(group) };
         let is_edited = facts.earlier != facts.group;
         let mut input = PolicyInput::new(facts);
-        let has_steps = if labelled.is_empty() {
-            add_steps_of_group(&mut input, comparison, (old, group), is_edited).await
-        } else {
-            let steps = labelled.iter().flat_map(|agent| steps_of_agent(comparison, group, agent, old.is_some()));
-            let steps: Vec<_> = steps.filter(|step| !keeps_files(step)).collect();
-            let wanted = Vec::from_iter(steps.iter().map(|step| step.wanted.clone()));
-            input.add(Some(steps), &wanted);
-            !wanted.is_empty()
+        let steps_of_labelled = |spec: &RevisionSpecRef| {
+            let steps = labelled.iter().flat_map(|agent| steps_of_agent(comparison, group, spec, agent, old.is_some()));
+            Vec::from_iter(steps.filter(|step| !keeps_files(step)))
         };
-        if has_steps || is_edited {
-            found.extend(reader.evaluate(input).await?);
+        if labelled.is_empty() {
+            add_steps_of_group(&mut input, comparison, (old, group), is_edited);
+        } else {
+            input.add(Some(
+                after.target_spec(group).into_iter().chain(&group.settled).flat_map(steps_of_labelled).collect(),
+            ));
         }
+        let mut violations = if input.has_files() || is_edited { reader.evaluate(input).await? } else { Vec::new() };
+        if let Some(previous) = &group.previous
+            && !violations.iter().any(|violation| violation.denies)
+        {
+            let value = group_value(group, previous.collector());
+            let earlier = old.map(|_| value.clone());
+            let mut input = PolicyInput::new(GroupFacts { group: Some(value), earlier, ..super::facts(group) });
+            if !labelled.is_empty() {
+                input.add(Some(steps_of_labelled(previous)));
+            } else if old.is_none()
+                && let Some(spec) = resolve_spec(after, previous)
+            {
+                input.add(possible::layer_changes(None, (group, &spec)));
+            }
+            violations.extend(denials_of_previous_revision(&mut reader, input).await?);
+        }
+        found.extend(violations);
     }
     found.sort_by_key(|violation| !violation.denies);
     Ok(found)
+}
+
+async fn denials_of_previous_revision(
+    reader: &mut Reader<'_>,
+    input: PolicyInput,
+) -> Result<Vec<Violation>, ChangeError> {
+    let mut denials = if input.has_files() { reader.evaluate(input).await? } else { Vec::new() };
+    denials.retain(|violation| violation.denies);
+    for denial in &mut denials {
+        denial.message = format!("{} {PREVIOUS_REVISION_NOTE}", denial.message).into();
+    }
+    Ok(denials)
 }
 
 /// Returns the edits with which the audit records violations that were let through.
@@ -90,19 +123,19 @@ fn change(context: &ChangeContext<'_>, group: &Arc<str>, impact: &Impact, additi
     let added = Vec::from_iter(diff.into_iter().flat_map(|diff| &diff.gained).map(String::as_str));
     let removed = Vec::from_iter(diff.into_iter().flat_map(|diff| &diff.lost).map(String::as_str));
     let idle = removed.iter().copied().filter(|address| context.flow.figures.is_idle(group, address)).collect();
-    let agents = impact.changed_by_group.get(group).copied().unwrap_or(0);
+    let agents = impact.reached_by_group.get(group).copied().unwrap_or(0);
     change_value(agents, (!additions.unread.contains(group)).then_some(ChangedDestinations { added, removed, idle }))
 }
 
-/// Adds the combinations of each revision that a group offers or can return to. Returns `true` if any has new files.
-async fn add_steps_of_group(
+/// Adds the combinations of each revision that a group offers or can return to. Adds none if nothing has changed.
+fn add_steps_of_group(
     input: &mut PolicyInput,
     comparison: &Comparison<'_>,
     (old, new): (Option<&Group>, &Group),
     is_edited: bool,
-) -> bool {
+) {
     let Comparison { before, after, .. } = *comparison;
-    let Some(target) = after.target_spec(new).and_then(|target| resolve_spec(after, target)) else { return false };
+    let Some(target) = after.target_spec(new).and_then(|target| resolve_spec(after, target)) else { return };
     // The revision before the latest is the settled one while the latest is blocked or being rolled out.
     let goes_back = old.and_then(Group::spec_before).is_some_and(|spec| spec.id == target.reference.id);
     let had = old.and_then(|old| resolve_spec(before, before.target_spec(old)?));
@@ -118,12 +151,11 @@ async fn add_steps_of_group(
     let others: Vec<_> = others.filter_map(|spec| resolve_spec(after, spec)).collect();
     input.facts.keeps_files = !has_new_parts && had.is_some_and(|had| has_same_parts(had, &target));
     if input.facts.keeps_files && !is_edited {
-        return false;
+        return;
     }
     for (had, spec) in [(had, &target)].into_iter().chain(others.iter().map(|other| (Some(other), other))) {
-        input.add(possible::layer_changes(old.zip(had), (new, spec)), &in_use(after, new, spec).await);
+        input.add(possible::layer_changes(old.zip(had), (new, spec)));
     }
-    true
 }
 
 /// Returns `true` if two revisions give every agent the same files, apart from the values of secrets.
@@ -138,17 +170,18 @@ fn keeps_files(LayerChange { had, wanted }: &LayerChange) -> bool {
     had.as_ref().is_some_and(|had| had.iter().map(key).eq(wanted.iter().map(key)))
 }
 
-/// Returns the layers of an agent before and after its labels change, for each revision that it may get in its group.
+/// Returns the layers of an agent before and after its labels change, under one revision of its group.
 fn steps_of_agent(
     comparison: &Comparison<'_>,
     group: &Group,
+    spec: &RevisionSpecRef,
     agent: &AgentRecord,
     stays_in_group: bool,
 ) -> Vec<LayerChange> {
     let Comparison { before, after, .. } = *comparison;
-    let specs = after.target_spec(group).into_iter().chain(&group.settled).filter_map(|spec| resolve_spec(after, spec));
+    let Some(spec) = resolve_spec(after, spec) else { return Vec::new() };
     let mut steps = Vec::new();
-    for (spec, with_temporary) in specs.flat_map(|spec| [(spec.clone(), false), (spec, true)]) {
+    for with_temporary in [false, true] {
         let layers = |agent: &AgentRecord| {
             let mut layers = Layer::of_spec(&spec, |_, part| part.applies_to(agent));
             let temporary =

@@ -1,11 +1,11 @@
 //! Reads and merges the files on which policies are evaluated. The work runs outside the threads that serve agents.
 
+use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_api_types::policies::Violation;
-use ampora_base::tasks::heavy;
+use ampora_base::tasks::heavy_cancellable;
 use ampora_collector::composition::{Composition, CompositionError, Layer};
 use ampora_collector::parts::MergeError;
 use ampora_fleet::records::{Group, Policy};
@@ -18,20 +18,13 @@ use crate::possible::LayerChange;
 use crate::versions::read_files;
 use crate::{Bodies, ChangeError, hidden};
 
-/// The maximum total size of the combinations that one reader evaluates.
+/// The maximum total size of the combinations that one reader evaluates for the groups of one team.
 const JUDGED_BYTES_MAX: usize = 64 * 1024 * 1024;
-
-/// The layers of one possible agent before and after the change.
-struct PolicyStep {
-    layers: LayerChange,
-    /// Whether a current member gets the new layers.
-    is_in_use: bool,
-}
 
 /// The input for evaluating policies on one group.
 pub(super) struct PolicyInput {
     pub(super) facts: GroupFacts,
-    steps: Vec<PolicyStep>,
+    steps: Vec<LayerChange>,
     /// What is evaluated in place of the steps that were left out because of a limit.
     fallback: Judged,
 }
@@ -41,18 +34,17 @@ impl PolicyInput {
         Self { facts, steps: Vec::new(), fallback: Judged::None }
     }
 
-    /// Adds steps, which are `None` if there are too many. `in_use` has the layers that members get.
-    pub(super) fn add(&mut self, steps: Option<Vec<LayerChange>>, in_use: &[Vec<Layer>]) {
-        let Some(steps) = steps else {
-            self.fallback = Judged::too_many();
-            return;
-        };
-        let hashes = |layers: &[Layer]| Vec::from_iter(layers.iter().map(|layer| layer.source.hash));
-        let in_use: BTreeSet<_> = in_use.iter().map(|layers| hashes(layers)).collect();
-        self.steps.extend(steps.into_iter().map(|step| {
-            let is_in_use = in_use.contains(&hashes(&step.wanted));
-            PolicyStep { layers: step, is_in_use }
-        }));
+    /// Returns `true` if any steps were added, or too many.
+    pub(super) fn has_files(&self) -> bool {
+        !self.steps.is_empty() || !matches!(self.fallback, Judged::None)
+    }
+
+    /// Adds steps, which are `None` if there are too many.
+    pub(super) fn add(&mut self, steps: Option<Vec<LayerChange>>) {
+        match steps {
+            Some(steps) => self.steps.extend(steps),
+            None => self.fallback = Judged::too_many(),
+        }
     }
 }
 
@@ -65,7 +57,8 @@ pub(super) struct Reader<'a> {
     evaluator: Option<PolicyEvaluator>,
     /// Whether the result must not depend on secrets or on the values of variables.
     hides_secrets: bool,
-    bytes_left: usize,
+    /// The rest of [`JUDGED_BYTES_MAX`], by team.
+    bytes_left: BTreeMap<Option<Arc<str>>, usize>,
 }
 
 impl<'a> Reader<'a> {
@@ -75,7 +68,7 @@ impl<'a> Reader<'a> {
         policies: Vec<Arc<Policy>>,
         hides_secrets: bool,
     ) -> Self {
-        Self { bodies, new_files, policies, evaluator: None, hides_secrets, bytes_left: JUDGED_BYTES_MAX }
+        Self { bodies, new_files, policies, evaluator: None, hides_secrets, bytes_left: BTreeMap::new() }
     }
 
     /// Returns `true` if some policy belongs to the team of a group, or to none.
@@ -90,8 +83,7 @@ impl<'a> Reader<'a> {
         }
         let mut read = BTreeMap::new();
         let mut has_hidden_values = false;
-        let layers =
-            input.steps.iter_mut().flat_map(|step| step.layers.had.iter_mut().flatten().chain(&mut step.layers.wanted));
+        let layers = input.steps.iter_mut().flat_map(|step| step.had.iter_mut().flatten().chain(&mut step.wanted));
         for layer in Vec::from_iter(layers) {
             if let Entry::Vacant(vacant) = read.entry(layer.source.template) {
                 let files = self.files(layer.source.template).await?;
@@ -105,9 +97,9 @@ impl<'a> Reader<'a> {
             }
         }
         let size = |layer: &Layer| read.get(&layer.source.template).into_iter().flatten().map(|file| file.body.len());
-        match self.bytes_left.checked_sub(input.steps.iter().flat_map(|step| &step.layers.wanted).flat_map(size).sum())
-        {
-            Some(rest) => self.bytes_left = rest,
+        let bytes_left = self.bytes_left.entry(input.facts.team.clone()).or_insert(JUDGED_BYTES_MAX);
+        match bytes_left.checked_sub(input.steps.iter().flat_map(|step| &step.wanted).flat_map(size).sum()) {
+            Some(rest) => *bytes_left = rest,
             None => {
                 let reason =
                     format!("the combinations of the judged groups have more than {JUDGED_BYTES_MAX} bytes in total");
@@ -116,7 +108,7 @@ impl<'a> Reader<'a> {
             }
         }
         let evaluator = self.evaluator.take().unwrap_or_else(|| PolicyEvaluator::new(self.policies.iter().cloned()));
-        let task = heavy(move || (run(&evaluator, input, &read), evaluator));
+        let task = heavy_cancellable(move |is_cancelled| (run(&evaluator, input, &read, is_cancelled), evaluator));
         let (mut found, evaluator) = task.await.map_err(ChangeError::check_failed)?;
         self.evaluator = Some(evaluator);
         if has_hidden_values {
@@ -141,6 +133,7 @@ fn run(
     evaluator: &PolicyEvaluator,
     PolicyInput { facts, steps, fallback }: PolicyInput,
     read: &BTreeMap<ConfigHash, Files>,
+    is_cancelled: &dyn Fn() -> bool,
 ) -> Vec<Violation> {
     let merge = |layers: Vec<Layer>| {
         let with_files = |layer: Layer| (read.get(&layer.source.template).cloned().unwrap_or_default(), layer);
@@ -153,11 +146,12 @@ fn run(
         }
     };
     let mut case = evaluator.case(&facts);
-    case.evaluate(&fallback, || Judged::None, true);
-    for PolicyStep { layers: LayerChange { had, wanted }, is_in_use } in steps {
-        if !case.is_decided() {
-            case.evaluate(&merge(wanted), || had.map_or(Judged::None, merge), is_in_use);
+    case.evaluate(&fallback, || Judged::None);
+    for LayerChange { had, wanted } in steps {
+        if case.is_decided() || is_cancelled() {
+            break;
         }
+        case.evaluate(&merge(wanted), || had.map_or(Judged::None, merge));
     }
     case.violations()
 }

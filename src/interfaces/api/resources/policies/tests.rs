@@ -2,11 +2,13 @@
 
 mod series;
 
+use ampora_base::tasks::{Requester, heavy};
 use ampora_fleet::proposal::{PutToken, Step};
-use ampora_fleet::records::{ConfigStatus, PersonName, Role, Token};
+use ampora_fleet::records::{ConfigStatus, PersonName, ReleaseReason, Role, Token};
 use ampora_ids::InstanceUid;
 use http::Method;
 use serde_json::{Value, json};
+use tokio::sync::oneshot;
 
 use crate::http::backend::Backend;
 use crate::testing::{TestApp, TestResponse};
@@ -215,7 +217,39 @@ async fn agents_do_not_move_into_a_group_whose_repair_is_not_complete() {
     site.app.open_to_all("legacy", 1);
     site.app.answer_offers(&site.agents[1..], ConfigStatus::Applied, "");
     site.app.take_step("legacy", Step::Settle);
+    // The group could still roll back to the files without TLS.
+    let labels = format!("PUT /agents/{}/labels", site.agents[0]);
+    for (line, body) in [("PUT /groups/legacy", everyone.clone()), (&labels, json!({"env": "legacy"}))] {
+        let violation = site.denied(line, body).await;
+        assert!(violation["message"].as_str().unwrap().contains("previous revision"), "{violation}");
+    }
+    site.settle("legacy", json!({"configuration": {"name": "better"}, "plan": "all-at-once"})).await;
     site.app.set_group("legacy", everyone).await;
+}
+
+#[tokio::test]
+async fn a_part_that_needs_local_files_is_judged_before_it_has_members() {
+    let site = Site::guarded().await;
+    site.app.upload_version("incomplete", &CLEAR_PART.replace("logs: {", "logs/2: {receivers: [otlp/host], ")).await;
+    site.denied("PUT /groups/prod", json!({"parts": [{"name": "incomplete", "selector": "rack=7"}]})).await;
+}
+
+#[tokio::test]
+async fn an_exporter_outside_the_pipelines_adds_a_destination() {
+    let site = Site::new().await;
+    let policy = json!({"expression": "change.destinations.added == []", "message": "No.", "mode": "deny"});
+    site.call("admin", "PUT /policies/hosts", policy).await.ok(201);
+    site.app.upload_version("defined", "exporters: {otlphttp/host: {endpoint: 'https://c.example'}}\n").await;
+    site.denied("PUT /groups/prod", json!({"parts": [{"name": "defined"}]})).await;
+}
+
+#[tokio::test]
+async fn a_change_counts_disconnected_agents() {
+    let site = Site::new().await;
+    let policy = json!({"expression": "change.agents == 0", "message": "Frozen.", "mode": "deny"});
+    site.call("admin", "PUT /policies/freeze", policy).await.ok(201);
+    site.app.release(site.agents[0], ReleaseReason::Lost);
+    site.denied("PUT /groups/prod", runs("better")).await;
 }
 
 #[tokio::test]
@@ -269,4 +303,29 @@ async fn the_check_of_a_draft_marks_the_line_that_breaks_a_policy() {
     let check = site.call("operator", "POST /configurations/check", draft).await.ok(200);
     let finding = check["findings"].as_array().unwrap().iter().find(|it| it["rule"] == "policy").unwrap();
     assert_eq!([&finding["line"], &finding["severity"]], [&json!(2), &json!("error")]);
+}
+
+#[tokio::test]
+async fn the_heavy_work_of_a_team_delays_only_its_own_reads_and_dry_runs() {
+    let site = Site::guarded().await;
+    site.call("admin", "PUT /teams/busy", json!({})).await.ok(201);
+    site.add_person("busy-admin", Role::Admin, Some("busy"));
+    let (started, has_started) = oneshot::channel();
+    let (release, released) = oneshot::channel::<()>();
+    let job = heavy(move || (started.send(()), released.blocking_recv()));
+    tokio::select! {
+        _ = Requester::Team("busy".into()).scope(job) => panic!("the job ended early"),
+        _ = has_started => {}
+    }
+    let mut dry_run = Box::pin(site.call("busy-admin", "PUT /policies/own?dry_run=true", verified_tls("audit")));
+    let others = Box::pin(async {
+        site.call("busy-admin", "PUT /groups/busy", json!({"selector": "*"})).await.ok(201);
+        site.call("operator", "PUT /groups/prod?dry_run=true", runs("better")).await.ok(200);
+        site.app.set_group("prod", runs("better")).await;
+    });
+    tokio::select! {
+        _ = &mut dry_run => panic!("the team ran two jobs at once"),
+        () = others => drop(release),
+    }
+    dry_run.await.ok(200);
 }

@@ -37,11 +37,11 @@ impl Judgment {
         &mut self,
         evaluator: &PolicyEvaluator,
         facts: &GroupFacts,
-        combinations: impl Iterator<Item = Combination>,
+        combinations: impl Iterator<Item = PolicyInput>,
     ) {
         let mut case = evaluator.case(facts);
-        for Combination { files, is_in_use } in combinations {
-            case.evaluate(&files, || PolicyInput::None, is_in_use);
+        for files in combinations {
+            case.evaluate(&files, || PolicyInput::None);
         }
         let needed = if facts.group.is_some() { "a change" } else { "a group or a change" };
         self.not_checked.extend(case.unjudged.iter().map(|name| format!("the policy {name}, which reads {needed}")));
@@ -58,8 +58,7 @@ pub(in crate::client) fn judge_files(directory: &Path, files: &Files) -> Result<
     let of_teams = policies.iter().filter(|(_, policy)| policy.team.is_some());
     judgment.not_checked.extend(of_teams.map(|(name, _)| format!("the policy {name}, which belongs to a team")));
     let merged = parts::merge(parts::NO_NAME, files, &[]).map_or(PolicyInput::None, PolicyInput::Merged);
-    let combination = Combination { files: merged, is_in_use: true };
-    judgment.add(&parse_policies(directory, policies, &paths)?, &GroupFacts::default(), [combination].into_iter());
+    judgment.add(&parse_policies(directory, policies, &paths)?, &GroupFacts::default(), [merged].into_iter());
     Ok(judgment)
 }
 
@@ -190,27 +189,19 @@ fn read_layers(layout: &Layout, group: &PutGroup, path: &Path) -> Result<Option<
     Ok(Some(layers))
 }
 
-/// The merged files that some members of a group may get.
-struct Combination {
-    files: PolicyInput,
-    /// If `false`, files with which no collector would start cause no violation.
-    is_in_use: bool,
-}
-
-/// Merges each set of layers whose selectors one agent could match. Only the set of all layers counts as in use.
-fn combinations(layers: &[Layer]) -> Vec<Combination> {
+/// Merges each set of layers whose selectors one agent could match.
+fn combinations(layers: &[Layer]) -> Vec<PolicyInput> {
     let Some(sets) = Selector::possible_sets(layers.iter().flat_map(|layer| &layer.selector)) else {
-        return vec![Combination { files: PolicyInput::too_many(), is_in_use: true }];
+        return vec![PolicyInput::too_many()];
     };
     let merge = |matched: Vec<&Selector>| {
         let included = layers.iter().filter(|layer| layer.selector.as_ref().is_none_or(|own| matched.contains(&own)));
         let all: Vec<_> = included.map(Layer::as_part).collect();
-        let files = match all.split_first().map(|(base, parts)| parts::merge(base.name, base.files, parts)) {
+        match all.split_first().map(|(base, parts)| parts::merge(base.name, base.files, parts)) {
             Some(Ok(merged)) => PolicyInput::Merged(merged),
             None | Some(Err(MergeError::Conflict { .. })) => PolicyInput::None,
             Some(Err(error)) => PolicyInput::Unknown(error.to_string()),
-        };
-        Combination { files, is_in_use: all.len() == layers.len() }
+        }
     };
     sets.into_iter().map(merge).collect()
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use ampora_collector::composition::{Composition, Layer};
-use ampora_fleet::records::{AgentUpdate, Group};
+use ampora_fleet::records::AgentUpdate;
 use ampora_rollouts::overlays::OverlayPlanner;
 use ampora_time::timestamp::rfc3339;
 use proptest::prelude::*;
@@ -99,10 +99,8 @@ async fn clear_addresses(app: &TestApp, uid: InstanceUid, confirms: bool) -> BTr
         app.report(uid, AgentUpdate { sent_hash: Some(hash), ..AgentUpdate::default() });
         app.report_config(uid, &hash.to_string(), ConfigStatus::Applied, "");
     }
-    // The exporter of two parts is in use only if a pipeline names it too.
-    let is_used = |address: &&str| *address != "http://defined" || text.matches("otlphttp/defined").count() > 1;
     let known = ["http://a.", "http://more", "http://variable", "http://label", "http://defined"];
-    known.into_iter().filter(|address| text.contains(address)).filter(is_used).collect()
+    known.into_iter().filter(|address| text.contains(address)).collect()
 }
 
 async fn play(moves: &[Move]) -> Result<(), TestCaseError> {
@@ -121,10 +119,9 @@ async fn play(moves: &[Move]) -> Result<(), TestCaseError> {
         app.upload_version(name, text).await;
     }
     let agents = [site.agents[0], site.agents[1], of_team];
-    // The agents that were in `legacy` before there was a policy, or when it went back by one revision.
-    let mut exempt = BTreeSet::from([agents[1]]);
+    // This agent was in `legacy` before there was a policy.
+    let exempt = agents[1];
     for step in moves {
-        let rollback_target = app.memory.view().fleet.group("legacy").and_then(|group| Some(group.spec_before()?.id));
         match *step {
             Move::Call((line, body), token, group, agent) => {
                 let until = rfc3339(app.memory.now().wall_time + 3_600_000);
@@ -142,15 +139,9 @@ async fn play(moves: &[Move]) -> Result<(), TestCaseError> {
         }
         app.plan_rollouts();
         app.plan_overlays(&mut OverlayPlanner::default());
-        let fleet = app.memory.view().fleet;
-        let went_back =
-            |group: &Group| &*group.name == "legacy" && fleet.target_spec(group).map(|it| it.id) == rollback_target;
-        let members =
-            agents.iter().filter(|uid| fleet.group_of(fleet.agent(**uid).unwrap()).is_some_and(|it| went_back(it)));
-        exempt.extend(members.filter(|_| rollback_target.is_some()));
         for (index, uid) in agents.into_iter().enumerate() {
             let mut found = clear_addresses(app, uid, !matches!(step, Move::Call(..))).await;
-            found.retain(|address| *address != "http://a." || !exempt.contains(&uid));
+            found.retain(|address| *address != "http://a." || uid != exempt);
             prop_assert!(found.is_empty(), "agent {index} sends to {found:?} after {step:?}");
         }
     }
