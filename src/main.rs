@@ -25,6 +25,9 @@ fn main() -> ExitCode {
         let _ = writeln!(std::io::stderr(), "{error}");
         return ExitCode::FAILURE;
     }
+    if matches!(&arguments[..], [_, flag] if flag == ampora_replay::worker::FLAG) {
+        return ampora_replay::worker::run().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
     // Tests of rolling upgrades make this build act as the next version. No released build has debug assertions.
     if cfg!(debug_assertions) && std::env::var_os("TEST_AS_NEXT_AMPORA").is_some() {
         ampora_fleet::state::Feature::enable_test_level();

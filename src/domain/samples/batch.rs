@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ampora_flow::Signal;
+use ampora_flow::{Signal, TapPoint};
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value};
 use opentelemetry_proto::tonic::logs::v1::LogsData;
 use opentelemetry_proto::tonic::metrics::v1::{Exemplar, Metric, MetricsData, metric};
@@ -64,6 +64,14 @@ impl Batch {
             Signal::Logs => LogsData::decode(request).map(Data::Logs),
         };
         Ok(Self { data: data.map_err(|_| BatchError::Malformed)?, receivers: Vec::new(), passed: Vec::new() })
+    }
+
+    /// Decodes a request that was tapped at `point`.
+    ///
+    /// # Errors
+    /// Fails if it is malformed.
+    pub fn of_tap(point: TapPoint, request: &[u8]) -> Result<Self, BatchError> {
+        Ok(Self { receivers: point.components, passed: point.passed, ..Self::decode(point.signal, request)? })
     }
 
     /// Decodes the first records of a request: at most `records`, with about `bytes` in all.

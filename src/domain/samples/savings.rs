@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_api_types::replays::{Replay, Saving, SavingKind};
 use ampora_flow::Signal;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::record::{Fields, LEVELS, text};
@@ -31,7 +32,7 @@ const ROUTE_KEYS: [&str; 3] = ["http.route", "url.path", "http.target"];
 const MESSAGE_CHARS: std::ops::RangeInclusive<usize> = 12..=60;
 
 /// A part that has yet to be replayed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
     kind: SavingKind,
     /// A name for the part.

@@ -1,43 +1,47 @@
 //! Replays samples in a real collector, for the command line and for a node.
 //!
 //! The collector runs in a [sandbox], and reads its configuration from a pipe. The records reach it, and come back, over
-//! loopback, so neither is ever in a file. See `docs/adr/2026-12-30-samples.md`.
+//! loopback, so neither is ever in a file. A node leaves the whole replay to a [worker].
+//! See `docs/adr/2026-12-30-samples.md`.
 
 mod exchange;
 mod log;
 mod process;
 pub mod sandbox;
+pub mod worker;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ampora_api_types::replays::Saving;
 use ampora_base::tasks::heavy;
-use ampora_collector::replay::{CollectorBuild, Plan, PlanError};
+use ampora_collector::replay::{CollectorBuild, Plan};
 use ampora_proto::config::Files;
-use ampora_samples::savings::{self, Proposal};
+use ampora_samples::savings::Proposal;
 use ampora_samples::{BatchError, Comparison, Input, Run};
-use futures_util::future::join;
-use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
+use futures_util::future::{OptionFuture, join};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Mutex, OnceCell, OwnedMutexGuard, Semaphore, SemaphorePermit};
 
 use self::process::{Process, TIME_LIMIT};
 pub use self::sandbox::Launcher;
 
-/// The number of replays that a node runs at once. Each has up to two collectors.
+/// The number of replays that a node runs at once. Each has a worker and up to two collectors.
 const CONCURRENT_REPLAYS: usize = 2;
 
 /// The number of attempts to start a collector, whose ports another program may take first.
 const STARTS_MAX: usize = 3;
 
 /// The reason why a replay has no result. Only [`Self::Refused`] may quote the configuration, and none quotes a record.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ReplayError {
     /// There is no collector that can replay, or no sandbox.
     #[error("{0}")]
     Unavailable(String),
     /// The named files cannot be rewritten into a configuration for the replay.
     #[error("{0} cannot be replayed: {1}")]
-    Plan(String, PlanError),
+    Plan(String, String),
     /// The collector does not start with the files that have this name.
     #[error("the collector refuses {0}: {1}")]
     Refused(String, String),
@@ -50,6 +54,9 @@ pub enum ReplayError {
     /// The collector was stopped before it handled signals. Another start is unlikely to have that problem.
     #[error("the collector ended without flushing its processors")]
     NotFlushed,
+    /// The focus of the request names nothing in the replay.
+    #[error("{0}")]
+    UnknownFocus(String),
     /// Something else has gone wrong.
     #[error("the replay has failed: {0}")]
     Failed(String),
@@ -74,6 +81,8 @@ pub struct NamedFiles {
 pub struct Collector {
     launcher: Launcher,
     program: PathBuf,
+    /// The list of components that the program has printed.
+    listing: String,
     build: CollectorBuild,
 }
 
@@ -86,8 +95,9 @@ impl Collector {
         let listing = async { Process::start(&launcher, &program, &[], "components")?.output().await };
         let listing = tokio::time::timeout(TIME_LIMIT, listing).await.unwrap_or(Err("it does not answer".to_owned()));
         let unusable = |reason| ReplayError::Unavailable(format!("{} cannot replay: {reason}", program.display()));
-        let build = listing.and_then(|text| CollectorBuild::parse(&text)).map_err(unusable)?;
-        Ok(Self { launcher, program, build })
+        let listing = listing.map_err(unusable)?;
+        let build = CollectorBuild::parse(&listing).map_err(unusable)?;
+        Ok(Self { launcher, program, listing, build })
     }
 
     /// Returns the version that the binary reports.
@@ -107,7 +117,7 @@ impl Collector {
         let files = files.clone();
         let build = self.build.clone();
         let plan = heavy(move || Plan::new(&files, &build)).await?;
-        Ok((name.clone(), plan.map_err(|error| ReplayError::Plan(name.clone(), error))?))
+        Ok((name.clone(), plan.map_err(|error| ReplayError::Plan(name.clone(), error.to_string()))?))
     }
 
     async fn run_plan(&self, input: &Arc<Input>, (name, plan): (String, Plan)) -> Result<Run, ReplayError> {
@@ -162,31 +172,23 @@ impl Collector {
         Ok(comparison)
     }
 
-    /// Proposes savings for the files `running`, and replays each proposal. `with_part` receives a proposal's name and
-    /// its part, and returns the files with that part added.
-    ///
-    /// # Errors
-    /// Fails if `running` cannot be replayed. A proposal that cannot be replayed is left out.
-    pub async fn try_savings<F: Future<Output = Option<NamedFiles>>>(
+    /// See [`worker::Replayer::confirm_savings`].
+    async fn confirm_savings(
         &self,
         input: &Arc<Input>,
         running: &NamedFiles,
-        with_part: impl Fn(String, String) -> F,
-    ) -> Result<Vec<(Proposal, Comparison)>, ReplayError> {
-        let (first, again) = join(self.run(input, running), self.run(input, running)).await;
-        let first = Arc::new(first?);
-        let again = again?;
-        let mut tried = Vec::new();
-        let old = Arc::clone(&first);
-        let (proposals, varying) = heavy(move || (savings::propose(&first), first.varying_fields(&again))).await?;
-        for proposal in proposals {
-            let Some(subject) = with_part(proposal.name.clone(), proposal.part.clone()).await else { continue };
-            if let Ok(run) = self.run(input, &subject).await {
-                let comparison = self.comparison(run, Some(Arc::clone(&old)));
-                tried.push((proposal, Comparison { varying: varying.clone(), ..comparison }));
-            }
+        proposals: Vec<(Proposal, NamedFiles)>,
+    ) -> Result<Vec<Saving>, ReplayError> {
+        let (old, again) = join(self.run(input, running), self.run(input, running)).await;
+        let old = Arc::new(old?);
+        let varying = old.varying_fields(&again?);
+        let mut savings = Vec::new();
+        for (proposal, files) in proposals {
+            let Ok(run) = self.run(input, &files).await else { continue };
+            let comparison = Comparison { varying: varying.clone(), ..self.comparison(run, Some(Arc::clone(&old))) };
+            savings.extend(comparison.report(None).ok().and_then(|replay| proposal.confirmed(replay)));
         }
-        Ok(tried)
+        Ok(savings)
     }
 
     fn comparison(&self, new: Run, old: Option<Arc<Run>>) -> Comparison {
@@ -231,8 +233,44 @@ impl Collectors {
         chosen.ok_or_else(|| ReplayError::Unavailable("this node has no collector in `replay.collectors`".to_owned()))
     }
 
-    /// Waits for a turn to replay, in the order of the calls. Returns `None` if that takes too long.
-    pub async fn turn(&self) -> Option<SemaphorePermit<'_>> {
-        tokio::time::timeout(TIME_LIMIT, self.turns.acquire()).await.ok()?.ok()
+    /// Waits for a turn to replay: first in the queue of the caller's team, if it has one, and then in that of the node.
+    /// Returns `None` if that takes too long.
+    pub async fn turn(&self, team: Option<&TeamQueue>) -> Option<Turn<'_>> {
+        let waiting = async {
+            let team = OptionFuture::from(team.map(|queue| Arc::clone(&queue.0).lock_owned())).await;
+            Some(Turn { _node: self.turns.acquire().await.ok()?, _team: team })
+        };
+        tokio::time::timeout(TIME_LIMIT, waiting).await.ok()?
+    }
+}
+
+/// Lets a team run one replay at a time, so that it leaves a turn to others.
+#[derive(Debug, Default)]
+pub struct TeamQueue(Arc<Mutex<()>>);
+
+/// The permission to replay. It must be held until the replay ends.
+#[derive(Debug)]
+pub struct Turn<'a> {
+    _node: SemaphorePermit<'a>,
+    _team: Option<OwnedMutexGuard<()>>,
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_team_leaves_a_turn_to_others() {
+        let collectors = Collectors::default();
+        let pay = TeamQueue::default();
+        let first = collectors.turn(Some(&pay)).await.unwrap();
+        let mut second = Box::pin(collectors.turn(Some(&pay)));
+        assert!(second.as_mut().now_or_never().is_none());
+        let _of_other_team = collectors.turn(Some(&TeamQueue::default())).await.unwrap();
+        assert!(collectors.turn(None).now_or_never().is_none());
+        drop(first);
+        assert!(second.await.is_some());
     }
 }

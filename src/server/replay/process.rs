@@ -1,4 +1,4 @@
-//! The process of a collector. It is killed with all its children when it is dropped.
+//! The process of a collector or a worker. It is killed with all its children when it is dropped.
 
 use std::io;
 use std::path::Path;
@@ -24,9 +24,14 @@ pub(crate) struct Process {
 
 impl Process {
     pub(crate) fn start(launcher: &Launcher, program: &Path, ports: &[u16], argument: &str) -> Result<Self, String> {
-        let mut command = Command::from(launcher.command(program, ports, argument));
+        Self::spawn(launcher.command(program, ports, argument)).map_err(|error| error.to_string())
+    }
+
+    /// Starts a command, which must create its own process group.
+    pub(crate) fn spawn(command: std::process::Command) -> io::Result<Self> {
+        let mut command = Command::from(command);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-        let child = command.spawn().map_err(|error| error.to_string())?;
+        let child = command.spawn()?;
         let group = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
         Ok(Self { child, group })
     }

@@ -54,15 +54,27 @@ pub fn launch_if_asked(arguments: &[OsString]) -> Option<io::Error> {
     let ports: Vec<u16> = ports.to_str()?.split(',').filter_map(|port| port.parse().ok()).collect();
     let launch = || {
         let collector = Path::new(collector).canonicalize()?;
-        for (resource, limit) in [(Resource::Data, MEMORY_BYTES), (Resource::Core, 0), (Resource::Fsize, 0)] {
-            setrlimit(resource, Rlimit { current: Some(limit), maximum: Some(limit) })?;
-        }
+        limit_process(MEMORY_BYTES)?;
         if !confine(&collector, &ports).map_err(io::Error::other)? && landlock_mode == "required" {
             return Err(io::Error::other("this system has no Landlock, so the collector would have no sandbox"));
         }
         Ok(Command::new(collector).arg(argument).current_dir("/").exec())
     };
     (flag == FLAG).then(|| launch().unwrap_or_else(|error| error))
+}
+
+/// Limits the memory of this process, keeps it from writing files and core dumps, and makes it end with its parent.
+pub(crate) fn limit_process(memory_bytes: u64) -> io::Result<()> {
+    for (resource, limit) in [(Resource::Data, memory_bytes), (Resource::Core, 0), (Resource::Fsize, 0)] {
+        setrlimit(resource, Rlimit { current: Some(limit), maximum: Some(limit) })?;
+    }
+    #[cfg(target_os = "linux")]
+    {
+        // The limit above does not apply to core dumps that the kernel pipes to a program.
+        rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)?;
+        rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
+    }
+    Ok(())
 }
 
 /// Returns `false` if the system has no Landlock.
@@ -72,7 +84,6 @@ fn confine(collector: &Path, ports: &[u16]) -> Result<bool, Box<dyn std::error::
         ABI, Access, AccessFs, AccessNet, NetPort, Ruleset, RulesetAttr, RulesetCreatedAttr, RulesetStatus, Scope,
         path_beneath_rules,
     };
-    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
     let system =
         ["/bin", "/lib", "/lib64", "/usr/bin", "/usr/lib", "/usr/lib64", "/usr/share/zoneinfo", "/dev/urandom"];
     let readable = system.into_iter().map(Path::new).chain([collector]);

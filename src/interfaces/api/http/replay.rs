@@ -14,10 +14,11 @@ use ampora_fleet::state::Fleet;
 use ampora_flow::TapPoint;
 use ampora_ids::NodeId;
 use ampora_index::flow::{Answer, PointFigures, Question};
-use ampora_replay::{Collector, NamedFiles, ReplayError};
-use ampora_samples::{Batch, Input};
+use ampora_replay::worker::Replayer;
+use ampora_replay::{NamedFiles, ReplayError, TeamQueue, Turn};
+use ampora_samples::Batch;
+use bytes::Bytes;
 use futures_util::future::{OptionFuture, join_all};
-use tokio::sync::SemaphorePermit;
 
 use super::extract::WriteRequest;
 use super::problem::{Code, Problem};
@@ -39,6 +40,9 @@ impl From<ReplayError> for Problem {
             let remedy = "`ampora samples replay SAMPLE --collector PATH` replays on your own machine";
             return Problem::new(Code::ReplayUnavailable, format_args!("{reason}; {remedy}"));
         }
+        if let ReplayError::UnknownFocus(reason) = error {
+            return Problem::at(Code::ValidationFailed, "/focus/component", reason);
+        }
         Problem::new(
             Code::ReplayFailed,
             if let ReplayError::Failed(reason) = error { reason } else { error.to_string() },
@@ -48,11 +52,8 @@ impl From<ReplayError> for Problem {
 
 /// All that a replay needs apart from its files.
 pub(crate) struct PreparedReplay<'a> {
-    /// Must be held until the replay ends.
-    pub(crate) permit: SemaphorePermit<'a>,
-    /// The collector binary for the sample's agents.
-    pub(crate) collector: &'a Collector,
-    pub(crate) input: Arc<Input>,
+    pub(crate) turn: Turn<'a>,
+    pub(crate) replayer: Replayer<'a>,
 }
 
 impl Api {
@@ -77,39 +78,36 @@ impl Api {
         sample: &Sample,
         is_wanted: impl Fn(&TapPoint) -> bool + Send + 'static,
     ) -> Result<Vec<Batch>, Problem> {
+        let requests = self.tapped_requests(sample).await?.into_iter().filter(move |(point, _)| is_wanted(point));
+        run_heavy(move || requests.filter_map(|(point, request)| Batch::of_tap(point, &request).ok()).collect()).await
+    }
+
+    async fn tapped_requests(&self, sample: &Sample) -> Result<Vec<(TapPoint, Bytes)>, Problem> {
         let answer = self.backend.ask_owner(sample.node, Question::Batches(Arc::clone(&sample.id))).await;
         let Some(Answer::Batches(Some(requests))) = answer else {
             let detail = "the node that had the records has restarted or does not answer: take a new sample";
             return Err(Problem::new(Code::SampleLost, detail));
         };
-        run_heavy(move || {
-            let decoded = requests.into_iter().filter(|(point, _)| is_wanted(point)).filter_map(|(point, request)| {
-                let mut batch = Batch::decode(point.signal, &request).ok()?;
-                batch.receivers = point.components;
-                batch.passed = point.passed;
-                Some(batch)
-            });
-            decoded.collect()
-        })
-        .await
+        Ok(requests)
     }
 
-    /// Waits for a permit to replay. Then chooses the collector and reads the sample's records.
+    /// Waits for a turn to replay. Then chooses the collector and fetches the sample's records.
     pub(crate) async fn begin_replay(
         &self,
         sample: &Sample,
         stack: &ReplayLayers,
     ) -> Result<PreparedReplay<'_>, Problem> {
         let collectors = &self.settings.collectors;
-        let turn =
-            collectors.turn().await.ok_or_else(|| Problem::new(Code::Overloaded, "too many replays are running"))?;
+        let queue = self.team().map(|_| self.state::<TeamQueue>());
+        let turn = collectors.turn(queue.as_deref()).await;
+        let turn = turn.ok_or_else(|| Problem::new(Code::Overloaded, "too many replays are running"))?;
         let collector = collectors.choose(stack.collector_version()).await?;
-        let batches = self.batches(sample, |point| !point.is_exit()).await?;
-        if batches.is_empty() {
+        let mut requests = self.tapped_requests(sample).await?;
+        requests.retain(|(point, _)| !point.is_exit());
+        if requests.is_empty() {
             return Err(Problem::new(Code::ReplayFailed, "the sample has no records"));
         }
-        let input = run_heavy(move || Arc::new(Input::new(batches))).await?;
-        Ok(PreparedReplay { permit: turn, collector, input })
+        Ok(PreparedReplay { turn, replayer: Replayer { collector, requests } })
     }
 
     /// Replays a sample on `new`, and compares the result with that of `old`, or else with the sample.
@@ -121,11 +119,8 @@ impl Api {
     ) -> Result<Replay, Problem> {
         let replayed = merge_for_replay(new).await?;
         let against = OptionFuture::from(old.map(merge_for_replay)).await.transpose()?;
-        let PreparedReplay { permit: _permit, collector, input } = self.begin_replay(sample, new).await?;
-        let comparison = collector.compare(&input, &replayed, against.as_ref()).await?;
-        let replay = run_heavy(move || comparison.report(focus.as_ref())).await?;
-        let mut replay =
-            replay.map_err(|error| Problem::at(Code::ValidationFailed, "/focus/component", error.to_string()))?;
+        let PreparedReplay { turn: _turn, replayer } = self.begin_replay(sample, new).await?;
+        let mut replay = replayer.report(replayed, against, focus).await?;
         let agents_version = new.collector_version().filter(|version| *version != replay.collector);
         replay.notes.extend(agents_version.map(|version| {
             format!(

@@ -170,10 +170,14 @@ fn assert_private(node: &Node, id: &str) {
     assert!(!holds(node.home(), MESSAGE) && !node.log().contains(MESSAGE) && !node.metrics().contains(MESSAGE));
 }
 
+pub(super) fn tap_credential(site: &Site) -> String {
+    Regex::new(r"Bearer ([\w.-]+)").unwrap().captures(&site.supervisors[0].collector_file()).unwrap()[1].to_owned()
+}
+
 /// Leaves a sample open.
 fn assert_bad_batches_are_counted(site: &Site) {
-    let (node, file) = (site.node(), site.supervisors[0].collector_file());
-    let credential = Regex::new(r"Bearer ([\w.-]+)").unwrap().captures(&file).unwrap()[1].to_owned();
+    let node = site.node();
+    let credential = tap_credential(site);
     let offer = |credential: &str, signal: &str, plain: Vec<u8>| {
         let mut body = Vec::new();
         flate2::read::GzEncoder::new(&plain[..], flate2::Compression::fast()).read_to_end(&mut body).unwrap();

@@ -18,7 +18,7 @@ use super::find;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::problem::Problem;
-use crate::http::replay::{PreparedReplay, merge_for_replay, run_heavy};
+use crate::http::replay::{PreparedReplay, merge_for_replay};
 
 async fn running(api: &Api, sample: &Sample) -> Result<ReplayLayers, Problem> {
     let fleet = api.backend.view().fleet;
@@ -59,18 +59,18 @@ pub(super) async fn savings(
     read.audit(&api, UseSample { id: Arc::clone(&sample.id), purpose: SampleUse::Read }).await?;
     let stack = running(&api, &sample).await?;
     let files = merge_for_replay(&stack).await?;
-    let PreparedReplay { permit: _permit, collector, input } = api.begin_replay(&sample, &stack).await?;
-    let with_part = |name: String, part: String| {
-        let file = File { name: String::new(), content_type: "text/yaml".to_owned(), body: part.into() };
-        let stack = Files::new(vec![file]).map(|files| stack.with(name, files, None));
-        async move { merge_for_replay(&stack.ok()?).await.ok() }
-    };
-    let tried = collector.try_savings(&input, &files, with_part).await?;
-    let savings = run_heavy(move || {
-        let confirmed = tried.into_iter().filter_map(|(proposal, tried)| proposal.confirmed(tried.report(None).ok()?));
-        confirmed.collect::<Vec<_>>()
-    });
-    let mut items = savings.await?;
+    let PreparedReplay { turn: _turn, replayer } = api.begin_replay(&sample, &stack).await?;
+    let mut proposals = Vec::new();
+    for proposal in replayer.propose_savings(files.clone()).await? {
+        let file =
+            File { name: String::new(), content_type: "text/yaml".to_owned(), body: proposal.part.clone().into() };
+        if let Ok(part) = Files::new(vec![file])
+            && let Ok(with_part) = merge_for_replay(&stack.with(proposal.name.clone(), part, None)).await
+        {
+            proposals.push((proposal, with_part));
+        }
+    }
+    let mut items = replayer.confirm_savings(files, proposals).await?;
     items.sort_by_key(|saving| Reverse(saving.counts.bytes_before - saving.counts.bytes_after));
     Ok(Json(SavingList { measure: MEASURE.to_owned(), items }))
 }
