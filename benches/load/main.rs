@@ -3,6 +3,7 @@
 //! Every result is a ratio or a difference within one run on one machine. The results are printed as JSON.
 
 mod assign;
+mod callers;
 mod churn;
 mod cluster;
 mod collector;
@@ -14,6 +15,7 @@ mod failover;
 mod fleet;
 mod flood;
 mod flow;
+mod full_sample;
 mod heartbeats;
 mod idle;
 mod incidents;
@@ -81,6 +83,8 @@ enum Benchmark {
     Teams(teams::Teams),
     /// Measures the heartbeats of quiet teams and the memory of the node, while one team floods every intake.
     Shares(shares::Shares),
+    /// Measures one team's changes and the memory of the node, while another sends costly policies, dry runs and replays.
+    Callers(callers::Callers),
     /// Compares a fleet whose agents keep being replaced with one whose agents stay.
     Churn(churn::Churn),
     /// Counts the incidents of a quiet fleet and of an outage, and measures `/incidents` and `/timeline`.
@@ -132,6 +136,7 @@ async fn measure() -> anyhow::Result<()> {
         Benchmark::Events(events) => events.run().await?,
         Benchmark::Teams(teams) => teams.run().await?,
         Benchmark::Shares(shares) => shares.run().await?,
+        Benchmark::Callers(callers) => callers.run().await?,
         Benchmark::Churn(churn) => churn.run().await?,
         Benchmark::Incidents(incidents) => incidents.run().await?,
         Benchmark::Credentials(credentials) => credentials.run().await?,

@@ -201,7 +201,7 @@ fn description(uid: u128) -> wire::AgentToServer {
     wire::AgentToServer { agent_description: Some(description), ..Default::default() }
 }
 
-async fn receive(socket: &mut Socket) -> anyhow::Result<wire::ServerToAgent> {
+pub(super) async fn receive(socket: &mut Socket) -> anyhow::Result<wire::ServerToAgent> {
     loop {
         if let Message::Binary(bytes) = socket.next().await.context("the server closed a socket")?? {
             let message = wire::ServerToAgent::decode(bytes.get(1..).unwrap_or_default())?;
