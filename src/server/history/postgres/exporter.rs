@@ -125,21 +125,34 @@ impl PostgresChecks {
 }
 
 /// The export mark as it is on disk. An outdated mark raises no false alarm, so failures only cause a warning.
-struct SavedMark(Option<ExportMark>);
+struct SavedMark {
+    mark: Option<ExportMark>,
+    next_update_at: BootTime,
+}
 
 impl SavedMark {
     fn load(data_dir: &Path) -> Self {
-        Self(ExportMark::load(data_dir).unwrap_or_else(|error| {
+        let mark = ExportMark::load(data_dir).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read {}, so this start does not check Postgres for lost events", ExportMark::FILE_NAME);
             None
-        }))
+        });
+        Self { mark, next_update_at: BootTime::ZERO }
+    }
+
+    /// Like [`Self::update`], at most once in [`MARK_INTERVAL_MS`].
+    fn update_if_due(&mut self, exporter: &Exporter, context: &ExportContext) {
+        let now = context.clock.boot_time();
+        if now >= self.next_update_at {
+            self.next_update_at = now + MARK_INTERVAL_MS;
+            self.update(exporter, &context.data_dir);
+        }
     }
 
     /// Saves the mark of `exporter` if it has changed.
     fn update(&mut self, exporter: &Exporter, data_dir: &Path) {
-        let Some(mark) = exporter.mark().filter(|mark| self.0 != Some(*mark)) else { return };
+        let Some(mark) = exporter.mark().filter(|mark| self.mark != Some(*mark)) else { return };
         match mark.save(data_dir) {
-            Ok(()) => self.0 = Some(mark),
+            Ok(()) => self.mark = Some(mark),
             Err(error) => {
                 tracing::warn!(suppressed = FOR_TEN_SECONDS, %error, "cannot write {}", ExportMark::FILE_NAME)
             }
@@ -150,10 +163,9 @@ impl SavedMark {
 async fn export_loop(mut context: ExportContext) {
     let mut exporter = Exporter::new(ExportLimits::default());
     let mut saved_mark = SavedMark::load(&context.data_dir);
-    if let Some(mark) = saved_mark.0 {
+    if let Some(mark) = saved_mark.mark {
         exporter.resume_at(mark);
     }
-    let mut mark_saved_at = BootTime::ZERO;
     let mut checks = PostgresChecks::default();
     let mut latest_state_requested_at = BootTime::ZERO;
     let mut backoff = Backoff::default();
@@ -163,11 +175,7 @@ async fn export_loop(mut context: ExportContext) {
             latest_state_requested_at = now;
             exporter.make_latest_due();
         }
-        if now >= mark_saved_at + MARK_INTERVAL_MS {
-            mark_saved_at = now;
-            saved_mark.update(&exporter, &context.data_dir);
-        }
-        match export_flushed(&context, &mut exporter, &mut checks).await {
+        match export_flushed(&context, &mut exporter, &mut checks, &mut saved_mark).await {
             Ok(()) => {
                 backoff.reset();
                 let flushed = tokio::time::timeout(POLL_INTERVAL, context.flushed.changed());
@@ -189,7 +197,7 @@ async fn export_loop(mut context: ExportContext) {
     }
     // Export the rest now, because a node that is being replaced never starts again.
     exporter.make_latest_due();
-    if let Err(error) = export_flushed(&context, &mut exporter, &mut checks).await {
+    if let Err(error) = export_flushed(&context, &mut exporter, &mut checks, &mut saved_mark).await {
         tracing::warn!(reason = error_reason(&*error), "the last history events stay in the spool");
     }
     saved_mark.update(&exporter, &context.data_dir);
@@ -200,8 +208,10 @@ async fn export_flushed(
     context: &ExportContext,
     exporter: &mut Exporter,
     checks: &mut PostgresChecks,
+    saved_mark: &mut SavedMark,
 ) -> Result<(), SinkError> {
     loop {
+        saved_mark.update_if_due(exporter, context);
         let lineage_number = checks.refresh(context, exporter).await?;
         let servers = context.postgres.servers.clone();
         let sink = PostgresSink::new(servers, context.retention_days, lineage_number);
