@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use ampora_base::net::SCHEME_HEADER;
 use ampora_proto::frame::is_whole_offer;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use memchr::memmem;
@@ -105,6 +106,7 @@ impl<'a> SupervisorFile<'a> {
     pub(super) fn apply(&mut self, args: &EnrollArgs, replaced: Option<&Collector>) -> Result<(), EnrollError> {
         if let Some(endpoint) = &args.endpoint {
             self.set(&["server", "endpoint"], endpoint.as_str());
+            self.set(&["server", "headers", SCHEME_HEADER], vec![endpoint.scheme()]);
         }
         let found = || COLLECTORS.iter().find_map(|name| files::find_program(name, self.environment));
         let named = args.collector.clone().or_else(|| replaced.map(|collector| collector.program.clone()));

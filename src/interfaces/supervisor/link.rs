@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::entropy;
+use ampora_base::net::SCHEME_HEADER;
 use ampora_proto::capabilities::agent::REPORTS_HEARTBEAT;
 use ampora_proto::wire::{AgentToServer, CustomMessage, EffectiveConfig, ServerToAgent, ServerToAgentFlags};
 use anyhow::{Context as _, Result, anyhow, ensure};
@@ -225,6 +226,7 @@ impl Link {
         let uid = Uuid::from_slice(&self.state.borrow().instance_uid)?;
         let mut headers = self.settings.headers.clone();
         headers.insert("opamp-instance-uid", uid.to_string().try_into()?);
+        headers.insert(SCHEME_HEADER, self.settings.endpoint.scheme().try_into()?);
         Ok(headers)
     }
 

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use ampora_base::net::SCHEME_HEADER;
 use http::uri::Authority;
 use http::{HeaderMap, Request};
 
@@ -20,12 +21,17 @@ pub(super) fn is_proxied(headers: &HeaderMap) -> bool {
 pub(super) fn of_request<B>(request: &Request<B>, is_tls: bool) -> Option<Arc<str>> {
     // Each proxy may append a value. The first one is that of the client.
     let header = |name: &str| Some(request.headers().get(name)?.to_str().ok()?.split(',').next()?.trim());
-    // A proxy that does not name the scheme may have ended TLS. A wrong guess must not send credentials unencrypted.
-    let may_be_tls = is_tls || is_proxied(request.headers());
-    let scheme = header("x-forwarded-proto").or_else(|| scheme_in(header("forwarded")?));
-    let is_tls = scheme.map_or(may_be_tls, |scheme| !matches!(scheme, "http" | "ws"));
     let host = header("x-forwarded-host").or_else(|| header("host"));
     let host = host.or_else(|| request.uri().authority().map(Authority::as_str))?;
+    // A proxy that does not name the scheme may have ended TLS. A wrong guess must not send credentials unencrypted. A load
+    // balancer on layer 4 adds no header, so the agent has to state the scheme. If it does not, the port is the only
+    // hint, and a client omits 443 just as it omits 80.
+    let may_be_port_443 = host.parse::<Authority>().ok()?.port_u16().is_none_or(|port| port == 443);
+    let is_secure = |scheme| !matches!(scheme, "http" | "ws");
+    let may_be_tls =
+        is_tls || is_proxied(request.headers()) || header(SCHEME_HEADER).map_or(may_be_port_443, is_secure);
+    let scheme = header("x-forwarded-proto").or_else(|| scheme_in(header("forwarded")?));
+    let is_tls = header(SCHEME_HEADER).is_some_and(is_secure) || scheme.map_or(may_be_tls, is_secure);
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
     let is_valid = (1..=AUTHORITY_BYTES_MAX).contains(&host.len()) && host.bytes().all(is_plain);
     is_valid.then(|| [if is_tls { "https://" } else { "http://" }, host].concat().into())
@@ -58,5 +64,10 @@ mod tests {
         }
         assert_eq!(url(&[("host", "user@a.example")], false), None);
         assert_eq!(url(&[], false), None);
+        for host in ["a.example", "a.example:443"] {
+            assert_eq!(*url(&[("host", host)], false).unwrap(), format!("https://{host}"));
+        }
+        assert_eq!(url(&[("host", "a:4320")], false).unwrap(), "http://a:4320".into());
+        assert_eq!(url(&[("host", "a:4320"), (SCHEME_HEADER, "wss")], false).unwrap(), "https://a:4320".into());
     }
 }

@@ -28,3 +28,7 @@ pub use serve::{HttpLimits, HttpVersion, UpgradableStream, serve_http};
 pub use stream::{MaybeTlsStream, PeekableTcp};
 pub use validity::DateProblem;
 pub use verifier::LeafVerifier;
+
+/// The header in which an agent states the scheme of its endpoint, such as `wss`. A node cannot see whether a load balancer
+/// has ended TLS, and needs the scheme for the URLs that it offers.
+pub const SCHEME_HEADER: &str = "ampora-scheme";
