@@ -17,13 +17,26 @@ use serde_json::json;
 
 use crate::host::{Host, remote_config_of};
 
-/// Makes a test of each row. A situation returns whether the supervisor has coped with it.
+/// Makes two tests of each row. A situation returns whether the supervisor has coped with it. The version of the stock
+/// supervisor is pinned, so its tests run only nightly.
 macro_rules! table {
     ($($name:ident: $situation:expr => stock $stock:literal, ours $ours:literal;)*) => {$(
-        #[test]
-        fn $name() {
-            assert_eq!($situation(with_stock_supervisor()), $stock, "the stock supervisor");
-            assert_eq!($situation(with_our_supervisor()), $ours, "our supervisor");
+        mod $name {
+            use super::*;
+
+            #[test]
+            fn ours() {
+                assert_eq!($situation(with_our_supervisor()), $ours);
+            }
+
+            mod nightly {
+                use super::*;
+
+                #[test]
+                fn stock() {
+                    assert_eq!($situation(with_stock_supervisor()), $stock);
+                }
+            }
         }
     )*};
 }
