@@ -64,7 +64,7 @@ pub(crate) fn proposals() -> Vec<Proposal> {
         ResetCredential { agent }.into(),
         PutEnrollmentRule { rule: certificate_rule }.into(),
         PutEnrollmentRule { rule: jwt_rule }.into(),
-        DeleteEnrollmentRule { name: "pods".into() }.into(),
+        DeleteEnrollmentRule { name: "pods".into(), is_pruned: false }.into(),
         PutAuthority { replaces: Some(1), certificate: vec![1, 2], key: sealed(), is_imported: true, expires_at }
             .into(),
     ]

@@ -16,6 +16,7 @@ mod credentials;
 mod flow;
 mod history;
 mod history_gaps;
+mod holds;
 mod incidents;
 mod last_backup;
 mod log;

@@ -25,7 +25,7 @@ pub(crate) fn proposals() -> [Proposal; 4] {
     let session = BrowserSession { hash: [1; 32], expires_at: DeadlineTime::from_ms(2), parent: None };
     [
         PutRoleBinding { binding: binding() }.into(),
-        DeleteRoleBinding { name: "ci".into() }.into(),
+        DeleteRoleBinding { name: "ci".into(), is_pruned: false }.into(),
         SignInPerson { person: person(), session: Some(session) }.into(),
         DeletePerson { id: "id".into() }.into(),
     ]

@@ -39,6 +39,8 @@ pub(super) fn rows() -> [Row; 2] {
         commit: Some("4f2a91c".into()),
         applied_at: WallTime::from_ms(4),
         applied_by: "ci".into(),
+        last_attempt: None,
+        suspension: None,
         teams: [(Group.named("a"), "pay".into())].into(),
         objects: objects.map(|(kind, listing)| (kind.named("a"), listing)).collect(),
     };

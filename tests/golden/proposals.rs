@@ -270,6 +270,7 @@ fn proposals() -> Vec<Proposal> {
         let id = "5eb1".into();
         Proposal::NoteBackupAccess(NoteBackupAccess { id, step })
     }));
+    samples.extend(super::holds::proposals());
     samples
 }
 

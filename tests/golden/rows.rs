@@ -127,6 +127,7 @@ pub(crate) fn group(plan_preset: PlanPreset, admission: Admission) -> Arc<Group>
         own_silence_after_seconds: Some(600),
         volume: true,
         samples: plan_preset == PlanPreset::SlowStart,
+        rejected_inputs: Vec::new(),
     })
 }
 
@@ -286,7 +287,11 @@ fn rows() -> Vec<Row> {
     rows.extend(super::policies::rows());
     rows.extend(super::samples::rows());
     rows.extend(super::packages::rows());
-    [rows, super::regions::rows(), super::secrets::rows(), super::teams::rows(), super::notifications::rows()].concat()
+    rows.extend(
+        [super::regions::rows(), super::secrets::rows(), super::teams::rows(), super::notifications::rows()].concat(),
+    );
+    rows.extend(super::holds::rows(&rows));
+    rows
 }
 
 #[test]
@@ -370,6 +375,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::Sample("3f9a02c1".into()),
         RowKey::Package("otelcol@0.164.0".into()),
         RowKey::HistoryGaps,
+        RowKey::DeletedGrants,
     ];
     let mut names = Vec::new();
     for key in keys {

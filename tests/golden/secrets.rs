@@ -55,6 +55,7 @@ pub(crate) fn rows() -> Vec<Row> {
         has_brace: true,
         hosts: vec!["otlp.example".into()],
         is_revoked: false,
+        is_replaced_by_hand: false,
         team: None,
     };
     let data_keys = vec![(DATA_KEY, sealed(KEY))];

@@ -11,8 +11,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_fleet::records::{FileRules, Variables};
+use ampora_fleet::state::limits::SECRET_BYTES_MAX;
 use ampora_proto::config::Files;
-use ampora_redact::Certainty;
+use ampora_redact::{Certainty, REPLACEMENT};
 
 pub use self::connections::HostProblem;
 pub use self::forms::Form;
@@ -20,6 +21,27 @@ pub use self::holders::{HostError, SecretUse, Untraceable, uses};
 pub(crate) use self::holders::{is_encoded, second_spelling};
 use crate::references::{self, ValueKind};
 use crate::variables;
+
+/// The size of the shortest value. A shorter one cannot be told from ordinary text in the reports of agents.
+const VALUE_BYTES_MIN: usize = 8;
+
+/// What a Go template, such as one of a vault's agent, writes for a key that does not exist.
+const MISSING_KEY_MARKER: &str = "<no value>";
+
+/// Returns the reason why a text cannot be the value of a stored secret. The reason does not reveal the value.
+pub fn flaw_of_value(value: &str) -> Option<String> {
+    if !(VALUE_BYTES_MIN..=SECRET_BYTES_MAX).contains(&value.len()) {
+        Some(format!("a value must have {VALUE_BYTES_MIN} to {SECRET_BYTES_MAX} bytes"))
+    } else if value.starts_with(['\t', '\n']) {
+        Some("a value cannot start with a tab or a line break".to_owned())
+    } else if value == REPLACEMENT {
+        Some(format!("the value is the redaction marker {REPLACEMENT}"))
+    } else if value.contains(MISSING_KEY_MARKER) {
+        Some(format!("the value contains {MISSING_KEY_MARKER}, which a template writes for a missing key"))
+    } else {
+        None
+    }
+}
 
 /// Returns the names of the variables that the files use as secrets, with at least the certainty `threshold`. If the
 /// files cannot be rendered, returns all variables.

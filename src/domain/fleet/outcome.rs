@@ -465,7 +465,10 @@ pub enum Rejection {
     #[error("there is no source {0}")]
     UnknownSource(Arc<str>),
     /// Another source defines the object. Holds the kind and name of the object, and the name of that source.
-    #[error("the {0} belongs to the source {1}: first apply that source without it, or delete that source")]
+    #[error(
+        "the {0} belongs to the source {1}: to move it, run `ampora admin sources suspend {1}`, apply this directory, \
+         remove the old file, and resume {1}"
+    )]
     OwnedBySource(Arc<str>, Arc<str>),
     /// The sample does not exist.
     #[error("there is no sample {0}: a group keeps its last four for an hour, which `ampora samples list` shows")]

@@ -85,7 +85,7 @@ pub struct Idempotency {
 pub enum ProposerKind {
     /// Operators. Changes leave an audit record.
     Operator,
-    /// Operators, without an audit record. The proposal only prepares a later one, which is audited.
+    /// Operators, without an audit record. The proposal only prepares or reports on others, which are audited.
     Preparation,
     /// Only nodes.
     System,
@@ -267,6 +267,8 @@ proposals! {
         PutPackage(PutPackage) in packages,
         DeletePackage(DeletePackage) in packages,
         NoteHistoryGap(NoteHistoryGap) in history_gaps,
+        NoteSourceAttempt(NoteSourceAttempt) in source_status,
+        SuspendSource(SuspendSource) in source_status,
     }
     TestOnly {
         #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Plans how agents get and lose temporary parts and taps. That happens in batches, apart from any rollout.
+//! Plans how agents get and lose temporary parts, taps and renewed secrets. That happens in batches, apart from any
+//! rollout.
 //!
 //! In each group, one agent changes first. Each further batch is twice as large, and starts once the agents of the last
 //! one work. The batches are kept only in memory; another node that takes over begins with one agent again.
@@ -38,10 +39,12 @@ struct BatchAgent {
     was_unhealthy: bool,
 }
 
-/// Returns `true` if a group or an agent has temporary parts or taps, so that there may be something to plan.
+/// Returns `true` if a group or an agent may need an overlay, so that there may be something to plan.
 pub fn are_in_use(fleet: &Fleet) -> bool {
     fleet.agents_with_overlay().next().is_some()
-        || fleet.groups(None).any(|group| group.samples || !group.temporary.is_empty())
+        || fleet
+            .groups(None)
+            .any(|group| group.samples || !group.temporary.is_empty() || fleet.may_need_renewals(group))
 }
 
 impl OverlayPlanner {
@@ -154,7 +157,7 @@ impl Batch {
     fn works(&self, fleet: &Fleet) -> bool {
         self.agents.iter().all(|member| {
             fleet.agent(member.uid).filter(|agent| is_reachable(fleet, agent)).is_none_or(|agent| {
-                let is_confirmed = fleet.desired(agent).version.is_none_or(|spec| agent.runs(&spec));
+                let is_confirmed = fleet.offered_spec(agent).is_none_or(|spec| agent.runs(&spec));
                 is_confirmed && (member.was_unhealthy || !agent.is_unhealthy())
             })
         })

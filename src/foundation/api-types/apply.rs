@@ -57,6 +57,9 @@ pub struct ApplyRequest {
     /// that are not listed, and that no source owns.
     #[serde(default)]
     pub prune: bool,
+    /// The folders of the directory that the request holds. By default, it holds all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scope: Option<ApplyScope>,
     /// Stores versions even if the check finds errors in them.
     #[serde(default)]
     pub allow_errors: bool,
@@ -77,6 +80,26 @@ pub struct ApplyRequest {
     pub skip_approval: Option<String>,
 }
 
+/// Some folders of a directory, each as a path such as `policies` or `teams/pay`. A request neither prunes the objects
+/// of other folders nor withdraws their change requests.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ApplyScope {
+    /// The only folder. By default, all folders.
+    pub only: Option<String>,
+    /// The folders that are left out, at most 2000.
+    pub except: Vec<String>,
+    /// The objects that the other folders define, as `group/NAME` or `configuration/NAME`. They are not pruned either,
+    /// because their files may have moved.
+    #[schema(value_type = Vec<String>)]
+    pub listed_elsewhere: BTreeSet<String>,
+}
+
+impl ApplyScope {
+    /// The maximum length of `except`.
+    pub const EXCEPT_MAX: usize = 2_000;
+}
+
 /// The changes that a request makes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ApplyResult {
@@ -85,6 +108,12 @@ pub struct ApplyResult {
     pub dry_run: bool,
     /// The effect of the changes of configurations and groups together.
     pub effect: Effect,
+    /// One sentence for each secret, role binding and enrollment rule that is left as a person has changed it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub held: Vec<String>,
+    /// In a dry run with `scope`, the teams that have agents whose group changes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moved_teams: Vec<Arc<str>>,
     /// The ids of the rollouts that are under way in the listed groups, and in those that use a listed secret. Empty in a
     /// dry run that has changes.
     pub rollouts: Vec<String>,

@@ -35,6 +35,8 @@ named_enum! {
         AgentsRefused = "agents_refused",
         /// Groups or configurations that a source owns were changed by hand.
         Drift = "drift",
+        /// The commits of a source do not arrive.
+        SourceFailing = "source_failing",
         /// A node of the cluster is down.
         NodeDown = "node_down",
         /// Ampora gets no figures, or was not running, and so cannot tell whether data arrives.
@@ -89,6 +91,10 @@ named_enum! {
         AgentsReverted = "agents_reverted",
         /// Collectors keep exiting, and their agents keep the revision.
         CollectorExits = "collector_exits",
+        /// The directory of a source cannot be applied.
+        SourceFailing = "source_failing",
+        /// The program that applies a source has stopped reporting.
+        SourceStale = "source_stale",
     }
 }
 

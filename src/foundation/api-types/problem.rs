@@ -277,6 +277,8 @@ codes! {
     SourceConflict = "source_conflict", CONFLICT, false, "another source owns the object";
     /// The source does not exist.
     SourceNotFound = "source_not_found", NOT_FOUND, false, "no such source";
+    /// The source is suspended, so its directory is not applied.
+    SourceSuspended = "source_suspended", CONFLICT, false, "the source is suspended";
     /// The selector of a stage matches no member of the group that accepts remote configuration.
     StageEmpty = "stage_empty", UNPROCESSABLE_ENTITY, false, "a stage matches no agent";
     /// The team still has agents, groups, configurations, secrets or tokens, or a group lists it.

@@ -32,6 +32,8 @@ named_enum! {
         SecretsOutdated = "secrets_outdated",
         /// A notification cannot deliver its messages.
         NotificationFailing = "notification_failing",
+        /// No node has a file of a package.
+        PackageLost = "package_lost",
         /// A rollout is paused, and not by a gate.
         RolloutPaused = "rollout_paused",
         /// A change request waits for approval.

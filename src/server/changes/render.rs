@@ -442,7 +442,11 @@ fn variable_error(group: &Arc<str>, version: &RevisionSpecRef, files: &Files, er
 fn known_specs<'a>(fleet: &'a Fleet, name: &str, selector: Option<&Selector>) -> Vec<&'a RevisionSpecRef> {
     let group = fleet.group(name).or_else(|| fleet.groups(None).find(|group| Some(&group.selector) == selector));
     let withdrawn = group.and_then(|group| fleet.revision_spec(group.withdrawn?)).map(|spec| &spec.reference);
+    let rejected = group.into_iter().flat_map(|group| {
+        let specs = fleet.revisions(&group.name).map(|revision| &revision.spec.reference);
+        specs.filter(|spec| group.rejected_inputs.iter().any(|input| input.is_in(spec)))
+    });
     let blocked_revisions = fleet.blocked_revisions(group.map_or(name, |group| &group.name));
     let blocked_specs = blocked_revisions.iter().map(|blocked| &blocked.spec);
-    group.into_iter().flat_map(|group| group.specs()).chain(withdrawn).chain(blocked_specs).collect()
+    group.into_iter().flat_map(|group| group.specs()).chain(withdrawn).chain(rejected).chain(blocked_specs).collect()
 }

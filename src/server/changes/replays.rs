@@ -118,6 +118,14 @@ impl ReplayLayers {
         changed
     }
 
+    /// Iterates over the name and the number of each stored version among the layers.
+    pub fn stored_versions(&self) -> impl Iterator<Item = (Arc<str>, u32)> {
+        self.layers.iter().filter_map(|(layer, _)| {
+            let (name, number) = layer.name.split_once('@')?;
+            Some((name.into(), number.parse().ok()?))
+        })
+    }
+
     /// Returns the version of the agent's collector.
     pub fn collector_version(&self) -> Option<&str> {
         self.agent.as_ref().map(|agent| agent.description.agent_version()).filter(|version| !version.is_empty())

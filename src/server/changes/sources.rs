@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_api_types::changes::Effect;
-use ampora_api_types::sources::{SourceOwnership, SyncState};
+use ampora_api_types::sources::{SourceAttempt, SourceOwnership, SyncState};
 use ampora_fleet::proposal::{Claim, Declaration, Edit, PutGroup};
-use ampora_fleet::records::{Listing, Object, ObjectKind};
+use ampora_fleet::records::{ApplySource, AttemptReport, Listing, Object, ObjectKind};
 use ampora_fleet::state::Fleet;
 use ampora_time::timestamp::rfc3339;
 
 use crate::RequestedChange;
 use crate::effect::Comparison;
+use crate::secrets::outdated_secrets;
 
 /// The maximum number of objects that an effect names as edited by hand.
 const NOTES_MAX: usize = 5;
@@ -48,14 +49,20 @@ impl NamedSource {
     }
 
     /// Returns the declaration that updates which objects of these `kinds` the source owns. It has no claims if nothing
-    /// changes.
-    pub fn declare(&self, fleet: &Fleet, kinds: &[ObjectKind], listed: Vec<ListedObject>) -> Declaration {
+    /// changes. The request says nothing about the objects `outside`.
+    pub fn declare(
+        &self,
+        fleet: &Fleet,
+        kinds: &[ObjectKind],
+        listed: Vec<ListedObject>,
+        outside: &BTreeSet<Object>,
+    ) -> Declaration {
         let team = fleet.scope();
         let stored = fleet.source(fleet.scope(), &self.name);
         let names: BTreeSet<_> = listed.iter().map(|entry| &entry.object).collect();
         // Drop the listing of a pruned object, so that the source does not own a later object of that name.
         let unlisted = self.objects(fleet).filter(|(object, listing)| match listing {
-            Listing::Listed(_) => kinds.contains(&object.kind) && !names.contains(object),
+            Listing::Listed(_) => kinds.contains(&object.kind) && !names.contains(object) && !outside.contains(object),
             Listing::Unlisted => stored.is_none_or(|source| !fleet.is_owned_by(source, object)),
         });
         let mut claims: Vec<_> = unlisted.map(|(object, _)| (object.clone(), Claim::Unlisted)).collect();
@@ -74,25 +81,72 @@ impl NamedSource {
 /// Describes the source that owns a group or a configuration.
 pub fn source_ownership(fleet: &Fleet, object: &Object) -> Option<SourceOwnership> {
     let source = fleet.source_of(object)?;
-    let group = if object.kind == ObjectKind::Group { fleet.group(&object.name) } else { None };
-    let state = if source.objects.get(object) == Some(&Listing::Unlisted) {
-        SyncState::Unlisted
-    } else if group.is_some_and(|group| fleet.blocked_assignment(group).is_some()) {
-        SyncState::Blocked
-    } else if fleet.has_drifted(&source, object) {
-        SyncState::Drifted
+    let is_unlisted = source.objects.get(object) == Some(&Listing::Unlisted);
+    let is_visible = fleet.scope().is_none_or(|team| source.team.as_ref() == Some(team));
+    Some(SourceOwnership {
+        name: Arc::clone(&source.name),
+        commit: source.commit.as_ref().map(ampora_redact::arc_str),
+        applied_at: rfc3339(source.applied_at),
+        state: if is_unlisted { SyncState::Unlisted } else { sync_state(fleet, &source, [object]) },
+        last_attempt: if is_visible { last_attempt(&source) } else { None },
+    })
+}
+
+/// Returns the state of some objects of a source. They are in sync only if the source's last attempt has applied the
+/// whole directory, because a commit that did not arrive may concern any of them.
+pub fn sync_state<'a>(fleet: &Fleet, source: &ApplySource, objects: impl IntoIterator<Item = &'a Object>) -> SyncState {
+    let attempt = source.last_attempt.as_ref();
+    if source.suspension.is_some() {
+        SyncState::Suspended
+    } else if attempt.is_some_and(|attempt| attempt.is_stale(fleet.meta().fleet_time)) {
+        SyncState::Stale
+    } else if attempt.is_some_and(|attempt| attempt.report.error.is_some()) {
+        SyncState::Failing
+    } else if let Some(state) = objects.into_iter().find_map(|object| difference(fleet, source, object)) {
+        state
+    } else if attempt.is_some_and(|attempt| !attempt.report.withheld.is_empty()) {
+        SyncState::Held
     } else {
         SyncState::InSync
-    };
-    let name = Arc::clone(&source.name);
-    let commit = source.commit.as_ref().map(ampora_redact::arc_str);
-    Some(SourceOwnership { name, commit, applied_at: rfc3339(source.applied_at), state })
+    }
+}
+
+/// Returns how an object differs from what its source has last applied.
+fn difference(fleet: &Fleet, source: &ApplySource, object: &Object) -> Option<SyncState> {
+    let has_drifted = fleet.has_drifted(source, object);
+    if object.kind == ObjectKind::Group
+        && let Some(group) = fleet.group(&object.name)
+    {
+        let has_held_value = outdated_secrets(fleet, group).any(|secret| fleet.hold_on_secret(group, secret).is_some());
+        let has_holds = !group.rejected_inputs.is_empty() || !fleet.blocked_revisions(&group.name).is_empty();
+        let withholds = source.last_attempt.as_ref().is_some_and(|attempt| !attempt.report.withheld.is_empty());
+        if fleet.blocked_assignment(group).is_some() {
+            return Some(SyncState::Blocked);
+        } else if has_held_value || has_drifted && has_holds && withholds {
+            return Some(SyncState::Held);
+        }
+    }
+    if fleet.is_deleted_grant(object) { Some(SyncState::Held) } else { has_drifted.then_some(SyncState::Drifted) }
+}
+
+/// Describes the last attempt to apply a source.
+pub fn last_attempt(source: &ApplySource) -> Option<SourceAttempt> {
+    let attempt = source.last_attempt.as_ref()?;
+    let AttemptReport { commit, error, withheld, .. } = attempt.report.clone();
+    Some(SourceAttempt { at: rfc3339(attempt.at), commit, error, withheld })
 }
 
 /// Returns the sentence for someone who edits an object by hand; `None` if no source lists the object.
 pub fn warning(fleet: &Fleet, object: &Object) -> Option<String> {
     let source = fleet.source_of(object).filter(|source| source.objects.get(object) != Some(&Listing::Unlisted))?;
-    Some(format!("the source {} owns the {object}, so its next `apply` undoes an edit by hand", source.name))
+    let name = &source.name;
+    Some(match source.suspension {
+        Some(_) => format!("the source {name} owns the {object}, so an edit by hand lasts until the source is resumed"),
+        None => format!(
+            "the source {name} owns the {object}, so its next `apply` undoes an edit by hand (unless you run \
+             `ampora admin sources suspend {name}`)"
+        ),
+    })
 }
 
 /// Notes the objects of a source that a change edits by hand. Rolling back and pausing do not count as edits.

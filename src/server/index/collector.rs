@@ -88,7 +88,8 @@ pub fn remedy(fault: Fault) -> &'static str {
              `ampora admin packages list` calls no file lost; the download is repeated by itself"
         }
         Fault::Checksum => {
-            "replace the file on the mirror, or check the host's proxy and disk; the download is repeated by itself"
+            "a node replaces a damaged copy from another node, and the download is repeated by itself; if the error stays, \
+             check `ampora admin packages list`, the mirror, and the host's proxy and disk"
         }
         Fault::Untrusted => {
             "upload the file again with a key that the host trusts, or change the host's keys or minimum with \

@@ -53,6 +53,7 @@ pub(crate) fn parts(range: Range<u64>, length: u32) -> impl Stream<Item = (u64, 
 impl PackageStore {
     /// Returns a range of a file; `None` if no node that answers has the file.
     pub async fn read(self: &Arc<Self>, sha256: Digest, range: Range<u64>) -> Option<Chunks<'static>> {
+        self.unverified.lock().insert(sha256);
         // `Ok` is the local file, and `Err` another node that has it.
         let source = match self.folder.file(sha256).await {
             Ok(file) => Ok(file),

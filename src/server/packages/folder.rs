@@ -66,10 +66,12 @@ impl Folder {
         blocking(move || disk::remove_file(&path)).await
     }
 
-    /// Returns `true` if a file still has the hash that names it.
-    pub(crate) async fn is_intact(&self, sha256: Digest) -> bool {
+    /// Returns `true` if a file cannot be read to its end, or no longer has the hash that names it. A failure to open it,
+    /// as for a lack of file descriptors, proves nothing.
+    pub(crate) async fn is_damaged(&self, sha256: Digest) -> bool {
         let path = self.path(sha256);
-        blocking(move || archive::measure(File::open(path)?)).await.is_ok_and(|content| content.sha256 == sha256)
+        let measured = blocking(move || File::open(path).map(archive::measure)).await;
+        measured.is_ok_and(|read| !read.is_ok_and(|content| content.sha256 == sha256))
     }
 
     /// Writes a file under a temporary name, and checks its size and its hash. The file is deleted unless it is committed.

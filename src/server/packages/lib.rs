@@ -10,7 +10,7 @@ mod peers;
 mod sync;
 mod upload;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use ampora_base::config::Config;
 use ampora_cluster::peer::Peers;
 use ampora_packaging::{Content, Digest};
 use ampora_raft::Consensus;
-use ampora_time::{BootTime, Clock};
+use ampora_time::{BootTime, Clock, WallTime};
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
@@ -46,6 +46,10 @@ pub struct PackageStore {
     peers: Peers,
     /// The files of recent uploads, and those found at startup. They are kept for a while even if the fleet omits them.
     announced: Mutex<BTreeMap<Digest, Announced>>,
+    /// The files that someone has asked for since they were last verified.
+    unverified: Mutex<BTreeSet<Digest>>,
+    /// The listed files that no node had when this node last asked, each with the wall time of the first such answer.
+    lost: Mutex<BTreeMap<Digest, WallTime>>,
     /// Wakes the task that fetches files.
     wakeup: Notify,
     uploads: Semaphore,
@@ -72,6 +76,8 @@ impl PackageStore {
             consensus,
             peers,
             announced: Mutex::default(),
+            unverified: Mutex::default(),
+            lost: Mutex::default(),
             wakeup: Notify::new(),
             uploads: Semaphore::new(UPLOADS_MAX),
             pacer: Pacer::new(config.packages.bytes_per_second),
@@ -85,6 +91,11 @@ impl PackageStore {
         self.named_files().get(&sha256).copied()
     }
 
+    /// Returns the wall time since which no node that answers has had a file; `None` if one has it.
+    pub fn lost_since(&self, sha256: Digest) -> Option<WallTime> {
+        self.lost.lock().get(&sha256).copied()
+    }
+
     /// Returns the files of all packages in the fleet, with their sizes.
     fn named_files(&self) -> BTreeMap<Digest, u64> {
         let view = self.consensus.view();
@@ -94,6 +105,7 @@ impl PackageStore {
 
     /// Protects a file from deletion for `GRACE_MS`. If this node lacks the file, the next sync fetches it.
     fn announce(&self, Content { size, sha256 }: Content) {
+        self.unverified.lock().insert(sha256);
         let until = SystemClock.boot_time() + GRACE_MS;
         self.announced.lock().entry(sha256).or_insert(Announced { size, until, progress: Ok(0) }).until = until;
     }

@@ -58,6 +58,7 @@ impl PackageStore {
             }
             Question::Read { sha256, offset, length } => {
                 let file = self.folder.file(Digest(sha256)).await.ok()?;
+                self.unverified.lock().insert(Digest(sha256));
                 folder::read(file, offset, length.min(CHUNK_BYTES)).await.ok().map(Answer::Chunk)
             }
             Question::Fetch { sha256, size } => {

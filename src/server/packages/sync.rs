@@ -24,6 +24,9 @@ const PERIOD: Duration = Duration::from_secs(2);
 /// The time after which a file that could not be fetched is tried again, unless it is being uploaded.
 const RETRY_MS: u64 = 30_000;
 
+/// The pause after verifying files, as a multiple of the time that it took.
+const VERIFY_PAUSE_FACTOR: u32 = 50;
+
 /// The number of chunks that are requested concurrently, to hide the network's latency.
 const PARTS_IN_FLIGHT: usize = 4;
 
@@ -42,13 +45,20 @@ impl PackageStore {
         stop.run_until_cancelled(async { tokio::join!(syncing, self.remove_damaged()) }).await;
     }
 
-    /// Reads each file once, so that a damaged one is fetched again instead of failing on every host.
+    /// Verifies each file at startup, and again after it was sent or uploaded. A damaged one is then fetched again,
+    /// instead of failing on every host.
     async fn remove_damaged(&self) {
-        for Content { sha256, .. } in self.folder.files().await.unwrap_or_default() {
-            if !self.folder.is_intact(sha256).await && self.size_of(sha256).is_some() {
-                tracing::warn!(%sha256, "the file of a package is damaged, and is fetched again");
-                drop(self.folder.remove(sha256).await);
+        loop {
+            let began_at = SystemClock.boot_time();
+            let due = std::mem::take(&mut *self.unverified.lock());
+            for sha256 in due {
+                if self.folder.is_damaged(sha256).await && self.size_of(sha256).is_some() {
+                    tracing::warn!(%sha256, "the file of a package is damaged, and is fetched again");
+                    drop(self.folder.remove(sha256).await);
+                }
             }
+            let spent = Duration::from_millis(SystemClock.boot_time().ms_since(began_at));
+            tokio::time::sleep(PERIOD.max(spent * VERIFY_PAUSE_FACTOR)).await;
         }
     }
 
@@ -71,6 +81,7 @@ impl PackageStore {
         }
         metrics::gauge!(names::PACKAGE_FILES_MISSING)
             .set(named.keys().filter(|sha256| !present.contains(sha256)).count() as f64);
+        self.lost.lock().retain(|sha256, _| named.contains_key(sha256) && !present.contains(sha256));
         retry_at.retain(|_, at| now < *at);
         let others = named.into_iter().filter(|(sha256, _)| !retry_at.contains_key(sha256));
         let Some((sha256, size)) = uploads.into_iter().chain(others).find(|(sha256, _)| !present.contains(sha256))
@@ -88,7 +99,13 @@ impl PackageStore {
 
     async fn fetch(&self, file: Content) -> Result<(), String> {
         let mut reason = "no node that answers has it; `ampora admin packages put` restores it".to_owned();
-        for node in self.holders().await.remove(&file.sha256).unwrap_or_default() {
+        let holders = self.holders().await.remove(&file.sha256).unwrap_or_default();
+        if holders.is_empty() {
+            self.lost.lock().entry(file.sha256).or_insert(self.consensus.clock().wall_time());
+        } else {
+            self.lost.lock().remove(&file.sha256);
+        }
+        for node in holders {
             match self.copy(node, file).await {
                 Ok(()) => return Ok(()),
                 Err(error) => reason = error.to_string(),

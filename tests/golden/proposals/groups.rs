@@ -146,6 +146,7 @@ pub(super) fn proposals() -> Vec<Proposal> {
         cluster: Some("us".into()),
         keeps_destinations: vec!["edge".into()],
         skip_approval: Some("fire".into()),
+        is_from_apply: false,
         is_one_way: true,
     };
     let rules = RolloutRules { block_after_failures: 1_000, confirm_timeout_ms: u64::MAX };

@@ -150,7 +150,7 @@ pub(crate) fn progress(obstacle: Option<Obstacle>) -> Progress {
     let stages = vec![StageProgress { counts, counted: PER_GATE, limits: PerGate::default() }];
     let data = obstacle.and_then(|obstacle| data_check(obstacle as usize));
     let reverts = if obstacle == Some(Obstacle::Reverted) { revert_summary() } else { RevertSummary::default() };
-    Progress { counts, stages, failures: vec![failure], obstacle, is_untried: true, data, reverts }
+    Progress { counts, stages, failures: vec![failure], obstacle, is_untried: true, data, reverts, left_behind: None }
 }
 
 fn revert_summary() -> RevertSummary {
@@ -233,6 +233,7 @@ pub(super) fn rollout_history() -> Arc<RolloutHistory> {
             was_failing: true,
             sent: vec![hash(6)],
             tap: crate::samples::taps().taps.pop(),
+            renewal: None,
         })),
         unrenderable: [Unrenderable {
             hash: hash(4),
@@ -360,6 +361,7 @@ pub(super) fn rows() -> Vec<Row> {
         failures: 3,
         since: WallTime::from_ms(5),
         error_class: ErrorClass::of("exited unexpectedly\nno"),
+        rejected_inputs: Vec::new(),
     };
     let mut rows = vec![
         Row::RevisionSpec(Arc::new(RevisionSpec {

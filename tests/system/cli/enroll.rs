@@ -66,6 +66,7 @@ fn a_host_gets_one_secret_however_often_it_enrolls() {
     connect(&node, uid, &secret);
     assert!(!is_served(&node, uid, &token));
     assert_eq!(host.settings()["agent"]["instance_id"], uid.to_string());
+    assert_eq!(host.settings()["server"]["headers"]["ampora-scheme"][0], "ws");
     assert!(!settings.contains(&secret) && !settings.contains(&token) && !node.log().contains(&secret));
     assert_eq!(fs::metadata(host.dir.join(SECRET)).unwrap().permissions().mode() & 0o777, 0o600);
 
@@ -374,4 +375,35 @@ fn a_pipe_in_the_place_of_a_file_holds_nothing_up() {
         assert_eq!(enrolling.wait_for_exit().code(), Some(1), "{name}");
         assert_eq!(enrolling.log().contains("not a regular file"), index < 3, "{name}: {}", enrolling.log());
     }
+}
+
+#[test]
+fn another_token_moves_the_host_or_is_refused() {
+    let (node, _, url) = start();
+    let host = new_host(&node, "host");
+    for env in ["staging", "prod"] {
+        let created = node.post("/enrollment-tokens", &json!({"name": env, "labels": {"env": env}}));
+        let token = created["token"].as_str().unwrap();
+        let uid = host.enroll(&url, token);
+        connect(&node, uid, &host.read(SECRET));
+        assert_eq!(node.get(&format!("/agents/{uid}"))["server_labels"]["env"], env);
+        assert_contains(&host.try_enroll(&url, &format!("{token}0")).failed(1), &["unknown"]);
+    }
+}
+
+#[test]
+fn the_name_of_a_reinstalled_host_means_the_connected_agent() {
+    let node = AMPORA.start(&[]);
+    let [mut old, new] = [(); 2].map(|()| {
+        let mut agent = ampora_test_kit::Agent::new("edge");
+        agent.labels.push(("host.name".to_owned(), "till-7".to_owned()));
+        agent.connect(node.opamp_addr);
+        agent.hello();
+        node.until_agent(agent.uid, "the agent is served", |view| view.owner_node.is_some() && &*view.name == "till-7");
+        agent
+    });
+    old.leave();
+    node.until_agent(old.uid, "the old agent has left", |view| view.owner_node.is_none());
+    assert_contains(&node.run(&["agents", "show", "till-7"]), &[&new.uid.to_string()]);
+    assert_contains(&node.try_run(&["agents", "revoke", "till-7"]).failed(1), &["more than one agent"]);
 }

@@ -13,6 +13,7 @@ mod enroll;
 mod enroll_own;
 mod fleet;
 mod flow;
+mod git;
 mod hashes;
 pub(crate) mod host;
 mod housekeeping;

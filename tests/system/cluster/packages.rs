@@ -163,3 +163,20 @@ fn hosts_download_in_turns_and_from_the_mirror() {
         }
     }
 }
+
+#[test]
+fn a_running_node_notices_a_damaged_file_and_warns_if_it_was_the_last_copy() {
+    let node = AMPORA.start(&[]);
+    let signer = Signer::new(&AMPORA);
+    let text = script_of_size(1_000);
+    signer.upload_script(&node, PACKAGE, &text).succeeded();
+    let mut agent = host(&node);
+    give_to_hosts(&node);
+    let file = offered_file(&mut agent);
+    fs::write(files_of(&node).remove(0), text.replace("exit", "true")).unwrap();
+    download(&file, node.opamp_addr);
+    let warns = |summary: &Value| summary["warnings"].to_string().contains("package_lost");
+    node.until("/summary", "the warning", warns);
+    signer.upload_script(&node, PACKAGE, &text).succeeded();
+    node.until("/summary", "the end of the warning", |summary| !warns(summary));
+}

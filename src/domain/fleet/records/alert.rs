@@ -142,6 +142,10 @@ pub enum AlertCode {
     AgentsReverted,
     /// Collectors keep exiting, and their agents keep the revision.
     CollectorExits,
+    /// The directory of a source cannot be applied.
+    SourceFailing,
+    /// The program that applies a source has stopped reporting.
+    SourceStale,
 }
 
 impl AlertCode {
@@ -170,6 +174,8 @@ impl AlertCode {
             Self::CannotRender => "cannot_render",
             Self::AgentsReverted => "agents_reverted",
             Self::CollectorExits => "collector_exits",
+            Self::SourceFailing => "source_failing",
+            Self::SourceStale => "source_stale",
         }
     }
 
@@ -181,6 +187,7 @@ impl AlertCode {
             Self::MonitoringGap => AlertKind::MonitoringGap,
             Self::AgentsRefused => AlertKind::AgentsRefused,
             Self::Drift => AlertKind::Drift,
+            Self::SourceFailing | Self::SourceStale => AlertKind::SourceFailing,
             Self::RevisionBlocked | Self::TeamsLeftOut | Self::RolloutPaused => AlertKind::RolloutStopped,
             Self::DataLoss => AlertKind::DataLoss,
             Self::Silence => AlertKind::Silence,
@@ -215,6 +222,8 @@ pub enum AlertKind {
     AgentsFailing,
     /// Agents cannot be given their configuration.
     AgentsStuck,
+    /// The commits of a source do not arrive.
+    SourceFailing,
 }
 
 impl AlertKind {
@@ -233,6 +242,7 @@ impl AlertKind {
             Self::AgentsLost => "agents_lost",
             Self::AgentsFailing => "agents_failing",
             Self::AgentsStuck => "agents_stuck",
+            Self::SourceFailing => "source_failing",
         }
     }
 }
@@ -275,6 +285,8 @@ pub enum Cause {
         /// Their error without its details, such as numbers.
         error_pattern: Option<Arc<str>>,
     },
+    /// The source of this name is not being applied.
+    Source(Arc<str>),
 }
 
 /// Something in a group that is normally active, and is watched for silence. New variants must be added at the end.

@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use ampora_time::WallTime;
+use ampora_time::{FleetTime, WallTime};
 use serde::{Deserialize, Serialize};
+
+/// The time that a run of `apply` may take, beyond three of its intervals, before its source counts as stale.
+const RUN_TIME_MAX_MS: u64 = 120_000;
 
 /// A directory that was applied, and the objects that it owns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +29,11 @@ pub struct ApplySource {
     /// The team of each owned object that has a team. If the object is deleted and another team reuses its name, the
     /// source does not own the new object.
     pub teams: BTreeMap<Object, Arc<str>>,
+    /// The last run of `ampora apply`, whether it changed anything or not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_attempt: Option<SourceAttempt>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub suspension: Option<Suspension>,
 }
 
 impl ApplySource {
@@ -33,6 +41,52 @@ impl ApplySource {
     pub fn key(team: Option<&Arc<str>>, name: &str) -> Arc<str> {
         format!("{}/{name}", team.map_or("", |team| team)).into()
     }
+}
+
+/// What `ampora apply` reports about one run. The texts are redacted, and are only for display.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AttemptReport {
+    pub commit: Option<Arc<str>>,
+    /// Why the directory, or a part of it, could not be applied.
+    pub error: Option<Arc<str>>,
+    /// One sentence for each thing that was left out on purpose, or that waits for approval.
+    pub withheld: Vec<Arc<str>>,
+    /// The pause before the next run; `None` if no further run is expected.
+    pub interval_seconds: Option<u32>,
+}
+
+/// The last run of `ampora apply` for a source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceAttempt {
+    pub report: AttemptReport,
+    /// Wall time of the report, for display.
+    pub at: WallTime,
+    /// The fleet time since which the next report is awaited.
+    pub awaited_since: FleetTime,
+    /// The fleet time since which all runs have failed, or none has.
+    pub outcome_since: FleetTime,
+}
+
+impl SourceAttempt {
+    /// Returns `true` if a further run should have been reported by now.
+    pub fn is_stale(&self, now: FleetTime) -> bool {
+        let limit_ms = self.report.interval_seconds.map(|seconds| 3_000 * u64::from(seconds) + RUN_TIME_MAX_MS);
+        limit_ms.is_some_and(|limit_ms| now.ms_since(self.awaited_since) > limit_ms)
+    }
+}
+
+/// The order of an operator that a source must not be applied.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Suspension {
+    pub by: Arc<str>,
+    /// Wall time of the order, for display.
+    pub since: WallTime,
+}
+
+/// The role bindings and enrollment rules that people have deleted, the latest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedGrants {
+    pub objects: Vec<Object>,
 }
 
 /// Something that a directory can define.

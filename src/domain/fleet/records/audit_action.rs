@@ -133,6 +133,8 @@ actions! {
         SessionRefuse = "session.refuse": "lost access at the identity provider",
         SourceApply = "source.apply": "applied source {target}",
         SourceDelete = "source.delete": "deleted source {target}",
+        SourceResume = "source.resume": "resumed source {target}",
+        SourceSuspend = "source.suspend": "suspended source {target}",
         TeamDelete = "team.delete": "deleted team {target}",
         TeamPut = "team.put": "saved team {target}",
         TokenCreate = "token.create": "created API token {name}",

@@ -6,7 +6,7 @@ use ampora_ids::{RevisionSpecId, RolloutId};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{Approval, RevisionSpecRef, StagedPlan, TemporaryPart, Variables};
+use super::{Approval, RejectedInput, RevisionSpecRef, StagedPlan, TemporaryPart, Variables};
 use crate::selector::Selector;
 
 /// A group of agents.
@@ -70,6 +70,9 @@ pub struct Group {
     /// Whether some members get taps, the components that send samples. This is not part of a revision, so that a
     /// rollback cannot switch it on.
     pub samples: bool,
+    /// What operators have rolled back or cancelled since the last retry, the oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rejected_inputs: Vec<RejectedInput>,
 }
 
 impl Group {

@@ -48,6 +48,7 @@ mod person;
 mod policy;
 mod recipe;
 mod region;
+mod rejected_input;
 mod revert;
 mod revision;
 mod revision_spec;
@@ -68,7 +69,9 @@ pub use agent::{
     Profile, ReleaseReason, Released, SessionRecord, Transport,
 };
 pub use alert::{Alert, AlertCode, AlertKind, Cause, WatchedSource};
-pub use apply_source::{ApplySource, Listing, Object, ObjectKind};
+pub use apply_source::{
+    ApplySource, AttemptReport, DeletedGrants, Listing, Object, ObjectKind, SourceAttempt, Suspension,
+};
 pub use audit::{AuditComment, AuditHead, AuditRecord, AuditSubject};
 pub use audit_action::AuditAction;
 pub use authority::Authority;
@@ -115,8 +118,11 @@ pub use package::{AgentPackages, Collector, CollectorFile, Package, PackageFile,
 pub use peer::Peer;
 pub use person::{Person, PersonName};
 pub use policy::{Policy, PolicyMode};
-pub use recipe::{LabelUse, LayerSource, Overlay, Part, Recipe, TemporaryPart, Unrenderable, UnrenderableCause};
+pub use recipe::{
+    LabelUse, LayerSource, Overlay, Part, Recipe, Renewal, TemporaryPart, Unrenderable, UnrenderableCause,
+};
 pub use region::{Grant, Invitation, Region, Regions, Roster};
+pub use rejected_input::{FilesDigest, RejectedInput};
 pub use revert::{LatestRevert, RemainingWatch, Revert, RevertCounts, RevertOutcome, RevertSummary};
 pub use revision::{Explanation, Revision, RevisionName};
 pub use revision_spec::{
@@ -125,8 +131,8 @@ pub use revision_spec::{
 };
 pub use role_binding::{Claim, RoleBinding};
 pub use rollout::{
-    AcceptedLoss, Obstacle, OpenedStage, PauseCause, Progress, Rollout, RolloutCounts, RolloutFailure, RolloutPlan,
-    RolloutRules, RolloutState, StageProgress, StageState, StoppedTeam,
+    AcceptedLoss, LeftBehind, Obstacle, OpenedStage, PauseCause, Progress, Rollout, RolloutCounts, RolloutFailure,
+    RolloutPlan, RolloutRules, RolloutState, StageProgress, StageState, StoppedTeam,
 };
 pub use rollout_history::{Attempt, BadHealth, Failure, RolloutHistory};
 pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};

@@ -3,9 +3,10 @@
 //! The hash of an offer is a hash of these inputs, not of the result. Every node can therefore tell what an agent
 //! should run without reading a file. See `docs/adr/2026-12-27-hashes-of-inputs.md`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_ids::{ConfigHash, ValueId};
+use ampora_ids::{ConfigHash, RevisionSpecId, ValueId};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -93,6 +94,17 @@ pub struct Overlay {
     pub sent: Vec<ConfigHash>,
     /// The tap. It is added, removed and blamed for failures like a part, but appears only in the offer.
     pub tap: Option<Tap>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renewal: Option<Renewal>,
+}
+
+/// New values of secrets for a host that keeps an earlier revision, because it cannot take the collector of its group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Renewal {
+    /// The earlier revision. The values apply to no other.
+    pub spec: RevisionSpecId,
+    /// The values by the names of their secrets.
+    pub values: BTreeMap<Arc<str>, ValueId>,
 }
 
 /// An offer that the agent's node could not make.
@@ -179,9 +191,9 @@ impl Recipe {
 }
 
 impl Overlay {
-    /// Returns `true` if the overlay has neither a part nor a tap.
+    /// Returns `true` if the overlay has no part, no tap and no renewal.
     pub fn is_empty(&self) -> bool {
-        self.parts.is_empty() && self.tap.is_none()
+        self.parts.is_empty() && self.tap.is_none() && self.renewal.is_none()
     }
 
     /// Returns the parts that apply to the agent.
@@ -214,7 +226,15 @@ impl AgentRecord {
 
     /// Returns `true` if a temporary part or a tap is added to the agent's files.
     pub fn has_active_overlay(&self) -> bool {
-        self.rollout_history.overlay.as_ref().is_some_and(|overlay| overlay.failure.is_none() && !overlay.is_empty())
+        !self.temporary_parts().is_empty() || self.tap().is_some()
+    }
+
+    /// Returns the values that replace those of a revision in the agent's files.
+    pub fn renewal_in(&self, spec: &RevisionSpecRef) -> Option<&Renewal> {
+        let overlay = self.rollout_history.overlay.as_ref()?;
+        // A failure is blamed on the temporary parts and the tap first.
+        let is_refused = overlay.failure.is_some() && overlay.parts.is_empty() && overlay.tap.is_none();
+        overlay.renewal.as_ref().filter(|renewal| renewal.spec == spec.id && !is_refused)
     }
 
     /// Returns the hash under which the agent is offered a revision. It changes only with the agent's own inputs: the
@@ -265,6 +285,9 @@ impl AgentRecord {
                 digest.update([u8::from(has_secrets && self.has_server_label(&label.key))]);
             }
         }
+        for value in self.renewal_in(spec).iter().flat_map(|renewal| renewal.values.values()) {
+            digest.update(value.0);
+        }
         if let Some(package) = package {
             digest.update(package.hash.0);
         }
@@ -291,7 +314,9 @@ impl AgentRecord {
     ) -> impl Iterator<Item = (&'a Arc<str>, Option<ValueId>)> {
         let parts = spec.parts().iter().filter(|part| !part.source.secrets.is_empty() && part.applies_to(self));
         let sources = spec.recipe.iter().map(|recipe| &recipe.base).chain(parts.map(|part| &part.source));
-        sources.flat_map(|source| &source.secrets).map(|(name, value)| (name, *value))
+        let renewal = self.renewal_in(spec);
+        let renewed = move |name: &Arc<str>| renewal?.values.get(name).copied();
+        sources.flat_map(|source| &source.secrets).map(move |(name, value)| (name, renewed(name).or(*value)))
     }
 
     /// Returns `true` if an enrollment token or an operator has given the agent this label.

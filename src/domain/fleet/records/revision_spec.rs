@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 
 use super::{
     AgentRecord, ClassifiedError, ConfigKind, ErrorClass, Gate, HashKey, LayerSource, Part, ReaderRules, Recipe,
-    Synopsis,
+    RejectedInput, Synopsis,
 };
 
 /// The message of a failure that the agent has not explained.
@@ -210,6 +210,9 @@ pub struct BlockedRevision {
     pub since: WallTime,
     /// The classification of `message`, if that is an agent's own text.
     pub error_class: ErrorClass,
+    /// What was new in the revision.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rejected_inputs: Vec<RejectedInput>,
 }
 
 impl BlockedRevision {

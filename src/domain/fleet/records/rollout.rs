@@ -377,6 +377,17 @@ pub struct Progress {
     pub data: Option<Arc<DataCheck>>,
     #[serde(default, skip_serializing_if = "RevertSummary::is_empty")]
     pub reverts: RevertSummary,
+    /// The members that do not have the new collector. They are counted once the revision has settled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left_behind: Option<Box<LeftBehind>>,
+}
+
+/// The members of a group that an upgrade has not given its collector.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeftBehind {
+    pub agents: u32,
+    /// The first few of them.
+    pub examples: Vec<InstanceUid>,
 }
 
 /// The progress of one stage.

@@ -61,6 +61,9 @@ pub struct SecretValue {
     pub hosts: Vec<Arc<str>>,
     /// Whether the value must not be offered any more.
     pub is_revoked: bool,
+    /// Whether a person has stored the next value. This one may have leaked, so `ampora apply` does not store it again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_replaced_by_hand: bool,
 }
 
 impl SecretValue {

@@ -487,6 +487,15 @@ pub const SOURCES_MAX: usize = 32;
 /// The maximum encoded size of a source. It fits at least 2 900 objects.
 pub const SOURCE_BYTES_MAX: usize = 240 * 1024;
 
+/// The withheld objects that the last attempt of a source names.
+pub const WITHHELD_MAX: usize = 10;
+
+/// The rejected inputs that a group remembers. A further one replaces the oldest of the same kind.
+pub const REJECTED_INPUTS_MAX: usize = 64;
+
+/// The deletions of role bindings and enrollment rules that are remembered. A further one replaces the oldest.
+pub const DELETED_GRANTS_MAX: usize = 1_000;
+
 /// The maximum number of standing taps of a group, and of the taps of one sample.
 pub const TAPS_MAX: usize = 3;
 

@@ -30,6 +30,7 @@ pub(crate) mod dispatches;
 mod eviction;
 pub(crate) mod groups;
 pub(crate) mod history_gaps;
+mod holds;
 pub(crate) mod incidents;
 mod interner;
 pub(crate) mod leases;
@@ -50,6 +51,7 @@ pub(crate) mod secrets;
 mod serializer;
 pub mod sizes;
 mod slots;
+pub(crate) mod source_status;
 pub(crate) mod sources;
 pub(crate) mod tables;
 pub(crate) mod teams;
@@ -68,6 +70,7 @@ pub use credentials::accounts::Account;
 use diff::changed_keys;
 pub use dispatches::create_dispatch::supports_action;
 pub use groups::revision_specs::check_variables_size;
+pub use holds::Hold;
 use immutable_chunkmap::map::Map;
 use immutable_chunkmap::set::Set;
 pub use interner::Interner;
@@ -127,7 +130,7 @@ struct Derived {
     staged: Index<(u64, ConfigHash)>,
     /// The number of agents that have each revision spec, or have it as their rollback target. Unused ones are omitted.
     spec_users: Lookup<RevisionSpecId, u32>,
-    /// Agents whose overlay has parts or a tap.
+    /// Agents whose overlay is not empty.
     with_overlay: Index<InstanceUid>,
     /// API tokens by deadline.
     token_expiry: Index<(DeadlineTime, Arc<str>)>,

@@ -193,6 +193,16 @@ impl Fleet {
         needed
     }
 
+    /// Returns the revision that an agent is offered: the desired one, unless the agent lacks its collector.
+    pub fn offered_spec(&self, agent: &AgentRecord) -> Option<RevisionSpecRef> {
+        let desired = self.desired(agent).version?;
+        if agent.missing_package(&desired).is_some() {
+            self.spec_during_download(agent).cloned()
+        } else {
+            Some(desired)
+        }
+    }
+
     /// Returns the revision that an agent keeps while it downloads the collector of the next one.
     pub fn spec_during_download(&self, agent: &AgentRecord) -> Option<&RevisionSpecRef> {
         self.kept_spec(agent).filter(|kept| agent.missing_package(kept).is_none())

@@ -155,15 +155,13 @@ impl Fleet {
         }
         if stored.as_ref().map_or(objects.is_empty(), |stored| stored.objects == objects && stored.teams == teams) {
             return Ok(());
-        } else if stored.is_none() && self.sources(None).filter(|source| source.team == team).count() >= SOURCES_MAX {
-            return Err(limit_reached("sources", SOURCES_MAX));
         }
+        let unchanged = self.stored_or_new_source(cx, name)?;
         self.take_from_other_sources(cx, &key, &objects)?;
-        let name = Arc::clone(name);
         let commit = commit.clone();
         let applied_by = Arc::clone(cx.actor);
-        let source = ApplySource { name, team, commit, applied_at: cx.wall_time, applied_by, objects, teams };
-        if encoded_bytes(&source) > SOURCE_BYTES_MAX {
+        let source = ApplySource { commit, applied_at: cx.wall_time, applied_by, objects, teams, ..unchanged };
+        if encoded_bytes(&(&source.objects, &source.teams)) > SOURCE_BYTES_MAX {
             return Err(limit_reached("bytes in the names of a source's objects", SOURCE_BYTES_MAX));
         }
         let before = Json::or_null(stored.as_deref());
@@ -174,7 +172,30 @@ impl Fleet {
         Ok(())
     }
 
-    /// Removes `objects` from all sources but that with `key`. Fails if one of them still lists such an object.
+    /// Returns a copy of a source of the proposer's team, or a new source without objects if there is room for it.
+    pub(super) fn stored_or_new_source(&self, cx: &Context<'_>, name: &Arc<str>) -> Result<ApplySource, Rejection> {
+        check_length(name, KEY_BYTES_MAX, "name of a source")?;
+        if let Some(stored) = self.source(cx.team, name) {
+            return Ok(ApplySource::clone(stored));
+        }
+        if self.sources(None).filter(|source| source.team.as_ref() == cx.team).count() >= SOURCES_MAX {
+            return Err(limit_reached("sources", SOURCES_MAX));
+        }
+        Ok(ApplySource {
+            name: Arc::clone(name),
+            team: cx.team.cloned(),
+            commit: None,
+            applied_at: cx.wall_time,
+            applied_by: Arc::clone(cx.actor),
+            objects: BTreeMap::new(),
+            teams: BTreeMap::new(),
+            last_attempt: None,
+            suspension: None,
+        })
+    }
+
+    /// Removes `objects` from all sources but that with `key`. Fails if one of them still lists such an object, unless
+    /// that is a suspended source of the proposer's team.
     fn take_from_other_sources(
         &mut self,
         cx: &mut Context<'_>,
@@ -187,8 +208,10 @@ impl Fleet {
             if shared.peek().is_none() {
                 continue;
             }
-            if let Some((object, _)) =
-                shared.find(|(object, listing)| **listing != Listing::Unlisted && whole.is_owned_by(other, object))
+            let yields = other.suspension.is_some() && other.team.as_ref() == cx.team;
+            if !yields
+                && let Some((object, _)) =
+                    shared.find(|(object, listing)| **listing != Listing::Unlisted && whole.is_owned_by(other, object))
             {
                 return Err(Rejection::OwnedBySource(object.to_string().into(), Arc::clone(&other.name)));
             }

@@ -92,6 +92,7 @@ impl Census {
     /// Notes a member that takes no part in the rollout, because it cannot run the revision.
     pub(super) fn add_incompatible(&mut self, fleet: &Fleet, agent: &AgentRecord) {
         let rollout = &self.rollout;
+        self.upgradable.note_if_left_behind(rollout, agent);
         let is_awaited = rollout.settled_at.is_some() || rollout.stage_of(agent) == current_stage_index(rollout);
         let cannot_render = || agent.check_can_run(&rollout.to) == Err(Reason::CannotRender);
         self.has_unrenderable |= is_awaited && fleet.session_valid(agent) && agent.accepts_config() && cannot_render();

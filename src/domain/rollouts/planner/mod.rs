@@ -115,6 +115,10 @@ pub fn plan(census: &Census, rules: RolloutRules, now: Now) -> Decision {
     check_times.extend(schedule.check_at);
     check_times.extend(teams.iter().flat_map(TeamPlanners::check_times));
     match next {
+        // The stages may pass without a host that takes the collector, so that the members get the files.
+        Next::Take(Step::Settle | Step::End) if rollout.is_active() && census.upgradable.is_taken_by_none() => {
+            progress.obstacle = Some(Obstacle::CollectorUntried);
+        }
         Next::Take(due) => step = Some(due),
         Next::Until(at) => check_times.push(at),
         Next::Blocked(Obstacle::NoAgent) if census.has_unrenderable => progress.obstacle = Some(Obstacle::CannotRender),

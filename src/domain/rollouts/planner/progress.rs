@@ -24,6 +24,7 @@ impl Planner<'_> {
             failures: census.failures.clone(),
             obstacle: (is_active && self.passes_by_time()).then_some(Obstacle::NoConfirmation),
             is_untried: is_active && census.is_untried(),
+            left_behind: self.rollout.settled_at.and_then(|_| census.upgradable.left_behind()),
             reverts: census.revert_summary.clone(),
             ..Progress::default()
         };

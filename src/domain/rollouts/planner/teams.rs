@@ -136,6 +136,7 @@ impl<'a> Team<'a> {
             failures,
             since: WallTime::ZERO,
             error_class: most_frequent.map(|failure| failure.error_class).unwrap_or_default(),
+            rejected_inputs: Vec::new(),
         };
         blocked.reason()
     }

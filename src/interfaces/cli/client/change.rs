@@ -20,7 +20,7 @@ pub(super) struct EffectArgs {
     /// As an administrator, make the change without approval; the reason is audited and notified
     #[arg(long, value_name = "REASON")]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
-    skip_approval: Option<String>,
+    pub(super) skip_approval: Option<String>,
 }
 
 impl EffectArgs {

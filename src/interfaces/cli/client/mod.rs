@@ -143,11 +143,11 @@ impl CommandContext {
 
     /// Sends the request that deletes the object `name`, and prints that it was deleted.
     async fn delete(&self, request: Request, name: &str) -> Result<(), CliError> {
-        self.remove(request, name, &format!("{} deleted", cell(name))).await
+        self.act_on(request, name, &format!("{} deleted", cell(name))).await
     }
 
-    /// Sends the request that removes the object `id`, and prints `text` on success.
-    async fn remove(&self, request: Request, id: &str, text: &str) -> Result<(), CliError> {
+    /// Sends a request about the object `id` that has no response body, and prints `text` on success.
+    async fn act_on(&self, request: Request, id: &str, text: &str) -> Result<(), CliError> {
         self.client.call(Call::<()>::from(request)).await?;
         match self.output.format {
             Format::Table | Format::Wide => print(&format!("{text}\n")),

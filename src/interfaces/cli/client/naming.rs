@@ -16,6 +16,9 @@ const UID_CHARS_MIN: usize = 4;
 /// Maximum number of search results that are scanned for a UID prefix.
 const SEARCH_RESULTS_MAX: u32 = 10_000;
 
+/// Maximum number of agents with the same name among which the connected one is sought.
+const NAMESAKES_MAX: u32 = 100;
+
 /// Maximum number of candidates listed for an ambiguous name.
 const CANDIDATES_LISTED_MAX: usize = 10;
 
@@ -40,13 +43,27 @@ pub(super) fn parse_agent_name(text: &str) -> Result<AgentName, String> {
 impl AgentName {
     /// Resolves the agent's UID. A name or prefix must match exactly one agent.
     pub(super) async fn uid(&self, context: &CommandContext) -> Result<String, ClientError> {
+        self.resolve(context, false).await
+    }
+
+    /// Like [`Self::uid`], but a connected agent wins over absent ones of its name, such as the earlier installations of
+    /// its host. A command that revokes or forgets an agent must not use this, because it may mean one of those.
+    pub(super) async fn uid_of_connected(&self, context: &CommandContext) -> Result<String, ClientError> {
+        self.resolve(context, true).await
+    }
+
+    async fn resolve(&self, context: &CommandContext, prefers_connected: bool) -> Result<String, ClientError> {
         let text = match self {
             Self::Uid(uid) => return Ok(uid.to_string()),
             Self::Text(text) => text,
         };
         let by_name = list_agents(&AgentListQuery { selector: Some(name_selector(text)), ..AgentListQuery::default() });
-        let limit = u32::try_from(CANDIDATES_LISTED_MAX + 1).ok();
+        let limit = Some(NAMESAKES_MAX);
         let FullAgentList { items: mut agents, incomplete } = context.client.list(by_name, limit).await?.body;
+        let is_connected = |agent: &Agent| agent.owner_node.is_some();
+        if prefers_connected && agents.len() < NAMESAKES_MAX as usize && agents.iter().any(is_connected) {
+            agents.retain(is_connected);
+        }
         if agents.is_empty() && is_uid_prefix(text) {
             let prefix = text.to_ascii_lowercase();
             let search = list_agents(&AgentListQuery { text: Some(prefix.clone()), ..AgentListQuery::default() });

@@ -56,7 +56,7 @@ async fn remove(context: &CommandContext, which: &str) -> Result<(), CliError> {
     let (id, name) = person.map_or((which, which), |person| (&person.id, &person.name));
     // The tokens are read first, because callers may remove themselves.
     let tokens = context.client.list(LIST_TOKENS.call(), None).await?.body.items;
-    context.remove(DELETE_PERSON.at([id]).request, name, &format!("{} removed", cell(name))).await?;
+    context.act_on(DELETE_PERSON.at([id]).request, name, &format!("{} removed", cell(name))).await?;
     let owned = tokens.iter().filter(|token| token.owner.as_deref() == Some(name));
     let owned: Vec<String> = owned.map(|token| format!("{} ({})", token.id, token.name)).collect();
     if !owned.is_empty() {

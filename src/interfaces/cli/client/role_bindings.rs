@@ -127,7 +127,7 @@ pub(super) async fn run(context: &CommandContext, command: RoleBindingsCommand) 
         }
         RoleBindingsCommand::Delete { name } => {
             context
-                .remove(DELETE_ROLE_BINDING.at([&name]).request, &name, &format!("role binding {name} deleted"))
+                .act_on(DELETE_ROLE_BINDING.at([&name]).request, &name, &format!("role binding {name} deleted"))
                 .await
         }
     }

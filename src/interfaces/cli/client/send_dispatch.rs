@@ -200,7 +200,7 @@ async fn target(context: &CommandContext, args: &DispatchArgs) -> Result<NewTarg
     // `uids` holds either the named agents or those of `--except`, because the two options are mutually exclusive.
     let mut uids = Vec::new();
     for agent in args.target.agents.iter().chain(&args.except) {
-        uids.push(UidText(agent.uid(context).await?));
+        uids.push(UidText(agent.uid_of_connected(context).await?));
     }
     let none = NewTarget::default();
     Ok(match (args.target.selector.clone().or_else(|| args.target.filter.clone()), &uids[..]) {

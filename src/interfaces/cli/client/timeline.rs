@@ -71,7 +71,7 @@ pub(super) async fn run(context: &CommandContext, args: TimelineArgs) -> Result<
         return dispatch::show(context, id, args.limit, args.watch).await;
     }
     let agent = match args.agent {
-        Some(agent) => Some(agent.uid(context).await?),
+        Some(agent) => Some(agent.uid_of_connected(context).await?),
         None => None,
     };
     let TimeRangeArgs { since, until } = args.span;

@@ -146,7 +146,7 @@ pub(super) async fn revoke(
     name: Option<&str>,
 ) -> Result<(), CliError> {
     let name = name.map(|name| format!(" ({})", cell(name))).unwrap_or_default();
-    context.remove(request, id, &format!("{}{name} revoked", cell(id))).await
+    context.act_on(request, id, &format!("{}{name} revoked", cell(id))).await
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use super::own_telemetry::Destination;
 use crate::node::LocalNode;
 use crate::sessions::Sessions;
 use crate::sessions::agent::{Agent, ConnectionState};
-use crate::sessions::downloads::Progress;
+use crate::sessions::downloads::{Need, Progress, Queue};
 
 /// Tells the session which packages to offer. If the agent lacks the collector package of `desired`, changes `desired`
 /// to the revision that the agent keeps during the download.
@@ -48,7 +48,9 @@ pub(super) fn update_session(
             Some(PackageState::Stored) | None => Progress::Unknown,
         };
         let now = sessions.node.clock.boot_time();
-        sessions.downloads.lock().need(agent.uid, file.hash.0, need == PackageNeed::Now, progress, now)
+        let queue = Queue { team: agent.team().cloned(), is_for_new_hosts: agent.config.reported_hash.is_none() };
+        let need = Need { package: file.hash.0, is_urgent: need == PackageNeed::Now, queue };
+        sessions.downloads.lock().need(agent.uid, need, progress, now)
     } else {
         sessions.downloads.lock().forget(agent.uid);
         false

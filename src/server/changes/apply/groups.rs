@@ -11,7 +11,7 @@ use ampora_api_types::flow::Switch;
 use ampora_api_types::groups as rest;
 use ampora_api_types::problem::ROOT_POINTER;
 use ampora_fleet::proposal::{Assign, Claim, Declaration, Edit, ExpectedResourceVersion, PutGroup, RevisionOptions};
-use ampora_fleet::records::{Group, ObjectKind, RevisionSpecRef, RolloutState};
+use ampora_fleet::records::{Group, ObjectKind, RejectedInput, RevisionSpecRef, RolloutState};
 use ampora_fleet::state::Fleet;
 use ampora_ids::RolloutId;
 
@@ -149,10 +149,14 @@ impl Planner<'_> {
     ) -> Result<Planned, ChangeError> {
         // A new group may be a deleted group under a new name. Renaming must not bring back a revision that was
         // withdrawn under the old name. Only a dry run shows which candidates are really renames.
-        let mut renames: BTreeMap<_, _> = groups.iter().filter_map(|group| possible_rename(group, deleted)).collect();
+        let mut renames: BTreeMap<_, _> =
+            groups.iter().filter_map(|group| possible_rename(&self.before.fleet, group, deleted)).collect();
         let mut planned = self.try_groups(&groups, deleted, &renames).await?;
         let candidate_count = renames.len();
-        renames.retain(|name, old| planned.after.fleet.group(name).is_some_and(|new| new.withdrawn == old.withdrawn));
+        renames.retain(|name, old| {
+            let continues_old = |new: &Arc<Group>| new.assigned == old.assigned && new.withdrawn == old.withdrawn;
+            planned.after.fleet.group(name).is_some_and(continues_old)
+        });
         if renames.len() < candidate_count {
             planned = self.try_groups(&groups, deleted, &renames).await?;
         }
@@ -168,6 +172,11 @@ impl Planner<'_> {
             self.result.changes.push(change);
             self.result.warnings.extend(unused_options_warning(put, &planned));
             let reason = spec.as_ref().and_then(|spec| reason_to_withhold(after, group, spec));
+            if reason.is_none()
+                && let Some(spec) = spec
+            {
+                check_holds_of_arrivals(&self.before.fleet, &planned, &put.name, spec)?;
+            }
             self.result.skipped.extend(reason.map(|reason| SkippedGroup { group: Arc::clone(&put.name), reason }));
         }
         let deletions =
@@ -191,6 +200,7 @@ impl Planner<'_> {
                     assign: Assign::Keep,
                     variables: Some(old.variables.clone()),
                     flow: Some(old.flow),
+                    volume: Some(old.volume),
                     collector: None,
                     ..put.clone()
                 },
@@ -229,7 +239,7 @@ impl Planner<'_> {
             ListedObject { object: object.clone(), claim, is_written }
         });
         let kinds = [ObjectKind::Configuration, ObjectKind::Group];
-        let mut declaration = self.source?.declare(&self.before.fleet, &kinds, claims.collect());
+        let mut declaration = self.source?.declare(&self.before.fleet, &kinds, claims.collect(), &self.kept);
         declaration
             .claims
             .extend(deleted.iter().map(|group| (ObjectKind::Group.named(Arc::clone(&group.name)), Claim::Unlisted)));
@@ -336,35 +346,45 @@ fn differs_only_in_secrets(old: &RevisionSpecRef, new: &RevisionSpecRef) -> bool
 
 /// Returns the reason why a group must not get its declared revision.
 fn reason_to_withhold(fleet: &Fleet, group: &Group, spec: &RevisionSpecRef) -> Option<String> {
-    let fate = if fleet.blocked_revision(&group.name, spec.id).is_some() {
-        "is blocked"
-    } else if has_withdrawn(group, spec) {
-        "was rolled back"
-    } else {
-        return None;
+    let hold = fleet.hold_on(group, spec)?;
+    let subject = match hold.input {
+        None | Some(RejectedInput::Files(_)) => group_revision(fleet, &group.name, spec).full_name(),
+        Some(RejectedInput::Collector(Some(package))) => format!("the collector {package}"),
+        Some(RejectedInput::Collector(None)) => "the return to the hosts' own collectors".to_owned(),
+        Some(RejectedInput::Value { id, .. }) => {
+            format!("the value of the secret {}", fleet.secret_value(*id).map_or("", |value| &value.secret))
+        }
+        Some(RejectedInput::Measurements { .. }) => "this setting of `flow` and `volume`".to_owned(),
     };
-    Some(format!(
-        "{} {fate}; change it, or run `ampora rollouts retry {}`",
-        group_revision(fleet, &group.name, spec).full_name(),
-        group.name
-    ))
+    let fate = if hold.is_blocked { "is blocked" } else { "was rolled back" };
+    Some(format!("{subject} {fate}; change it, or run `ampora rollouts retry {}`", group.name))
 }
 
-/// Returns `true` if a revision was withdrawn from a group. Its twin, which differs only in `flow`, counts too, so that
-/// switching flow does not bring withdrawn files back.
-fn has_withdrawn(group: &Group, spec: &RevisionSpecRef) -> bool {
-    let has_other_files = group.assigned.as_ref().is_none_or(|assigned| assigned.hash != spec.hash);
-    group.withdrawn.is_some_and(|id| id == spec.id || has_other_files && id == spec.twin())
+/// Refuses a group that would take agents from another, and give them what is withheld from them there.
+fn check_holds_of_arrivals(
+    before: &Fleet,
+    planned: &Planned,
+    group: &Arc<str>,
+    spec: &RevisionSpecRef,
+) -> Result<(), ChangeError> {
+    let arrivals = planned.effect.moved.iter().filter(|moved| moved.to.as_ref() == Some(group));
+    for left in arrivals.filter_map(|moved| before.group(moved.from.as_ref()?)) {
+        if let Some(reason) = reason_to_withhold(before, left, spec) {
+            let detail = format!("the group takes agents from {}, where {reason}", left.name);
+            return Err(ChangeError::invalid("/selector", detail).in_group(group));
+        }
+    }
+    Ok(())
 }
 
-/// Detects a new group that may be a renamed one. Returns its name, and the deleted group from which its declared
-/// revision was withdrawn.
-fn possible_rename(new: &DeclaredGroup, deleted: &[Arc<Group>]) -> Option<(Arc<str>, Arc<Group>)> {
+/// Detects a new group that may be a renamed one. Returns its name, and the deleted group that has a hold on its
+/// declared revision.
+fn possible_rename(fleet: &Fleet, new: &DeclaredGroup, deleted: &[Arc<Group>]) -> Option<(Arc<str>, Arc<Group>)> {
     if new.put.resource_version != Some(ExpectedResourceVersion::Absent) {
         return None;
     }
     let spec = new.spec.as_ref()?;
-    let withdrawing = deleted.iter().filter(|old| has_withdrawn(old, spec));
-    let old = withdrawing.min_by_key(|old| Some(&old.selector) != new.put.selector.as_ref())?;
+    let holding = deleted.iter().filter(|old| fleet.hold_on(old, spec).is_some());
+    let old = holding.min_by_key(|old| Some(&old.selector) != new.put.selector.as_ref())?;
     Some((Arc::clone(&new.put.name), Arc::clone(old)))
 }

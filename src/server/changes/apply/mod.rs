@@ -5,6 +5,7 @@ mod differences;
 mod groups;
 mod pinned;
 mod prune;
+mod scope;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,12 +13,14 @@ use std::sync::Arc;
 use ampora_api_types::apply::{ApplyRequest, ApplyResult, PlannedKind};
 use ampora_api_types::changes::ChangeQuery;
 use ampora_fleet::records::{Object, ObjectKind};
+use ampora_fleet::state::Fleet;
 use ampora_raft::View;
 use futures_util::future::BoxFuture;
 
 pub(crate) use self::differences::group_differences;
 pub use self::differences::{planned_deletion, planned_put};
 pub use self::prune::prune_configurations;
+pub use self::scope::{is_request_within, objects_outside, teams_with_moved_agents};
 use crate::secrets::outdated_secrets;
 use crate::sources::NamedSource;
 use crate::{ChangeContext, ChangeError, Planned, RequestedChange, hidden};
@@ -41,6 +44,8 @@ struct Planner<'a> {
     source: Option<&'a NamedSource>,
     /// The names of the declared configurations and groups.
     listed: BTreeSet<Object>,
+    /// The objects that must not be pruned; see [`kept_objects`].
+    kept: BTreeSet<Object>,
 }
 
 /// Plans a declared state. Returns the change, and its description without the effect. The description also lists the
@@ -64,7 +69,7 @@ pub fn plan<'a>(
         planner.escalate_setting_warnings(&planned.after.fleet, declared.allow_errors).await?;
         if declared.prune {
             planner.check_assigned_are_listed(&planned.after.fleet)?;
-            prune_configurations(&planned.after.fleet, source, &planner.listed, &mut planner.result);
+            prune_configurations(&planned.after.fleet, source, &planner.kept, &mut planner.result);
         }
         if planner.has_hidden && !planned.effect.notes.iter().any(|note| note == hidden::NOTE) {
             planned.effect.notes.push(hidden::NOTE.to_owned());
@@ -73,7 +78,7 @@ pub fn plan<'a>(
     })
 }
 
-/// Returns the declared groups that must not get the new value of a secret in a rollout of its own.
+/// Returns the groups that must not get the new value of a secret in a rollout of its own.
 ///
 /// These are the groups whose files change too, because the value may only work with the new files, and the groups
 /// whose rollout is paused. In `view`, the new values are stored but not yet assigned to any group.
@@ -88,8 +93,8 @@ pub fn groups_to_leave_out<'a>(
 ) -> BoxFuture<'a, Result<BTreeSet<Arc<str>>, ChangeError>> {
     Box::pin(async move {
         let fleet = &view.fleet;
-        let listed = declared.groups.keys().filter_map(|name| fleet.group(name));
-        let outdated: Vec<_> = listed.filter(|group| outdated_secrets(fleet, group).next().is_some()).collect();
+        let outdated: Vec<_> =
+            fleet.groups(None).filter(|group| outdated_secrets(fleet, group).next().is_some()).collect();
         if outdated.is_empty() {
             return Ok(BTreeSet::new());
         }
@@ -117,12 +122,14 @@ impl<'a> Planner<'a> {
             with_versions: view.clone(),
             request: RequestedChange::new(Vec::new(), query)?.expecting(declared.expected_drop)?,
             result: ApplyResult::default(),
-            merged: merged_configurations(declared),
+            merged: merged_configurations(declared, &view.fleet),
             added: Vec::new(),
             has_hidden: false,
             source,
             listed: listed_objects(declared),
+            kept: kept_objects(declared, &view.fleet, source),
         };
+        planner.request.change.is_from_apply = true;
         planner.request.refuses_errors = !declared.allow_errors;
         planner.resolve_pinned(declared).await?;
         for (name, version) in std::mem::take(&mut declared.configurations) {
@@ -134,16 +141,27 @@ impl<'a> Planner<'a> {
     }
 }
 
+/// Returns the configurations and groups of a request, and the objects outside its scope.
+pub fn kept_objects(declared: &ApplyRequest, fleet: &Fleet, source: Option<&NamedSource>) -> BTreeSet<Object> {
+    &listed_objects(declared) | &objects_outside(declared.scope.as_ref(), fleet, source)
+}
+
 /// Returns the configurations and groups of a request, without the versions that groups pin.
-pub fn listed_objects(declared: &ApplyRequest) -> BTreeSet<Object> {
+fn listed_objects(declared: &ApplyRequest) -> BTreeSet<Object> {
     let configurations = declared.configurations.keys().filter(|name| !name.contains('@'));
     let groups = declared.groups.keys().map(|name| ObjectKind::Group.named(&**name));
     configurations.map(|name| ObjectKind::Configuration.named(&**name)).chain(groups).collect()
 }
 
 /// Returns the names of the parts in a request, and of the configurations to which they are added.
-fn merged_configurations(declared: &ApplyRequest) -> BTreeSet<String> {
+fn merged_configurations(declared: &ApplyRequest, fleet: &Fleet) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
+    if declared.scope.is_some() {
+        // The group that adds a shared part may be in another folder.
+        let others = fleet.groups(None).filter(|group| !declared.groups.contains_key(&*group.name));
+        let with_parts = others.flat_map(|group| &group.assigned).filter(|spec| !spec.parts().is_empty());
+        names.extend(with_parts.flat_map(|spec| spec.versions()).map(|used| used.name.to_string()));
+    }
     for group in declared.groups.values().filter(|group| group.parts.as_ref().is_some_and(|parts| !parts.is_empty())) {
         names.extend(group.configuration.iter().flatten().map(|assigned| assigned.name.clone()));
         names.extend(group.parts.iter().flatten().map(|part| part.name.clone()));

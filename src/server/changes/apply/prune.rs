@@ -24,7 +24,7 @@ impl Planner<'_> {
             if is_pruned(
                 fleet,
                 self.source,
-                &self.listed,
+                &self.kept,
                 &ObjectKind::Group.named(Arc::clone(&group.name)),
                 group.team.as_ref(),
             ) {
@@ -46,7 +46,7 @@ impl Planner<'_> {
             let used = group.assigned.iter().flat_map(|spec| spec.versions());
             for stored in used.filter_map(|version| after.configuration(version.name)) {
                 let object = ObjectKind::Configuration.named(Arc::clone(&stored.name));
-                if is_pruned(after, self.source, &self.listed, &object, stored.team.as_ref()) {
+                if is_pruned(after, self.source, &self.kept, &object, stored.team.as_ref()) {
                     return Err(ChangeError::PrunesAssigned {
                         configuration: object.name,
                         group: Arc::clone(&group.name),

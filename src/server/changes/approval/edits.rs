@@ -104,7 +104,9 @@ fn group_details(comparison: &Comparison<'_>, old: Option<&Group>, new: &Group) 
         blocked_revisions.filter(|blocked| comparison.after.blocked_revision(&new.name, blocked.spec.id).is_none());
     lines.extend(unblocked.map(|blocked| format!("{} is no longer blocked", revision_ref(&blocked.spec))));
     let is_retry = |edit: &Edit| matches!(edit, Edit::RetryGroup { name, .. } if *name == new.name);
-    if old.is_some_and(|old| old.withdrawn.is_some()) && comparison.change.edits.iter().any(is_retry) {
+    if old.is_some_and(|old| old.withdrawn.is_some() || !old.rejected_inputs.is_empty())
+        && comparison.change.edits.iter().any(is_retry)
+    {
         lines.push("withdrawn revision allowed again".to_owned());
     }
     if let Some(old) = old

@@ -6,21 +6,17 @@ use std::sync::Arc;
 
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::secrets as rest;
+use ampora_collector::secrets::flaw_of_value;
 use ampora_fleet::proposal::{Declaration, Edit, PutSecret};
-use ampora_fleet::records::{Group, RevisionSpecRef};
+use ampora_fleet::records::{Group, RevisionSpecRef, SecretValue};
 use ampora_fleet::state::Fleet;
-use ampora_fleet::state::limits::SECRET_BYTES_MAX;
 use ampora_raft::View;
-use ampora_redact::REPLACEMENT;
 use ampora_secrets::{DecryptedSecrets, Vault};
 use futures_util::future::BoxFuture;
 
 use crate::groups::normalize_addresses;
 use crate::names::validate_name;
 use crate::{ChangeContext, ChangeError, Planned, RequestedChange};
-
-/// The size of the shortest value. A shorter one cannot be told from ordinary text in the reports of agents.
-const VALUE_BYTES_MIN: usize = 8;
 
 /// The maximum number of secrets in one request.
 const SECRETS_MAX: usize = 100;
@@ -32,8 +28,9 @@ pub struct SecretRequest {
     query: ChangeQuery,
     /// The source of the request, if `apply` makes it.
     pub source: Option<Arc<str>>,
-    /// Whether a value that was revoked is refused. The directory that `apply` reads may still contain such a value.
-    pub refuses_revoked: bool,
+    /// Whether `apply` makes the request. Its directory may still contain values that a person or a gate has rejected,
+    /// which are then withheld.
+    pub is_from_apply: bool,
     /// The groups that get no revision from this request. `apply` gives them the values together with their new files.
     pub left_out: BTreeSet<Arc<str>>,
 }
@@ -57,7 +54,7 @@ impl SecretRequest {
     }
 
     fn of(secrets: Vec<NamedSecret>, query: ChangeQuery) -> Self {
-        Self { secrets, query, source: None, refuses_revoked: false, left_out: BTreeSet::new() }
+        Self { secrets, query, source: None, is_from_apply: false, left_out: BTreeSet::new() }
     }
 
     /// Validates a request for several secrets.
@@ -116,18 +113,60 @@ impl SecretRequest {
         Ok(joined.map(|joined| contents.digest(fleet.keyring(), &joined)).transpose()?)
     }
 
+    /// Returns a sentence for each value that is withheld, because a person has replaced or revoked it.
+    pub fn held_values(&self, context: &ChangeContext<'_>, fleet: &Fleet) -> Vec<String> {
+        let describe = |secret: &NamedSecret| {
+            let fate = if secret.rejected_value(context, fleet)?.is_revoked { "revoked" } else { "replaced by hand" };
+            let team = secret.body.team.as_ref().map(|team| format!(" (team {team})")).unwrap_or_default();
+            Some(format!(
+                "secret {}{team}, whose value was {fate}; put a new one in its file, or store it with `ampora secrets put`",
+                secret.name
+            ))
+        };
+        self.secrets.iter().filter_map(describe).collect()
+    }
+
     fn to_change(&self, context: &ChangeContext<'_>, fleet: &Fleet) -> Result<RequestedChange, ChangeError> {
-        if let Some(secret) =
-            self.secrets.iter().find(|secret| self.refuses_revoked && secret.is_revoked(context, fleet))
-        {
-            let detail = format!("this value of the secret {} was revoked: put the new one in its place", secret.name);
-            return Err(ChangeError::invalid(format!("{}/value", secret.pointer), detail));
+        let is_held = |secret: &NamedSecret| self.is_from_apply && secret.rejected_value(context, fleet).is_some();
+        let allowed = self.secrets.iter().filter(|secret| !is_held(secret));
+        let puts = allowed.map(|secret| secret.to_put(context, fleet)).collect::<Result<Vec<_>, _>>()?;
+        let renewals =
+            if self.is_from_apply { self.renewals_of_apply(fleet, &puts) } else { self.renewals_by_hand(fleet, &puts) };
+        let declared =
+            self.source.clone().map(|source| Edit::Declare(Declaration { source, ..Declaration::default() }));
+        let edits = puts.into_iter().map(Edit::PutSecret).chain(renewals).chain(declared);
+        let mut request = RequestedChange::new(edits.collect(), &self.query)?;
+        request.change.is_from_apply = self.is_from_apply;
+        Ok(request)
+    }
+
+    /// Returns the edits that put each value into the files that groups run, unless it was rejected there.
+    fn renewals_of_apply(&self, fleet: &Fleet, puts: &[PutSecret]) -> Vec<Edit> {
+        let mut renewals = Vec::new();
+        for put in puts {
+            let stored = fleet.secret(put.team.as_ref(), &put.name);
+            for group in fleet.groups_using(put.team.as_ref(), &put.name) {
+                let Some(running) = fleet.target_spec(group).filter(|spec| spec.uses_secret(&put.name)) else {
+                    continue;
+                };
+                let is_behind = stored.is_some_and(|stored| {
+                    running.secret(&put.name) != Some(stored.value) && fleet.hold_on_secret(group, stored).is_none()
+                });
+                if (put.value.is_some() || put.revokes_old || is_behind) && !self.left_out.contains(&group.name) {
+                    renewals.push(Edit::RenewSecret { group: Arc::clone(&group.name), secret: Arc::clone(&put.name) });
+                }
+            }
         }
-        let puts = self.secrets.iter().map(|secret| secret.to_put(context, fleet)).collect::<Result<Vec<_>, _>>()?;
+        renewals
+    }
+
+    /// Returns the edits that give each group all the values that a person has stored together. `puts` has one edit for
+    /// each secret of the request.
+    fn renewals_by_hand(&self, fleet: &Fleet, puts: &[PutSecret]) -> Vec<Edit> {
         // For each group, its secrets that are given a value or revoked, and whether one of them needs a new revision.
         let mut users = BTreeMap::<_, (&Group, Vec<_>, bool)>::new();
         let given =
-            self.secrets.iter().zip(&puts).filter(|(secret, put)| secret.body.value.is_some() || put.revokes_old);
+            self.secrets.iter().zip(puts).filter(|(secret, put)| secret.body.value.is_some() || put.revokes_old);
         for put in given.map(|(_, put)| put) {
             for group in fleet.groups_using(put.team.as_ref(), &put.name) {
                 // Even an unchanged value needs a new revision in a group that a rollback has left with a revoked
@@ -139,16 +178,13 @@ impl SecretRequest {
             }
         }
         let mut renewals = Vec::new();
-        for (group, names, is_due) in users.into_values().filter(|(group, ..)| !self.left_out.contains(&group.name)) {
+        for (group, names, is_due) in users.into_values() {
             if is_due || names.len() > 1 && !has_tried_together(fleet, group, &names) {
                 let renewal = |secret| Edit::RenewSecret { group: Arc::clone(&group.name), secret: Arc::clone(secret) };
                 renewals.extend(names.into_iter().map(renewal));
             }
         }
-        let declared =
-            self.source.clone().map(|source| Edit::Declare(Declaration { source, ..Declaration::default() }));
-        let edits = puts.iter().cloned().map(Edit::PutSecret).chain(renewals).chain(declared);
-        RequestedChange::new(edits.collect(), &self.query)
+        renewals
     }
 }
 
@@ -168,24 +204,20 @@ fn has_tried_together(fleet: &Fleet, group: &Group, names: &[&Arc<str>]) -> bool
 impl NamedSecret {
     fn new(name: Arc<str>, mut body: rest::PutSecret, pointer: String) -> Result<Self, ChangeError> {
         body.hosts = body.hosts.map(|hosts| normalize_addresses(hosts, &format!("{pointer}/hosts"))).transpose()?;
-        let detail = match body.value.as_deref() {
-            Some(value) if !(VALUE_BYTES_MIN..=SECRET_BYTES_MAX).contains(&value.len()) => {
-                format!("a value must have {VALUE_BYTES_MIN} to {SECRET_BYTES_MAX} bytes")
-            }
-            Some(value) if value.starts_with(['\t', '\n']) => "a value cannot start with a tab or a line break".into(),
-            Some(REPLACEMENT) => format!("the value is the redaction marker {REPLACEMENT}"),
-            Some(_) | None => return Ok(Self { name, body, pointer }),
-        };
-        Err(ChangeError::invalid(format!("{pointer}/value"), detail))
+        match body.value.as_deref().and_then(flaw_of_value) {
+            Some(flaw) => Err(ChangeError::invalid(format!("{pointer}/value"), flaw)),
+            None => Ok(Self { name, body, pointer }),
+        }
     }
 
-    /// Returns `true` if the value is a revoked one, and has not been stored again. In a viewer's dry run it returns
-    /// `false`, so that it confirms no guess.
-    fn is_revoked(&self, context: &ChangeContext<'_>, fleet: &Fleet) -> bool {
+    /// Returns the earlier value that equals the requested one, if a person has replaced or revoked it and it has not been
+    /// stored again. In a viewer's dry run it returns `None`, so that it confirms no guess.
+    fn rejected_value<'a>(&self, context: &ChangeContext<'_>, fleet: &'a Fleet) -> Option<&'a Arc<SecretValue>> {
+        let requested = self.body.value.as_deref()?;
         let team = self.body.team.as_ref().or(fleet.scope());
         let values = fleet.secret_values().filter(|value| !context.hides_secrets && value.is_of(team, &self.name));
-        let same = values.filter(|value| context.secrets.open(value).as_deref() == self.body.value.as_deref());
-        same.max_by_key(|value| value.version).is_some_and(|value| value.is_revoked)
+        let same = values.filter(|value| context.secrets.open(value).as_deref() == Some(requested));
+        same.max_by_key(|value| value.version).filter(|value| value.is_revoked || value.is_replaced_by_hand)
     }
 
     /// Returns the edit, which has a value only if that is new.

@@ -10,8 +10,7 @@ use ampora_time::FleetTime;
 use super::RECORDS_PER_YIELD;
 use crate::leases::LeaseGuard;
 
-/// Returns the agents whose temporary parts are not those that are due. Visits only the agents that have such parts, or
-/// that the selector of one may match.
+/// Returns the agents whose overlay is not the one that is due. Visits only the agents that have or may need one.
 pub(super) async fn find_outdated(fleet: &Fleet) -> Vec<&AgentRecord> {
     let mut outdated = BTreeMap::new();
     for (count, agent) in (1..).zip(fleet.agents_with_overlay().collect::<Vec<_>>()) {
@@ -27,6 +26,9 @@ pub(super) async fn find_outdated(fleet: &Fleet) -> Vec<&AgentRecord> {
         selectors.extend(
             group.temporary.iter().map(|temporary| temporary.part.selector.as_ref().unwrap_or(&group.selector)),
         );
+        if fleet.may_need_renewals(group) {
+            selectors.push(&group.selector);
+        }
     }
     let mut after = None;
     let mut has_more = !selectors.is_empty();

@@ -8,7 +8,6 @@
 mod agent_rules;
 mod cluster;
 mod data_loss;
-mod drift;
 mod exits;
 mod last_revision;
 mod lost_agents;
@@ -16,6 +15,7 @@ mod recorder;
 mod reverts;
 mod rollouts;
 mod silence;
+mod sources;
 mod survey;
 mod watches;
 mod wording;
@@ -111,7 +111,7 @@ impl Alerts {
         all.extend(lost_agents::alerts(&context));
         all.extend(agent_rules::alerts(&context));
         all.extend(cluster::refusals(&context));
-        all.extend(drift::alerts(&context));
+        all.extend(sources::alerts(&context));
         Self { all, is_partial: !cluster_flow.missing.is_empty() }
     }
 

@@ -139,7 +139,7 @@ fn has_news(alert: &Alert, recorded: &Alert) -> bool {
 fn wait_ms(fleet: &Fleet, incident: &Incident, is_partial: bool, now: FleetTime) -> Option<u64> {
     let prolonged_ms = (u64::from(incident.relapses) * WAIT_PER_RELAPSE_MS).min(RELAPSE_MS);
     match incident.alert.code.kind() {
-        AlertKind::RolloutStopped | AlertKind::NodeDown | AlertKind::Drift => Some(0),
+        AlertKind::RolloutStopped | AlertKind::NodeDown | AlertKind::Drift | AlertKind::SourceFailing => Some(0),
         AlertKind::AgentsReverted => {
             let rollout = incident.alert.rollout.and_then(|id| fleet.rollout(id));
             let may_revert = rollout.is_some_and(|rollout| rollout.is_active() || fleet.is_watched(rollout, now));

@@ -7,11 +7,11 @@ use std::any::type_name;
 use std::sync::Arc;
 
 use ampora_fleet::records::{
-    AcceptedLoss, AgentPackages, AgentRecord, AuditRecord, BadHealth, BlockedRevision, CapabilityNames, ChangeRequest,
-    ClockRecord, ConfigState, Credential, CredentialSource, Enrollment, ErrorClass, Failure, FileRules, Gate, Group,
-    Health, Incident, LabelUse, LayerSource, NO_REASON, OpenedStage, Overlay, PackageState, Preconditions, Profile,
-    Progress, Proof, ReaderRules, RevertSummary, RevisionSpec, Rollout, RolloutFailure, RolloutHistory, Unrenderable,
-    UnrenderableCause,
+    AcceptedLoss, AgentPackages, AgentRecord, ApplySource, AuditRecord, BadHealth, BlockedRevision, CapabilityNames,
+    ChangeRequest, ClockRecord, ConfigState, Credential, CredentialSource, Enrollment, ErrorClass, Failure, FileRules,
+    Gate, Group, Health, Incident, LabelUse, LayerSource, NO_REASON, OpenedStage, Overlay, PackageState, Preconditions,
+    Profile, Progress, Proof, ReaderRules, RevertSummary, RevisionSpec, Rollout, RolloutFailure, RolloutHistory,
+    SecretValue, Unrenderable, UnrenderableCause,
 };
 use ampora_flow::Judgment;
 use ampora_time::{DeadlineTime, FleetTime, WallTime};
@@ -50,6 +50,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
     }
     with_readers! {
         AgentRecord => agent,
+        ApplySource => apply_source,
         AuditRecord => audit::record,
         BadHealth => bad_health,
         ChangeRequest => change_request,
@@ -72,6 +73,7 @@ fn convert(name: &str, input: &mut Input<'_>) -> Option<Result<Vec<u8>, CodecErr
         Rollout => rollout,
         RolloutFailure => rollout_failure,
         RolloutHistory => rollout_history,
+        SecretValue => secret_value,
         LayerSource => source,
         Unrenderable => unrenderable,
     }
@@ -242,7 +244,44 @@ fn blocked_revision(input: &mut Input<'_>) -> Result<BlockedRevision, CodecError
     let message: Arc<str> = input.read()?;
     let message = if &*message == gate.as_str() { NO_REASON.into() } else { message };
     let error_class = ErrorClass::of(&message);
-    Ok(BlockedRevision { spec, twin, gate, message, failures: input.read()?, since: input.read()?, error_class })
+    Ok(BlockedRevision {
+        spec,
+        twin,
+        gate,
+        message,
+        failures: input.read()?,
+        since: input.read()?,
+        error_class,
+        rejected_inputs: Vec::new(),
+    })
+}
+
+fn apply_source(input: &mut Input<'_>) -> Result<ApplySource, CodecError> {
+    Ok(ApplySource {
+        name: input.read()?,
+        team: input.read()?,
+        commit: input.read()?,
+        applied_at: input.read()?,
+        applied_by: input.read()?,
+        objects: input.read()?,
+        teams: input.read()?,
+        last_attempt: None,
+        suspension: None,
+    })
+}
+
+fn secret_value(input: &mut Input<'_>) -> Result<SecretValue, CodecError> {
+    Ok(SecretValue {
+        id: input.read()?,
+        secret: input.read()?,
+        team: input.read()?,
+        version: input.read()?,
+        sealed: input.read()?,
+        has_brace: input.read()?,
+        hosts: input.read()?,
+        is_revoked: input.read()?,
+        is_replaced_by_hand: false,
+    })
 }
 
 /// Ampora added no reader to the files.
@@ -270,6 +309,7 @@ fn progress(input: &mut Input<'_>) -> Result<Progress, CodecError> {
         failures: input.read()?,
         obstacle: input.read()?,
         is_untried: input.read()?,
+        left_behind: None,
         data: input.read()?,
         reverts: RevertSummary::default(),
     })
@@ -317,7 +357,15 @@ fn overlay(input: &mut Input<'_>) -> Result<Overlay, CodecError> {
     let parts = input.read()?;
     let failure = input.read()?;
     let flag = GrowthFlag::read(input)?;
-    Ok(Overlay { key, parts, failure, was_failing: flag.value, sent: input.read()?, tap: flag.added(input)? })
+    Ok(Overlay {
+        key,
+        parts,
+        failure,
+        was_failing: flag.value,
+        sent: input.read()?,
+        tap: flag.added(input)?,
+        renewal: None,
+    })
 }
 
 fn group(input: &mut Input<'_>) -> Result<Group, CodecError> {
@@ -357,6 +405,7 @@ fn group(input: &mut Input<'_>) -> Result<Group, CodecError> {
         own_silence_after_seconds: flag.added(input)?,
         volume: flag.added(input)?,
         samples: flag.added(input)?,
+        rejected_inputs: Vec::new(),
     })
 }
 

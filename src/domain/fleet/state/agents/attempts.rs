@@ -65,6 +65,7 @@ impl Fleet {
         if update.description.is_some() || update.config.is_some() {
             self.verify_after_restore(now, before, agent);
         }
+        self.note_lost_files(before, agent);
         self.follow_unknown_files(before, update, agent);
         // A node may die before it records an offer. The offer is then inferred from the agent's answer.
         let answered = if update.config.is_some() { agent.config.reported() } else { None };
@@ -101,6 +102,20 @@ impl Fleet {
         self.follow_foreign_files(agent);
         if let Some(attempt) = self.updated_attempt(now, update, before, agent) {
             Arc::make_mut(&mut agent.rollout_history).attempt = Some(attempt);
+        }
+    }
+
+    /// Treats an agent as new if it has lost its files, as a replaced pod has, and the fleet cannot offer them again. A
+    /// hold would only keep it from running anything.
+    fn note_lost_files(&self, before: &AgentRecord, agent: &mut AgentRecord) {
+        let has_lost_files = before.config.reported_hash.is_some() && agent.config.reported_hash.is_none();
+        if has_lost_files
+            && self.desired(agent).version.is_none()
+            && let Some(group) = self.group_of(agent)
+        {
+            let rollout_history = Arc::make_mut(&mut agent.rollout_history);
+            rollout_history.group = Some(Arc::clone(&group.name));
+            rollout_history.is_native = true;
         }
     }
 
@@ -409,6 +424,7 @@ impl Fleet {
         let may_change_desired = agent.description != before.description
             || has_failed(&agent) != has_failed(before)
             || agent.rollout_history.is_unverified != before.rollout_history.is_unverified
+            || agent.rollout_history.is_native && !before.rollout_history.is_native
             || agent.rollout_history.has_unknown_files != before.rollout_history.has_unknown_files
             || agent.rollout_history.overlay != before.rollout_history.overlay
             || agent.rollout_history.unrenderable != before.rollout_history.unrenderable

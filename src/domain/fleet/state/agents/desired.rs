@@ -343,6 +343,15 @@ impl Fleet {
         })
     }
 
+    /// Returns the revision for an agent to which its group gives none. If it cannot return to its rollback target, it
+    /// stays on its own revision, and must still get the renewed secrets for that.
+    pub(in crate::state) fn kept_spec(&self, agent: &AgentRecord) -> Option<&RevisionSpecRef> {
+        self.own_spec_or_rollback_target(agent).or_else(|| {
+            let own = &self.revision_spec(agent.rollout_history.spec?)?.reference;
+            (agent.renewal_in(own).is_some() && self.may_return_to(agent, own)).then_some(own)
+        })
+    }
+
     /// Returns the revision that the agent has, or its rollback target if it must give that revision up.
     ///
     /// A blocked revision is refused, with three exceptions:
@@ -351,7 +360,7 @@ impl Fleet {
     /// - An agent can only lose its temporary parts through an offer of the revision that it has.
     /// - An agent that has missed a rollback follows the other members to the settled revision, which only arriving
     ///   agents can have blocked.
-    pub(in crate::state) fn kept_spec(&self, agent: &AgentRecord) -> Option<&RevisionSpecRef> {
+    fn own_spec_or_rollback_target(&self, agent: &AgentRecord) -> Option<&RevisionSpecRef> {
         let given_up = agent
             .attempt()
             .filter(|attempt| agent.rollout_history.spec == Some(attempt.spec) && self.is_given_up(agent, attempt));

@@ -1,5 +1,6 @@
 //! Applies the edits of groups. Each edit changes the record, and notes what the operator intends for its rollout.
 
+use std::mem::discriminant;
 use std::sync::Arc;
 
 use super::roll_out::Cause;
@@ -8,13 +9,15 @@ use crate::effect::Effect;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Rejection;
 use crate::records::{
-    Admission, Approval, AuditAction, AuditSubject, Collector, Group, PlanPreset, ReaderRules, RevisionSpec,
-    RevisionSpecRef, StagedPlan, Variables,
+    Admission, Approval, AuditAction, AuditSubject, Collector, Group, PlanPreset, ReaderRules, RejectedInput,
+    RevisionSpec, RevisionSpecRef, StagedPlan, Variables,
 };
 use crate::selector::Selector;
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length, check_selector_size};
-use crate::state::limits::{ADDRESS_BYTES_MAX, ADDRESSES_MAX, KEY_BYTES_MAX, SILENCE_AFTER_SECONDS_MAX};
+use crate::state::limits::{
+    ADDRESS_BYTES_MAX, ADDRESSES_MAX, KEY_BYTES_MAX, REJECTED_INPUTS_MAX, SILENCE_AFTER_SECONDS_MAX,
+};
 use crate::state::teams::check_same_team;
 use crate::state::{Fleet, check_variables_size, limit_reached};
 
@@ -262,6 +265,9 @@ impl Fleet {
         // first.
         let first = group.withdrawn.filter(|first| target.as_ref().is_none_or(|target| target.id != *first));
         group.withdrawn = first.or(group.assigned.as_ref().map(|assigned| assigned.id));
+        for input in group.assigned.iter().flat_map(|assigned| RejectedInput::between(assigned, target.as_ref())) {
+            remember(&mut group.rejected_inputs, input);
+        }
         if let Some(switches) = target.as_ref().map(switches_of) {
             group.flow = switches.flow;
             group.volume = switches.volume;
@@ -279,11 +285,13 @@ impl Fleet {
     ) -> Result<(), Rejection> {
         let mut group = self.group_at_resource_version(name, resource_version)?;
         let withdrawn = group.withdrawn.take();
+        let has_holds = withdrawn.is_some() || !group.rejected_inputs.is_empty();
+        group.rejected_inputs.clear();
         let leaves_teams_out = self.teams_left_out(&group).next().is_some();
         let is_retried = self.blocked_assignment(&group).is_some()
             || leaves_teams_out
             || withdrawn.is_some() && withdrawn == group.assigned.as_ref().map(|assigned| assigned.id);
-        if self.blocked_revisions.remove(cx, name).is_none() && withdrawn.is_none() && !leaves_teams_out {
+        if self.blocked_revisions.remove(cx, name).is_none() && !has_holds && !leaves_teams_out {
             return Err(Rejection::NothingBlocked(Arc::clone(name)));
         }
         cx.effect(Effect::GroupChanged { name: Arc::clone(name) });
@@ -361,7 +369,18 @@ fn new_group(cx: &Context<'_>, name: &Arc<str>, selector: &Selector, renamed: Op
         own_silence_after_seconds: None,
         volume: renamed.is_some_and(|old| old.volume),
         samples: false,
+        rejected_inputs: renamed.map(|old| old.rejected_inputs.clone()).unwrap_or_default(),
     }
+}
+
+/// Adds a rejected input to those of a group. In a full list, rejected values must not push out rejected files.
+fn remember(inputs: &mut Vec<RejectedInput>, new: RejectedInput) {
+    inputs.retain(|known| *known != new);
+    if inputs.len() >= REJECTED_INPUTS_MAX {
+        let oldest_of_kind = inputs.iter().position(|known| discriminant(known) == discriminant(&new));
+        inputs.remove(oldest_of_kind.unwrap_or(0));
+    }
+    inputs.push(new);
 }
 
 fn switches_of(spec: &RevisionSpecRef) -> Switches {

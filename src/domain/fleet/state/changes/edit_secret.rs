@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ampora_ids::ValueId;
 use serde::{Deserialize, Serialize};
 
+use super::Change;
 use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::records::{AuditAction, EncryptedValue, Keyring, Secret, SecretValue};
@@ -33,7 +34,12 @@ pub struct PutSecret {
 }
 
 impl Fleet {
-    pub(super) fn put_secret(&mut self, cx: &mut Context<'_>, put: &PutSecret) -> Result<(), Rejection> {
+    pub(super) fn put_secret(
+        &mut self,
+        cx: &mut Context<'_>,
+        change: &Change,
+        put: &PutSecret,
+    ) -> Result<(), Rejection> {
         let team = self.owner_of_new(cx, put.team.as_ref())?;
         let stored = self.secret(team.as_ref(), &put.name).cloned();
         self.check_secret_limits(put, stored.is_none())?;
@@ -52,7 +58,17 @@ impl Fleet {
                     .max();
                 let secret = Arc::clone(&put.name);
                 let version = last.unwrap_or(0).saturating_add(1);
-                SecretValue { id, secret, team: team.clone(), version, sealed, has_brace, hosts, is_revoked: false }
+                SecretValue {
+                    id,
+                    secret,
+                    team: team.clone(),
+                    version,
+                    sealed,
+                    has_brace,
+                    hosts,
+                    is_revoked: false,
+                    is_replaced_by_hand: false,
+                }
             }
             (None, Some(current)) => SecretValue { hosts, ..SecretValue::clone(current) },
             (None, None) => return Err(Rejection::UnknownSecret(Arc::clone(&put.name))),
@@ -61,6 +77,12 @@ impl Fleet {
             if put.revokes_old { self.revoke_values(cx, team.as_ref(), &put.name, Some(value.id)) } else { 0 };
         if revoked == 0 && current.as_deref() == Some(&value) {
             return Ok(());
+        }
+        if !change.is_from_apply
+            && let Some(replaced) = current.as_ref().filter(|current| current.id != value.id)
+            && let Some(replaced) = self.secret_values.get_mut(cx, &replaced.id)
+        {
+            replaced.is_replaced_by_hand = true;
         }
         let secret = Secret {
             name: Arc::clone(&put.name),

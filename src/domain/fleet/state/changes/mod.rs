@@ -278,7 +278,7 @@ impl Fleet {
             Edit::RetryGroup { name, resource_version } => self.retry_group(cx, session, name, *resource_version),
             Edit::SetLabels(labels) => labels.apply(self, cx),
             Edit::Steer { rollout, command } => self.steer(cx, session.change, *rollout, *command),
-            Edit::PutSecret(put) => self.put_secret(cx, put),
+            Edit::PutSecret(put) => self.put_secret(cx, session.change, put),
             Edit::DeleteSecret { name, team } => self.delete_secret(cx, team.as_ref(), name),
             Edit::RenewSecret { group, .. } => self.renew_secret(cx, session, group),
             Edit::PauseAll => {

@@ -84,8 +84,8 @@ impl Fleet {
         }
 
         // If a revision was stopped although it had the value that agents run, the secret was not the cause. It must
-        // stay stopped with the new value, or `ampora apply` would bring it back. The exception is a revision that
-        // differed only in the value of another secret: the two new values may work together.
+        // stay stopped with the new value. The exception is a revision that differed only in the value of another
+        // secret: the two new values may work together.
         let is_at_fault = |spec: &RevisionSpecRef| {
             let mut used = secrets.iter().filter(|secret| spec.uses_secret(secret));
             let differs = !spec.has_inputs_of(&kept) || spec.collector() != kept.collector();
@@ -98,13 +98,8 @@ impl Fleet {
             let twin = blocked.twin.map(|_| spec.twin());
             self.block_revision(cx, name, BlockedRevision { spec, twin, ..blocked });
         }
-        let withdrawn = group.withdrawn.take().and_then(|id| self.revision_specs.get(&id));
-        if let Some(withdrawn) = withdrawn.filter(|spec| is_at_fault(&spec.reference)) {
-            let withdrawn = RevisionSpec { reference: renew(&withdrawn.reference), ..RevisionSpec::clone(withdrawn) };
-            group.withdrawn = Some(withdrawn.reference.id);
-            self.put_spec(cx, withdrawn)?;
-        }
 
+        group.withdrawn = None;
         group.flow = kept.flow;
         group.volume = kept.counts_volume();
         assign(&mut group, Some(renewed.reference.clone()));

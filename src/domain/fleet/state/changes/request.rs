@@ -41,6 +41,10 @@ pub struct Change {
     /// See [`crate::records::Rollout::is_declared_one_way`]. It applies to every rollout that the change starts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_one_way: bool,
+    /// Whether the change comes from `ampora apply`, which runs unattended, and not from a person. The value of a
+    /// secret that it replaces may then return later.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_from_apply: bool,
 }
 
 /// One step of a change. New variants must be added at the end.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::AuditAction;
+use crate::records::{AuditAction, ObjectKind};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -16,6 +16,9 @@ use crate::state::context::Context;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteEnrollmentRule {
     pub name: Arc<str>,
+    /// Whether `ampora apply` deletes it. What a person deletes, only a person can create again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_pruned: bool,
 }
 
 impl Command for DeleteEnrollmentRule {
@@ -28,6 +31,9 @@ impl Command for DeleteEnrollmentRule {
         let rule = rule.ok_or_else(|| Rejection::UnknownEnrollmentRule(Arc::clone(name)))?;
         cx.audit_in(rule.team(), AuditAction::EnrollmentRuleDelete, name, Json::from(&*rule), Json::Null);
         cx.effect(Effect::TokensChanged);
+        if !self.is_pruned {
+            fleet.hold_grant(cx, ObjectKind::EnrollmentRule.named(Arc::clone(name)));
+        }
         Ok(())
     }
 }

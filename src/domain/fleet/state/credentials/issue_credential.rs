@@ -110,6 +110,13 @@ impl IssueCredential {
         })
     }
 
+    /// Returns `true` if the host comes with another token than before, which grants other labels.
+    fn moves(&self, fleet: &Fleet, stored: &Credential) -> bool {
+        let Some(EnrollmentGrant::Token(id)) = &self.grant else { return false };
+        stored.source != CredentialSource::Token(Arc::clone(id))
+            && fleet.enrollment_token(id).is_some_and(|token| token.labels != stored.labels)
+    }
+
     fn plan(&self, fleet: &Fleet, now: Moment) -> Result<Plan, EnrollmentRefusal> {
         let agent = self.agent;
         let expires_at = self.certificate.map(|(_, until)| until);
@@ -123,7 +130,7 @@ impl IssueCredential {
         let stored = stored.filter(|stored| fleet.has_rule_and_team(stored));
         let rule_grant = if let Some(EnrollmentGrant::Rule(grant)) = &self.grant { Some(grant) } else { None };
         rule_grant.map(|grant| fleet.check_grant(agent, grant)).transpose()?;
-        if let Some(stored) = stored.filter(|stored| stored.proof == self.proof) {
+        if let Some(stored) = stored.filter(|stored| stored.proof == self.proof && !self.moves(fleet, stored)) {
             let labels = rule_grant.map_or(&stored.labels[..], |grant| fleet.labels_from(agent, grant)).to_vec();
             return Ok(Plan {
                 credential: Credential { expires_at, labels, ..(**stored).clone() },

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::effect::Effect;
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AuditAction, EnrollmentRule};
+use crate::records::{AuditAction, EnrollmentRule, ObjectKind};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{ENROLLMENT_RULE_BYTES_MAX, ENROLLMENT_RULES_MAX, KEY_BYTES_MAX};
@@ -48,6 +48,7 @@ impl Command for PutEnrollmentRule {
         };
         cx.audit_in(rule.team(), AuditAction::EnrollmentRulePut, &rule.name, Json::or_null(stored), Json::from(&rule));
         cx.effect(Effect::TokensChanged);
+        fleet.release_grant(cx, &ObjectKind::EnrollmentRule.named(Arc::clone(&self.rule.name)));
         fleet.enrollment_rules.put(cx, Arc::clone(&rule.name), rule);
         Ok(())
     }

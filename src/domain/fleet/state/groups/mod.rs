@@ -3,5 +3,6 @@
 mod blocked_revisions;
 pub(super) mod group_index;
 pub(crate) mod move_overlays;
+mod renewals;
 pub(super) mod revision_specs;
 mod revisions;

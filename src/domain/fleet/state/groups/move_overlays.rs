@@ -1,5 +1,5 @@
 //! `MoveOverlays`: ends the temporary parts of groups, and updates the *overlays* of agents to match their groups. An
-//! overlay is the temporary parts and the tap that one agent has on top of its revision.
+//! overlay is the temporary parts, the tap and the renewed secrets that one agent has on top of its revision.
 //!
 //! The planner in the crate `rollouts` chooses the agents and the time. See `docs/adr/2026-12-27-temporary-parts.md`.
 
@@ -80,12 +80,14 @@ impl Fleet {
         due
     }
 
-    /// Returns `true` if the overlay of an agent has just the parts that are [due](Self::due_parts), and its due tap.
+    /// Returns `true` if the overlay of an agent has just the [parts](Self::due_parts), the tap and the renewal that are due.
     pub fn has_due_parts(&self, agent: &AgentRecord) -> bool {
         let present = agent.rollout_history.overlay.as_ref().map_or(&[][..], |overlay| &overlay.parts);
         let due = self.due_parts(agent);
         let tap = agent.rollout_history.overlay.as_ref().and_then(|overlay| overlay.tap);
+        let renewal = agent.rollout_history.overlay.as_ref().and_then(|overlay| overlay.renewal.as_ref());
         tap == self.due_tap(agent)
+            && renewal == self.due_renewal(agent).as_ref()
             && present.len() == due.len()
             && present.iter().zip(due).all(|(present, due)| present.part.adds_same_as(&due.part))
     }
@@ -96,7 +98,7 @@ impl Fleet {
             || self.desired(agent).version.is_some_and(|spec| agent.has_failed_to_apply(&spec) && !agent.runs(&spec))
     }
 
-    /// Iterates over the agents whose overlay has parts or a tap, in the order of their UIDs.
+    /// Iterates over the agents whose overlay is not empty, in the order of their UIDs.
     pub fn agents_with_overlay(&self) -> impl Iterator<Item = &Arc<AgentRecord>> {
         (&self.derived.with_overlay).into_iter().filter_map(|uid| self.agents.get(uid))
     }
@@ -132,7 +134,9 @@ impl Fleet {
         let was_failing = self.is_failing(&before);
         let sent = before.rollout_history.overlay.as_ref().map(|old| old.sent.clone()).unwrap_or_default();
         let tap = self.due_tap(&before);
-        rollout_history.overlay = Some(Arc::new(Overlay { key, parts, failure: None, was_failing, sent, tap }));
+        let renewal = self.due_renewal(&before);
+        rollout_history.overlay =
+            Some(Arc::new(Overlay { key, parts, failure: None, was_failing, sent, tap, renewal }));
         if let Some(attempt) = &mut rollout_history.attempt {
             attempt.bad_health.expects_restart = true;
         }
@@ -162,7 +166,7 @@ impl Fleet {
         let Some(overlay) = agent.rollout_history.overlay.clone() else {
             return;
         };
-        let Some(spec) = self.desired(agent).version else {
+        let Some(spec) = self.offered_spec(agent) else {
             return;
         };
         let is_confirmed = agent.stays_on(&spec);
@@ -176,6 +180,9 @@ impl Fleet {
         } else if agent.has_failed_to_apply(&spec) && (!overlay.parts.is_empty() || agent.tap_in(&spec).is_some()) {
             let error = Arc::clone(&agent.config.error);
             Self::fail_overlay(agent, error);
+        } else if agent.has_failed_to_apply(&spec) && agent.renewal_in(&spec).is_some() {
+            let refused = Overlay { failure: Some(Arc::clone(&agent.config.error)), ..(*overlay).clone() };
+            Arc::make_mut(&mut agent.rollout_history).overlay = Some(Arc::new(refused));
         }
     }
 }

@@ -134,7 +134,7 @@ impl Fleet {
         let of_rollouts = self.open_rollouts().flat_map(|open| open.from.iter().chain([&open.to]));
         let rollback_targets = self.open_rollouts().flat_map(|open| open.rollback_targets.iter().copied());
         let used: BTreeSet<_> = of_groups.chain(of_rollouts).map(|spec| spec.id).chain(rollback_targets).collect();
-        // A new value of a secret is carried over to the spec that a group has withdrawn.
+        // A repeated request for secrets is compared with the spec that a group has withdrawn.
         let withdrawn: BTreeSet<_> = self.groups.values().filter_map(|group| group.withdrawn).collect();
         let unused = self.revision_specs.iter().filter(|(id, spec)| {
             let is_given = self.derived.spec_users.get(*id).is_some();

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::AuditAction;
+use crate::records::{AuditAction, ObjectKind};
 use crate::state::Fleet;
 use crate::state::audit::Json;
 use crate::state::context::Context;
@@ -15,6 +15,9 @@ use crate::state::context::Context;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteRoleBinding {
     pub name: Arc<str>,
+    /// Whether `ampora apply` deletes it. What a person deletes, only a person can create again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_pruned: bool,
 }
 
 impl Command for DeleteRoleBinding {
@@ -26,6 +29,9 @@ impl Command for DeleteRoleBinding {
         let binding = fleet.role_binding(name).ok_or_else(|| Rejection::UnknownRoleBinding(Arc::clone(name)))?;
         cx.audit_in(binding.team.as_ref(), AuditAction::RoleBindingDelete, name, Json::from(&**binding), Json::Null);
         fleet.role_bindings.remove(cx, name);
+        if !self.is_pruned {
+            fleet.hold_grant(cx, ObjectKind::RoleBinding.named(Arc::clone(name)));
+        }
         Ok(())
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
-use crate::records::{AuditAction, RoleBinding};
+use crate::records::{AuditAction, ObjectKind, RoleBinding};
 use crate::state::audit::Json;
 use crate::state::context::{Context, check_length};
 use crate::state::limits::{BINDING_CLAIMS_MAX, KEY_BYTES_MAX, ROLE_BINDINGS_MAX, TEXT_BYTES_MAX};
@@ -37,6 +37,7 @@ impl Command for PutRoleBinding {
         let is_move = stored.is_some_and(|stored| stored.team != binding.team);
         let team = if is_move { None } else { binding.team.as_ref() };
         cx.audit_in(team, AuditAction::RoleBindingPut, &binding.name, Json::or_null(stored), Json::from(binding));
+        fleet.release_grant(cx, &ObjectKind::RoleBinding.named(Arc::clone(&binding.name)));
         fleet.role_bindings.put(cx, Arc::clone(&binding.name), binding.clone());
         Ok(())
     }

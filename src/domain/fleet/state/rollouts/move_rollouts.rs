@@ -16,7 +16,8 @@ use crate::outcome::Rejection;
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
     AcceptedLoss, AuditAction, BlockedRevision, ErrorClass, Gate, GateAction, NO_REASON, OpenedStage, PauseCause,
-    Progress, RefusalCause, RefusedTarget, RevertOutcome, Rollout, RolloutState, StageState, StoppedTeam,
+    Progress, RefusalCause, RefusedTarget, RejectedInput, RevertOutcome, Rollout, RolloutState, StageState,
+    StoppedTeam,
 };
 use crate::state::Fleet;
 use crate::state::audit::{AuditedChange, Json};
@@ -398,6 +399,7 @@ impl Fleet {
             failures,
             since: cx.wall_time,
             error_class,
+            rejected_inputs: RejectedInput::between(&rollout.to, rollout.from.as_ref()),
         };
         // A pause for an outage blames no agent, so its message is all of its reason.
         let reason = if failures == 0 { blocked.message.to_string() } else { blocked.reason() };

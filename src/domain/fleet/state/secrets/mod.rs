@@ -79,7 +79,9 @@ impl Fleet {
             .and_then(|attempt| attempt.rollback_target);
         let given =
             agent.rollout_history.spec.into_iter().chain(rollback_target).filter_map(|id| self.revision_specs.get(&id));
-        given.flat_map(|spec| spec.reference.secret_values())
+        let renewals = agent.rollout_history.overlay.iter().flat_map(|overlay| &overlay.renewal);
+        let renewed = renewals.flat_map(|renewal| renewal.values.values().copied());
+        given.flat_map(|spec| spec.reference.secret_values()).chain(renewed)
     }
 
     /// Returns `true` if an agent of a team may have been given a value. `agent` is its record, unless it is new.

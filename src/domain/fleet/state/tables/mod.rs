@@ -134,6 +134,8 @@ declare::tables! {
     70 packages: Table<Package> as Package(id: Arc<str>), parts: 5, user_data: "packages";
     /// The periods from which events of agents are missing.
     71 history_gaps: Single<HistoryGaps> as HistoryGaps, parts: 1;
+    /// The role bindings and enrollment rules that `apply` must not create again.
+    72 deleted_grants: Single<DeletedGrants> as DeletedGrants, parts: 1;
 }
 
 /// Describes the rows of one table.

@@ -36,6 +36,8 @@ impl TeamAccess<'_> {
             | Proposal::StageEdits(_)
             | Proposal::SignInPerson(_)
             | Proposal::DeleteSource(_)
+            | Proposal::NoteSourceAttempt(_)
+            | Proposal::SuspendSource(_)
             | Proposal::CreateToken(_)
             | Proposal::CreateEnrollmentToken(_) => Ok(()),
             Proposal::Change(change) => self.change(change),

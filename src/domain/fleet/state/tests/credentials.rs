@@ -251,7 +251,7 @@ fn a_later_rule_or_team_of_the_same_name_revives_no_credential() {
 
     log.revoke("a");
     log.accept(DeleteTeam { name: "pay".into() });
-    log.accept(DeleteEnrollmentRule { name: "r".into() });
+    log.accept(DeleteEnrollmentRule { name: "r".into(), is_pruned: false });
     log.accept(put_team);
     log.accept(put_rule("x"));
     assert_eq!(opens(&log), [false, false]);
@@ -294,7 +294,7 @@ fn drawn(fleet: &Fleet, (kind, agent, proof, other): (u8, u64, u8, u8)) -> Propo
         7 => connect(holder(agent, proof)),
         8 => connect(certified(fleet, agent)),
         9 => put_rule(id),
-        10 => DeleteEnrollmentRule { name: "r".into() }.into(),
+        10 => DeleteEnrollmentRule { name: "r".into(), is_pruned: false }.into(),
         11 => RevokeAgents { agents: vec![uid(agent)] }.into(),
         12 => ResetCredential { agent: uid(agent) }.into(),
         _ => ForgetAgent { agent: uid(agent), fence: None }.into(),

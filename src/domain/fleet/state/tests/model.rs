@@ -313,6 +313,12 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
                 (read.configuration, read.version) = (Arc::clone(&existing.name), existing.newest);
             }
         }
+        Proposal::SuspendSource(suspend) => {
+            if let Some(existing) = fleet.sources(None).next() {
+                suspend.name = Arc::clone(&existing.name);
+                suspend.is_suspended = existing.suspension.is_none();
+            }
+        }
         Proposal::PutNotification(put) => {
             put.replaces = fleet.notification(&put.name).map(|stored| stored.resource_version);
         }

@@ -37,7 +37,7 @@ pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
     prop_oneof![
         ("[ab]", "[ab]")
             .prop_map(|(name, group)| PutRoleBinding { binding: binding(&name, &[&group], Role::Viewer) }.into()),
-        "[ab]".prop_map(|name| DeleteRoleBinding { name: name.into() }.into()),
+        "[ab]".prop_map(|name| DeleteRoleBinding { name: name.into(), is_pruned: false }.into()),
         ("[ij]", "[st]", "[mn]").prop_map(|(issuer, subject, name)| sign_in(person(&issuer, &subject, &name))),
         ("[ij]", "[st]").prop_map(|(issuer, subject)| DeletePerson { id: Person::id_of(&issuer, &subject) }.into()),
     ]

@@ -11,7 +11,8 @@ use crate::config::{
 section! {
     /// The limits and the source of downloads.
     PackagesSection {
-        /// Number of this node's agents that download a package at the same time. The others wait for their turn.
+        /// Number of this node's agents in each team that download a package at the same time. The others wait for their
+        /// turn. As many hosts without a configuration may download beside them.
         concurrent_downloads: u32 = 32 => integer("number", 1..=1_000);
         /// Bytes per second that this node sends for all downloads together, so that they leave room for heartbeats and
         /// for the other nodes.

@@ -12,10 +12,12 @@ mod tests;
 
 use std::sync::Arc;
 
-use ampora_api_types::apply::{APPLY, ApplyRequest, ApplyResult, PlannedAction, PlannedChange, PlannedKind};
+use ampora_api_types::apply::{
+    APPLY, ApplyRequest, ApplyResult, ApplyScope, PlannedAction, PlannedChange, PlannedKind,
+};
 use ampora_api_types::changes::ChangeQuery;
 use ampora_api_types::secrets::PutSecrets;
-use ampora_changes::apply::{listed_objects, plan, prune_configurations};
+use ampora_changes::apply::{kept_objects, plan, prune_configurations};
 use ampora_changes::names::validate_name;
 use ampora_changes::secrets::SecretRequest;
 use ampora_changes::sources::NamedSource;
@@ -47,9 +49,9 @@ pub(super) fn routes() -> Vec<Route> {
                 "The whole request is tried before anything changes. The new versions and all edits of groups take \
                  effect together or not at all, and `max_affected` limits them together. Secrets and the objects of \
                  administrators are written before them; notifications and pruned configurations afterwards. In a \
-                 cluster without groups, policies come last too. A group is skipped if its declared revision is \
-                 blocked or was withdrawn, or if another cluster is rolling out to it. The body is limited to 8 MiB. \
-                 Locations of errors count files in the order of their names.",
+                 cluster without groups, policies come last too. A group is skipped if its declared files, collector \
+                 or secrets are blocked or were rolled back, or if another cluster is rolling out to it. The body is \
+                 limited to 8 MiB. Locations of errors count files in the order of their names.",
             )
             .example(json!({
                 "configurations": {"edge": {"files": [{"body": "receivers: {otlp: {}}\n"}]}},
@@ -73,6 +75,7 @@ pub(super) fn routes() -> Vec<Route> {
                 Code::RolloutOpen,
                 Code::SecretsKeyMissing,
                 Code::SourceConflict,
+                Code::SourceSuspended,
                 Code::StageEmpty,
                 Code::TeamNotFound,
                 Code::TooManyAffected,
@@ -94,7 +97,12 @@ async fn apply(
     let bytes_max = BODY_LIMIT_FACTOR * api.settings.limits.body_bytes;
     let mut write = WriteRequest::receive(request, &api, bytes_max).await?;
     let state: ApplyRequest = write.json()?;
-    if state.prune && state.configurations.is_empty() && state.groups.is_empty() && !has_admin_objects(&state) {
+    if state.scope.as_ref().is_some_and(|scope| scope.except.len() > ApplyScope::EXCEPT_MAX) {
+        let detail = format!("at most {} folders can be left out", ApplyScope::EXCEPT_MAX);
+        return Err(Problem::at(Code::ValidationFailed, "/scope/except", detail).into());
+    }
+    let is_empty = state.configurations.is_empty() && state.groups.is_empty() && !has_admin_objects(&state);
+    if state.prune && is_empty && state.scope.is_none() {
         let detail = "nothing is listed, so pruning would delete everything";
         return Err(Problem::at(Code::ValidationFailed, "/prune", detail).into());
     }
@@ -146,7 +154,7 @@ impl Declared {
         let mut secrets = body.map(|body| SecretRequest::several(body, query.clone())).transpose()?;
         if let Some(secrets) = &mut secrets {
             secrets.source = name.clone();
-            secrets.refuses_revoked = true;
+            secrets.is_from_apply = true;
         }
         let commit = query.commit.as_deref().map(str::trim).filter(|commit| !commit.is_empty()).map(Arc::from);
         let is_rebuild = fleet.scope().is_none() && fleet.groups(None).next().is_none();
@@ -157,7 +165,7 @@ impl Declared {
     /// files, or later.
     async fn leave_out_groups(&mut self, api: &Api, write: &WriteRequest) -> Result<(), Problem> {
         let Some(secrets) = &mut self.secrets else { return Ok(()) };
-        secrets.left_out = self.state.groups.keys().map(|name| name.as_str().into()).collect();
+        secrets.left_out = api.backend.view().fleet.groups(None).map(|group| Arc::clone(&group.name)).collect();
         let left_out = Run { api, write, declared: self }.groups_to_leave_out().await?;
         self.secrets.iter_mut().for_each(|secrets| secrets.left_out.clone_from(&left_out));
         Ok(())
@@ -186,6 +194,15 @@ impl Declared {
         change.kind == PlannedKind::Source || self.state.planned.as_ref().is_none_or(|ids| ids.iter().any(is_planned))
     }
 
+    fn check_not_suspended(&self, fleet: &Fleet) -> Result<(), Problem> {
+        let Some(NamedSource { name, .. }) = &self.source else { return Ok(()) };
+        let suspension = fleet.source(fleet.scope(), name).and_then(|source| source.suspension.as_ref());
+        let Some(suspension) = suspension else { return Ok(()) };
+        let detail =
+            format!("the source is suspended by {}: `ampora admin sources resume {name}` resumes it", suspension.by);
+        Err(Problem::new(Code::SourceSuspended, detail))
+    }
+
     fn check_planned(&self, result: &ApplyResult) -> Result<(), Problem> {
         let Some(change) = result.changes.iter().find(|change| !self.allows(change)) else { return Ok(()) };
         let detail = format!("the {} {} was changed after the plan was made", change.kind, change.name);
@@ -197,12 +214,9 @@ impl Declared {
     fn left_to_prune(&self, api: &Api) -> ApplyResult {
         let mut result = ApplyResult::default();
         if self.state.prune && self.state.planned.is_some() {
-            prune_configurations(
-                &api.backend.view().fleet,
-                self.source.as_ref(),
-                &listed_objects(&self.state),
-                &mut result,
-            );
+            let fleet = api.backend.view().fleet;
+            let source = self.source.as_ref();
+            prune_configurations(&fleet, source, &kept_objects(&self.state, &fleet, source), &mut result);
             result.changes.retain(|change| self.allows(change));
         }
         result
@@ -226,6 +240,7 @@ impl Plannable for Declared {
     type Report = ApplyResult;
 
     async fn plan(&self, context: &ChangeContext<'_>, view: &View) -> Result<(Planned, ApplyResult), Problem> {
+        self.check_not_suspended(&view.fleet)?;
         let (planned, result) = self.plan_groups(context, view).await?;
         self.check_planned(&result).map(|()| (planned, result))
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ampora_api_types::apply::{ApplyResult, PlannedAction, PlannedChange, PlannedKind};
 use ampora_api_types::problem::ROOT_POINTER;
 use ampora_changes::ChangeContext;
-use ampora_changes::apply::{planned_deletion, planned_put};
+use ampora_changes::apply::{objects_outside, planned_deletion, planned_put};
 use ampora_changes::names::validate_name;
 use ampora_changes::sources::ListedObject;
 use ampora_fleet::proposal::{
@@ -67,7 +67,9 @@ impl Steps<'_> {
             .flat_map(|(kind, names)| names.into_iter().map(move |name| kind.named(&**name)))
             .collect();
         let source = self.declared.source.as_ref();
-        let is_listed = |object: &Object| !KINDS.contains(&object.kind) || listed.contains(object);
+        let outside = objects_outside(state.scope.as_ref(), &fleet, source);
+        let is_listed =
+            |object: &Object| !KINDS.contains(&object.kind) || listed.contains(object) || outside.contains(object);
         if state.prune
             && let Some(source) = source
         {
@@ -90,7 +92,7 @@ impl Steps<'_> {
             .into_iter()
             .map(|object| ListedObject { object, claim: Claim::Matches, is_written: false })
             .collect();
-        let declaration = source.map(|source| source.declare(&self.view.fleet, &KINDS, claims));
+        let declaration = source.map(|source| source.declare(&self.view.fleet, &KINDS, claims, &outside));
         if let Some(declaration) = declaration.filter(|declaration| !declaration.claims.is_empty()) {
             self.try_proposal(Edit::Declare(declaration).into())?;
         }
@@ -115,6 +117,12 @@ impl Steps<'_> {
         let fleet = &self.view.fleet;
         let key = &*object.name;
         let name = validate_name(key, ROOT_POINTER)?;
+        if fleet.scope().is_none() && fleet.is_deleted_grant(object) {
+            self.result
+                .held
+                .push(format!("{object}, which was deleted by hand; remove its file, or create it again by hand"));
+            return Ok(());
+        }
         let exists = fleet.declared_digest(None, object).is_some();
         let proposal = if object.kind == ObjectKind::Team
             && let Some(team) = state.teams.get(key)
@@ -158,8 +166,8 @@ impl Steps<'_> {
         let proposal = match object.kind {
             ObjectKind::Team => DeleteTeam { name }.into(),
             ObjectKind::Policy => DeletePolicy { name }.into(),
-            ObjectKind::RoleBinding => DeleteRoleBinding { name }.into(),
-            ObjectKind::EnrollmentRule => DeleteEnrollmentRule { name }.into(),
+            ObjectKind::RoleBinding => DeleteRoleBinding { name, is_pruned: true }.into(),
+            ObjectKind::EnrollmentRule => DeleteEnrollmentRule { name, is_pruned: true }.into(),
             ObjectKind::Notification => DeleteNotification { name }.into(),
             ObjectKind::Configuration | ObjectKind::Group => return Ok(()),
         };

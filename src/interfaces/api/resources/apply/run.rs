@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_api_types::apply::{ApplyResult, PlannedChange, PlannedKind, SkippedGroup};
-use ampora_changes::apply::{groups_to_leave_out, planned_put};
+use ampora_changes::apply::{groups_to_leave_out, is_request_within, planned_put, teams_with_moved_agents};
 use ampora_changes::policies::present_violations;
 use ampora_changes::secrets::outdated_secrets;
 use ampora_changes::{ChangeContext, Planned};
@@ -49,9 +49,18 @@ impl Run<'_> {
         if let Some(secrets) = &self.declared.secrets {
             let planned = secrets.plan(&context, &view).await.map_err(Problem::from)?;
             note_secrets(&view.fleet, &planned, secrets.names(), &mut others);
+            let held = secrets.held_values(&context, &view.fleet);
+            others.unchanged = others.unchanged.saturating_sub(held.len());
+            others.held.extend(held);
             view = advance_view(&planned);
         }
-        let (mut planned, result) = self.declared.plan_groups(&context, &view).await?;
+        let (mut planned, mut result) = self.declared.plan_groups(&context, &view).await?;
+        if self.declared.state.scope.is_some() {
+            result.moved_teams = Vec::from_iter(teams_with_moved_agents(&view.fleet, &planned.after.fleet).await);
+        }
+        if let Err(suspended) = self.declared.check_not_suspended(&view.fleet) {
+            result.warnings.push(suspended.detail().to_owned());
+        }
         if with_replays {
             planned.effect.replays = replay_change(self.api, self.write, &view.fleet, &planned).await;
         }
@@ -114,6 +123,7 @@ impl Run<'_> {
         if self.declared.has_several_steps(&self.api.backend.view().fleet) {
             self.api.backend.read_barrier().await?;
             let dry_run = self.dry_run(false).await?;
+            self.declared.check_not_suspended(&self.api.backend.view().fleet)?;
             self.declared.check_planned(&dry_run)?;
             if let Some(change) =
                 dry_run.changes.iter().find(|change| objects::needs_admin(change) && self.declared.role < Role::Admin)
@@ -138,7 +148,9 @@ impl Run<'_> {
             let listed = self.declared.state.secrets.len();
             let changes_before = others.changes.len();
             others.changes.extend(secrets);
-            others.unchanged += listed - (others.changes.len() - changes_before);
+            let held = dry_run.held.len().saturating_sub(others.held.len());
+            others.unchanged += listed.saturating_sub(others.changes.len() - changes_before + held);
+            others.held = dry_run.held;
         }
         let mut result = ApplyResult::default();
         match run_change(self.api, self.write, self.declared, false).await {
@@ -233,7 +245,9 @@ impl Run<'_> {
     /// warns about such requests, if the caller made them and they concern a declared group.
     fn note_requests(&self, fleet: &Fleet, is_wanted: impl Fn(&ChangeRequest) -> bool, result: &mut ApplyResult) {
         let source = self.declared.source.as_ref().map(|source| &source.name);
-        for request in fleet.open_requests(self.api.deadline_time()).filter(|request| !is_wanted(request)) {
+        let scope = self.declared.state.scope.as_ref();
+        let unwanted = fleet.open_requests(self.api.deadline_time()).filter(|request| !is_wanted(request));
+        for request in unwanted.filter(|request| scope.is_none_or(|scope| is_request_within(scope, fleet, request))) {
             let id = request.id;
             let requester = &request.requester;
             if requester.team.as_ref() != fleet.scope() || request.change.as_ref().and_then(Change::source) != source {
@@ -269,7 +283,11 @@ impl Run<'_> {
             let is_listed = |name: &Arc<str>| secrets.iter().any(|(_, listed)| *listed == name);
             let is_skipped = result.skipped.iter().any(|skipped| skipped.group == *name);
             if let Some(secret) = outdated_secrets(fleet, group).find(|secret| !is_skipped && is_listed(&secret.name)) {
-                let reason = format!("the value of the secret {} was rolled back; change it", secret.name);
+                let fate = match fleet.hold_on_secret(group, secret) {
+                    Some(_) => format!("was rolled back; change it, or run `ampora rollouts retry {name}`"),
+                    None => "has not reached it yet".to_owned(),
+                };
+                let reason = format!("the value of the secret {} {fate}", secret.name);
                 result.skipped.push(SkippedGroup { group: Arc::clone(name), reason });
             }
         }
@@ -289,14 +307,23 @@ fn note_secrets<'a>(
         let [old, new] = [before, after].map(|fleet| {
             fleet.secret(team.or(fleet.scope()), name).and_then(|secret| fleet.secret_value(secret.value))
         });
+        let mut change = planned_put(PlannedKind::Secret, name, old.is_some().into());
         if old == new {
+            let late_groups = before.groups_using(team.or(before.scope()), name).filter(|group| {
+                planned
+                    .change
+                    .edits
+                    .contains(&Edit::RenewSecret { group: Arc::clone(&group.name), secret: Arc::clone(name) })
+            });
+            change.details = late_groups.map(|group| format!("group {} gets the stored value", group.name)).collect();
+        }
+        if old == new && change.details.is_empty() {
             result.unchanged += 1;
         } else {
-            result.changes.push(planned_put(PlannedKind::Secret, name, old.is_some().into()));
+            result.changes.push(change);
         }
     }
-    let renews = planned.change.edits.iter().any(|edit| matches!(edit, Edit::RenewSecret { .. }));
-    result.secrets_effect = (renews || result.changes.len() > count).then(|| planned.effect.clone());
+    result.secrets_effect = (result.changes.len() > count).then(|| planned.effect.clone());
 }
 
 /// Merges the result for secrets and administrators' objects (`others`) with that for configurations and groups
@@ -304,6 +331,6 @@ fn note_secrets<'a>(
 fn join(mut others: ApplyResult, mut own: ApplyResult) -> ApplyResult {
     others.changes.append(&mut own.changes);
     others.warnings.append(&mut own.warnings);
-    let ApplyResult { changes, warnings, secrets_effect, unchanged, .. } = others;
-    ApplyResult { changes, warnings, secrets_effect, unchanged: unchanged + own.unchanged, ..own }
+    let ApplyResult { changes, held, warnings, secrets_effect, unchanged, .. } = others;
+    ApplyResult { changes, held, warnings, secrets_effect, unchanged: unchanged + own.unchanged, ..own }
 }

@@ -1,5 +1,6 @@
 //! Tests of `POST /apply`. `tests/system/cli/directory.rs` covers files and their errors.
 
+mod holds;
 mod protections;
 mod revision_options;
 mod sources;

@@ -53,6 +53,13 @@ impl Site {
         self.app.take_step("prod", Step::End);
     }
 
+    async fn settle_with_secret(&self) {
+        self.call("PUT /secrets/key", json!({"value": "first value"})).await.ok(201);
+        let exporter = "otlphttp: {endpoint: 'https://a.example', headers: {key: '${ampora:secret.key}'}}";
+        self.app.upload_version("edge", &FILES.replace("debug: ", exporter).replace("debug", "otlphttp")).await;
+        self.settle(json!({"configuration": {"name": "edge"}})).await;
+    }
+
     /// Makes a call such as `PUT /groups/prod` as an administrator.
     async fn call(&self, line: &str, body: Value) -> TestResponse {
         let (method, path) = line.split_once(' ').unwrap();
@@ -280,4 +287,78 @@ async fn policies_and_approval_see_a_new_collector() {
         "{request}"
     );
     assert_eq!(site.assigned().await, Value::Null);
+}
+
+#[tokio::test]
+async fn an_upgrade_that_no_host_takes_does_not_succeed() {
+    let site = Site::new(&[""]).await;
+    site.app.set_group("prod", collector(164)).await;
+    assert_eq!(site.wait(), (RolloutState::Running, Some(Obstacle::CollectorUntried)));
+}
+
+#[tokio::test]
+async fn a_success_names_the_hosts_that_were_left_behind() {
+    let site = Site::new(&["linux-amd64", "linux-arm64", ""]).await;
+    site.app.set_group("prod", collector(164)).await;
+    site.report(site.agents[0], PackageState::Stored);
+    site.app.answer_offers(&site.agents[..1], ConfigStatus::Applied, "");
+    assert_eq!(site.wait().0, RolloutState::Succeeded);
+    let reason = site.app.get("/rollouts").await.ok(200)["items"][0]["reason"].to_string();
+    assert!(reason.contains("2 agents (host-2, host-3) did not get otelcol@0.164.0"), "{reason}");
+    assert_eq!(site.app.filter_agents("group=prod, collector_state!=running").await, [2, 3]);
+}
+
+#[tokio::test]
+async fn a_host_that_cannot_take_the_package_gets_new_values_unless_it_refuses_them() {
+    for platform in ["linux-amd64", "linux-arm64"] {
+        let site = Site::new(&[platform]).await;
+        let uid = site.agents[0];
+        let renew = async |value: &str| {
+            assert!(site.call("PUT /secrets/key", json!({"value": value})).await.status.is_success());
+            site.wait();
+            site.app.plan_overlays(&mut ampora_rollouts::overlays::OverlayPlanner::default());
+        };
+        let offer = || {
+            let fleet = site.app.memory.view().fleet;
+            let agent = fleet.agent(uid).unwrap();
+            let spec = fleet.offered_spec(agent).unwrap();
+            let value = agent.secrets_of(&spec).find_map(|(_, id)| fleet.secret_value(id?)).unwrap();
+            assert!(spec.collector().is_none());
+            (value.version, agent.hash_of(&spec))
+        };
+        site.settle_with_secret().await;
+        let first = offer();
+        site.app.set_group("prod", collector(164)).await;
+        site.report(uid, PackageState::failed(Fault::Untrusted.message("no key")));
+        renew("second value").await;
+        let (version, hash) = offer();
+        assert!(version == 2 && hash != first.1, "{platform}");
+
+        site.report(uid, PackageState::Downloading(10));
+        renew("second value").await;
+        assert_eq!(offer(), (2, hash), "another try of the download restarts nothing");
+        site.app.report(uid, AgentUpdate { sent_hash: Some(hash), ..AgentUpdate::default() });
+        site.app.report_config(uid, &hash.to_string(), ConfigStatus::Failed, "no");
+        assert_eq!(offer(), first);
+    }
+}
+
+#[tokio::test]
+async fn a_host_on_a_replaced_revision_gets_new_values_although_its_rollback_target_is_revoked() {
+    let site = Site::new(&["linux-amd64"]).await;
+    let revoke = async |value| site.call("PUT /secrets/key", json!({"value": value, "revoke_old": true})).await.ok(200);
+    site.settle_with_secret().await;
+    site.app.set_group("prod", json!({"plan": "slow-start"})).await;
+    revoke("second value").await;
+    site.app.open_to_all("prod", 1);
+    site.app.answer_offers(&site.agents, ConfigStatus::Applied, "");
+    site.app.set_group("prod", collector(164)).await;
+    site.report(site.agents[0], PackageState::failed(Fault::Untrusted.message("no key")));
+    revoke("third value").await;
+    site.wait();
+    site.app.plan_overlays(&mut ampora_rollouts::overlays::OverlayPlanner::default());
+    let fleet = site.app.memory.view().fleet;
+    let agent = fleet.agent(site.agents[0]).unwrap();
+    let spec = fleet.offered_spec(agent).unwrap();
+    assert_eq!(agent.secrets_of(&spec).find_map(|(_, id)| fleet.secret_value(id?)).unwrap().version, 3);
 }

@@ -101,7 +101,7 @@ async fn delete(
     PathParams(name): PathParams<String>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    write.propose(&api, DeleteRoleBinding { name: name.into() }).await?;
+    write.propose(&api, DeleteRoleBinding { name: name.into(), is_pruned: false }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

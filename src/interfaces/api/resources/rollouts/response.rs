@@ -38,6 +38,7 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
     reasons.extend(unnamed_teams.map(|team| ampora_redact::text(&team.sentence()).into_owned()));
     if has_succeeded {
         reasons.extend(record.progress.reverts.sentence());
+        reasons.extend(describe_left_behind(fleet, record));
     }
     let data = if steps::is_verdict_outdated(record) { None } else { record.progress.data.as_deref() };
     let plan = record.staged_plan();
@@ -88,6 +89,23 @@ pub(crate) fn rollout_body(fleet: &Fleet, record: &Rollout, now: Now) -> rest::R
         until: until.map(rfc3339),
         region: None,
     }
+}
+
+/// Names the members that an upgrade has not given its collector.
+fn describe_left_behind(fleet: &Fleet, record: &Rollout) -> Option<String> {
+    let left_behind = record.progress.left_behind.as_ref()?;
+    let examples = left_behind.examples.iter().filter_map(|uid| fleet.agent(*uid));
+    let mut names = Vec::from_iter(examples.map(|agent| ampora_redact::text(agent.description.name())));
+    if names.len() < left_behind.agents as usize {
+        names.push("…".into());
+    }
+    Some(format!(
+        "{} ({}) did not get {}: `ampora agents list --filter 'group={}, collector_state!=running' -o wide` says why",
+        ampora_text::counted(left_behind.agents, "agent", "agents"),
+        names.join(", "),
+        record.to.collector()?.package,
+        record.group
+    ))
 }
 
 /// Recomputes `held_until` for a rollout that has not begun. The stored value stays set until the rollout task has
@@ -253,7 +271,8 @@ fn explain_obstacle(record: &Rollout, obstacle: Obstacle) -> &'static str {
              `ampora agents list --filter collector_state=failed -o wide` says why"
         }
         Obstacle::CollectorUntried => {
-            "no agent runs the new collector yet, because those that the rollout has reached keep their own or are away"
+            "no agent runs the new collector yet, because those that the rollout has reached keep their own or are away: \
+             `ampora agents show NAME` says why"
         }
         Obstacle::Reverted => {
             "agents were reverted because they lost data, and it is not yet known whether the revision is the cause"

@@ -1,11 +1,11 @@
 //! Reads the records of a sample, and exports them as a file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_api_types::samples::{MergedConfig, NewSampleExport, RecordList, RecordQuery, SampleExport};
 use ampora_changes::replays::ReplayLayers;
-use ampora_fleet::proposal::{SampleUse, UseSample};
+use ampora_fleet::proposal::{NoteVersionRead, SampleUse, UseSample};
 use ampora_fleet::records::Role;
 use ampora_fleet::state::limits::SAMPLE_RECORDS_MAX;
 use ampora_flow::TapPoint;
@@ -74,13 +74,19 @@ pub(super) async fn export(
     let sample = find(&api, &id).await?;
     let fleet = api.backend.view().fleet;
     let mut configs = Vec::new();
+    let mut revealed = BTreeSet::new();
     for config in wanted {
         let running = (&**fleet.existing_group(&sample.group)?, None);
         let stack = ReplayLayers::of((&api, &BTreeMap::new()), &fleet, running, &sample.taps).await?;
         let stack = stack.changed(&api, &fleet, config).await?;
+        revealed.extend(stack.stored_versions());
         let files = stack.merge().await?;
         let files = files.iter().map(|file| (file.name.clone(), String::from_utf8_lossy(&file.body).into_owned()));
         configs.push(MergedConfig { name: stack.name, files: files.collect() });
+    }
+    // The files are not redacted, so each is audited like any other unredacted read.
+    for (configuration, version) in revealed {
+        write.submit_audited_step(&api, NoteVersionRead { configuration, version, compared_with: None }.into()).await?;
     }
     let purpose = if raw { SampleUse::SaveRaw } else { SampleUse::Save };
     write.submit_audited_step(&api, UseSample { id: Arc::clone(&sample.id), purpose }.into()).await?;

@@ -193,6 +193,10 @@ async fn a_group_has_few_samples_and_the_oldest_closed_one_makes_room() {
     let export = format!("POST /samples/{}/exports", ids[0]);
     site.call("viewer", &export, json!({})).await.problem(403, "forbidden");
     site.call("operator", &export, json!({"raw": true})).await.problem(403, "forbidden");
+    site.app.upload_version("billing", "password: plain").await;
+    site.call("operator", &export, json!({"configs": [{"name": "billing"}]})).await;
+    let audit = site.call("admin", "GET /audit?action=configuration.read_raw", Value::Null).await.ok(200);
+    assert_eq!(audit["items"][0]["target"], "billing");
     let refusal = site.call("operator", &export.replace("exports", "replays"), json!({})).await.json();
     assert!(refusal["detail"].as_str().unwrap().contains("--collector PATH"), "{refusal}");
 }

@@ -6,8 +6,9 @@ use std::time::Duration;
 use ampora_api_types::incidents::IncidentSeverity;
 use ampora_api_types::summary::{Warning, WarningCode};
 use ampora_changes::groups::group_revision;
-use ampora_fleet::records::{ChangeRequest, Rollout, RolloutState};
+use ampora_fleet::records::{ChangeRequest, Package, Rollout, RolloutState};
 use ampora_fleet::state::Fleet;
+use ampora_packaging::Digest;
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 
@@ -37,6 +38,7 @@ pub(super) fn list(api: &Api, fleet: &Fleet, backup_overdue: Option<Duration>) -
     let mut warnings: Vec<_> = backup
         .into_iter()
         .chain(super::secrets::warnings(fleet, api.backend.vault()))
+        .chain(fleet.packages(None).filter_map(|package| of_lost_package(api, fleet, package)).take(LISTED_MAX))
         .chain(notifications)
         .chain(pauses.take(LISTED_MAX).map(|rollout| of_pause(fleet, rollout)))
         .chain(requests.map(|request| of_request(request)))
@@ -56,6 +58,18 @@ pub(super) fn warning(code: WarningCode, text: String, since: WallTime) -> Warni
         change_request: None,
         region: None,
     }
+}
+
+/// Describes a package if no node has one of its files, as after a restore.
+fn of_lost_package(api: &Api, fleet: &Fleet, package: &Package) -> Option<Warning> {
+    let store = api.backend.packages()?;
+    let since = package.files.iter().filter_map(|file| store.lost_since(Digest(file.sha256))).min()?;
+    let text = format!("No node has the package {}, so new hosts cannot download it", package.id);
+    Some(Warning {
+        message: Some("Upload it again with `ampora admin packages put`, or delete it.".into()),
+        groups: fleet.groups_with_package(&package.id).map(|group| Arc::clone(&group.name)).collect(),
+        ..warning(WarningCode::PackageLost, text, since)
+    })
 }
 
 /// Describes a pause that no gate has caused.

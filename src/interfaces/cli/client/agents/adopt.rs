@@ -59,7 +59,7 @@ fn version_text(CreatedVersion { version, .. }: &CreatedVersion) -> String {
 }
 
 pub(super) async fn run(context: &CommandContext, args: AdoptArgs) -> Result<(), CliError> {
-    let uid = args.agent.uid(context).await?;
+    let uid = args.agent.uid_of_connected(context).await?;
     let draft = context.client.call(SHOW_ADOPTION.at([&uid])).await?;
     print_notes(&draft.body);
     if args.dry_run {

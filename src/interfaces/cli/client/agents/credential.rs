@@ -33,7 +33,7 @@ pub(super) async fn revoke(context: &CommandContext, args: AgentArgs) -> Result<
 
 pub(super) async fn reset(context: &CommandContext, args: AgentArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(context).await?;
-    context.remove(RESET_CREDENTIAL.at([&uid]).request, &uid, &format!("{uid} can enroll again")).await
+    context.act_on(RESET_CREDENTIAL.at([&uid]).request, &uid, &format!("{uid} can enroll again")).await
 }
 
 /// Describes a credential in one line.

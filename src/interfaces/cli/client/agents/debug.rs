@@ -43,7 +43,7 @@ pub struct DebugArgs {
 
 pub(super) async fn run(context: &CommandContext, args: DebugArgs) -> Result<(), CliError> {
     let client = &context.client;
-    let agent = client.call(SHOW_AGENT.at([&args.agent.uid(context).await?])).await?.body;
+    let agent = client.call(SHOW_AGENT.at([&args.agent.uid_of_connected(context).await?])).await?.body;
     let name = cell(&agent.name);
     let group =
         agent.group.ok_or_else(|| CliError::Failed(format!("{name} is in no group, so it has no configuration")))?;

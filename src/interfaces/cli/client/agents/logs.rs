@@ -51,7 +51,7 @@ const LINES: Renderers<AgentLogs> = Renderers {
 };
 
 pub(super) async fn run(context: &CommandContext, args: LogsArgs) -> Result<(), CliError> {
-    let uid = args.agent.uid(context).await?;
+    let uid = args.agent.uid_of_connected(context).await?;
     if args.stop {
         return stop(context, &uid).await;
     }

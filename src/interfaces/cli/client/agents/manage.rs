@@ -75,7 +75,7 @@ const LABEL_RESULT: Renderers<Agent> =
 
 /// Changes labels. Reads the current ones first, because the REST call replaces all of them.
 pub(super) async fn label(context: &CommandContext, args: LabelArgs) -> Result<(), CliError> {
-    let uid = args.agent.uid(context).await?;
+    let uid = args.agent.uid_of_connected(context).await?;
     let agent = context.client.call(SHOW_AGENT.at([&uid])).await?.body;
     let labels = apply_changes(&agent, args.changes)?;
     let ChangeQuery { dry_run, max_affected, comment, skip_approval, .. } = args.effect.query();

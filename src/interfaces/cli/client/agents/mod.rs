@@ -233,7 +233,7 @@ pub(super) async fn run(context: &CommandContext, command: AgentsCommand) -> Res
         AgentsCommand::List(args) => list(context, args.filter, args.watch).await,
         AgentsCommand::Show(args) => show(context, args).await,
         AgentsCommand::Flow(args) => {
-            let uid = args.agent.uid(context).await?;
+            let uid = args.agent.uid_of_connected(context).await?;
             show_report(context, args.watch, &uid, SHOW_AGENT_FLOW.at([&uid]), flow::VIEW).await
         }
         AgentsCommand::Logs(args) => logs::run(context, args).await,
@@ -354,7 +354,7 @@ async fn empty_list_hint(context: &CommandContext, selector: Option<&str>, is_fi
 }
 
 async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> {
-    let uid = args.agent.uid(context).await?;
+    let uid = args.agent.uid_of_connected(context).await?;
     let PartArgs { effective_config, desired_config, health, components } = args.part;
     if effective_config {
         show_report(context, args.watch, &uid, SHOW_EFFECTIVE_CONFIG.at([&uid]), bodies::EFFECTIVE_CONFIG).await

@@ -57,6 +57,13 @@ const RESTORED: Renderers<Restored> = Renderers {
                 if names.is_empty() { "." } else { ", and set these secrets again: " },
             )
         });
+        let packages = backup.rows.get("packages").filter(|count| **count > 0).map(|_| {
+            format!(
+                "{}. Backups do not contain the files of packages, so new hosts cannot get their collector. Upload the\n   \
+                 files again: ampora admin packages list, ampora admin packages put FILE --key KEY\n",
+                9 + usize::from(secrets.is_some())
+            )
+        });
         format!(
             "{details}\n\
              Next:\n\
@@ -73,8 +80,9 @@ const RESTORED: Renderers<Restored> = Renderers {
                 rollout in their group: ampora groups put GROUP --config NAME@V --once\n\
              8. Secrets have the values of the backup, and agents get them even if they were revoked since. Store the\n   \
                 current values again before you resume or start a rollout: ampora secrets put NAME --revoke-old\n   \
-                That is a rollout too, so held agents return to the versions of the backup.\n{}",
+                That is a rollout too, so held agents return to the versions of the backup.\n{}{}",
             secrets.unwrap_or_default(),
+            packages.unwrap_or_default(),
         )
     },
     names: |restored| vec![cell(&restored.backup.cluster_id)],

@@ -7,12 +7,14 @@ use std::path::{Path, PathBuf};
 
 use ampora_api_types::apply::{APPLY, ApplyRequest, ApplyResult, PlannedChange, PlannedKind, SkippedGroup};
 use ampora_api_types::changes::{ChangeQuery, Effect};
-use ampora_api_types::client::{CallError, Reply};
+use ampora_api_types::client::Reply;
 use ampora_api_types::problem::ProblemDetail;
 use ampora_text::counted;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::Value;
 
+use super::attempt::{self, Outcome, Plan, PrintedPlans};
+use super::folders::Folders;
 use super::layout::{CONFIGURATIONS, GROUPS, Layout};
 use super::reading::{DirectoryContent, violation_text};
 use super::{TextPosition, error_at, group_file, invalid, parse_directory};
@@ -28,7 +30,7 @@ use crate::client::times::parse_seconds;
 use crate::client::{CommandContext, change_requests, rollouts};
 use crate::{CliError, print};
 
-/// The maximum number of change requests that one run can open: one for the secrets, and one for everything else.
+/// The maximum number of change requests that one folder can need: one for the secrets, and one for everything else.
 const REQUESTS_MAX: usize = 2;
 
 /// Arguments of `apply`.
@@ -46,7 +48,7 @@ pub struct ApplyArgs {
     prune: bool,
     /// Commit that the directory comes from; the new revisions record it
     #[arg(long, value_name = "SHA", value_parser = NonEmptyStringValueParser::new())]
-    commit: Option<String>,
+    pub(super) commit: Option<String>,
     /// Store each file of this directory as the secret of its name; a folder holds those of a team
     #[arg(long, value_name = "DIR")]
     secrets: Option<PathBuf>,
@@ -62,7 +64,7 @@ pub struct ApplyArgs {
     #[arg(conflicts_with_all = ["one_way", "expect_drop"])]
     pub(in crate::client) every: Option<u64>,
     #[command(flatten)]
-    effect: EffectArgs,
+    pub(super) effect: EffectArgs,
     #[command(flatten)]
     overrides: OverrideArgs,
     #[command(flatten)]
@@ -91,48 +93,65 @@ const RESULT: Renderers<ApplyResult> = Renderers {
 
 impl ApplyArgs {
     /// Reads a directory, and adds the command's options to the resulting request.
-    pub(super) fn read(&self, directory: &Path) -> Result<DirectoryContent, CliError> {
-        let mut reading = DirectoryContent::of(directory, self.secrets.as_deref())?;
-        for version in reading.request.configurations.values_mut() {
+    pub(super) fn read(&self, directory: &Path) -> Result<Folders, CliError> {
+        let mut folders = Folders::read(directory, self.secrets.as_deref())?;
+        let contents = folders.teams.values_mut().chain([&mut folders.top_level]);
+        for version in contents.flat_map(|content| content.request.configurations.values_mut()) {
             version.comment = self.effect.comment.clone().unwrap_or_default();
             version.allow_empty = self.allow_empty;
         }
-        reading.request = ApplyRequest {
+        folders.top_level.request = ApplyRequest {
             source: self.source.clone(),
             prune: self.prune,
             allow_errors: self.allow_errors,
             expected_drop: self.drop.expected_drop(),
             skip_plan: self.overrides.skip_plan.clone(),
             replaces: self.overrides.replaces(),
-            ..reading.request
+            ..folders.top_level.request
         };
-        reading.commit.clone_from(&self.commit);
-        Ok(reading)
+        folders.top_level.commit.clone_from(&self.commit);
+        Ok(folders)
     }
 }
 
 pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) -> Result<(), CliError> {
-    let reading = args.read(&args.directory)?;
-    let mut result = apply(context, &args, &reading, &mut None).await;
-    for _ in 0..REQUESTS_MAX {
-        match result {
-            Err(CliError::Client(ClientError::Call(CallError::NeedsApproval(request)))) if args.wait || args.watch => {
-                change_requests::wait(context, *request).await?;
-                // The approved request may cover only a part of the directory, so apply it again for the rest.
-                result = apply(context, &args, &reading, &mut None).await;
-            }
-            _ => break,
+    let folders = match args.read(&args.directory) {
+        Ok(folders) => folders,
+        Err(error) => {
+            let mut outcome = Outcome::failed(error);
+            outcome.report(context, &args, args.commit.clone()).await;
+            return outcome.take_error().map_or(Ok(()), Err);
         }
+    };
+    let attempt = async || {
+        let mut outcome = attempt::run(context, &args, &folders, &mut PrintedPlans::new()).await;
+        outcome.report(context, &args, args.commit.clone()).await;
+        outcome
+    };
+    let mut outcome = attempt().await;
+    for _ in 0..REQUESTS_MAX {
+        if outcome.change_requests.is_empty() || !(args.wait || args.watch) {
+            break;
+        }
+        for request in outcome.change_requests {
+            change_requests::wait(context, request).await?;
+        }
+        // The approved requests may cover only a part of the directory, so apply it again for the rest.
+        outcome = attempt().await;
     }
-    let result = result?;
-    if args.exit_code && (has_work(&result) || !result.skipped.is_empty()) {
+    let undecided =
+        outcome.change_requests.iter().filter_map(|request| change_requests::report(context, request).err());
+    outcome.errors.extend(undecided);
+    if let Some(error) = outcome.take_error() {
+        return Err(error);
+    }
+    let mut failures = Vec::from_iter(outcome.skipped().iter().map(cell));
+    if args.exit_code && (outcome.results.iter().any(has_work) || !failures.is_empty()) {
         return Err(CliError::Failed("the cluster differs from the directory".to_owned()));
     } else if !args.watch {
         return Ok(());
     }
-    let mut failures: Vec<_> =
-        result.skipped.iter().map(|skipped| format!("group {} was skipped", cell(&skipped.group))).collect();
-    for id in &result.rollouts {
+    for id in outcome.results.iter().flat_map(|result| &result.rollouts) {
         failures.extend(rollouts::follow(context, id).await?);
     }
     if failures.is_empty() { Ok(()) } else { Err(CliError::Failed(failures.join("\n"))) }
@@ -142,18 +161,29 @@ fn has_work(plan: &ApplyResult) -> bool {
     !plan.changes.is_empty() || !plan.withdrawn.is_empty()
 }
 
-/// Plans the changes for a directory's content in a dry run, and then makes them. `last_printed_plan` keeps `--every`
-/// from printing the same plan in each round.
-pub(super) async fn apply(
+/// Returns the changes that the content of some folders needs.
+pub(super) async fn dry_run(
     context: &CommandContext,
     args: &ApplyArgs,
-    DirectoryContent { layout, request, commit, unused }: &DirectoryContent,
-    last_printed_plan: &mut Option<Value>,
-) -> Result<ApplyResult, CliError> {
+    content: &DirectoryContent,
+) -> Result<Reply<ApplyResult>, ClientError> {
+    content.check_size()?;
     // Leave out `--max-affected`, so that even an effect that exceeds the limit is printed.
     let query = ChangeQuery { dry_run: Some(true), comment: args.effect.comment.clone(), ..ChangeQuery::default() };
     let query = query.with_one_way(args.overrides.one_way);
-    let plan = context.client.call(APPLY.call().query(&query).body(request)).await;
+    context.client.call(APPLY.call().query(&query).body(&content.request)).await
+}
+
+/// Prints a plan, and then makes its changes. `last_printed_plan` keeps `--every` from printing the same plan in each
+/// round.
+pub(super) async fn apply(
+    context: &CommandContext,
+    args: &ApplyArgs,
+    Plan { content, dry_run: plan }: Plan,
+    max_affected: Option<usize>,
+    last_printed_plan: &mut Option<Value>,
+) -> Result<ApplyResult, CliError> {
+    let DirectoryContent { layout, request, commit, unused } = &content;
     let is_new_plan = plan.as_ref().map_or(last_printed_plan.is_none(), |plan| {
         last_printed_plan.replace(plan.json.clone()).as_ref() != Some(&plan.json)
     });
@@ -161,12 +191,12 @@ pub(super) async fn apply(
         unused.iter().for_each(|(input, reason)| warn_of_no_effect(input, reason));
     }
     let mut plan: Reply<ApplyResult> = plan.map_err(|error| with_source_paths(error, layout))?;
-    let refusal = check_plan(&plan.body, layout, args).err();
+    let refusal = check_plan(&plan.body, layout, max_affected).err();
     let will_apply = !args.effect.dry_run && refusal.is_none() && has_work(&plan.body);
     if is_new_plan && context.output.is_human_readable() {
         print(&plan_text(&plan.body, layout, if will_apply { Run::Real } else { Run::Dry }))?;
     } else if is_new_plan {
-        plan.body.skipped.iter().for_each(|skipped| print_note(&skipped_line(skipped)));
+        skipped_lines(&plan.body).iter().for_each(|line| print_note(line));
     }
     if let Some(error) = refusal {
         return Err(error);
@@ -178,7 +208,8 @@ pub(super) async fn apply(
     }
     // With these ids, the node rejects the request if it needs any change that was not printed.
     let planned = Some(plan.body.changes.iter().map(|change| change.id.clone()).collect());
-    let query = ChangeQuery { commit: commit.clone(), ..args.effect.query() }.with_one_way(args.overrides.one_way);
+    let query = ChangeQuery { commit: commit.clone(), max_affected, ..args.effect.query() }
+        .with_one_way(args.overrides.one_way);
     let response =
         context.client.call(APPLY.call().query(&query).body(&ApplyRequest { planned, ..request.clone() })).await?;
     *last_printed_plan = None;
@@ -199,9 +230,9 @@ fn effects_text(result: &ApplyResult, run: Run) -> String {
 }
 
 /// Refuses a plan that affects too many agents, or that deletes all groups by mistake.
-fn check_plan(plan: &ApplyResult, layout: &Layout, args: &ApplyArgs) -> Result<(), CliError> {
+fn check_plan(plan: &ApplyResult, layout: &Layout, max_affected: Option<usize>) -> Result<(), CliError> {
     let affected = plan.effect.changed + plan.effect.unmanaged;
-    if let Some(max) = args.effect.max_affected.filter(|max| affected > *max) {
+    if let Some(max) = max_affected.filter(|max| affected > *max) {
         return Err(CliError::Failed(format!(
             "nothing was changed: {} would be affected, and --max-affected allows {max}\ncode: too_many_affected",
             agents_text(affected)
@@ -211,9 +242,10 @@ fn check_plan(plan: &ApplyResult, layout: &Layout, args: &ApplyArgs) -> Result<(
     // Without this folder, the only possible change to a group is its deletion by `--prune`.
     if !groups_dir.is_dir()
         && layout.groups.is_empty()
+        && layout.team_names().next().is_none()
         && plan.changes.iter().any(|change| change.kind == PlannedKind::Group)
     {
-        let message = "the folder is missing: to delete all groups, create it empty";
+        let message = "the folder is missing: to delete all groups, create it with an empty file `.gitkeep`";
         return Err(invalid(&groups_dir, message).into());
     }
     Ok(())
@@ -272,9 +304,10 @@ fn field_error_text(error: &ProblemDetail, layout: &Layout) -> Option<String> {
 /// Formats the result of the dry run: the changes, the skipped groups and the effect. If a real run follows, only the
 /// diffs of the effect are included, because that run prints the rest.
 fn plan_text(plan: &ApplyResult, layout: &Layout, run: Run) -> String {
-    let ApplyResult { changes, skipped, unchanged, effect, .. } = plan;
+    let ApplyResult { changes, unchanged, effect, .. } = plan;
+    let skipped = skipped_lines(plan);
     let mut lines: Vec<_> = changes.iter().flat_map(|change| change_lines(change, layout)).collect();
-    lines.extend(skipped.iter().map(skipped_line));
+    lines.extend_from_slice(&skipped);
     lines.extend(plan.withdrawn.iter().map(|id| format!("withdraw change request {}", cell(id))));
     lines.extend(plan.warnings.iter().map(|warning| format!("warning: {}", cell(warning))));
     let skipped = if skipped.is_empty() { String::new() } else { format!(", {} skipped", skipped.len()) };
@@ -289,8 +322,9 @@ fn plan_text(plan: &ApplyResult, layout: &Layout, run: Run) -> String {
     lines.join("\n") + "\n" + &effect
 }
 
-fn skipped_line(SkippedGroup { group, reason }: &SkippedGroup) -> String {
-    format!("skip group {}: {}", cell(group), cell(reason))
+fn skipped_lines(plan: &ApplyResult) -> Vec<String> {
+    let groups = plan.skipped.iter().map(|SkippedGroup { group, reason }| format!("group {group}: {reason}"));
+    groups.chain(plan.held.iter().cloned()).map(|text| format!("skip {}", cell(text))).collect()
 }
 
 /// Formats one change, followed by its details and the problems that the node found in its files.

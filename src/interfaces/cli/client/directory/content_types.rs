@@ -21,7 +21,7 @@ pub(super) fn read(directory: &Path, layout: &Layout) -> Result<ContentTypes, Cl
     };
     let types: ContentTypes = read_yaml(path, "the list of content types")?;
     let exists = |listed: &Path| layout.configuration_files().any(|file| relative(directory, file) == listed);
-    match types.keys().find(|listed| !exists(listed)) {
+    match types.keys().find(|listed| layout.covers(&directory.join(listed)) && !exists(listed)) {
         Some(listed) => Err(invalid(path, format!("{} is not a file of a configuration", listed.display()))),
         None => Ok(types),
     }

@@ -7,15 +7,14 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
-use ampora_api_types::client::CallError;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::apply::{ApplyArgs, apply};
-use super::reading::DirectoryContent;
+use super::apply::ApplyArgs;
+use super::attempt::{self, Outcome, PrintedPlans, lasting_text};
+use super::folders::Folders;
 use crate::args::ConnectionArgs;
 use crate::client::cells::cell;
-use crate::client::error::ClientError;
 use crate::client::http::Client;
 use crate::client::output::print_note;
 use crate::client::{CommandContext, build_runtime, change_requests, connect, input, output_settings};
@@ -58,63 +57,72 @@ async fn repeat(
     process: &ProcessContext,
 ) -> Result<Infallible, CliError> {
     let mut previous_content = Value::Null;
-    let mut last_printed_plan = None;
+    let mut printed = PrintedPlans::new();
     let mut last_error = None;
     loop {
-        let round = async {
-            let reading = read(args).inspect_err(|_| previous_content = Value::Null)?;
-            let content = json!([reading.request, reading.commit]);
-            if content != std::mem::replace(&mut previous_content, content.clone()) {
-                reading
-                    .commit
-                    .iter()
-                    .for_each(|commit| print_note(&format!("the directory is at commit {}", cell(commit))));
-                return Ok(period.min(REREAD_PAUSE_MAX));
+        let reading = read(args);
+        let content = reading.as_ref().map_or(Value::Null, Folders::fingerprint);
+        let has_changed = content != std::mem::replace(&mut previous_content, content.clone());
+        if has_changed && let Ok(folders) = &reading {
+            if let Some(commit) = &folders.top_level.commit {
+                print_note(&format!("the directory is at commit {}", cell(commit)));
             }
+            tokio::time::sleep(period.min(REREAD_PAUSE_MAX)).await;
+            continue;
+        }
+        let round = async {
             // Create a new client in each round, because a token in a file may have been renewed.
             let client = Client::new(connect::find(connection.clone(), process)?)?;
             let context = CommandContext { client, output: output_settings(connection, process) };
-            match apply(&context, args, &reading, &mut last_printed_plan).await {
-                Err(CliError::Client(ClientError::Call(CallError::NeedsApproval(request)))) => {
-                    change_requests::ensure_applied(&context, &request.body)?;
-                }
-                result => drop(result?),
-            }
-            if last_error.take().is_some() {
-                print_note("the error is over");
-            }
-            Ok(period)
+            apply_once(&context, args, reading, &mut printed).await
         };
-        let pause = match round.await {
-            Ok(pause) => pause,
+        match round.await {
+            Ok(()) if last_error.take().is_some() => print_note("the error is over"),
+            Ok(()) => {}
             Err(error @ CliError::Output(_)) => return Err(error),
             Err(error) => {
-                let refusal = if let CliError::Client(ClientError::Refused(refusal)) = &error {
-                    Some(refusal.text_without_request_id())
-                } else {
-                    None
-                };
-                let text = format!("{:#}", anyhow::Error::from(error));
-                let cause = Some(refusal.unwrap_or_else(|| text.clone()));
-                if std::mem::replace(&mut last_error, cause.clone()) != cause {
-                    print_note(&text);
+                let text = lasting_text(&error);
+                if last_error.replace(text.clone()) != Some(text) {
+                    print_note(&format!("{:#}", anyhow::Error::from(error)));
                 }
-                period
             }
-        };
-        tokio::time::sleep(pause).await;
+        }
+        tokio::time::sleep(period).await;
     }
 }
 
-fn read(args: &ApplyArgs) -> Result<DirectoryContent, CliError> {
+/// Applies a reading of the directory, and reports the result to the source.
+async fn apply_once(
+    context: &CommandContext,
+    args: &ApplyArgs,
+    reading: Result<Folders, CliError>,
+    printed: &mut PrintedPlans,
+) -> Result<(), CliError> {
+    let (mut outcome, commit) = match reading {
+        Ok(folders) => (attempt::run(context, args, &folders, printed).await, folders.top_level.commit),
+        Err(error) => {
+            let checked_out = || checked_out_commit(&args.directory.canonicalize().ok()?);
+            (Outcome::failed(error), args.commit.clone().or_else(checked_out))
+        }
+    };
+    outcome.report(context, args, commit).await;
+    let requests = outcome.change_requests.iter();
+    outcome.errors.extend(requests.filter_map(|request| change_requests::ensure_applied(context, &request.body).err()));
+    outcome.take_error().map_or(Ok(()), Err)
+}
+
+fn read(args: &ApplyArgs) -> Result<Folders, CliError> {
     let directory = args.directory.canonicalize().map_err(input::read_error(&args.directory))?;
-    let mut reading = args.read(&directory)?;
-    if reading.request.prune && (reading.request.groups.is_empty() || reading.request.configurations.is_empty()) {
-        reading.request.prune = false;
-        reading.unused.push(("--prune".to_owned(), "the directory has no groups or no configurations"));
+    let mut folders = args.read(&directory)?;
+    let is_incomplete = folders.contents().all(|content| content.request.groups.is_empty())
+        || folders.contents().all(|content| content.request.configurations.is_empty());
+    let top_level = &mut folders.top_level;
+    if top_level.request.prune && is_incomplete {
+        top_level.request.prune = false;
+        top_level.unused.push(("--prune".to_owned(), "the directory has no groups or no configurations"));
     }
-    reading.commit = reading.commit.or_else(|| checked_out_commit(&directory));
-    Ok(reading)
+    top_level.commit = args.commit.clone().or_else(|| checked_out_commit(&directory));
+    Ok(folders)
 }
 
 /// Returns the commit of the Git checkout that contains a directory. See gitrepository-layout(5).

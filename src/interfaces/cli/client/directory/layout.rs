@@ -39,9 +39,11 @@ const ENTRIES_MAX: usize = 4 * FILES_MAX;
 pub(super) type Paths = BTreeMap<String, PathBuf>;
 
 /// The files found in a directory.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Layout {
     pub(super) directory: PathBuf,
+    /// The places that have been read: the directory itself, folders of teams, or both.
+    bases: Vec<PathBuf>,
     /// The files in each of the [`ADMIN_FOLDERS`].
     pub(super) objects: BTreeMap<&'static str, Paths>,
     /// The folders of teams.
@@ -54,7 +56,7 @@ pub(super) struct Layout {
 }
 
 /// The paths of one configuration.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ConfigurationPaths {
     /// The configuration's folder, or its only file if it has no folder.
     pub(super) path: PathBuf,
@@ -65,6 +67,16 @@ pub(super) struct ConfigurationPaths {
 impl Layout {
     /// Finds the files below `directory`, without reading their content.
     pub(super) fn read(directory: &Path) -> Result<Layout, ClientError> {
+        let top_level = Self::read_top_level(directory)?;
+        let mut layout = top_level.clone();
+        for team in top_level.team_names() {
+            layout.add(&top_level.read_team(team)?)?;
+        }
+        Ok(layout)
+    }
+
+    /// Like [`Self::read`], without the files in the folders of teams.
+    pub(super) fn read_top_level(directory: &Path) -> Result<Layout, ClientError> {
         let root = directory.canonicalize().map_err(read_error(directory))?;
         if !root.is_dir() {
             return Err(invalid(directory, "this is a file: name the directory that has the folder `groups`"));
@@ -77,26 +89,8 @@ impl Layout {
             teams.extend(folders);
             objects.insert(folder, collect_unique(files)?);
         }
-        let in_all_teams = |folder: &str, extensions| {
-            let bases = [directory].into_iter().chain(teams.values().map(PathBuf::as_path));
-            let found = bases.map(|base| list_objects(&root, &base.join(folder), extensions));
-            collect_unique(found.collect::<Result<Vec<_>, _>>()?.concat())
-        };
-        let mut configurations = BTreeMap::new();
-        for (name, path) in in_all_teams(CONFIGURATIONS, &EXTENSIONS[..])? {
-            args::parse_version_name(&name).map_err(|error| invalid(&path, error))?;
-            let files = if path.is_dir() {
-                list_files_recursively(&root, &path)?
-            } else {
-                Paths::from([(String::new(), path.clone())])
-            };
-            // Git does not track folders, so an empty folder may stay behind.
-            if !files.is_empty() {
-                configurations.insert(name, ConfigurationPaths { path, files });
-            }
-        }
-        let groups = in_all_teams(GROUPS, &GROUP_EXTENSIONS[..])?;
-        for (name, path) in groups.iter().chain(objects.values().flatten()).chain(&teams) {
+        objects.values().try_for_each(check_files)?;
+        for (name, path) in &teams {
             args::parse_name(name).map_err(|error| invalid(path, error))?;
         }
         let content_types =
@@ -104,7 +98,57 @@ impl Layout {
         if let Some(path) = &content_types {
             check_inside(&root, path)?;
         }
-        Ok(Layout { directory: directory.to_owned(), objects, teams, configurations, groups, content_types })
+        let configurations = configurations_in(&root, directory)?;
+        let groups = groups_in(&root, directory)?;
+        let bases = vec![directory.to_owned()];
+        Ok(Layout { directory: directory.to_owned(), bases, objects, teams, configurations, groups, content_types })
+    }
+
+    /// Finds the files in the folder of one team. The folder need not exist.
+    pub(super) fn read_team(&self, team: &str) -> Result<Layout, ClientError> {
+        let root = self.directory.canonicalize().map_err(read_error(&self.directory))?;
+        let base = self.directory.join(TEAMS).join(team);
+        let layout = Layout {
+            objects: ADMIN_FOLDERS.map(|folder| (folder, Paths::new())).into(),
+            configurations: configurations_in(&root, &base)?,
+            groups: groups_in(&root, &base)?,
+            bases: vec![base],
+            ..self.clone()
+        };
+        let others = self.teams.iter().filter(|(name, _)| *name != team);
+        let others = Vec::from_iter(others.filter_map(|(_, folder)| folder.canonicalize().ok()));
+        for path in layout.configuration_files().chain(layout.groups.values()) {
+            let target = path.canonicalize().map_err(read_error(path))?;
+            if others.iter().any(|folder| target.starts_with(folder)) {
+                return Err(invalid(path, "the link leads into the folder of another team"));
+            }
+        }
+        Ok(layout)
+    }
+
+    /// Adds the files of a team. Fails without a change if a name would occur twice.
+    pub(super) fn add(&mut self, team: &Layout) -> Result<(), ClientError> {
+        let configurations = self.configurations.iter().chain(&team.configurations);
+        collect_unique(configurations.map(|(name, paths)| (name.clone(), paths.path.clone())).collect())?;
+        self.groups = collect_unique(self.groups.clone().into_iter().chain(team.groups.clone()).collect())?;
+        self.configurations.extend(team.configurations.clone());
+        self.bases.extend(team.bases.clone());
+        Ok(())
+    }
+
+    /// Iterates over the teams that have a folder.
+    pub(super) fn team_names(&self) -> impl Iterator<Item = &str> {
+        self.teams.keys().map(String::as_str)
+    }
+
+    /// Returns `true` if no file defines an object.
+    pub(super) fn is_empty(&self) -> bool {
+        self.files().all(|path| Some(path) == self.content_types.as_ref())
+    }
+
+    /// Returns `true` if a path is at the top level or in a team's folder, and that place has been read.
+    pub(super) fn covers(&self, path: &Path) -> bool {
+        self.bases.contains(self.teams.values().find(|folder| path.starts_with(folder)).unwrap_or(&self.directory))
     }
 
     /// Returns the team in whose folder a path is.
@@ -116,8 +160,8 @@ impl Layout {
     /// that contain such files.
     pub(super) fn ignored_definitions(&self) -> Vec<PathBuf> {
         let own = [&ADMIN_FOLDERS[..], &[content_types::FILE_NAME]].concat();
-        let of_teams = self.teams.values().flat_map(|folder| ignored_definitions(folder, &[]));
-        ignored_definitions(&self.directory, &own).into_iter().chain(of_teams).collect()
+        let known_in = |base: &PathBuf| if *base == self.directory { &own[..] } else { &[] };
+        self.bases.iter().flat_map(|base| ignored_definitions(base, known_in(base))).collect()
     }
 
     /// Returns the paths of the files of all configurations.
@@ -132,6 +176,41 @@ impl Layout {
             .chain(self.objects.values().flat_map(Paths::values))
             .chain(&self.content_types)
     }
+}
+
+/// Lists the folder `configurations` below `base`.
+fn configurations_in(root: &Path, base: &Path) -> Result<BTreeMap<String, ConfigurationPaths>, ClientError> {
+    let mut configurations = BTreeMap::new();
+    for (name, path) in collect_unique(list_objects(root, &base.join(CONFIGURATIONS), &EXTENSIONS)?)? {
+        args::parse_version_name(&name).map_err(|error| invalid(&path, error))?;
+        let files = if path.is_dir() {
+            list_files_recursively(root, &path)?
+        } else {
+            Paths::from([(String::new(), path.clone())])
+        };
+        // Git does not track folders, so an empty folder may stay behind.
+        if !files.is_empty() {
+            configurations.insert(name, ConfigurationPaths { path, files });
+        }
+    }
+    Ok(configurations)
+}
+
+/// Lists the folder `groups` below `base`.
+fn groups_in(root: &Path, base: &Path) -> Result<Paths, ClientError> {
+    let groups = collect_unique(list_objects(root, &base.join(GROUPS), &GROUP_EXTENSIONS)?)?;
+    check_files(&groups).map(|()| groups)
+}
+
+/// Checks that each object is a single file, and has a valid name.
+fn check_files(objects: &Paths) -> Result<(), ClientError> {
+    for (name, path) in objects {
+        if path.is_dir() {
+            return Err(invalid(path, "only a configuration can be a folder: move its files one level up"));
+        }
+        args::parse_name(name).map_err(|error| invalid(path, error))?;
+    }
+    Ok(())
 }
 
 /// Returns the definitions in `directory`, apart from its configurations, its groups and the entries `known`.

@@ -1,14 +1,17 @@
 //! `ampora apply` and `ampora export`: read and write a cluster's objects as a directory of files.
 
 pub(super) mod apply;
+mod attempt;
 mod content_types;
 pub(super) mod every;
 pub(super) mod export;
+mod folders;
 mod group_file;
 mod layout;
 mod objects;
 pub(super) mod offline;
 mod reading;
+mod secret_files;
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};

@@ -65,7 +65,7 @@ pub(in crate::client) fn judge_files(directory: &Path, files: &Files) -> Result<
 /// Evaluates policies on each group in a directory of `apply`. `directory` may also be its folder `policies`.
 pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliError> {
     let directory = if directory.ends_with(POLICIES) { &directory.join("..") } else { directory };
-    let DirectoryContent { layout, request, .. } = DirectoryContent::of(directory, None)?;
+    let DirectoryContent { layout, request, .. } = DirectoryContent::of(directory)?;
     let evaluator = parse_policies(directory, request.policies, &layout.objects[POLICIES])?;
     let mut judgment = Judgment::default();
     for (name, group) in &request.groups {

@@ -1,13 +1,11 @@
 //! Reads a directory into the request of `apply`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use ampora_api_types::apply::ApplyRequest;
 use ampora_api_types::configurations::NewVersion;
-use ampora_api_types::notifications::PutNotification;
 use ampora_api_types::policies::Violation;
-use ampora_api_types::secrets::PutSecret;
 use ampora_proto::config::BODY_BYTES_MAX;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -17,17 +15,16 @@ use super::layout::{
     CONFIGURATIONS, ENROLLMENT_RULES, GROUPS, Layout, NOTIFICATIONS, POLICIES, Paths, ROLE_BINDINGS, TEAMS,
 };
 use super::{TextPosition, content_types, error_at, invalid, read_yaml};
-use crate::CliError;
 use crate::client::cells::cell;
 use crate::client::configs::upload;
 use crate::client::error::ClientError;
-use crate::client::secrets;
 
 /// The node's request size limit. The client checks it first, because the node aborts a larger upload before the client
 /// can read the error response.
 const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// The content of a directory at one moment.
+/// The content of a directory, or of some of its folders, at one moment.
+#[derive(Clone)]
 pub(super) struct DirectoryContent {
     pub(super) layout: Layout,
     pub(super) request: ApplyRequest,
@@ -38,12 +35,13 @@ pub(super) struct DirectoryContent {
 }
 
 impl DirectoryContent {
-    /// Reads a directory, and the values in the directory of `secrets`.
-    pub(super) fn of(directory: &Path, secrets: Option<&Path>) -> Result<Self, CliError> {
+    /// Reads a whole directory.
+    pub(super) fn of(directory: &Path) -> Result<Self, ClientError> {
         let layout = Layout::read(directory)?;
-        if layout.files().all(|path| Some(path) == layout.content_types.as_ref()) {
-            return Err(invalid(directory, format!("there are no files in {CONFIGURATIONS}/ or {GROUPS}/")).into());
-        }
+        if layout.is_empty() { Err(no_files(directory)) } else { Self::of_layout(layout) }
+    }
+
+    pub(super) fn of_layout(layout: Layout) -> Result<Self, ClientError> {
         let unread = layout
             .ignored_definitions()
             .into_iter()
@@ -62,15 +60,32 @@ impl DirectoryContent {
             let file = GroupFile::read(path)?;
             request.groups.insert(name.clone(), file.into_request(layout.team_of(path)));
         }
-        let mut values =
-            secrets.map(|directory| secrets::read_directory(directory, true)).transpose()?.unwrap_or_default();
-        fill_in_notifications(&mut request.notifications, &mut values);
-        for (key, value) in values {
-            let team = key.split_once('/').map(|(team, _)| team.into());
-            request.secrets.insert(key, PutSecret { value: Some(value), team, ..PutSecret::default() });
-        }
         Ok(Self { layout, request, commit: None, unused })
     }
+
+    /// Adds the content of a team's folder.
+    pub(super) fn add(&mut self, team: Self) -> Result<(), ClientError> {
+        self.layout.add(&team.layout)?;
+        self.request.configurations.extend(team.request.configurations);
+        self.request.groups.extend(team.request.groups);
+        self.request.secrets.extend(team.request.secrets);
+        self.unused.extend(team.unused);
+        Ok(())
+    }
+
+    /// Checks that a node accepts a request of this size.
+    pub(super) fn check_size(&self) -> Result<(), ClientError> {
+        let is_too_large = json!(self.request).to_string().len() > REQUEST_BYTES_MAX;
+        if is_too_large { Err(too_large(&self.layout.directory)) } else { Ok(()) }
+    }
+}
+
+pub(super) fn no_files(directory: &Path) -> ClientError {
+    invalid(directory, format!("there are no files in {CONFIGURATIONS}/ or {GROUPS}/"))
+}
+
+fn too_large(directory: &Path) -> ClientError {
+    invalid(directory, format!("the files exceed {REQUEST_BYTES_MAX} bytes as JSON"))
 }
 
 /// Reads one object from each file. `what` names such an object in messages.
@@ -99,30 +114,11 @@ fn read_configurations(layout: &Layout) -> Result<BTreeMap<String, NewVersion>, 
             NewVersion { files, comment: String::new(), allow_empty: false, team: layout.team_of(&paths.path) };
         request_bytes += json!(version).to_string().len();
         if request_bytes > REQUEST_BYTES_MAX {
-            return Err(invalid(directory, format!("the files exceed {REQUEST_BYTES_MAX} bytes as JSON")));
+            return Err(too_large(directory));
         }
         versions.insert(name.clone(), version);
     }
     Ok(versions)
-}
-
-/// Replaces each URL and signing secret of the form `${ampora:secret.NAME}` with that entry of `values`, or with `None`
-/// if it is missing. The used entries are removed, so that they are not stored as secrets, which any configuration
-/// could use.
-fn fill_in_notifications(notifications: &mut BTreeMap<String, PutNotification>, values: &mut BTreeMap<String, String>) {
-    let mut used = BTreeSet::new();
-    let mut resolve = |text: Option<String>| {
-        let Some(name) = text.as_ref()?.strip_prefix("${ampora:secret.").and_then(|rest| rest.strip_suffix('}')) else {
-            return text;
-        };
-        used.insert(name.to_owned());
-        values.get(name).cloned()
-    };
-    for notification in notifications.values_mut() {
-        notification.url = resolve(notification.url.take());
-        notification.signing_secret = resolve(notification.signing_secret.take().flatten()).map(Some);
-    }
-    values.retain(|name, _| !used.contains(name));
 }
 
 /// Formats a violation with the path of the configuration file that causes it, or else with that of the group's file.

@@ -207,9 +207,13 @@ async fn take(context: &CommandContext, args: TakeArgs) -> Result<(), CliError> 
     let seconds = args.seconds.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX));
     let mut request = NewSample { signal: args.signal, records: args.records, seconds, ..NewSample::default() };
     for agent in &args.agents {
-        request
-            .agents
-            .push(agent.uid(context).await?.parse().map_err(|_| CliError::Usage("the agent has no valid UID"))?);
+        request.agents.push(
+            agent
+                .uid_of_connected(context)
+                .await?
+                .parse()
+                .map_err(|_| CliError::Usage("the agent has no valid UID"))?,
+        );
     }
     let call = TAKE_SAMPLE.at([&args.group]);
     let preview =

@@ -13,6 +13,7 @@ use ampora_api_types::secrets::{
     ChangedSecrets, DELETE_SECRET, LIST_SECRETS, PUT_SECRET, PUT_SECRETS, PutSecret, PutSecrets, SHOW_SECRET, Secret,
     SecretList, SecretQuery, SecretUser,
 };
+use ampora_collector::secrets::flaw_of_value;
 use clap::Subcommand;
 
 use self::key::KeyCommand;
@@ -128,8 +129,11 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     let common = PutSecret { value: None, hosts, revoke_old: args.revoke_old, team: args.team.team };
     let query = args.overrides.query(&args.effect);
     if let Some(directory) = &args.from {
-        let values = read_directory(directory, false)?.into_iter();
-        let secrets = values.map(|(name, value)| (name, PutSecret { value: Some(value), ..common.clone() })).collect();
+        let mut secrets = BTreeMap::new();
+        for (name, path) in list_directory(directory)? {
+            let value = Some(read_file(&name, &path)?);
+            secrets.insert(name, PutSecret { value, ..common.clone() });
+        }
         let call = PUT_SECRETS.call().query(&query).body(&PutSecrets { secrets });
         return context.show(&context.client.call(call).await?, SEVERAL);
     }
@@ -138,33 +142,29 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     context.show(&context.client.call(call).await?, DETAILS)
 }
 
-/// Reads one value from each file of a directory. Hidden entries are left out, such as those of a Kubernetes volume.
-/// With `has_teams`, the values in a folder are returned as `FOLDER/NAME`.
-pub(super) fn read_directory(directory: &Path, has_teams: bool) -> Result<BTreeMap<String, String>, CliError> {
-    let mut values = BTreeMap::new();
+/// Lists a directory of secrets by name. Hidden entries are left out, such as those of a Kubernetes volume.
+pub(super) fn list_directory(directory: &Path) -> Result<BTreeMap<String, PathBuf>, CliError> {
+    let mut paths = BTreeMap::new();
     for entry in fs::read_dir(directory).map_err(input::read_error(directory))? {
         let entry = entry.map_err(input::read_error(directory))?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let path = entry.path();
-        if name.starts_with('.') {
-            continue;
-        }
-        let refusal = |reason: &str| ClientError::Usage(format!("{} cannot be a secret: {reason}", path.display()));
-        if has_teams && path.is_dir() {
-            let team = parse_name(&name).map_err(|reason| refusal(&reason))?;
-            values.extend(
-                read_directory(&path, false)?.into_iter().map(|(name, value)| (format!("{team}/{name}"), value)),
-            );
-            continue;
-        } else if !path.is_file() {
-            return Err(refusal("it is not a regular file").into());
-        }
-        values.insert(parse_name(&name).map_err(|reason| refusal(&reason))?, read_value(&path)?);
+        paths.insert(entry.file_name().to_string_lossy().into_owned(), entry.path());
     }
-    if values.is_empty() {
+    paths.retain(|name, _| !name.starts_with('.'));
+    if paths.is_empty() {
         return Err(ClientError::Usage(format!("{} has no files", directory.display())).into());
     }
-    Ok(values)
+    Ok(paths)
+}
+
+/// Reads the value of the secret `name` from a file in a directory of secrets.
+pub(super) fn read_file(name: &str, path: &Path) -> Result<String, CliError> {
+    let refusal = |reason: String| ClientError::Usage(format!("{} cannot be a secret ({reason})", path.display()));
+    if !path.is_file() {
+        return Err(refusal("it is not a regular file".to_owned()).into());
+    }
+    parse_name(name).map_err(refusal)?;
+    let value = read_value(path)?;
+    flaw_of_value(&value).map_or(Ok(value), |flaw| Err(refusal(flaw).into()))
 }
 
 /// Reads a value that must not appear on a terminal or in a command line.

@@ -66,3 +66,11 @@ it('an edit of an owned group needs a comment, also if the source came after the
   await press(page, 'Delete group')
   await page.waitForURL('/groups')
 })
+
+it('a source whose last attempt has failed is not in sync', async () => {
+  await node.call('POST', '/sources/fleet/attempts', { error: 'there is no configuration egde' })
+  const page = await newTab(node)
+  await open(page, '/configurations/edge')
+  await sees(page, 'Out of sync: the last attempt failed')
+  await sees(page, /Last attempt .*: there is no configuration egde/)
+})

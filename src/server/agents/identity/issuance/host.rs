@@ -10,7 +10,7 @@ use ampora_base::observability::refusals::log_refusal_with;
 use ampora_credentials::issuance::{Issued, NewProof, Request};
 use ampora_credentials::{CertificateRequest, x509};
 use ampora_fleet::proposal::EnrollmentGrant;
-use ampora_fleet::records::Principal;
+use ampora_fleet::records::{CredentialSource, Principal};
 use ampora_ids::InstanceUid;
 use ampora_oidc::Jwt;
 use ampora_opamp::{CredentialRequest, Denial};
@@ -92,7 +92,12 @@ async fn serve(identities: &Identities, from: &CredentialRequest<'_>, request: R
     };
     let material = material(&proof, agent, from.can_use_certificate)?;
     let fleet = identities.node.consensus.view().fleet.clone();
-    let is_repeated = fleet.credential(agent).is_some_and(|credential| credential.proof == material.proof());
+    // An unknown token may be the one with which the host has enrolled, but only if that one has been deleted since.
+    let is_repeated = fleet.credential(agent).is_some_and(|credential| {
+        let has_token =
+            matches!(&credential.source, CredentialSource::Token(id) if fleet.enrollment_token(id).is_some());
+        credential.proof == material.proof() && !has_token
+    });
     if is_token_unknown && !is_repeated {
         return Err(Failure::Refused(UNKNOWN_TOKEN, String::new()));
     }

@@ -69,8 +69,16 @@ fn a_reason_is_one_line_that_names_the_problem() {
     ] {
         let (spec, message, since) = (spec.clone(), error.into(), WallTime::ZERO);
         let error_class = ErrorClass::of(error);
-        let blocked =
-            crate::records::BlockedRevision { spec, twin: None, gate, message, failures: 2, since, error_class };
+        let blocked = crate::records::BlockedRevision {
+            spec,
+            twin: None,
+            gate,
+            message,
+            failures: 2,
+            since,
+            error_class,
+            rejected_inputs: Vec::new(),
+        };
         assert_eq!(blocked.reason(), expected);
         assert_eq!(blocked.is_reason_shortened(), !expected.ends_with(error), "{error}");
     }

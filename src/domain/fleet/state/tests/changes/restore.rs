@@ -70,3 +70,17 @@ fn an_agent_has_unknown_files_until_it_has_applied_known_ones() {
     log.update(2, status_update(2, ConfigStatus::Applied, ""));
     assert!(!has_them(&log, 2));
 }
+
+#[test]
+fn a_held_agent_that_loses_its_files_gets_the_settled_revision() {
+    let mut log = Log::settled();
+    restore(&mut log);
+    for n in [1, 2] {
+        connect(&mut log, n, 9);
+        log.update(n, AgentUpdate { effective: Some(ampora_ids::BodyHash([9; 32])), ..AgentUpdate::default() });
+    }
+    let mut empty = status_update(9, ConfigStatus::Unset, "");
+    empty.config.as_mut().unwrap().hash.clear();
+    log.update(1, empty);
+    assert_eq!([1, 2].map(|n| log.desired_version(n)), [1, 0]);
+}

@@ -1,8 +1,8 @@
 //! Generates edits of policies and sources.
 
 use super::*;
-use crate::proposal::{Claim, Declaration, DeletePolicy, DeleteSource, PutPolicy};
-use crate::records::{ObjectKind, Policy};
+use crate::proposal::{Claim, Declaration, DeletePolicy, DeleteSource, NoteSourceAttempt, PutPolicy, SuspendSource};
+use crate::records::{AttemptReport, ObjectKind, Policy};
 
 pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
     prop_oneof![
@@ -12,6 +12,11 @@ pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
         text().prop_map(|name| DeletePolicy { name }.into()),
         declaration().prop_map(Proposal::from),
         text().prop_map(|name| DeleteSource { name, team: None }.into()),
+        (text(), option::of(text())).prop_map(|(name, error)| {
+            NoteSourceAttempt { name, report: AttemptReport { error, ..AttemptReport::default() } }.into()
+        }),
+        (text(), any::<bool>())
+            .prop_map(|(name, is_suspended)| SuspendSource { name, team: None, is_suspended }.into()),
     ]
 }
 

@@ -247,3 +247,17 @@ async fn a_replayed_request_prunes_no_configuration_that_was_created_since() {
     assert_eq!(send().await.ok(200)["changes"], json!([]));
     app.get("/configurations/later").await.ok(200);
 }
+
+#[tokio::test]
+async fn rolled_back_files_return_neither_by_a_revert_nor_through_another_group() {
+    let (app, _, mut body) = updated_app().await;
+    app.write(Method::POST, "/groups/prod/rollback").send().await.ok(200);
+    let mut attempted_fix = body.clone();
+    attempted_fix["configurations"]["edge"] = version("a: 3");
+    apply(&app, "", &attempted_fix).await.ok(200);
+    assert_eq!(apply(&app, "", &body).await.ok(200)["skipped"][0]["group"], "prod");
+    body["groups"]["other"] = group("env=prod", "edge");
+    body["groups"]["other"]["priority"] = json!(5);
+    let refused = apply(&app, "", &body).await.problem(422, "validation_failed");
+    assert_eq!(refused["errors"][0]["pointer"], "/groups/other/selector");
+}

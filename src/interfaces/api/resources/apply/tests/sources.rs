@@ -147,7 +147,9 @@ async fn a_new_value_waits_for_a_paused_rollout_and_holds_up_nothing_else() {
     assert!(result["skipped"][0]["reason"].as_str().unwrap().contains("is paused") && open() == id, "{result}");
 
     site.app.write(Method::POST, &format!("/rollouts/{id}/resume")).send().await.ok(200);
-    assert_eq!(field_of_changes(&apply(&site.app, "", &body).await.ok(200), "name"), ["prod"]);
+    let result = apply(&site.app, "", &body).await.ok(200);
+    assert_eq!(field_of_changes(&result, "details"), [json!(["group prod gets the stored value"])]);
+    assert_ne!(open(), id);
 }
 
 #[tokio::test]
@@ -168,6 +170,43 @@ async fn a_secret_is_stored_with_its_file_and_rotated_but_a_revoked_value_never_
     assert_eq!(site.app.get("/secrets/key").await.ok(200)["version"], 2);
     let revocation = json!({"value": "third value", "revoke_old": true});
     site.app.write(Method::PUT, "/secrets/key").json(&revocation).send().await.ok(200);
-    apply(&site.app, "", &with_value("second value")).await.problem(422, "validation_failed");
+    let result = apply(&site.app, "", &with_value("second value")).await.ok(200);
+    assert!(result["held"][0].as_str().unwrap().contains("was revoked"), "{result}");
+    assert_eq!(site.app.get("/secrets/key").await.ok(200)["version"], 3);
     apply(&site.app, "", &with_value("third value")).await.ok(200);
+}
+
+async fn report(app: &TestApp, error: Option<&str>) {
+    let body = json!({"error": error, "interval_seconds": 60});
+    assert_eq!(app.write(Method::POST, "/sources/git/attempts").json(&body).send().await.status, 204);
+}
+
+#[tokio::test]
+async fn a_source_that_keeps_failing_or_falls_silent_is_an_incident_unless_it_is_suspended() {
+    let mut site = owned().await;
+    let open = async |site: &Watched| site.column("/incidents?state=open", "code").await;
+    for (error, expected) in [(Some("egde"), &[][..]), (Some("egde"), &["source_failing"]), (None, &[])] {
+        report(&site.app, error).await;
+        site.run(90);
+        assert_eq!(open(&site).await, expected);
+    }
+    site.run(300);
+    assert_eq!(open(&site).await, ["source_stale"]);
+    assert_eq!(source_of_prod(&site.app).await["state"], "stale");
+    assert_eq!(site.app.write(Method::POST, "/sources/git/suspend").send().await.status, 204);
+    site.run(30);
+    assert!(open(&site).await.is_empty());
+}
+
+#[tokio::test]
+async fn a_group_moves_from_a_suspended_source_without_being_deleted() {
+    let app = owned().await.app;
+    let before = app.get("/groups/prod").await.ok(200)["resource_version"].take();
+    let mut moved = directory("a: 1\n");
+    moved["source"] = json!("other");
+    app.write(Method::POST, "/sources/git/suspend").send().await;
+    apply(&app, "", &moved).await.ok(200);
+    app.write(Method::POST, "/sources/git/resume").send().await;
+    apply(&app, "", &json!({"source": "git", "prune": true, "groups": {"lab": {"selector": "a=b"}}})).await.ok(200);
+    assert_eq!(app.get("/groups/prod").await.ok(200)["resource_version"], before);
 }

@@ -279,7 +279,10 @@ async fn pausing_and_going_back_one_revision_are_free_but_retrying_is_not() {
     site.app.answer_offers(&site.agents, ConfigStatus::Failed, "no");
     site.app.take_step("prod", Step::Stop { gate: Gate::Failed, agents: 2 });
     let request = site.request("POST /groups/prod/retry", Value::Null).await;
-    assert_eq!(request["edits"][0]["details"], json!(["edge@3 is no longer blocked"]));
+    assert_eq!(
+        request["edits"][0]["details"],
+        json!(["edge@3 is no longer blocked", "withdrawn revision allowed again"])
+    );
 }
 
 #[tokio::test]

@@ -13,4 +13,4 @@ export const silences = ({ kind, signals }: Incident, signal: Signal) =>
   ['silence', 'monitoring_gap'].includes(kind) && (!signals.length || signals.includes(signal))
 
 /** Whether a warning belongs on the page Admin. */
-export const isForAdmin = ({ code }: Pick<Warning, 'code'>) => /^(secrets_|backup_|notification_)/.test(code)
+export const isForAdmin = ({ code }: Pick<Warning, 'code'>) => /^(secrets_|backup_|notification_|package_)/.test(code)

@@ -1,5 +1,12 @@
 /** The states of a group or a configuration that a source owns. */
-import { IconBan, IconCheck, IconCircleDashed, IconPencil } from '@tabler/icons-react'
+import {
+  IconAlertTriangle,
+  IconBan,
+  IconCheck,
+  IconCircleDashed,
+  IconPencil,
+  IconPlayerPause,
+} from '@tabler/icons-react'
 import type { SourceOwnership } from '~/api/types'
 import type { StateView } from './agent-state'
 
@@ -10,6 +17,10 @@ const STATES: Record<SourceOwnership['state'], SyncView> = {
   drifted: { label: 'Drifted: changed by hand', tone: 'warn', icon: IconPencil },
   blocked: { label: 'Blocked by a gate', tone: 'warn', icon: IconBan },
   unlisted: { label: 'Unlisted: pruning deletes it', tone: 'warn', icon: IconCircleDashed },
+  held: { label: 'Out of sync: a part is withheld', tone: 'warn', icon: IconBan },
+  failing: { label: 'Out of sync: the last attempt failed', tone: 'warn', icon: IconAlertTriangle },
+  stale: { label: 'Unknown: it has stopped reporting', tone: 'warn', icon: IconCircleDashed },
+  suspended: { label: 'Suspended', tone: 'warn', icon: IconPlayerPause },
 }
 
 /** A newer node may report an unknown state. */

@@ -23,6 +23,7 @@ function targetOf({ kind, group, groups, rollout, filter, signals }: Incident, i
     return { label: 'Show flow', to: '/flow', search: { focus: group ?? undefined, signal: signals[0] } }
   if (group && (!filter || kind === 'rollout_stopped' || kind === 'agents_stuck'))
     return { label: 'Review', to: '/groups/$name', params: { name: group } }
+  if (kind === 'source_failing') return { label: 'Show groups', to: '/groups' }
   if (kind === 'drift')
     return groups.length
       ? { label: 'Show groups', to: '/groups' }

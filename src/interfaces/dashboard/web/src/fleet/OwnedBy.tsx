@@ -3,6 +3,11 @@ import { exactTime } from '~/domain/format'
 import { syncView } from '~/domain/sources'
 import { Status } from '~/ui/Status'
 
+function describeAttempt({ at, error, withheld }: NonNullable<SourceOwnership['last_attempt']>) {
+  const problems = [...(error?.split('\n') ?? []), ...withheld]
+  return `Last attempt ${exactTime(at)}${problems.length ? `: ${problems.join('; ')}` : ''}`
+}
+
 /** The source that owns a group or a configuration, with its commit and whether the two agree. */
 export const OwnedBy = ({ source }: { source?: SourceOwnership }) =>
   source && (
@@ -16,5 +21,11 @@ export const OwnedBy = ({ source }: { source?: SourceOwnership }) =>
       )}
       &emsp;
       <Status view={syncView(source)} />
+      {source.last_attempt && (
+        <>
+          <br />
+          {describeAttempt(source.last_attempt)}
+        </>
+      )}
     </p>
   )
