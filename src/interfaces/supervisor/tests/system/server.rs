@@ -31,7 +31,7 @@ pub(crate) struct Script {
     pub(crate) requests: Vec<String>,
     /// Whether OpAMP is answered with 429.
     pub(crate) is_refusing: bool,
-    /// Whether WebSockets stay open, but send nothing, not even the answer to a ping.
+    /// Whether WebSocket connections stay open, but send nothing, not even the answer to a ping.
     pub(crate) is_silent: bool,
     /// The size above which a poll is answered with 413.
     pub(crate) poll_bytes_max: Option<usize>,
