@@ -169,6 +169,9 @@ impl Reader<'_> {
     fn endpoint(&self, setting: &Setting<'_>, text: &str) -> Endpoint {
         let unknown = Endpoint::unknown(setting);
         let is_exporter = self.kind == ComponentKind::Exporter;
+        if settings::may_hold_more_addresses(self.settings, &setting.0) {
+            return unknown;
+        }
         if text.starts_with("unix:/") {
             return Endpoint {
                 host: "localhost".to_owned(),

@@ -82,6 +82,15 @@ pub(super) fn is_destination(path: &[&str]) -> bool {
     ADDRESS_SETTINGS.iter().any(|(known, _)| *known == path)
 }
 
+/// Returns whether the setting at a path is a text in place of a list, and may hold more addresses than the first. The
+/// collector splits such a text at each comma, even in the path of a URL or in the value of a reference.
+pub(crate) fn may_hold_more_addresses(settings: &YamlNode, path: &[&str]) -> bool {
+    let Some(key) = path.last().map(|key| key.to_ascii_lowercase()) else { return false };
+    let expects_list = key.ends_with('s') && !key.ends_with("address");
+    let may_be_split = |text: &str| text.contains(',') || (text.contains("${") && text.contains(['/', '?', '#']));
+    expects_list && settings.at(path).and_then(YamlNode::text).is_some_and(may_be_split)
+}
+
 /// Returns whether a component finds addresses while it runs if it has the setting with this key.
 pub(crate) fn is_discovery(key: &str) -> bool {
     DISCOVERY_ENDINGS.iter().any(|ending| key.ends_with(ending))
@@ -113,6 +122,10 @@ pub(crate) fn addresses(kind: &str, settings: &YamlNode, signal: &str) -> Vec<Op
     for (path, _) in ADDRESS_SETTINGS {
         let preferred = if path == ["endpoint"] { of_signal } else { None };
         let Some(node) = preferred.or_else(|| setting(path)) else { continue };
+        if may_hold_more_addresses(settings, path) {
+            found.push(None);
+            continue;
+        }
         let items = if let YamlValue::List(items) = &node.value { items } else { std::slice::from_ref(node) };
         found.extend(items.iter().map(|item| host_and_port(item.text()?, default_port(kind, settings, path))));
     }

@@ -64,6 +64,20 @@ fn only_an_address_that_is_certainly_local_is_loopback() {
 }
 
 #[test]
+fn a_text_that_the_collector_may_split_into_a_list_is_an_unknown_address() {
+    for (settings, is_known) in [
+        ("endpoints: 'https://a/,https://b'", false),
+        ("endpoints: 'https://a/${env:PATH}'", false),
+        ("brokers: 'a,b.example.com'", false),
+        ("endpoints: 'https://a/logs'", true),
+        ("endpoints: ['https://a/?fields=x,y']", true),
+        ("endpoint: 'https://a/?fields=x,y'", true),
+    ] {
+        assert_eq!(of_exporter("acme", settings).iter().all(Endpoint::has_known_host), is_known, "{settings}");
+    }
+}
+
+#[test]
 fn a_proxy_is_an_endpoint_and_a_header_or_label_is_none() {
     let settings =
         "{endpoint: 'https://a', proxy_url: 'http://p:3128', headers: {host: h}, external_labels: {node: n}}";

@@ -8,8 +8,8 @@ use regex::Regex;
 use super::holders::{Component, is_encoded};
 use crate::check::walk;
 use crate::endpoints::settings::{
-    Role, TLS_SCHEMES, ends_with_word, has_tls_by_default, is_discovery, is_false, may_start_with_reference,
-    weakens_tls,
+    Role, TLS_SCHEMES, ends_with_word, has_tls_by_default, is_discovery, is_false, may_hold_more_addresses,
+    may_start_with_reference, weakens_tls,
 };
 use crate::references::{self, ValueKind};
 use crate::template::Place;
@@ -69,8 +69,9 @@ impl Connections {
         let has_tls = asks_for_tls || has_tls_by_default(component.section, type_name);
         let mut found = Self::default();
         let mut has_endpoint = false;
-        walk(component.settings, &mut Vec::new(), &mut |path, node| {
-            let path: Vec<_> = path.iter().flat_map(|key| key.split("::")).map(str::to_ascii_lowercase).collect();
+        walk(component.settings, &mut Vec::new(), &mut |written_path, node| {
+            let path: Vec<_> =
+                written_path.iter().flat_map(|key| key.split("::")).map(str::to_ascii_lowercase).collect();
             let key = path.last().map_or("", String::as_str);
             let role = Role::of(&path);
             let is_endpoint = role == Role::Endpoint;
@@ -78,7 +79,11 @@ impl Connections {
             let address = node.text().filter(|text| is_address && !text.is_empty() && !node.is_null());
             let flaw = match address {
                 _ if is_encoded(node) => Some(HostProblem::NotWrittenOut),
-                Some(address) => found.add(address, place(node.location), is_endpoint.then_some(has_tls)),
+                Some(address) => {
+                    let flaw = found.add(address, place(node.location), is_endpoint.then_some(has_tls));
+                    let has_more = may_hold_more_addresses(component.settings, written_path);
+                    flaw.or(has_more.then_some(HostProblem::NotWrittenOut))
+                }
                 None if path.iter().rev().nth(1).is_some_and(|parent| parent == "headers") => None,
                 None if role == Role::AddressPart => found.add_part(node, &place(node.location)),
                 None => flaw_of_setting(key, node),

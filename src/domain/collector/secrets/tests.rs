@@ -33,6 +33,7 @@ fn every_endpoint_and_proxy_must_be_an_allowed_host_with_verified_tls() {
         ("endpoint: 'https://a.example${env:X}'", Some(NotWrittenOut)),
         ("endpoint: 'https://a.example', !!binary dGltZW91dA==: 9s", Some(NotWrittenOut)),
         ("endpoint: 'https://a.example@c.example'", Some(NotWrittenOut)),
+        ("endpoints: 'https://a.example/,https://c.example'", Some(NotWrittenOut)),
         ("endpoint: 'dns://c.example/a.example'", other("c.example")),
         ("endpoint: a.example, tls: '${file:tls.yaml}'", Some(NotWrittenOut)),
         ("endpoint: a.example, resolver: {k8s: {service: c}}", Some(NotWrittenOut)),
