@@ -7,19 +7,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io;
+use std::io::{self, BufRead, BufReader};
 use std::net::{SocketAddr, TcpListener};
-use std::sync::Arc;
-
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 
-use crate::{free_port, within};
+use crate::free_port;
 
 /// A direction between two nodes: sender and receiver.
 type Direction = (u64, u64);
@@ -42,8 +43,10 @@ impl Interruptions {
 /// Bytes that a relay holds in each direction of a connection.
 const BUFFER_BYTES: usize = 16 * 1024;
 
-/// How long to look for the process that opened a connection. It may not be a node.
-const OWNER_LOOKUP_LIMIT: Duration = Duration::from_secs(2);
+/// How often to look for the process that opened a connection. It may not be a node.
+const OWNER_LOOKUPS_MAX: usize = 20;
+/// The pause between two of those lookups.
+const OWNER_LOOKUP_PAUSE: Duration = Duration::from_millis(20);
 
 /// Relays in front of the peer listeners of some nodes.
 pub struct Net {
@@ -77,8 +80,9 @@ impl Net {
         }
         let routes = Arc::new(routes);
         let (interruptions, _) = watch::channel(Interruptions::default());
+        let nodes = Arc::new(Nodes { routes: routes.clone(), processes: Mutex::default() });
         for (node, listener) in listeners {
-            runtime.spawn(relay(node, listener, routes.clone(), interruptions.subscribe()));
+            runtime.spawn(relay(node, listener, nodes.clone(), interruptions.subscribe()));
         }
         Self { routes, interruptions, _runtime: runtime }
     }
@@ -123,21 +127,19 @@ impl Net {
 async fn relay(
     node: u64,
     listener: TcpListener,
-    routes: Arc<BTreeMap<u64, RelayRoute>>,
+    nodes: Arc<Nodes>,
     interruptions: watch::Receiver<Interruptions>,
 ) -> io::Result<()> {
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
     loop {
         let (inbound, dialer) = listener.accept().await?;
-        let (routes, interruptions) = (routes.clone(), interruptions.clone());
+        let (nodes, interruptions) = (nodes.clone(), interruptions.clone());
         Handle::current().spawn(async move {
-            let all_routes = routes.clone();
-            let endpoints = [dialer, routes[&node].advertised];
-            let found = tokio::task::spawn_blocking(move || find_owner(endpoints, &all_routes));
+            let route = nodes.routes[&node];
             // a connection that was not opened by a node gets the sender 0, which is never interrupted
-            let from = found.await.ok().flatten().unwrap_or(0);
-            let Ok(outbound) = TcpStream::connect(routes[&node].real).await else {
+            let from = nodes.find_owner(&inbound, [dialer, route.advertised]).await.unwrap_or(0);
+            let Ok(outbound) = TcpStream::connect(route.real).await else {
                 return;
             };
             let (in_read, in_write) = inbound.into_split();
@@ -171,32 +173,60 @@ async fn forward(
     }
 }
 
-/// Calls [`owner`] repeatedly, because the kernel's list of sockets may be incomplete while sockets are opened and
-/// closed.
-fn find_owner(endpoints: [SocketAddr; 2], routes: &BTreeMap<u64, RelayRoute>) -> Option<u64> {
-    within(OWNER_LOOKUP_LIMIT).try_until("the owner of a connection", || owner(endpoints, routes)).ok()
+/// Finds out which node has opened a connection. That must be quick: a node that waits too long dials again, and so
+/// slows down the lookups for nodes whose connections are not interrupted.
+struct Nodes {
+    routes: Arc<BTreeMap<u64, RelayRoute>>,
+    /// The folder in `/proc` of each node, as it was last found.
+    processes: Mutex<Vec<(u64, PathBuf)>>,
 }
 
-/// Returns the node whose process has opened the connection with this source and destination.
-fn owner(endpoints: [SocketAddr; 2], routes: &BTreeMap<u64, RelayRoute>) -> Option<u64> {
-    let inode = inode(endpoints)?;
-    let socket = format!("socket:[{inode}]");
-    let processes = fs::read_dir("/proc").ok()?.flatten();
-    for process in processes.map(|entry| entry.path()) {
-        let Ok(command_line) = fs::read_to_string(process.join("cmdline")) else {
-            continue;
-        };
-        let listens_on = |route: &RelayRoute| command_line.contains(&format!("peer.listen={}\0", route.real));
-        let Some((node, _)) = routes.iter().find(|(_, route)| listens_on(route)) else {
-            continue;
-        };
-        let files = fs::read_dir(process.join("fd")).into_iter().flatten();
-        let mut files = files.flatten().map(|file| fs::read_link(file.path()));
-        if files.any(|file| file.is_ok_and(|file| file.to_string_lossy() == socket)) {
-            return Some(*node);
+impl Nodes {
+    /// Calls [`Self::owner`] repeatedly, because the kernel's list of sockets may be incomplete while sockets are opened
+    /// and closed. Gives up once the dialer has closed its socket, which then has no owner.
+    async fn find_owner(self: Arc<Self>, inbound: &TcpStream, endpoints: [SocketAddr; 2]) -> Option<u64> {
+        for _ in 0..OWNER_LOOKUPS_MAX {
+            if inbound.ready(Interest::READABLE | Interest::WRITABLE).await.ok()?.is_read_closed() {
+                break;
+            }
+            let nodes = self.clone();
+            if let Some(node) = spawn_blocking(move || nodes.owner(endpoints)).await.ok()? {
+                return Some(node);
+            }
+            tokio::time::sleep(OWNER_LOOKUP_PAUSE).await;
         }
+        None
     }
-    None
+
+    /// Returns the node whose process has opened the connection with this source and destination.
+    fn owner(&self, endpoints: [SocketAddr; 2]) -> Option<u64> {
+        let socket = format!("socket:[{}]", inode(endpoints)?);
+        let owner_among = |processes: Vec<(u64, PathBuf)>| {
+            processes.into_iter().find(|(_, process)| has_open(process, &socket)).map(|(node, _)| node)
+        };
+        let known = self.processes.lock().unwrap().clone();
+        owner_among(known).or_else(|| {
+            let current = self.find_processes();
+            self.processes.lock().unwrap().clone_from(&current);
+            owner_among(current)
+        })
+    }
+
+    /// Searches all processes of the machine for the nodes.
+    fn find_processes(&self) -> Vec<(u64, PathBuf)> {
+        let with_node = |process: PathBuf| {
+            let command_line = fs::read_to_string(process.join("cmdline")).ok()?;
+            let listens_on = |route: &RelayRoute| command_line.contains(&format!("peer.listen={}\0", route.real));
+            self.routes.iter().find(|(_, route)| listens_on(route)).map(|(node, _)| (*node, process))
+        };
+        fs::read_dir("/proc").unwrap().flatten().filter_map(|entry| with_node(entry.path())).collect()
+    }
+}
+
+/// Returns whether the process with this folder in `/proc` has a socket open.
+fn has_open(process: &Path, socket: &str) -> bool {
+    let mut files = fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
+    files.any(|file| fs::read_link(file.path()).is_ok_and(|target| target.as_os_str() == socket))
 }
 
 /// Returns the inode of the open socket with this source and destination. The source alone is not unique.
@@ -208,8 +238,8 @@ fn inode(endpoints: [SocketAddr; 2]) -> Option<String> {
         let [a, b, c, d] = address.ip().octets();
         format!("{d:02X}{c:02X}{b:02X}{a:02X}:{:04X}", address.port())
     });
-    let table = fs::read_to_string("/proc/net/tcp").ok()?;
-    table.lines().find_map(|line| {
+    let table = BufReader::new(fs::File::open("/proc/net/tcp").ok()?);
+    table.lines().map_while(Result::ok).find_map(|line| {
         let columns: Vec<_> = line.split_whitespace().collect();
         let inode = *columns.get(9)?;
         (columns[1..3] == wanted && inode != "0").then(|| inode.to_owned())
