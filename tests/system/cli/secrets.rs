@@ -53,7 +53,7 @@ fn the_files_of_a_directory_become_secrets_in_one_change() {
     for (name, value) in [("tls.crt", "a certificate\n"), ("tls.key", "short")] {
         fs::write(directory.join(name), value).unwrap();
     }
-    assert_contains(&put("").failed(1), &["tls.key", "8 to"]);
+    assert_contains(&put("").failed(2), &["tls.key", "8 to"]);
     fs::write(directory.join("tls.key"), "a private key\n").unwrap();
     assert_contains(&put("--dry-run").ok(), &["tls.crt", "tls.key"]);
     assert_eq!(run_line(&node, "secrets list -o name").ok(), "");

@@ -146,7 +146,7 @@ fn a_neighbor_with_the_same_token_cannot_redirect_the_telemetry_of_an_agent() {
     agent.connect(node.opamp_addr);
     agent.hello();
     agent.wait_until("the offers", |agent| !agent.offers.is_empty() && !agent.settings.is_empty());
-    assert_eq!(endpoint(&agent).unwrap(), "http://neighbor.example/v1/metrics");
+    assert_eq!(endpoint(&agent).unwrap(), "https://neighbor.example/v1/metrics");
     agent.apply();
     node.until_agent(&uid, "the confirmation", runs_desired);
     agent.leave();
