@@ -22,7 +22,7 @@ use crate::client::error::ClientError;
 /// The plans that `--every` has printed last, by team; `None` stands for the request with the top level.
 pub(super) type PrintedPlans = BTreeMap<Option<String>, Option<Value>>;
 
-/// What an attempt has achieved.
+/// The results, change requests and errors of one attempt.
 #[derive(Default)]
 pub(super) struct Outcome {
     /// The results of the requests that have succeeded.
@@ -61,7 +61,7 @@ impl Outcome {
             interval_seconds: args.every.map(|seconds| seconds.try_into().unwrap_or(u32::MAX)),
         };
         let reported = context.client.call(REPORT_SOURCE_ATTEMPT.at([source]).body(&body)).await;
-        // What has stopped the attempt usually stops its report too.
+        // The error that has stopped the attempt usually stops its report too.
         if let Err(error) = reported
             && self.errors.is_empty()
         {

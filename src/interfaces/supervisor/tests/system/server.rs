@@ -86,9 +86,8 @@ impl Server {
         let head = read_until(stream, "\r\n\r\n")?;
         self.script().requests.push(head.to_lowercase());
         let header = |name| {
-            head.lines()
-                .find_map(|line| line.split_once(": ").filter(|it| it.0.eq_ignore_ascii_case(name)))
-                .map(|it| it.1)
+            let mut headers = head.lines().filter_map(|line| line.split_once(": "));
+            headers.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
         };
         let (is_refusing, path) = (self.script().is_refusing, head.split(' ').nth(1).unwrap());
         if head.starts_with("CONNECT") {
