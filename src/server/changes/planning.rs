@@ -134,6 +134,22 @@ impl ChangeContext<'_> {
         Ok(Planned { change, new_files: request.new_files, after, outcome, impact, counts, effect, draft })
     }
 
+    /// Returns `true` if a change that was planned on `basis` need not be planned again for the view `latest`, because
+    /// the changes in between affect only other teams. In `latest`, the new files must be staged.
+    pub fn is_still_valid(&self, planned: &Planned, basis: &View, latest: &View) -> bool {
+        if latest.fleet.meta().last_change <= basis.applied_index {
+            return true;
+        }
+        // An edit that had no effect when it was planned may have one now.
+        let Ok((retried, _)) = self.try_change(latest, &Change { basis: None, ..planned.change.clone() }) else {
+            return false;
+        };
+        let mut teams = planned.after.fleet.teams_affected_since(&basis.fleet);
+        teams.extend(retried.fleet.teams_affected_since(&latest.fleet));
+        // A change that affects no team, such as a source's declaration, may depend on any group.
+        !teams.is_empty() && teams.is_disjoint(&latest.fleet.teams_affected_since(&basis.fleet))
+    }
+
     /// Adds the new files and versions of a request to copies of `view`.
     fn add_versions(&self, view: &View, request: &RequestedChange) -> Result<StagedViews, ChangeError> {
         let mut staged = view.clone();

@@ -4,6 +4,7 @@
 //! of changes and not on the size of the fleet.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora_ids::{ChangeRequestId, DispatchId, InstanceUid, RolloutId};
@@ -106,6 +107,27 @@ impl Fleet {
     /// The configurations that changed since `old`.
     pub fn changed_configurations(&self, old: &Self) -> Vec<Arc<str>> {
         self.configurations.changed_since(&old.configurations)
+    }
+
+    /// The teams that can use a group, configuration, secret or policy that changed since `old`. `None` stands for the
+    /// agents without a team. The team filter is ignored.
+    pub fn teams_affected_since(&self, old: &Self) -> BTreeSet<Option<Arc<str>>> {
+        let old = old.unfiltered();
+        let new = self.unfiltered();
+        let groups = new.changed_groups(&old);
+        let configurations = new.changed_configurations(&old);
+        let secrets = new.secrets.changed_since(&old.secrets);
+        let policies = new.policies.changed_since(&old.policies);
+        let is_affected = |fleet: &Self, team: &Option<Arc<str>>| {
+            let is_shared_or_own = |owner: &Option<Arc<str>>| owner.is_none() || owner == team;
+            let mut configurations = configurations.iter().filter_map(|name| fleet.configuration(name));
+            groups.iter().filter_map(|name| fleet.group(name)).any(|group| group.admits(team.as_ref()))
+                || configurations.any(|configuration| is_shared_or_own(&configuration.team))
+                || secrets.iter().filter_map(|key| fleet.secrets.get(key)).any(|secret| secret.team == *team)
+                || policies.iter().filter_map(|name| fleet.policy(name)).any(|policy| is_shared_or_own(&policy.team))
+        };
+        let teams = new.teams(None).map(|team| Some(Arc::clone(&team.name))).chain([None]);
+        teams.filter(|team| is_affected(&old, team) || is_affected(&new, team)).collect()
     }
 
     /// The rollouts whose record changed since `old`.

@@ -1,7 +1,7 @@
 //! Runs CPU-heavy jobs on a few blocking threads, so that they do not starve agents.
 //!
-//! The node's own work and that of callers have separate permits. Each [`Requester`] runs one job at a time, so
-//! requesters take turns. See `docs/adr/2027-01-02-work-of-callers.md`.
+//! The node's own work, the planning of changes and the other work of callers have separate permits. Each [`Requester`]
+//! runs one job at a time, so requesters take turns. See `docs/adr/2027-01-02-work-of-callers.md`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,10 +13,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::Tasks;
 
-/// The maximum number of concurrent jobs of the node itself, and that of all callers together.
+/// The maximum number of concurrent jobs of each of the three kinds of work.
 const JOBS_MAX: usize = 2;
 
 static NODE_PERMITS: Semaphore = Semaphore::const_new(JOBS_MAX);
+static CHANGE_PERMITS: Semaphore = Semaphore::const_new(JOBS_MAX);
 static CALLER_PERMITS: Semaphore = Semaphore::const_new(JOBS_MAX);
 /// The queues of the requesters that have a running or waiting job.
 static QUEUES: Mutex<BTreeMap<Requester, Weak<Semaphore>>> = Mutex::new(BTreeMap::new());
@@ -32,8 +33,8 @@ pub enum Requester {
     Team(Arc<str>),
     /// The caller without a team whose token has this ID.
     Token(Arc<str>),
-    /// The change for which all other changes wait. It uses one of the node's permits, so that no caller delays it.
-    CurrentChange,
+    /// The changes of the team with this name, or of the callers without a team. No dry run or read delays them.
+    Changes(Option<Arc<str>>),
 }
 
 impl Requester {
@@ -63,7 +64,8 @@ async fn acquire_permits() -> io::Result<impl Send + 'static> {
     };
     let permits = match requester {
         Some(Requester::Team(_) | Requester::Token(_)) => &CALLER_PERMITS,
-        Some(Requester::CurrentChange) | None => &NODE_PERMITS,
+        Some(Requester::Changes(_)) => &CHANGE_PERMITS,
+        None => &NODE_PERMITS,
     };
     Ok((permits.acquire().await.map_err(io::Error::other)?, turn))
 }
@@ -148,7 +150,7 @@ mod tests {
         let _web = abandon_job("web").await;
         assert_eq!(CALLER_PERMITS.available_permits(), 0);
         heavy(|| ()).await.unwrap();
-        Requester::CurrentChange.scope(heavy(|| ())).await.unwrap();
+        Requester::Changes(Some("pay".into())).scope(heavy(|| ())).await.unwrap();
 
         let (answer, was_cancelled) = oneshot::channel();
         pay.send(answer).unwrap();

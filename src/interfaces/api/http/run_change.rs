@@ -1,7 +1,9 @@
 //! Runs a change: plans it, and then proposes it or requests its approval, unless the request is a dry run.
 //!
-//! The *basis* of a change is the Raft log index of the state from which it was planned. If a group has changed since
-//! then, the change is rejected as outdated and planned again.
+//! The *basis* of a change is the Raft log index of the state from which it was planned. The fleet rejects a change as
+//! outdated if another has been applied since then. Teams plan at the same time, so a change gets a later basis if the
+//! changes in between affect only other teams, and is otherwise planned again.
+//! See `docs/adr/2027-01-02-work-of-callers.md`.
 
 use ampora_api_types::change_requests::{ChangeRequest, SHOW_CHANGE_REQUEST};
 use ampora_api_types::changes::Effect;
@@ -12,10 +14,11 @@ use ampora_changes::{ChangeContext, ChangeError, Planned, RequestedChange};
 use ampora_fleet::outcome::{ApprovalRejection, Changed, Outcome, Rejection};
 use ampora_fleet::proposal::{Change, Proposal, RequestChange};
 use ampora_fleet::records::Role;
-use ampora_ids::ConfigHash;
+use ampora_ids::{ChangeRequestId, ConfigHash};
 use ampora_proto::config::Files;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
+use futures_util::future::OptionFuture;
 use http::{StatusCode, header};
 use tokio::sync::Mutex;
 
@@ -27,8 +30,7 @@ use super::reject::unknown_group;
 use super::replay::replay_change;
 use crate::Api;
 
-/// How often a change is planned before the caller is asked to retry. Only a change through another node, or one that
-/// needs no basis, can make an attempt fail.
+/// How often a change is planned, and how often one plan is proposed, before the caller is asked to retry.
 const ATTEMPTS_MAX: usize = 8;
 
 /// The note in the answer to a repeated request, whose effect is no longer known.
@@ -120,11 +122,11 @@ impl IntoResponse for NotApplied {
     }
 }
 
-/// Lets a node plan and propose one change at a time, so that its changes do not make each other outdated.
+/// Lets a node propose one change at a time, so that its changes do not make each other outdated.
 #[derive(Default)]
 struct ChangeLock(Mutex<()>);
 
-/// Lets only one change of a team wait for the [`ChangeLock`], so that teams take turns.
+/// Lets a team plan and propose one change at a time. The callers without a team share one turn.
 #[derive(Default)]
 struct TeamTurn(Mutex<()>);
 
@@ -164,9 +166,7 @@ pub(crate) async fn run_change<P: Plannable>(
     api.backend.read_barrier().await?;
     let turn = api.state::<TeamTurn>();
     let _turn_guard = turn.0.lock().await;
-    let lock = api.unfiltered().state::<ChangeLock>();
-    let _change_guard = lock.0.lock().await;
-    Requester::CurrentChange.scope(attempts).await
+    Requester::Changes(api.team().cloned()).scope(attempts).await
 }
 
 /// Plans and proposes a change, and repeats both while the change is outdated.
@@ -177,7 +177,11 @@ async fn plan_and_propose<P: Plannable>(
 ) -> Result<ChangeOutcome<P::Report>, NotApplied> {
     let context = || api.change_context_for(write.step_origin(), write.caller.role);
     let mut is_current = request.needs_basis();
-    for _ in 0..ATTEMPTS_MAX {
+    let lock = api.unfiltered().state::<ChangeLock>();
+    for attempt in 0..ATTEMPTS_MAX {
+        // A team could keep a wider change outdated forever, so that change excludes all others once it has failed.
+        let is_exclusive = attempt > 0 && request.needs_basis() && api.team().is_none();
+        let _planning_guard = OptionFuture::from(is_exclusive.then(|| lock.0.lock())).await;
         let view = api.backend.view();
         if let Some(earlier) = earlier_result(api, write, &view)? {
             return Ok(earlier);
@@ -201,7 +205,13 @@ async fn plan_and_propose<P: Plannable>(
                 report: Some(report),
             })));
         }
-        let outcome = propose(api, write, &view, planned).await?;
+        authorize(write, &view, &planned)?;
+        if let Some(existing) = prepare(api, write, &view, &mut planned).await? {
+            return answer(api, write, Outcome::Requested(existing), effect, counts, Some(report));
+        }
+        let _proposing_guard =
+            OptionFuture::from((request.needs_basis() && !is_exclusive).then(|| lock.0.lock())).await;
+        let outcome = propose_while_valid(api, write, &view, &planned).await?;
         // A change without a basis may have been planned before a group demanded approval.
         if !matches!(
             outcome,
@@ -234,8 +244,8 @@ fn answer<R>(
     Ok(ChangeOutcome::Applied(Box::new(AppliedChange { outcome: outcome.into_result()?, effect, counts, report })))
 }
 
-/// Stages the files and edits of a change, and then proposes the change or the request for its approval.
-async fn propose(api: &Api, write: &WriteRequest, view: &View, mut planned: Planned) -> Result<Outcome, Problem> {
+/// Refuses a change that needs a higher role, or a comment.
+fn authorize(write: &WriteRequest, view: &View, planned: &Planned) -> Result<(), Problem> {
     if write.caller.role < Role::Admin && !planned.after.fleet.starts_samples(&view.fleet).is_empty() {
         return Err(Problem::at(Code::Forbidden, "/samples", "only an administrator can switch samples on"));
     }
@@ -245,24 +255,66 @@ async fn propose(api: &Api, write: &WriteRequest, view: &View, mut planned: Plan
     if planned.effect.needs_comment {
         return Err(comment_required("/query/comment", planned.effect.notes.first().map_or("", String::as_str)));
     }
+    Ok(())
+}
+
+/// Stages the new files of a change, and replays it if it needs approval. If a request for the same change exists
+/// already, only returns its ID.
+async fn prepare(
+    api: &Api,
+    write: &WriteRequest,
+    view: &View,
+    planned: &mut Planned,
+) -> Result<Option<ChangeRequestId>, Problem> {
     if let Some(fingerprint) = planned.request_fingerprint() {
         // `apply` may run every minute, and must not write to the log each time.
         let team = write.caller.team.as_ref();
         if let Some(existing) = view.fleet.repeated_request(fingerprint, team, api.deadline_time()) {
-            return Ok(Outcome::Requested(existing.id));
+            return Ok(Some(existing.id));
         }
-        planned.effect.replays = replay_change(api, write, &view.fleet, &planned).await;
+        planned.effect.replays = replay_change(api, write, &view.fleet, planned).await;
     }
-    let named: Vec<_> = write.caller.jwt_person_names.iter().map(|name| name.text().clone()).collect();
-    let summary = planned.summary(named);
     for (hash, files) in &planned.new_files {
         stage_files(api, write, *hash, files).await?;
     }
+    Ok(None)
+}
+
+/// Proposes a change that was planned on `view`, with the latest basis on which its plan is valid. Repeats that if a
+/// change through another node comes first.
+async fn propose_while_valid(
+    api: &Api,
+    write: &WriteRequest,
+    view: &View,
+    planned: &Planned,
+) -> Result<Outcome, Problem> {
+    if planned.change.basis.is_none() {
+        return propose(api, write, planned, view.applied_index).await;
+    }
+    let outdated = Outcome::Rejected(Rejection::ChangeOutdated);
+    for _ in 0..ATTEMPTS_MAX {
+        let latest = api.backend.view();
+        if !api.change_context(write.step_origin()).is_still_valid(planned, view, &latest) {
+            break;
+        }
+        let outcome = propose(api, write, planned, latest.applied_index).await?;
+        if outcome != outdated || api.backend.view().fleet.meta().last_change <= latest.applied_index {
+            return Ok(outcome);
+        }
+    }
+    Ok(outdated)
+}
+
+/// Stages the edits of a change, and then proposes the change or the request for its approval.
+async fn propose(api: &Api, write: &WriteRequest, planned: &Planned, basis: u64) -> Result<Outcome, Problem> {
+    let named: Vec<_> = write.caller.jwt_person_names.iter().map(|name| name.text().clone()).collect();
+    let summary = planned.summary(named);
+    let needs_basis = planned.change.basis.is_some() || summary.is_some();
+    let change = Change { basis: needs_basis.then_some(basis), ..planned.change.clone() };
     let id = u128::from_be_bytes(api.backend.random());
     let (parts, proposal) = match summary {
-        None => planned.change.split(id).map(|(parts, change)| (parts, Proposal::from(change)))?,
+        None => change.split(id).map(|(parts, change)| (parts, Proposal::from(change)))?,
         Some(summary) => {
-            let change = Change { basis: Some(view.applied_index), ..planned.change };
             let person = write.caller.responsible_person.clone();
             let token = write.caller.token_id.clone();
             RequestChange { change, summary, person, token }

@@ -1,14 +1,13 @@
 //! Tests that policies are stored and tried, and that every way to change a group passes them.
 
+mod concurrency;
 mod series;
 
-use ampora_base::tasks::{Requester, heavy};
 use ampora_fleet::proposal::{PutToken, Step};
 use ampora_fleet::records::{ConfigStatus, PersonName, ReleaseReason, Role, Token};
 use ampora_ids::InstanceUid;
 use http::Method;
 use serde_json::{Value, json};
-use tokio::sync::oneshot;
 
 use crate::http::backend::Backend;
 use crate::testing::{TestApp, TestResponse};
@@ -303,29 +302,4 @@ async fn the_check_of_a_draft_marks_the_line_that_breaks_a_policy() {
     let check = site.call("operator", "POST /configurations/check", draft).await.ok(200);
     let finding = check["findings"].as_array().unwrap().iter().find(|it| it["rule"] == "policy").unwrap();
     assert_eq!([&finding["line"], &finding["severity"]], [&json!(2), &json!("error")]);
-}
-
-#[tokio::test]
-async fn the_heavy_work_of_a_team_delays_only_its_own_reads_and_dry_runs() {
-    let site = Site::guarded().await;
-    site.call("admin", "PUT /teams/busy", json!({})).await.ok(201);
-    site.add_person("busy-admin", Role::Admin, Some("busy"));
-    let (started, has_started) = oneshot::channel();
-    let (release, released) = oneshot::channel::<()>();
-    let job = heavy(move || (started.send(()), released.blocking_recv()));
-    tokio::select! {
-        _ = Requester::Team("busy".into()).scope(job) => panic!("the job ended early"),
-        _ = has_started => {}
-    }
-    let mut dry_run = Box::pin(site.call("busy-admin", "PUT /policies/own?dry_run=true", verified_tls("audit")));
-    let others = Box::pin(async {
-        site.call("busy-admin", "PUT /groups/busy", json!({"selector": "*"})).await.ok(201);
-        site.call("operator", "PUT /groups/prod?dry_run=true", runs("better")).await.ok(200);
-        site.app.set_group("prod", runs("better")).await;
-    });
-    tokio::select! {
-        _ = &mut dry_run => panic!("the team ran two jobs at once"),
-        () = others => drop(release),
-    }
-    dry_run.await.ok(200);
 }
