@@ -1,7 +1,8 @@
 //! Times the changes of one team, first on a quiet node, and then while another team repeats costly API calls.
 //!
 //! The hostile team has a group with 256 combinations of parts, as many policies as it may have, each of which exhausts
-//! its budget, and a full sample. It lists the policies, makes dry runs, replays the sample and asks for savings.
+//! its budget, and a full sample. It lists the policies, makes dry runs and real changes, asks for savings, and reads,
+//! exports and replays the sample.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use ampora_api_types::endpoint::{Call, Request};
 use ampora_api_types::groups::{Part, PutGroup};
 use ampora_api_types::policies::{LIST_POLICIES, PUT_POLICY};
 use ampora_api_types::replays::{LIST_SAVINGS, NewReplay, REPLAY_SAMPLE};
+use ampora_api_types::samples::{EXPORT_SAMPLE, LIST_RECORDS};
 use ampora_api_types::tokens::{CREATE_TOKEN, NewToken, Role};
 use ampora_fleet::state::limits::TEAM_POLICIES_MAX;
 use ampora_test_kit::{Stopwatch, client, requests};
@@ -50,7 +52,7 @@ pub(crate) struct Callers {
     /// Number of processors in the file with 256 combinations
     #[arg(long, default_value_t = 1000)]
     processors: usize,
-    /// Number of concurrent calls of each of the five kinds
+    /// Number of concurrent calls of each kind
     #[arg(long, default_value_t = 10)]
     callers: usize,
     /// Seconds of the measurement under load
@@ -133,11 +135,16 @@ impl Callers {
         let dry_run = |group, configuration| {
             requests::put_group(group, &requests::assigning(configuration, None)).query(&query).request
         };
+        let change = |name| requests::put_group("combined", &requests::assigning(name, None)).request;
         let replay: NewReplay = from_value(json!({"config": {}, "focus": {}}))?;
         Ok(BTreeMap::from([
             ("policies", LIST_POLICIES.call().request),
             ("dry run", dry_run("combined", "large")),
             ("dry run with replay", dry_run("sampled", "small")),
+            ("change", change("large")),
+            ("change back", change("small")),
+            ("records", LIST_RECORDS.at([sample]).request),
+            ("export", EXPORT_SAMPLE.at([sample]).body(&from_value(json!({}))?).request),
             ("replay", REPLAY_SAMPLE.at([sample]).body(&replay).request),
             ("savings", LIST_SAVINGS.at([sample]).request),
         ]))

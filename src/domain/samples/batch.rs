@@ -133,7 +133,7 @@ impl Batch {
     }
 
     /// Numbers the records consecutively from `last + 1`, and updates `last`.
-    pub(crate) fn number(&mut self, last: &mut u32) {
+    pub fn number(&mut self, last: &mut u32) {
         self.for_each_flags(&mut |flags| {
             *last += 1;
             *flags = *flags & ((1 << NUMBER_SHIFT) - 1) | *last << NUMBER_SHIFT;

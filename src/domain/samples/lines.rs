@@ -3,13 +3,14 @@
 //! A line may also name its `receivers`, the processors that it has `passed`, and its `group`.
 //! OTLP tells other readers to ignore such fields.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use opentelemetry_proto::tonic::logs::v1::{LogsData, ResourceLogs};
 use opentelemetry_proto::tonic::metrics::v1::{MetricsData, ResourceMetrics};
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, TracesData};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
 
 use crate::batch::{Batch, Data};
 
@@ -77,34 +78,58 @@ impl SampleFile {
         }
         Ok(file)
     }
+}
 
-    /// Returns the text of the file.
-    pub fn to_lines(&self) -> String {
-        let line = |batch: &Batch| {
-            let mut line = match &batch.data {
-                Data::Traces(data) => json!(data),
-                Data::Metrics(data) => json!(data),
-                Data::Logs(data) => json!(data),
-            };
-            line["group"] = json!(self.group);
-            line["receivers"] = json!(batch.receivers);
-            line["passed"] = json!(batch.passed);
-            drop_defaults(&mut line);
-            line.to_string() + "\n"
-        };
-        self.batches.iter().map(line).collect()
+/// A line as it is written.
+#[derive(Serialize)]
+struct WrittenLine<'a, D> {
+    group: &'a str,
+    receivers: &'a [Arc<str>],
+    passed: &'a [Arc<str>],
+    #[serde(flatten)]
+    data: &'a D,
+}
+
+impl Batch {
+    /// Returns the batch as one line of the file of a sample from `group`, with its line break.
+    ///
+    /// # Errors
+    /// Fails if the records cannot be written as JSON.
+    pub fn to_line(&self, group: &str) -> serde_json::Result<String> {
+        let Self { data, receivers, passed } = self;
+        let line = match data {
+            Data::Traces(data) => to_raw_value(&WrittenLine { group, receivers, passed, data }),
+            Data::Metrics(data) => to_raw_value(&WrittenLine { group, receivers, passed, data }),
+            Data::Logs(data) => to_raw_value(&WrittenLine { group, receivers, passed, data }),
+        }?;
+        Ok(format!("{}\n", without_defaults(&line)?))
     }
 }
 
 /// Removes the fields that have their default value. They would double the size of the file.
-fn drop_defaults(value: &mut Value) {
-    value.as_array_mut().into_iter().flatten().for_each(drop_defaults);
-    let Some(fields) = value.as_object_mut() else { return };
-    fields.values_mut().for_each(drop_defaults);
-    fields.retain(|name, value| {
-        let is_default = *value == 0 || *value == "" || *value == "0" || value.as_array().is_some_and(Vec::is_empty);
-        let is_content =
-            name.ends_with("Value") || ["asInt", "asDouble", "key", "values", "sum", "min", "max"].contains(&&**name);
-        !value.is_null() && (is_content || !is_default)
-    });
+///
+/// It works on text, because a tree of JSON values can take more than a hundred times the size of the encoded records.
+fn without_defaults(value: &RawValue) -> serde_json::Result<Box<RawValue>> {
+    let text = value.get();
+    if text.starts_with('[') {
+        let items: Vec<&RawValue> = serde_json::from_str(text)?;
+        to_raw_value(&items.into_iter().map(without_defaults).collect::<Result<Vec<_>, _>>()?)
+    } else if text.starts_with('{') {
+        let mut kept = BTreeMap::new();
+        for (name, value) in serde_json::from_str::<BTreeMap<&str, &RawValue>>(text)? {
+            if !is_omitted(name, value.get()) {
+                kept.insert(name, without_defaults(value)?);
+            }
+        }
+        to_raw_value(&kept)
+    } else {
+        Ok(value.to_owned())
+    }
+}
+
+fn is_omitted(name: &str, json: &str) -> bool {
+    let is_default = ["0", r#""""#, r#""0""#, "[]"].contains(&json);
+    let is_content =
+        name.ends_with("Value") || ["asInt", "asDouble", "key", "values", "sum", "min", "max"].contains(&name);
+    json == "null" || is_default && !is_content
 }

@@ -89,7 +89,7 @@ fn a_saved_sample_has_no_recognized_value_and_reads_back_as_it_was() {
     let mut batches = sample(&[(9, "jo@example.org paid with 5555 5555 5555 4444"), (0, "")]);
     sensitive::disguise(&mut batches[0]);
     let file = SampleFile { group: Some("prod".into()), batches };
-    let lines = file.to_lines();
+    let lines = String::from_iter(file.batches.iter().map(|batch| batch.to_line("prod").unwrap()));
     assert!(lines.contains("someone@example.com paid with 55") && !lines.contains("4444"), "{lines}");
     assert_eq!(SampleFile::parse(&lines).unwrap(), file);
     assert!(SampleFile::parse(&(lines + "{}\n")).unwrap_err().to_string().starts_with("line 2"));

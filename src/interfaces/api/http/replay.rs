@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_api_types::replays::{ChangeReplay, Replay, ReplayFocus};
-use ampora_base::tasks::heavy;
+use ampora_base::tasks::heavy_cancellable;
 use ampora_changes::replays::ReplayLayers;
 use ampora_changes::{Bodies, Planned};
 use ampora_fleet::proposal::{SampleUse, UseSample};
@@ -72,14 +72,23 @@ impl Api {
         figures
     }
 
-    /// Returns the batches of a sample from the points that `is_wanted` accepts. The caller has audited the read.
-    pub(crate) async fn batches(
+    /// Calls `read` with the batches of a sample from the points that `is_wanted` accepts, on a thread for CPU-heavy work.
+    /// The caller has audited the read.
+    ///
+    /// Decoded records can take fifty times their encoded size, so `read` gets one batch at a time, and must not keep it.
+    pub(crate) async fn read_batches<T: Send + 'static>(
         &self,
         sample: &Sample,
-        is_wanted: impl Fn(&TapPoint) -> bool + Send + 'static,
-    ) -> Result<Vec<Batch>, Problem> {
-        let requests = self.tapped_requests(sample).await?.into_iter().filter(move |(point, _)| is_wanted(point));
-        run_heavy(move || requests.filter_map(|(point, request)| Batch::of_tap(point, &request).ok()).collect()).await
+        is_wanted: impl Fn(&TapPoint) -> bool,
+        read: impl FnOnce(&mut dyn Iterator<Item = Batch>) -> T + Send + 'static,
+    ) -> Result<T, Problem> {
+        let mut requests = self.tapped_requests(sample).await?;
+        requests.retain(|(point, _)| is_wanted(point));
+        let reading = heavy_cancellable(move |is_cancelled| {
+            let awaited = requests.into_iter().map_while(|request| if is_cancelled() { None } else { Some(request) });
+            read(&mut awaited.filter_map(|(point, request)| Batch::of_tap(point, &request).ok()))
+        });
+        reading.await.map_err(|_| Problem::new(Code::Internal, "the records could not be read"))
     }
 
     async fn tapped_requests(&self, sample: &Sample) -> Result<Vec<(TapPoint, Bytes)>, Problem> {
@@ -136,11 +145,6 @@ impl Api {
 /// Merges a configuration and its parts into the files on which a sample is replayed.
 pub(crate) async fn merge_for_replay(stack: &ReplayLayers) -> Result<NamedFiles, Problem> {
     Ok(NamedFiles { name: stack.name.clone(), files: stack.merge().await? })
-}
-
-/// Works on records, on a thread for CPU-heavy work.
-pub(crate) async fn run_heavy<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
-    heavy(work).await.map_err(|_| Problem::new(Code::Internal, "the records could not be read"))
 }
 
 /// Replays a planned change on one sample for each signal of the groups whose files it changes, if the caller may read

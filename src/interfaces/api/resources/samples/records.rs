@@ -9,7 +9,7 @@ use ampora_fleet::proposal::{NoteVersionRead, SampleUse, UseSample};
 use ampora_fleet::records::Role;
 use ampora_fleet::state::limits::SAMPLE_RECORDS_MAX;
 use ampora_flow::TapPoint;
-use ampora_samples::{Input, Record, SampleFile, sensitive};
+use ampora_samples::{Batch, Record, sensitive};
 use axum::Json;
 use axum::extract::State;
 
@@ -17,7 +17,6 @@ use super::find;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::problem::{Code, Problem};
-use crate::http::replay::run_heavy;
 
 const LIMIT_DEFAULT: usize = 200;
 
@@ -42,16 +41,22 @@ pub(super) async fn list(
         None => !point.is_exit(),
         Some(exporter) => point.is_exit() && point.components.iter().any(|id| **id == *exporter),
     };
-    let batches = api.batches(&sample, is_wanted).await?;
-    let page = run_heavy(move || {
-        let input = Input::new(batches);
-        let later = input.records().filter(|record| record.number > after.unwrap_or(0));
-        let matching: Vec<_> =
-            later.filter(|record| sensitive != Some(true) || !record.sensitive().is_empty()).collect();
-        RecordList {
-            total: matching.len(),
-            items: matching.into_iter().take(limit).map(Record::to_masked_api_record).collect(),
+    let is_match = move |record: &Record| {
+        record.number > after.unwrap_or(0) && (sensitive != Some(true) || !record.sensitive().is_empty())
+    };
+    let page = api.read_batches(&sample, is_wanted, move |batches| {
+        let mut page = RecordList { total: 0, items: Vec::new() };
+        let mut last_number = 0;
+        for mut batch in batches {
+            batch.number(&mut last_number);
+            for record in batch.into_records().into_iter().filter(is_match) {
+                page.total += 1;
+                if page.items.len() < limit {
+                    page.items.push(record.to_masked_api_record());
+                }
+            }
         }
+        page
     });
     Ok(Json(page.await?))
 }
@@ -90,13 +95,15 @@ pub(super) async fn export(
     }
     let purpose = if raw { SampleUse::SaveRaw } else { SampleUse::Save };
     write.submit_audited_step(&api, UseSample { id: Arc::clone(&sample.id), purpose }.into()).await?;
-    let batches = api.batches(&sample, |point| !point.is_exit()).await?;
-    let mut file = SampleFile { group: Some(Arc::clone(&sample.group)), batches };
-    let lines = run_heavy(move || {
+    let group = Arc::clone(&sample.group);
+    let to_line = move |mut batch: Batch| {
         if !raw {
-            file.batches.iter_mut().for_each(sensitive::disguise);
+            sensitive::disguise(&mut batch);
         }
-        file.to_lines()
-    });
-    Ok(Json(SampleExport { lines: lines.await?, configs }))
+        batch.to_line(&group)
+    };
+    let lines: Result<String, _> =
+        api.read_batches(&sample, |point| !point.is_exit(), |batches| batches.map(to_line).collect()).await?;
+    let lines = lines.map_err(|_| Problem::new(Code::Internal, "the records could not be written as JSON"))?;
+    Ok(Json(SampleExport { lines, configs }))
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ampora_api_types::samples::{self as rest, NewSample, TakeSampleQuery};
 use ampora_api_types::sentences::{agents, enumerated};
+use ampora_base::tasks::heavy;
 use ampora_changes::replays::ReplayLayers;
 use ampora_changes::taps::TapSearch;
 use ampora_collector::generated::tapped_signals;
@@ -25,7 +26,6 @@ use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::find_group;
-use crate::http::replay::run_heavy;
 
 const RECORDS_DEFAULT: u32 = 2000;
 const SECONDS_DEFAULT: u32 = 60;
@@ -98,7 +98,8 @@ async fn choose_signal(api: &Api, fleet: &Fleet, group: &Group, named: Option<Si
     let mut known = std::collections::BTreeSet::new();
     if group.assigned.is_some() {
         let files = ReplayLayers::of((api, &BTreeMap::new()), fleet, (group, None), taps).await?.merge().await?;
-        known = run_heavy(move || tapped_signals(&files)).await?;
+        let reading = heavy(move || tapped_signals(&files));
+        known = reading.await.map_err(|_| Problem::new(Code::Internal, "the files could not be read"))?;
     }
     // A part with a selector applies only to some agents, and may add a pipeline that `known` lacks.
     let has_selectors = group.specs().flat_map(|spec| spec.parts()).any(|part| part.selector.is_some());
