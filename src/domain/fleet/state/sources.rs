@@ -17,7 +17,7 @@ use super::sizes::encoded_bytes;
 use super::{Fleet, limit_reached};
 use crate::outcome::Rejection;
 use crate::proposal::{Change, Command, Edit, ProposerKind};
-use crate::records::{ApplySource, AuditAction, Group, Listing, Object, ObjectKind};
+use crate::records::{ApplySource, AuditAction, Group, Listing, NotificationSettings, Object, ObjectKind};
 
 /// States that a change comes from a source of the proposer's team, and what that source then owns.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,15 +93,18 @@ impl Fleet {
             && self.digest_and_team(object).is_some_and(|(_, team)| team == source.teams.get(object))
     }
 
-    /// Returns `true` if an object is no longer as its source has left it.
+    /// Returns `true` if an object is no longer as its source has left it. The deletion of a role binding or an
+    /// enrollment rule is a hold, and not drift.
     pub fn has_drifted(&self, source: &ApplySource, object: &Object) -> bool {
-        let is_compared = matches!(object.kind, ObjectKind::Configuration | ObjectKind::Group);
-        matches!(source.objects.get(object), Some(Listing::Listed(digest))
-            if is_compared && self.declared_digest(source.team.as_ref(), object) != Some(*digest))
+        let Some(Listing::Listed(digest)) = source.objects.get(object) else { return false };
+        let current = self.declared_digest(source.team.as_ref(), object);
+        // Version 0.4.0 recorded an empty digest for the objects of administrators.
+        let is_recorded = !Digester::default().finish().starts_with(digest);
+        current.is_none_or(|current| is_recorded && current != *digest) && !self.is_deleted_grant(object)
     }
 
-    /// Returns a digest of all that a directory says about a configuration or a group, and a constant for other
-    /// objects. Returns `None` if the object does not exist, or if a source of `team` cannot own it.
+    /// Returns a digest of all that a directory says about an object, apart from secrets. Returns `None` if the object
+    /// does not exist, or if a source of `team` cannot own it.
     pub fn declared_digest(&self, team: Option<&Arc<str>>, object: &Object) -> Option<[u8; 16]> {
         self.digest_and_team(object).filter(|(_, owner)| team.is_none() || team == *owner).map(|(digest, _)| digest)
     }
@@ -118,11 +121,25 @@ impl Fleet {
             ObjectKind::Group => {
                 self.group(name).inspect(|group| add_group_to_digest(&mut digest, group))?.team.as_ref()
             }
-            ObjectKind::Policy => self.policy(name)?.team.as_ref(),
-            ObjectKind::Notification => self.notification(name)?.settings.team.as_ref(),
-            ObjectKind::Team => self.team(name).map(|_| None)?,
-            ObjectKind::RoleBinding => self.role_binding(name).map(|_| None)?,
-            ObjectKind::EnrollmentRule => self.enrollment_rule(name).map(|_| None)?,
+            ObjectKind::Policy => self.policy(name).inspect(|policy| digest.add(policy))?.team.as_ref(),
+            ObjectKind::Notification => {
+                let NotificationSettings { format, kinds, group, team, .. } = &self.notification(name)?.settings;
+                digest.add(&(format, kinds, group));
+                team.as_ref()
+            }
+            ObjectKind::Team => {
+                digest.add(&self.team(name)?.description);
+                None
+            }
+            ObjectKind::RoleBinding => {
+                digest.add(self.role_binding(name)?);
+                None
+            }
+            ObjectKind::EnrollmentRule => {
+                let rule = self.enrollment_rule(name)?;
+                digest.add(&(&rule.attestation, &rule.labels));
+                None
+            }
         };
         Some((*digest.finish().first_chunk()?, owner))
     }

@@ -210,3 +210,28 @@ async fn a_group_moves_from_a_suspended_source_without_being_deleted() {
     apply(&app, "", &json!({"source": "git", "prune": true, "groups": {"lab": {"selector": "a=b"}}})).await.ok(200);
     assert_eq!(app.get("/groups/prod").await.ok(200)["resource_version"], before);
 }
+
+#[tokio::test]
+async fn an_edit_of_an_administrators_object_is_drift_too() {
+    let app = owned().await.app;
+    let policy = |mode| json!({"expression": "true", "message": "No.", "mode": mode});
+    let binding = |role| json!({"role": role, "issuer": "https://ci.example", "audience": "a", "claims": {"id": "7"}});
+    let mut body = directory("a: 1\n");
+    body["teams"] = json!({"pay": {"description": "Payments"}});
+    body["policies"] = json!({"any": policy("deny")});
+    body["role_bindings"] = json!({"ci": binding("viewer")});
+    body["notifications"] = json!({"chat": {"url": "https://chat.example", "kinds": ["rollout.*"]}});
+    let state = async || app.get("/sources").await.ok(200)["items"][0]["state"].take();
+    for (method, path, edit) in [
+        (Method::PUT, "/policies/any", policy("audit")),
+        (Method::DELETE, "/policies/any", json!({})),
+        (Method::PUT, "/role-bindings/ci", binding("admin")),
+        (Method::PUT, "/notifications/chat", json!({"kinds": ["incident.*"]})),
+        (Method::PUT, "/teams/pay", json!({"description": "Others"})),
+    ] {
+        app.as_admin(Method::POST, "/apply").json(&body).send().await.ok(200);
+        assert_eq!(state().await, "in_sync");
+        assert!(app.as_admin(method, path).json(&edit).send().await.status.is_success());
+        assert_eq!(state().await, "drifted", "{path}");
+    }
+}
