@@ -426,7 +426,7 @@ pub enum Rejection {
     #[error("a caller with a team cannot change anything outside that team")]
     OutsideTeam,
     /// The object exists, and has another team than the proposal names.
-    #[error("the team of {0} cannot be changed: create it again under another name")]
+    #[error("{0} exists outside this team, and its team cannot be changed: choose another name")]
     TeamIsFixed(Arc<str>),
     /// A group would have both `team` and `admitted_teams`.
     #[error("group {0} has a team, so it cannot admit the agents of other teams")]

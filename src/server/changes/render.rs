@@ -131,6 +131,10 @@ impl<'a> Renderer<'a> {
         if group.is_none() && put.start.is_some() {
             return Err(Rejection::UnknownGroup(Arc::clone(&put.name)).into());
         }
+        // The files would otherwise be rendered with the secrets of the wrong team, and fail for that reason.
+        if put.start.is_none() && put.team.is_some() && group.is_some_and(|group| group.team != put.team) {
+            return Err(Rejection::TeamIsFixed(Arc::clone(&put.name)).into());
+        }
         let assigned = group.and_then(|group| group.assigned.as_ref());
         let current = assigned.map_or(&[][..], RevisionSpecRef::parts);
         let parts = declared.map_or_else(|| DeclaredPart::all_of(current), |declared| declared.permanent.clone());

@@ -49,8 +49,12 @@ impl Site {
     }
 
     fn apply(&self) -> Output {
+        self.apply_with("--prune")
+    }
+
+    fn apply_with(&self, options: &str) -> Output {
         let root = self.files.path();
-        apply(&self.node, root.join("git"), &format!("--source git --prune --secrets {}/secrets", root.display()))
+        apply(&self.node, root.join("git"), &format!("--source git {options} --secrets {}/secrets", root.display()))
     }
 
     fn group(&self, name: &str) -> Value {
@@ -152,6 +156,9 @@ fn a_mistake_in_one_folder_holds_up_no_other_and_prunes_nothing() {
     for (version, (path, text, error)) in (2..).zip(mistakes) {
         site.write(path, text);
         site.write("git/teams/web/configurations/web.yaml", &format!("a: {version}"));
+        let dry_run = site.apply_with("--prune --dry-run");
+        assert_contains(&dry_run.printed(), &["update configuration web"]);
+        assert_contains(&dry_run.failed(1), &["team pay", error]);
         assert_contains(&site.apply().failed(1), &["team pay", error]);
         assert_eq!(site.version_in("web"), version);
         assert_eq!(site.node.group_names(), ["pay", "prod", "web"]);
@@ -206,4 +213,25 @@ fn a_team_cannot_link_to_the_files_of_another() {
     let link = site.files.path().join("git/teams/pay/configurations/copy.yaml");
     std::os::unix::fs::symlink("../../web/configurations/web.yaml", link).unwrap();
     assert_contains(&site.apply().failed(1), &["the folder of another team"]);
+}
+
+#[test]
+fn the_changes_that_do_not_wait_for_an_approval_are_named() {
+    let site = Site::new();
+    site.write("git/policies/any.yaml", "{expression: 'true', message: No., mode: deny}");
+    site.apply().succeeded();
+    run_line(&site.node, "groups put prod --approval always --comment ours").succeeded();
+    fs::remove_dir_all(site.files.path().join("git/policies")).unwrap();
+    let printed = site.apply().printed();
+    assert_contains(&printed, &["needs no approval: delete policy any", "waits for approval"]);
+    assert!(!printed.contains("nothing was changed") && !printed.contains("no approval: update group"), "{printed}");
+}
+
+#[test]
+fn a_group_with_the_name_of_another_teams_is_refused_for_that_reason() {
+    let site = Site::new();
+    site.write("secrets/pay/own", "another value");
+    site.write("git/teams/pay/configurations/pay.yaml", "key: ${ampora:secret.own}");
+    site.write("git/teams/pay/groups/web.yaml", "{selector: a=b, configuration: {name: pay}}");
+    assert_contains(&site.apply().failed(1), &["team pay", "web exists outside this team"]);
 }

@@ -134,13 +134,13 @@ pub(super) fn ensure_applied(context: &CommandContext, request: &ChangeRequest) 
         Ok(())
     } else if request.state == ChangeRequestState::Open {
         Err(CliError::AwaitsApproval(format!(
-            "nothing was changed yet: change request {id} waits for approval at {link}\n\
+            "not applied yet: change request {id} waits for approval at {link}\n\
              hint: another person can run `ampora rollouts approve {id}`"
         )))
     } else {
         let hint = format!("\nhint: after `ampora rollouts withdraw {id}` the change can be requested again");
         let hint = if request.can_withdraw { hint.as_str() } else { "" };
-        Err(CliError::Failed(format!("nothing was changed: {}\nsee {link}{hint}", ending_text(request))))
+        Err(CliError::Failed(format!("not applied: {}\nsee {link}{hint}", ending_text(request))))
     }
 }
 

@@ -3,11 +3,12 @@
 //! A dry run first returns the necessary changes and their diffs. The command prints them, makes exactly these changes,
 //! and prints their effect.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use ampora_api_types::apply::{APPLY, ApplyRequest, ApplyResult, PlannedChange, PlannedKind, SkippedGroup};
 use ampora_api_types::changes::{ChangeQuery, Effect};
-use ampora_api_types::client::Reply;
+use ampora_api_types::client::{CallError, Reply};
 use ampora_api_types::problem::ProblemDetail;
 use ampora_text::counted;
 use clap::builder::NonEmptyStringValueParser;
@@ -211,12 +212,32 @@ pub(super) async fn apply(
     let query = ChangeQuery { commit: commit.clone(), max_affected, ..args.effect.query() }
         .with_one_way(args.overrides.one_way);
     let response =
-        context.client.call(APPLY.call().query(&query).body(&ApplyRequest { planned, ..request.clone() })).await?;
+        context.client.call(APPLY.call().query(&query).body(&ApplyRequest { planned, ..request.clone() })).await;
+    if matches!(response, Err(ClientError::Call(CallError::NeedsApproval(_)))) && is_new_plan {
+        print_changes_without_approval(context, args, &content, &plan.body).await;
+    }
+    let response = response?;
     *last_printed_plan = None;
     if context.output.is_human_readable() {
         print(&effects_text(&response.body, Run::Real))?;
     }
     context.show(&response, RESULT).map(|()| response.body)
+}
+
+/// Names the changes of a plan that the node has made although others await approval, such as those of policies.
+async fn print_changes_without_approval(
+    context: &CommandContext,
+    args: &ApplyArgs,
+    content: &DirectoryContent,
+    plan: &ApplyResult,
+) {
+    let Ok(remaining) = dry_run(context, args, content).await else {
+        return print_note("the changes that need no approval may have been applied");
+    };
+    let remaining: BTreeSet<_> = remaining.body.changes.iter().map(change_title).collect();
+    for title in plan.changes.iter().map(change_title).filter(|title| !remaining.contains(title)) {
+        print_note(&format!("applied, because it needs no approval: {title}"));
+    }
 }
 
 /// Formats the effect of the secrets, and that of the configurations and groups.
@@ -327,17 +348,21 @@ fn skipped_lines(plan: &ApplyResult) -> Vec<String> {
     groups.chain(plan.held.iter().cloned()).map(|text| format!("skip {}", cell(text))).collect()
 }
 
+/// Names a change, as in `delete policy verified-tls`.
+fn change_title(change: &PlannedChange) -> String {
+    [change.action.as_str(), &change.kind.as_str().replace('_', " "), &change.name].map(cell).join(" ")
+}
+
 /// Formats one change, followed by its details and the problems that the node found in its files.
 fn change_lines(change: &PlannedChange, layout: &Layout) -> Vec<String> {
-    let [action, kind, name] =
-        [change.action.as_str(), &change.kind.as_str().replace('_', " "), &change.name].map(cell);
+    let title = change_title(change);
     let mut lines = vec![match change.changed {
-        0 => format!("{action} {kind} {name}"),
-        agents => format!("{action} {kind} {name} (another configuration for {})", agents_text(agents)),
+        0 => title,
+        agents => format!("{title} (another configuration for {})", agents_text(agents)),
     }];
     lines.extend(change.details.iter().map(|detail| format!("  {}", cell(detail))));
     lines.extend(change.findings.iter().filter_map(|finding| {
-        let path = layout.configurations.get(&name)?.files.get(&finding.file)?;
+        let path = layout.configurations.get(&*change.name)?.files.get(&finding.file)?;
         let position = TextPosition { line: finding.line as u64, column: finding.column as u64 };
         let message = format!("{}: {}", cell(&finding.severity), cell(&finding.message));
         Some(format!("  {}", error_at(path, Some(position), message)))

@@ -151,8 +151,8 @@ impl Attempt<'_> {
         let folders = self.folders;
         let mut main = self.plan(folders.top_level_with(|_| true)).await?;
         let mut apart = BTreeSet::new();
-        let needs_split = main.approvals().is_none_or(|count| count > 0 && self.args.effect.skip_approval.is_none());
-        if needs_split && !self.args.effect.dry_run && !folders.teams.is_empty() {
+        let needs_split = main.approvals().is_none_or(|count| count > 0 && self.waits_for_approval());
+        if needs_split && !folders.teams.is_empty() {
             apart = self.teams_to_set_aside().await?;
             main = self.plan(folders.top_level_with(|team| !apart.contains(team))).await?;
         }
@@ -175,7 +175,13 @@ impl Attempt<'_> {
         let is_top_level_applied = !self.outcome.results.is_empty();
 
         for (team, folder) in folders.teams.iter().filter(|(team, _)| apart.contains(*team)) {
-            let plan = self.plan(folders.team_alone(team, folder)).await?;
+            // A dry run has not stored the top level, with the team and the policies.
+            let content = if self.args.effect.dry_run {
+                folders.top_level_with(|other| other == team || !apart.contains(other) && is_top_level_applied)
+            } else {
+                folders.team_alone(team, folder)
+            };
+            let plan = self.plan(content).await?;
             let applied = if is_top_level_applied || plan.moved_teams().is_empty() {
                 self.apply(Some(team), plan).await
             } else {
@@ -194,6 +200,11 @@ impl Attempt<'_> {
         Ok(())
     }
 
+    /// Returns `true` if a change that needs approval would hold up the rest of its request.
+    fn waits_for_approval(&self) -> bool {
+        !self.args.effect.dry_run && self.args.effect.skip_approval.is_none()
+    }
+
     /// Returns the teams whose folders are refused, need an approval that the top level does not need, or use the name of
     /// an object in another folder.
     async fn teams_to_set_aside(&self) -> Result<BTreeSet<String>, CliError> {
@@ -203,7 +214,8 @@ impl Attempt<'_> {
         let mut apart = BTreeSet::new();
         for (team, folder) in &folders.teams {
             let approvals = self.plan(folders.top_level_with(|other| other == team)).await?.approvals();
-            if approvals.is_none_or(|count| count > of_top_level) || accepted.add(&folder.layout).is_err() {
+            let is_held_up = approvals.is_none_or(|count| count > of_top_level && self.waits_for_approval());
+            if is_held_up || accepted.add(&folder.layout).is_err() {
                 apart.insert(team.clone());
             }
         }
