@@ -40,6 +40,8 @@ it('policies are installed, tried, saved, changed and deleted', async () => {
   await page.getByRole('row', { name: 'verified-tls Deny' }).getByText('lab on line 5 in old@1').waitFor()
 
   await press(page, 'Install allowed-destinations')
+  await dialog.getByLabel('Allowed').fill('https://other.example')
+  await dialog.getByText('matches no host').waitFor()
   await dialog.getByLabel('Allowed').fill('.example.com, other.example')
   await dialog.getByLabel('Mode').selectOption('Warn')
   await sees(page, 'No group breaks this policy')

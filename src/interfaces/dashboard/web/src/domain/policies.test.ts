@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { placeOf, withAllowed } from './policies'
+import { mistakeInAllowed, placeOf, withAllowed } from './policies'
 
 it.each([
   [{ source: 'edge@3', file: 'logs.yaml', line: 7 }, 'line 7 of logs.yaml in edge@3'],
@@ -9,4 +9,13 @@ it.each([
 
 it('quotes the allowed texts, so that none becomes a part of the expression', () => {
   expect(withAllowed('x in $ALLOWED\n', ['a"]', '$&'])).toBe('x in ["a\\"]","$&"]')
+})
+
+it('finds an allowed host that can match nothing', () => {
+  const valid = ['a.example', '.example.com', '*.example.com', 'fd00::1']
+  expect(mistakeInAllowed('allowed-destinations', valid)).toBeUndefined()
+  for (const wrong of ['https://a.example', 'a.example:4317', 'A.example', 'otel-*.example']) {
+    expect(mistakeInAllowed('allowed-destinations', [...valid, wrong])).toContain(wrong)
+  }
+  expect(mistakeInAllowed('allowed-components', ['exporter/otlp_http'])).toBeUndefined()
 })

@@ -17,3 +17,11 @@ export const placeOf = ({ source, file, line }: Pick<Violation, 'source' | 'file
 /** Puts a list into an expression of the library. */
 export const withAllowed = (expression: string, allowed: string[]) =>
   expression.trimEnd().replaceAll('$ALLOWED', () => JSON.stringify(allowed))
+
+/** Says which entry in the list of a library's policy can match nothing, as `ampora admin policies install` does. */
+export function mistakeInAllowed(policy: string, allowed: string[]) {
+  const canMatch = (host: string) =>
+    host === host.toLowerCase() && (/^(\*\.)?[^:/*$ ]+$/.test(host) || /^([\da-f]*:){2}[\da-f:.]*$/.test(host))
+  const wrong = policy === 'allowed-destinations' ? allowed.find((host) => !canMatch(host)) : undefined
+  return wrong && `${wrong} matches no host. Write a host or .DOMAIN in lower case, without scheme or port.`
+}

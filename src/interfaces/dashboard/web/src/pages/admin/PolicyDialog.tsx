@@ -8,7 +8,7 @@ import { useRefresh } from '~/api/refresh'
 import type { LibraryPolicy, NewPolicy, Policy, Violation } from '~/api/types'
 import { Violations } from '~/changes/Violations'
 import { plural, wordsOf } from '~/domain/format'
-import { MODES, withAllowed } from '~/domain/policies'
+import { MODES, mistakeInAllowed, withAllowed } from '~/domain/policies'
 import { TeamField } from '~/session/TeamField'
 import { ActionButton } from '~/ui/ActionButton'
 import { Dialog } from '~/ui/Dialog'
@@ -75,7 +75,8 @@ export function PolicyDialog(props: Props) {
   const errorAt = (pointer: string) =>
     mistake?.pointer === pointer && `Line ${mistake.line}, column ${mistake.column}: ${mistake.detail}`
   const isTrying = !lacks && (trial.isPending || trial.isPlaceholderData)
-  const status = lacks ?? (mistake ? 'Correct the marked field.' : undefined)
+  const listMistake = template && mistakeInAllowed(template.name, wordsOf(field('allowed').value))
+  const status = lacks ?? (mistake || listMistake ? 'Correct the marked field.' : undefined)
   const why = status ?? (isTrying ? 'The policy is being tried.' : undefined)
   const submit = (event: FormEvent) => {
     event.preventDefault()
@@ -97,7 +98,7 @@ export function PolicyDialog(props: Props) {
           }
           rows={3}
           resize="vertical"
-          error={errorAt('/expression')}
+          error={listMistake ?? errorAt('/expression')}
         />
         <div className={dialog.row}>
           <NativeSelect
