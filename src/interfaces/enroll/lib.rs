@@ -40,7 +40,7 @@ use self::credential::{CredentialFiles, Identity, PrivateCredential};
 use self::files::Owner;
 use self::own::OwnCommand;
 pub use self::own::{CONNECTED_MARKER, OwnArgs};
-use self::proxy::Proxy;
+pub use self::proxy::Proxy;
 use self::supervisor::SupervisorFile;
 
 /// The environment variables of the process.

@@ -63,7 +63,7 @@ pub(super) async fn send(
     request: &Request,
 ) -> Result<Issued, EnrollError> {
     let url = url(file)?;
-    let client = client(file, args.ca_file.as_deref(), &url, proxy.is_some())?;
+    let client = client(file, args.ca_file.as_deref(), &url, proxy)?;
     let started = SystemClock.micros();
     let mut pause_seconds = 1;
     let mut last_reason = String::new();
@@ -136,12 +136,13 @@ fn client(
     file: &SupervisorFile<'_>,
     ca_file: Option<&Path>,
     url: &Url,
-    has_proxy: bool,
+    proxy: Option<&Proxy>,
 ) -> Result<Client, EnrollError> {
     let mut builder = Client::builder().timeout(TIMEOUT).redirect(redirect::Policy::none()).http1_only();
-    if !has_proxy {
-        builder = builder.no_proxy();
-    }
+    builder = match proxy {
+        Some(proxy) => builder.proxy(reqwest::Proxy::all(&proxy.address)?),
+        None => builder.no_proxy(),
+    };
     if url.scheme() != "https" {
         // A host without CA certificates can then enroll too.
         return Ok(builder.tls_certs_only([]).build()?);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ampora_base::loopback::has_loopback_host;
+use ampora_enroll::Proxy;
 use ampora_time::duration::parse_retry_after;
 use anyhow::{Context as _, Result};
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -49,19 +49,16 @@ impl Credentials {
     /// URL.
     pub(crate) fn for_server(&self, tls: &Tls, url: &Url) -> Result<Client> {
         let trusts_system = self.authorities.is_none() || tls.include_system_ca_certs_pool;
-        Ok(self
-            .builder(tls, url, trusts_system && url.scheme() == "https")?
-            .redirect(redirect::Policy::none())
-            .build()?)
+        Ok(self.builder(tls, trusts_system && url.scheme() == "https")?.redirect(redirect::Policy::none()).build()?)
     }
 
     /// Returns a client that also trusts the system's CA certificates, if there are any, because the URL may point to a
     /// mirror.
-    pub(crate) fn for_download(&self, tls: &Tls, url: &Url) -> Result<Client> {
-        self.builder(tls, url, true)?.build().or_else(|_| Ok(self.builder(tls, url, false)?.build()?))
+    pub(crate) fn for_download(&self, tls: &Tls) -> Result<Client> {
+        self.builder(tls, true)?.build().or_else(|_| Ok(self.builder(tls, false)?.build()?))
     }
 
-    fn builder(&self, tls: &Tls, url: &Url, trusts_system: bool) -> Result<ClientBuilder> {
+    fn builder(&self, tls: &Tls, trusts_system: bool) -> Result<ClientBuilder> {
         let own_cas = Certificate::from_pem_bundle(self.authorities.as_deref().unwrap_or_default().as_bytes())?;
         let mut builder = Client::builder()
             .user_agent(PRODUCT)
@@ -73,9 +70,13 @@ impl Credentials {
         if let Some(identity) = &self.identity {
             builder = builder.identity(Identity::from_pem(identity.as_bytes()).context("bad client certificate")?);
         }
-        // Like the stock supervisor (through Go's HTTP client), never use a proxy for a loopback address.
-        Ok(if has_loopback_host(url) { builder.no_proxy() } else { builder })
+        Ok(builder.proxy(reqwest::Proxy::custom(proxy_address)))
     }
+}
+
+/// Returns the address of the proxy for an HTTP or HTTPS URL.
+fn proxy_address(url: &Url) -> Option<String> {
+    Proxy::for_url(url, &crate::environment()).map(|proxy| proxy.address)
 }
 
 /// Converts a WebSocket URL to HTTP, and leaves others as they are.
@@ -87,12 +88,13 @@ pub(crate) fn as_http(url: &Url) -> Result<Url> {
 /// Opens a tunnel with `CONNECT` if `endpoint` is a `ws://` URL behind a proxy. The HTTP client does that only for TLS,
 /// and a proxy does not pass an upgrade on.
 pub(crate) async fn tunnel(endpoint: &Url) -> Result<Option<TcpStream>> {
-    if endpoint.scheme() != "ws" || has_loopback_host(endpoint) {
+    if endpoint.scheme() != "ws" {
         return Ok(None);
     }
+    let Some(address) = proxy_address(&as_http(endpoint)?) else { return Ok(None) };
     let target =
         format!("http://{}:{}", endpoint.host_str().unwrap_or_default(), endpoint.port().unwrap_or(80)).parse()?;
-    let Some(proxy) = Matcher::from_env().intercept(&target) else { return Ok(None) };
+    let Some(proxy) = Matcher::builder().all(address).build().intercept(&target) else { return Ok(None) };
     let mut tunnel = Tunnel::new(proxy.uri().clone(), HttpConnector::new());
     if let Some(authorization) = proxy.basic_auth() {
         tunnel = tunnel.with_auth(authorization.clone());

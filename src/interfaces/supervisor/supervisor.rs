@@ -85,7 +85,7 @@ pub(crate) async fn run(mut settings: Settings, trust: Trust) -> Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     // A handler stays installed after its stream is dropped, so these signals have no effect.
-    for kind in [SignalKind::hangup(), SignalKind::user_defined1(), SignalKind::user_defined2()] {
+    for kind in [SignalKind::hangup(), SignalKind::alarm(), SignalKind::user_defined1(), SignalKind::user_defined2()] {
         drop(signal(kind)?);
     }
     if trust.has_keys() && settings.has(agent::ACCEPTS_REMOTE_CONFIG) {

@@ -28,11 +28,19 @@ struct Content<'a> {
 fn read(file: &AgentConfigFile) -> Option<Content<'_>> {
     let text = str::from_utf8(&file.body).ok()?;
     let may_be_number = |part: &&str| part.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first));
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
     Some(Content {
         values: yaml_serde::from_str(text).ok()?,
-        quoted_numbers: text.split(['"', '\'']).filter(may_be_number).filter(|part| !part.contains('\n')).collect(),
-        tags: text.matches("!!").count(),
+        quoted_numbers: lines.clone().flat_map(between_quotes).filter(may_be_number).collect(),
+        tags: lines.flat_map(|line| line.matches("!!")).count(),
     })
+}
+
+/// Iterates over the parts of a line that have a quotation mark on each side.
+fn between_quotes(line: &str) -> impl Iterator<Item = &str> {
+    let mut parts = line.split(['"', '\'']);
+    parts.next_back();
+    parts.skip(1)
 }
 
 #[cfg(test)]
@@ -50,6 +58,7 @@ mod tests {
         for (left, right, is_same) in [
             ("a: '1'", "---\n# It's new.\na: '1' # 2027-01-02", true),
             ("a: [b]\nc: d", "c: 'd'\na:\n  - b", true),
+            ("a: 1s", "  # Use '1s' here!!\na: 1s", true),
             ("a: [b, c]", "a: [c, b]", false),
             ("a: |\n  b", "a: |\n  b\n  # c", false),
             ("a: 010", "a: 10", false),

@@ -19,8 +19,8 @@ use ampora_proto::wire::RemoteConfigStatuses::{self, Applied, Applying, Failed};
 use ampora_time::BootTime;
 
 use self::content::has_same_content;
-use self::record::without_package;
 pub(crate) use self::record::{Record, RemoteConfig, choice_of, has_package};
+use self::record::{only_package, without_package};
 
 /// The pause before a collector that has failed is started again.
 const RETRY_MS: u64 = 5_000;
@@ -110,9 +110,10 @@ enum Phase {
     Idle,
     CheckingOffer(RemoteConfig),
     CheckingCurrent(RemoteConfig),
-    /// The program of `lost` is damaged or gone, and the host's own collector is checked with the same files.
+    /// The program of `lost` is damaged or gone, and another collector is checked with the same files.
     CheckingStandIn {
         lost: RemoteConfig,
+        stand_in: RemoteConfig,
         failure: Failure,
     },
     Stopping,
@@ -295,37 +296,39 @@ impl Machine {
                 self.start_at = Some(now + RETRY_MS);
                 self.fail(now, &failure);
                 if failure.0 == Fault::Checksum && remote_config == self.record.current() {
-                    self.replace_lost_program(now, remote_config, failure);
+                    self.check_stand_in(without_package(&remote_config), failure);
                 }
             }
-            (Phase::CheckingStandIn { lost, failure }, Ok(_)) if lost == self.record.current() => {
-                self.fall_back(now, without_package(&lost), &failure);
+            (Phase::CheckingStandIn { lost, .. }, _) if lost != self.record.current() => {}
+            (Phase::CheckingStandIn { stand_in, failure, .. }, Ok(_)) => self.fall_back(now, stand_in, &failure),
+            (Phase::CheckingStandIn { stand_in, failure, .. }, Err(_)) => {
+                if !has_package(&stand_in)
+                    && let Some(next) = self.record.with_previous_package()
+                {
+                    self.check_stand_in(next, failure);
+                }
             }
-            (Phase::CheckingStandIn { .. }, _) => {}
             (phase @ (Phase::Idle | Phase::Stopping), _) => self.phase = phase,
         }
     }
 
-    /// Prefers the previous configuration, if it has another collector, because that pair is known to work.
-    fn replace_lost_program(&mut self, now: BootTime, lost: RemoteConfig, failure: Failure) {
-        if let Some(previous) = self.record.previous.take_if(|previous| choice_of(previous) != choice_of(&lost)) {
-            self.fall_back(now, previous, &failure);
-        } else {
-            let depth = CheckDepth::ValidateWithMinVersion;
-            self.effects.push(Effect::Check { remote_config: without_package(&lost), depth });
-            self.phase = Phase::CheckingStandIn { lost, failure };
-        }
+    /// Checks whether another collector accepts the current files. Earlier files never stand in, because the host cannot
+    /// know whether they were rolled back.
+    fn check_stand_in(&mut self, stand_in: RemoteConfig, failure: Failure) {
+        let depth = if has_package(&stand_in) { CheckDepth::Validate } else { CheckDepth::ValidateWithMinVersion };
+        self.effects.push(Effect::Check { remote_config: stand_in.clone(), depth });
+        self.phase = Phase::CheckingStandIn { lost: self.record.current(), stand_in, failure };
     }
 
-    /// Runs `substitute` until the package of the current configuration is back.
-    fn fall_back(&mut self, now: BootTime, substitute: RemoteConfig, failure: &Failure) {
+    /// Runs `stand_in` until the package of the current configuration is back.
+    fn fall_back(&mut self, now: BootTime, stand_in: RemoteConfig, failure: &Failure) {
         let lost = self.record.current();
         // The server may still wait for the failure of a later offer.
         if self.record.status.as_ref().is_none_or(|status| status.status() != Failed) {
             self.set_status(&lost, Failed, failure.message());
         }
         self.offer.get_or_insert(lost);
-        self.record.working = Some(substitute);
+        self.record.working = Some(stand_in);
         self.record.trial = None;
         self.run = None;
         self.start_at = Some(now);
@@ -391,8 +394,11 @@ impl Machine {
             .filter(|working| !has_package(working))
             .or(self.record.last_without_package.take());
         self.record.last_without_package = if has_package(&remote_config) { last_without_package } else { None };
-        if self.record.can_roll_back_from(&remote_config) {
-            self.record.previous = self.record.working.take();
+        if let Some(working) = &self.record.working
+            && has_package(working)
+            && choice_of(working) != choice_of(&remote_config)
+        {
+            self.record.previous = Some(only_package(working));
         }
         self.record.working = Some(remote_config);
     }

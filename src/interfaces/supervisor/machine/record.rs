@@ -29,13 +29,21 @@ pub(super) fn without_package(remote_config: &RemoteConfig) -> RemoteConfig {
     RemoteConfig { config: Some(files), ..RemoteConfig::default() }
 }
 
+/// Returns a configuration that only names the package of this one.
+pub(super) fn only_package(remote_config: &RemoteConfig) -> RemoteConfig {
+    let mut files = remote_config.config.clone().unwrap_or_default();
+    files.config_map.retain(|name, _| name == CollectorChoice::FILE_NAME);
+    RemoteConfig { config: Some(files), ..RemoteConfig::default() }
+}
+
 /// The state on disk. It is replaced as a whole.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Record {
     /// The last configuration that has passed its trial.
     #[prost(message, optional, tag = 1)]
     pub(crate) working: Option<RemoteConfig>,
-    /// The working configuration before `working`. It runs if the executable of `working` is damaged.
+    /// Names the last package that has worked before the collector of `working`. The package is kept, so that going back
+    /// needs no free space. Other files, which version 0.4.0 has stored here, are ignored.
     #[prost(message, optional, tag = 2)]
     pub(crate) previous: Option<RemoteConfig>,
     /// The configuration that runs instead of `working`, and has not yet been healthy for long enough to replace it.
@@ -62,6 +70,18 @@ impl Record {
     /// Returns the configuration that should run.
     pub(crate) fn current(&self) -> RemoteConfig {
         self.trial.as_ref().or(self.working.as_ref()).cloned().unwrap_or_default()
+    }
+
+    /// Returns the current files with the previous package, and without a hash; `None` if there is no other package.
+    pub(super) fn with_previous_package(&self) -> Option<RemoteConfig> {
+        let current = self.current();
+        let previous = self.previous.as_ref()?;
+        if !has_package(previous) || choice_of(previous) == choice_of(&current) {
+            return None;
+        }
+        let mut files = current.config?;
+        files.config_map.extend(only_package(previous).config?.config_map);
+        Some(RemoteConfig { config: Some(files), ..RemoteConfig::default() })
     }
 
     /// Returns `true` if there is a working configuration whose content differs from that of `remote_config`.

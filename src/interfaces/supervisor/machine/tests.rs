@@ -17,11 +17,12 @@ fn remote_config(name: &'static str) -> RemoteConfig {
 }
 
 fn name(remote_config: &RemoteConfig) -> &str {
-    std::str::from_utf8(&remote_config.config_hash).unwrap()
+    let is_stand_in = remote_config.config_hash.is_empty() && remote_config.config.is_some();
+    if is_stand_in { "a stand-in" } else { std::str::from_utf8(&remote_config.config_hash).unwrap() }
 }
 
 fn works(name: &str) -> bool {
-    ["old", "older", "new", "ill"].contains(&name)
+    ["old", "older", "new", "ill", "a stand-in"].contains(&name)
 }
 
 #[derive(Clone, Default)]
@@ -104,7 +105,7 @@ impl Host {
             }
             Effect::Check { remote_config, depth } => {
                 inputs.push_back(Input::Checked(match name(&remote_config) {
-                    "" if self.refuses_to_stand_in && depth == CheckDepth::ValidateWithMinVersion => {
+                    "a stand-in" if self.refuses_to_stand_in && depth == CheckDepth::ValidateWithMinVersion => {
                         Err(failure(Fault::Refused))
                     }
                     "refused" if depth != CheckDepth::Read => Err(failure(Fault::Refused)),
@@ -253,10 +254,17 @@ fn a_rollback_that_fails_is_reported() {
 }
 
 #[test]
-fn a_damaged_program_gives_way_to_the_previous_configuration() {
+fn the_previous_package_stands_in_last_and_never_with_its_own_files() {
     let mut host = Host::running("damaged", &[]);
-    host.disk.previous = Some(remote_config("older"));
-    assert_eq!(Vec::from_iter(host.outcomes(2)), ["older runs, damaged Failed checksum"]);
+    let previous = host.disk.previous.insert(remote_config("older")).config.as_mut().unwrap();
+    previous.config_map.insert("rolled-back".to_owned(), AgentConfigFile::default());
+    for (refuses_to_stand_in, package) in [(false, Ok(None)), (true, choice_of(&remote_config("older")))] {
+        let host = Host { refuses_to_stand_in, ..host.clone() };
+        assert_eq!(Vec::from_iter(host.outcomes(2)), ["a stand-in runs, damaged Failed checksum"]);
+        let running = host.settled().collector.unwrap();
+        assert_eq!(choice_of(&running), package);
+        assert!(!running.config.unwrap().config_map.contains_key("rolled-back"));
+    }
 }
 
 #[test]

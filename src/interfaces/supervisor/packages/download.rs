@@ -124,7 +124,7 @@ impl Download {
     fn request(&self) -> anyhow::Result<RequestBuilder> {
         let url = download_url(&self.settings.endpoint, &self.source)?;
         let tls = &self.settings.tls;
-        let request = Credentials::read(tls)?.for_download(tls, &url)?.get(url);
+        let request = Credentials::read(tls)?.for_download(tls)?.get(url);
         let headers = self.source.headers.iter().flat_map(|headers| &headers.headers);
         Ok(headers.fold(request, |request, header| request.header(&header.key, &header.value)))
     }

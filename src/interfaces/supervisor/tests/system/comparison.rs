@@ -44,6 +44,9 @@ macro_rules! table {
 table! {
     websocket_through_a_proxy: |host| connects_through_proxy(host, "ws") => stock true, ours true;
     polls_through_a_proxy: |host| connects_through_proxy(host, "http") => stock true, ours true;
+    no_proxy_with_a_wildcard: |host| bypasses_the_proxy(host, "*") => stock true, ours true;
+    no_proxy_with_a_port: |host| bypasses_the_proxy(host, "0.0.0.0:PORT") => stock true, ours true;
+    no_proxy_with_another_port: |host| bypasses_the_proxy(host, "0.0.0.0:1") => stock false, ours false;
     self_signed_certificate: |host| trusts(host, |_| {}) => stock true, ours true;
     certificate_of_an_authority: |host| trusts(host, make_authority) => stock true, ours false;
     expired_certificate: |host| trusts(host, expire) => stock false, ours false;
@@ -53,6 +56,7 @@ table! {
     sigkill: |host| delivers_its_batch(host, Signal::KILL) => stock true, ours true;
     sighup: |host| survives(host, Signal::HUP) => stock false, ours true;
     sigusr1: |host| survives(host, Signal::USR1) => stock true, ours true;
+    sigalrm: |host| survives(host, Signal::ALARM) => stock true, ours true;
     full_disk: goes_back_on_a_full_disk => stock false, ours true;
     new_comment: keeps_the_collector_for_a_comment => stock true, ours true;
     empty_extensions: runs_a_file_with_empty_extensions => stock false, ours true;
@@ -162,6 +166,17 @@ fn connects_through_proxy(mut host: Host, scheme: &str) -> bool {
     assert!(requests[0].contains("proxy-authorization: basic ytpi"), "{requests:?}");
     assert!(!requests[0].starts_with("connect") || requests[0].starts_with("connect ampora.test:80 "), "{requests:?}");
     has_connected && requests.iter().any(|head| head.contains("x-opamp: private"))
+}
+
+/// The address `0.0.0.0` leads to this machine, but does not count as loopback.
+fn bypasses_the_proxy(mut host: Host, no_proxy: &str) -> bool {
+    let port = host.server.address.port().to_string();
+    host.set_server(&format!("endpoint: 'ws://0.0.0.0:{port}/v1/opamp'"));
+    let proxy = format!("http_proxy={}", host.server.address);
+    host.wrap(&["env", "HTTP_PROXY=", &proxy, &format!("NO_PROXY={}", no_proxy.replace("PORT", &port))]);
+    host.start();
+    host.until("a message", || is_connected(&host).then_some(()));
+    !host.server.script().requests[0].starts_with("connect")
 }
 
 /// Does what `openssl req -x509` does by default.

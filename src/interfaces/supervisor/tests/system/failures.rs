@@ -39,7 +39,9 @@ fn space_is_checked_first_and_a_full_disk_stops_no_collector() {
 fn unused_packages_are_deleted_but_not_the_rollback_target() {
     let host = Host::working();
     for name in ["a", "b", "c"] {
-        host.apply(name, Some(&host.store(name)));
+        let package = host.store(name);
+        host.apply(name, Some(&package));
+        host.apply(&format!("{name}-renewed"), Some(&package));
     }
     host.store("d");
     assert_eq!(host.folders(), ["b@1.0.0", "c@1.0.0", "d@1.0.0"]);

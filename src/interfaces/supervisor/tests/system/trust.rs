@@ -69,7 +69,7 @@ fn root_needs_a_flag() {
 }
 
 #[test]
-fn a_damaged_program_is_replaced_while_the_previous_configuration_runs() {
+fn a_damaged_program_is_replaced_while_the_collector_of_the_host_runs() {
     let mut host = Host::working();
     let package = host.store("new");
     host.apply("second", Some(&package));
@@ -81,6 +81,7 @@ fn a_damaged_program_is_replaced_while_the_previous_configuration_runs() {
     assert!(host.until_package(&package, InstallFailed).error_message.starts_with("checksum: "));
     assert!(host.until_config("second", Failed).starts_with("checksum: "));
     host.until_running("own");
+    assert!(host.read("store/effective.yaml").contains("# second"));
     assert!(host.folders().is_empty() && !host.path("planted").is_file());
     host.offer_packages(&[&package]);
     host.until_config("second", Applied);
