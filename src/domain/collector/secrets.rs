@@ -25,7 +25,7 @@ use crate::variables;
 /// The size of the shortest value. A shorter one cannot be told from ordinary text in the reports of agents.
 const VALUE_BYTES_MIN: usize = 8;
 
-/// What a Go template, such as one of a vault's agent, writes for a key that does not exist.
+/// The text that a Go template, such as one of a vault's agent, writes for a key that does not exist.
 const MISSING_KEY_MARKER: &str = "<no value>";
 
 /// Returns the reason why a text cannot be the value of a stored secret. The reason does not reveal the value.

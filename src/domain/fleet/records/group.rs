@@ -70,7 +70,7 @@ pub struct Group {
     /// Whether some members get taps, the components that send samples. This is not part of a revision, so that a
     /// rollback cannot switch it on.
     pub samples: bool,
-    /// What operators have rolled back or cancelled since the last retry, the oldest first.
+    /// The inputs that operators have rolled back or cancelled since the last retry, the oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejected_inputs: Vec<RejectedInput>,
 }

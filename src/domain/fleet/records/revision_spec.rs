@@ -210,7 +210,7 @@ pub struct BlockedRevision {
     pub since: WallTime,
     /// The classification of `message`, if that is an agent's own text.
     pub error_class: ErrorClass,
-    /// What was new in the revision.
+    /// The inputs that were new in the revision.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejected_inputs: Vec<RejectedInput>,
 }

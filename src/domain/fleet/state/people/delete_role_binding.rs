@@ -15,7 +15,7 @@ use crate::state::context::Context;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteRoleBinding {
     pub name: Arc<str>,
-    /// Whether `ampora apply` deletes it. What a person deletes, only a person can create again.
+    /// Whether `ampora apply` deletes it. If a person deletes it, only a person can create it again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_pruned: bool,
 }
