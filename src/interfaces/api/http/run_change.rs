@@ -14,6 +14,7 @@ use ampora_changes::{ChangeContext, ChangeError, Planned, RequestedChange};
 use ampora_fleet::outcome::{ApprovalRejection, Changed, Outcome, Rejection};
 use ampora_fleet::proposal::{Change, Proposal, RequestChange};
 use ampora_fleet::records::Role;
+use ampora_fleet::state::Fleet;
 use ampora_ids::{ChangeRequestId, ConfigHash};
 use ampora_proto::config::Files;
 use axum::Json;
@@ -294,6 +295,9 @@ async fn propose_while_valid(
     let outdated = Outcome::Rejected(Rejection::ChangeOutdated);
     for _ in 0..ATTEMPTS_MAX {
         let latest = api.backend.view();
+        if let Some(source) = planned.change.source() {
+            refuse_if_suspended(&latest.fleet, source)?;
+        }
         if !api.change_context(write.step_origin()).is_still_valid(planned, view, &latest) {
             break;
         }
@@ -326,6 +330,15 @@ async fn propose(api: &Api, write: &WriteRequest, planned: &Planned, basis: u64)
         write.propose_step(api, part).await??;
     }
     write.submit(api, proposal).await
+}
+
+/// Fails if the caller's source with this name is suspended.
+pub(crate) fn refuse_if_suspended(fleet: &Fleet, name: &str) -> Result<(), Problem> {
+    let suspension = fleet.source(fleet.scope(), name).and_then(|source| source.suspension.as_ref());
+    let Some(suspension) = suspension else { return Ok(()) };
+    let detail =
+        format!("the source is suspended by {}: `ampora admin sources resume {name}` resumes it", suspension.by);
+    Err(Problem::new(Code::SourceSuspended, detail))
 }
 
 /// Refuses an edit by hand of an object that a source owns. `warning` names both.

@@ -35,7 +35,7 @@ use crate::http::backend::View;
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::route::Route;
-use crate::http::run_change::{NotApplied, Plannable};
+use crate::http::run_change::{NotApplied, Plannable, refuse_if_suspended};
 use crate::resources::secret_guessing::{authorize_change_selectors, group_selectors};
 use crate::resources::secrets::key::prepare_to_encrypt;
 
@@ -195,12 +195,7 @@ impl Declared {
     }
 
     fn check_not_suspended(&self, fleet: &Fleet) -> Result<(), Problem> {
-        let Some(NamedSource { name, .. }) = &self.source else { return Ok(()) };
-        let suspension = fleet.source(fleet.scope(), name).and_then(|source| source.suspension.as_ref());
-        let Some(suspension) = suspension else { return Ok(()) };
-        let detail =
-            format!("the source is suspended by {}: `ampora admin sources resume {name}` resumes it", suspension.by);
-        Err(Problem::new(Code::SourceSuspended, detail))
+        self.source.iter().try_for_each(|source| refuse_if_suspended(fleet, &source.name))
     }
 
     fn check_planned(&self, result: &ApplyResult) -> Result<(), Problem> {

@@ -87,3 +87,21 @@ async fn a_change_affects_the_teams_that_can_use_its_objects() {
         assert_eq!(Vec::from_iter(affected.iter().map(Option::as_deref)), expected, "{line}");
     }
 }
+
+#[tokio::test]
+async fn a_suspension_stops_a_change_that_is_being_planned() {
+    let site = Site::new().await;
+    site.call("admin", "PUT /teams/late", json!({})).await.ok(201);
+    site.add_person("late-admin", Role::Admin, Some("late"));
+    let directory =
+        |name| json!({"source": "git", "groups": {"late": {"selector": "*", "configuration": {"name": name}}}});
+    site.call("late-admin", "POST /apply", directory("good")).await.ok(200);
+    let release = occupy(Requester::Changes(Some("late".into()))).await;
+    let mut apply = Box::pin(site.call("late-admin", "POST /apply", directory("better")));
+    tokio::select! {
+        biased;
+        _ = &mut apply => panic!("the change was not held up"),
+        _ = site.call("late-admin", "POST /sources/git/suspend", Value::Null) => drop(release),
+    }
+    apply.await.problem(409, "source_suspended");
+}
