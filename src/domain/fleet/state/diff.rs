@@ -109,8 +109,10 @@ impl Fleet {
         self.configurations.changed_since(&old.configurations)
     }
 
-    /// The teams that can use a group, configuration, secret or policy that changed since `old`. `None` stands for the
-    /// agents without a team. The team filter is ignored.
+    /// The teams for which a group, configuration, secret or policy changed since `old`. `None` stands for the agents
+    /// without a team. The team filter is ignored.
+    ///
+    /// A shared configuration counts only for `None`, because a group keeps its version until the group itself changes.
     pub fn teams_affected_since(&self, old: &Self) -> BTreeSet<Option<Arc<str>>> {
         let old = old.unfiltered();
         let new = self.unfiltered();
@@ -122,7 +124,7 @@ impl Fleet {
             let is_shared_or_own = |owner: &Option<Arc<str>>| owner.is_none() || owner == team;
             let mut configurations = configurations.iter().filter_map(|name| fleet.configuration(name));
             groups.iter().filter_map(|name| fleet.group(name)).any(|group| group.admits(team.as_ref()))
-                || configurations.any(|configuration| is_shared_or_own(&configuration.team))
+                || configurations.any(|configuration| configuration.team == *team)
                 || secrets.iter().filter_map(|key| fleet.secrets.get(key)).any(|secret| secret.team == *team)
                 || policies.iter().filter_map(|name| fleet.policy(name)).any(|policy| is_shared_or_own(&policy.team))
         };

@@ -5,6 +5,10 @@
 //! changes in between affect only other teams, and is otherwise planned again.
 //! See `docs/adr/2027-01-02-work-of-callers.md`.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+
 use ampora_api_types::change_requests::{ChangeRequest, SHOW_CHANGE_REQUEST};
 use ampora_api_types::changes::Effect;
 use ampora_base::tasks::Requester;
@@ -19,9 +23,8 @@ use ampora_ids::{ChangeRequestId, ConfigHash};
 use ampora_proto::config::Files;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
-use futures_util::future::OptionFuture;
 use http::{StatusCode, header};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::approval::describe_change_request;
 use super::backend::View;
@@ -131,6 +134,17 @@ struct ChangeLock(Mutex<()>);
 #[derive(Default)]
 struct TeamTurn(Mutex<()>);
 
+/// Must be held to propose a change of a team. A caller without a team holds it while it plans a change for that team
+/// again, so that the team cannot keep that change outdated.
+#[derive(Default)]
+struct TeamLock(Arc<Mutex<()>>);
+
+impl TeamLock {
+    async fn acquire(api: &Api) -> OwnedMutexGuard<()> {
+        Arc::clone(&api.state::<Self>().0).lock_owned().await
+    }
+}
+
 /// Plans a request, and proposes it unless `is_dry_run` is set.
 ///
 /// # Errors
@@ -178,11 +192,8 @@ async fn plan_and_propose<P: Plannable>(
 ) -> Result<ChangeOutcome<P::Report>, NotApplied> {
     let context = || api.change_context_for(write.step_origin(), write.caller.role);
     let mut is_current = request.needs_basis();
-    let lock = api.unfiltered().state::<ChangeLock>();
-    for attempt in 0..ATTEMPTS_MAX {
-        // A team could keep a wider change outdated forever, so that change excludes all others once it has failed.
-        let is_exclusive = attempt > 0 && request.needs_basis() && api.team().is_none();
-        let _planning_guard = OptionFuture::from(is_exclusive.then(|| lock.0.lock())).await;
+    let mut held_teams = BTreeMap::new();
+    for _ in 0..ATTEMPTS_MAX {
         let view = api.backend.view();
         if let Some(earlier) = earlier_result(api, write, &view)? {
             return Ok(earlier);
@@ -210,8 +221,6 @@ async fn plan_and_propose<P: Plannable>(
         if let Some(existing) = prepare(api, write, &view, &mut planned).await? {
             return answer(api, write, Outcome::Requested(existing), effect, counts, Some(report));
         }
-        let _proposing_guard =
-            OptionFuture::from((request.needs_basis() && !is_exclusive).then(|| lock.0.lock())).await;
         let outcome = propose_while_valid(api, write, &view, &planned).await?;
         // A change without a basis may have been planned before a group demanded approval.
         if !matches!(
@@ -219,6 +228,14 @@ async fn plan_and_propose<P: Plannable>(
             Outcome::Rejected(Rejection::ChangeOutdated | Rejection::Approval(ApprovalRejection::Needed(_)))
         ) {
             return answer(api, write, outcome, effect, counts, Some(report));
+        }
+        if request.needs_basis() && api.team().is_none() {
+            for team in planned.after.fleet.teams_affected_since(&view.fleet).into_iter().flatten() {
+                if let Entry::Vacant(entry) = held_teams.entry(team) {
+                    let guard = TeamLock::acquire(&api.narrowed(entry.key())).await;
+                    entry.insert(guard);
+                }
+            }
         }
     }
     Err(Rejection::ChangeOutdated.into())
@@ -292,6 +309,9 @@ async fn propose_while_valid(
     if planned.change.basis.is_none() {
         return propose(api, write, planned, view.applied_index).await;
     }
+    let _team_guard = TeamLock::acquire(api).await;
+    let lock = api.unfiltered().state::<ChangeLock>();
+    let _change_guard = lock.0.lock().await;
     let outdated = Outcome::Rejected(Rejection::ChangeOutdated);
     for _ in 0..ATTEMPTS_MAX {
         let latest = api.backend.view();

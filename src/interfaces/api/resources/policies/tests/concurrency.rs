@@ -69,7 +69,6 @@ async fn a_change_affects_the_teams_that_can_use_its_objects() {
     site.add_team().await;
     site.call("admin", "PUT /teams/web", json!({})).await.ok(201);
     let files = json!({"files": [{"body": sending_to("https://c.example")}]});
-    let everyone = [None, Some("pay"), Some("web")];
     for (token, line, body, expected) in [
         ("pay-admin", "PUT /groups/pay", json!({"selector": "*"}), &[Some("pay")][..]),
         ("pay-admin", "PUT /secrets/key", json!({"value": "first value"}), &[Some("pay")]),
@@ -77,8 +76,8 @@ async fn a_change_affects_the_teams_that_can_use_its_objects() {
         ("admin", "PUT /groups/prod", json!({"priority": 1}), &[None]),
         ("admin", "PUT /groups/prod", json!({"admitted_teams": ["web"]}), &[None, Some("web")]),
         ("admin", "PUT /groups/prod", json!({"admitted_teams": []}), &[None, Some("web")]),
-        ("admin", "POST /configurations/good/versions", files, &everyone),
-        ("admin", "PUT /policies/tls", verified_tls("audit"), &everyone),
+        ("admin", "POST /configurations/good/versions", files, &[None]),
+        ("admin", "PUT /policies/tls", verified_tls("audit"), &[None, Some("pay"), Some("web")]),
     ] {
         let as_seen_by_web = || site.app.memory.view().fleet.narrowed(&"web".into());
         let before = as_seen_by_web();
