@@ -103,8 +103,8 @@ impl Fleet {
         current.is_none_or(|current| is_recorded && current != *digest) && !self.is_deleted_grant(object)
     }
 
-    /// Returns a digest of all that a directory says about an object, apart from secrets. Returns `None` if the object
-    /// does not exist, or if a source of `team` cannot own it.
+    /// Returns a digest of all that a directory says about an object. Returns `None` if the object does not exist, or
+    /// if a source of `team` cannot own it.
     pub fn declared_digest(&self, team: Option<&Arc<str>>, object: &Object) -> Option<[u8; 16]> {
         self.digest_and_team(object).filter(|(_, owner)| team.is_none() || team == *owner).map(|(digest, _)| digest)
     }
@@ -123,8 +123,10 @@ impl Fleet {
             }
             ObjectKind::Policy => self.policy(name).inspect(|policy| digest.add(policy))?.team.as_ref(),
             ObjectKind::Notification => {
-                let NotificationSettings { format, kinds, group, team, .. } = &self.notification(name)?.settings;
-                digest.add(&(format, kinds, group));
+                let NotificationSettings { url, signing_key, format, kinds, group, team } =
+                    &self.notification(name)?.settings;
+                // A value gets a new nonce whenever it changes.
+                digest.add(&(url.nonce, signing_key.nonce, format, kinds, group));
                 team.as_ref()
             }
             ObjectKind::Team => {

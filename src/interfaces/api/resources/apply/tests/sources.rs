@@ -227,6 +227,7 @@ async fn an_edit_of_an_administrators_object_is_drift_too() {
         (Method::DELETE, "/policies/any", json!({})),
         (Method::PUT, "/role-bindings/ci", binding("admin")),
         (Method::PUT, "/notifications/chat", json!({"kinds": ["incident.*"]})),
+        (Method::PUT, "/notifications/chat", json!({"url": "https://other.example"})),
         (Method::PUT, "/teams/pay", json!({"description": "Others"})),
     ] {
         app.as_admin(Method::POST, "/apply").json(&body).send().await.ok(200);
