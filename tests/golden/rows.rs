@@ -291,6 +291,7 @@ fn rows() -> Vec<Row> {
         [super::regions::rows(), super::secrets::rows(), super::teams::rows(), super::notifications::rows()].concat(),
     );
     rows.extend(super::holds::rows(&rows));
+    rows.push(rollouts::continued_upgrade());
     rows
 }
 

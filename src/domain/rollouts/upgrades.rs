@@ -43,10 +43,9 @@ impl UpgradableAgents {
 
     /// Notes a member if the rollout brings a collector that the member does not have.
     pub(crate) fn note_if_left_behind(&mut self, rollout: &Rollout, agent: &AgentRecord) {
-        let is_upgrade = rollout.to.collector().is_some() && rollout.changes_collector() && !rollout.is_group_rollback;
         let lacks_collector =
             || agent.package_in(&rollout.to).is_none() || agent.missing_package(&rollout.to).is_some();
-        if is_upgrade && lacks_collector() && !agent.has_left() && agent.has_kind_for(&rollout.to) {
+        if rollout.is_upgrade() && lacks_collector() && !agent.has_left() && agent.has_kind_for(&rollout.to) {
             self.left_behind.agents += 1;
             if self.left_behind.examples.len() < FAILURE_EXAMPLES_MAX {
                 self.left_behind.examples.push(agent.uid);

@@ -341,10 +341,15 @@ fn rollouts() -> impl Iterator<Item = Rollout> {
         frequent_reporters: if n == 0 { vec![uid(2)] } else { Vec::new() },
         withheld_from: if n == 0 { vec![None, Some("shop".into())] } else { Vec::new() },
         is_declared_one_way: n == 1,
+        continues_upgrade: false,
         refused_targets: if n == 0 { refused_targets() } else { Vec::new() },
         accepted_at: (n == 0).then_some(FleetTime::from_ms(17)),
         started_at_fleet: FleetTime::from_ms(if n == 0 { 18 } else { 0 }),
     })
+}
+
+pub(super) fn continued_upgrade() -> Row {
+    Row::Rollout(Arc::new(Rollout { continues_upgrade: true, ..rollouts().last().unwrap() }))
 }
 
 fn refused_targets() -> Vec<RefusedTarget> {

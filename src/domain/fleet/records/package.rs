@@ -187,6 +187,11 @@ impl Rollout {
     pub fn changes_collector(&self) -> bool {
         self.from.as_ref().and_then(RevisionSpecRef::collector) != self.to.collector()
     }
+
+    /// Returns `true` if the rollout brings a package, and so succeeds only once a host runs it.
+    pub fn is_upgrade(&self) -> bool {
+        self.to.collector().is_some() && (self.changes_collector() || self.continues_upgrade) && !self.is_group_rollback
+    }
 }
 
 impl AgentRecord {

@@ -110,6 +110,9 @@ pub struct Rollout {
     /// Fleet time of the start.
     #[serde(default, skip_serializing_if = "FleetTime::is_zero")]
     pub started_at_fleet: FleetTime,
+    /// Whether it has replaced an unfinished upgrade. `from` may then name a collector that no host runs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub continues_upgrade: bool,
 }
 
 /// The cause of a pause. New variants must be added at the end.

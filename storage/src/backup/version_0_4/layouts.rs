@@ -458,6 +458,7 @@ fn rollout(input: &mut Input<'_>) -> Result<Rollout, CodecError> {
         frequent_reporters: Vec::new(),
         withheld_from: Vec::new(),
         is_declared_one_way: false,
+        continues_upgrade: false,
         refused_targets: Vec::new(),
         accepted_at: None,
         started_at_fleet: FleetTime::ZERO,

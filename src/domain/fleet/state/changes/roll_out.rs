@@ -395,7 +395,9 @@ fn is_confirmed_by_all(open: &Rollout) -> bool {
     let counts = open.progress.counts;
     let has_no_objection =
         open.state == RolloutState::Running && open.progress.data.as_ref().is_none_or(|data| !data.indicates_loss());
-    has_no_objection && open.settled_at.is_some() && counts.confirmed >= counts.agents.max(1)
+    // An agent that keeps its own collector confirms the revision of an upgrade too.
+    let have_all_confirmed = counts.confirmed >= counts.agents.max(1) && open.progress.left_behind.is_none();
+    has_no_objection && open.settled_at.is_some() && have_all_confirmed
 }
 
 fn new_rollout(
@@ -406,8 +408,9 @@ fn new_rollout(
     to: RevisionSpecRef,
     plan: RolloutPlan,
 ) -> Rollout {
-    let unfinished = situation.open.iter().filter(|open| !is_confirmed_by_all(open));
-    let mut rollback_targets: Vec<_> = unfinished.flat_map(|open| open.rollback_targets.iter().copied()).collect();
+    let unfinished = situation.open.as_ref().filter(|open| !is_confirmed_by_all(open));
+    let mut rollback_targets: Vec<_> =
+        unfinished.iter().flat_map(|open| open.rollback_targets.iter().copied()).collect();
     rollback_targets.extend(situation.arrival.iter().flat_map(|arrival| arrival.specs.iter().flatten()));
     rollback_targets.sort_unstable();
     rollback_targets.dedup();
@@ -454,6 +457,7 @@ fn new_rollout(
         frequent_reporters: Vec::new(),
         withheld_from: Vec::new(),
         is_declared_one_way: false,
+        continues_upgrade: unfinished.is_some_and(|open| open.is_active() && open.is_upgrade()),
         refused_targets: Vec::new(),
         accepted_at: None,
         started_at_fleet: cx.fleet_time,

@@ -297,6 +297,20 @@ async fn an_upgrade_that_no_host_takes_does_not_succeed() {
 }
 
 #[tokio::test]
+async fn a_new_secret_does_not_turn_an_upgrade_that_no_host_takes_into_a_success() {
+    let site = Site::new(&[""]).await;
+    site.settle_with_secret().await;
+    site.app.set_group("prod", collector(164)).await;
+    site.wait();
+    for value in ["second value", "third value"] {
+        site.call("PUT /secrets/key", json!({"value": value})).await.ok(200);
+        site.app.answer_offers(&site.agents, ConfigStatus::Applied, "");
+        assert_eq!(site.wait(), (RolloutState::Running, Some(Obstacle::CollectorUntried)));
+        assert_eq!(site.app.get("/rollouts").await.ok(200)["items"][1]["state"], "replaced");
+    }
+}
+
+#[tokio::test]
 async fn a_success_names_the_hosts_that_were_left_behind() {
     let site = Site::new(&["linux-amd64", "linux-arm64", ""]).await;
     site.app.set_group("prod", collector(164)).await;
