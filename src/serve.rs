@@ -55,6 +55,10 @@ fn serve(sources: Sources, stderr: StderrInfo, dashboard: Dashboard) -> Result<(
         tracing::warn!("configuration: {note}");
     }
     let traces = TraceExport::start(&sources.environment, loaded.config.node.name.as_deref());
+    let collectors = &mut loaded.config.replay.collectors;
+    if collectors.is_empty() {
+        collectors.extend(ampora_replay::find_collector(&sources.environment).map(|path| path.display().to_string()));
+    }
     let opamp = &mut loaded.config.opamp;
     fit_connection_limit(&mut opamp.max_connections);
     // Connections for telemetry get only the file descriptors that remain after those for agents.

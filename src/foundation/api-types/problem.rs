@@ -225,7 +225,8 @@ codes! {
     RegionUnreachable = "region_unreachable", BAD_GATEWAY, true, "the region cannot be reached";
     /// The collector refuses the files of a replay, or has exceeded its time or memory.
     ReplayFailed = "replay_failed", UNPROCESSABLE_ENTITY, false, "the replay has failed";
-    /// The node has no collector in `replay.collectors`, or no sandbox for it. The command line can replay instead.
+    /// The node has no collector in its `PATH` or in `replay.collectors`, or no sandbox for it. The command line can
+    /// replay instead.
     ReplayUnavailable = "replay_unavailable", CONFLICT, false, "this node cannot replay";
     /// The body did not arrive in time.
     RequestTimeout = "request_timeout", REQUEST_TIMEOUT, true, "the request did not arrive in time";

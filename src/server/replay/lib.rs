@@ -10,7 +10,7 @@ mod process;
 pub mod sandbox;
 pub mod worker;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -32,6 +32,12 @@ const CONCURRENT_REPLAYS: usize = 2;
 
 /// The number of attempts to start a collector, whose ports another program may take first.
 const STARTS_MAX: usize = 3;
+
+/// The names under which collectors are installed, the largest distribution first.
+const COLLECTOR_NAMES: [&str; 3] = ["otelcol-contrib", "otelcol-k8s", "otelcol"];
+
+const NO_COLLECTOR: &str = "this node has no collector to replay in: install `otelcol-contrib` in its `PATH` or name \
+                            one in `replay.collectors`, and restart the node";
 
 /// The reason why a replay has no result. Only [`Self::Refused`] may quote the configuration, and none quotes a record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -196,6 +202,15 @@ impl Collector {
     }
 }
 
+/// Returns the largest distribution of the collector in the variable `PATH` of `environment`.
+pub fn find_collector(environment: &BTreeMap<String, String>) -> Option<PathBuf> {
+    let folders: Vec<_> = std::env::split_paths(environment.get("PATH")?).collect();
+    COLLECTOR_NAMES
+        .iter()
+        .flat_map(|name| folders.iter().map(move |folder| folder.join(name)))
+        .find(|path| path.is_file())
+}
+
 /// The collectors of a node: `replay.collectors`.
 #[derive(Debug)]
 pub struct Collectors {
@@ -230,7 +245,7 @@ impl Collectors {
         };
         let opened = self.opened.get_or_try_init(open).await?;
         let chosen = opened.iter().find(|collector| Some(collector.version()) == version).or(opened.first());
-        chosen.ok_or_else(|| ReplayError::Unavailable("this node has no collector in `replay.collectors`".to_owned()))
+        chosen.ok_or_else(|| ReplayError::Unavailable(NO_COLLECTOR.to_owned()))
     }
 
     /// Waits for a turn to replay: first in the queue of the caller's team, if it has one, and then in that of the node.

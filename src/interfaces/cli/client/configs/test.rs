@@ -17,7 +17,7 @@ use crate::client::directory::offline;
 use crate::client::error::ClientError;
 use crate::client::input::{read_error, read_text};
 use crate::client::output::Renderers;
-use crate::client::samples::replay::{find_collector, open_collector, read_sample, subject};
+use crate::client::samples::replay::{open_collector, read_sample, subject};
 use crate::client::text::escape_lines;
 use crate::client::{build_runtime, output};
 use crate::{CliError, ProcessContext};
@@ -103,7 +103,7 @@ pub(in crate::client) fn run(
         let hint = "`ampora samples save ID DIR/tests/NAME.jsonl` writes one";
         return Err(CliError::Failed(format!("{} has no sample: {hint}", cell(args.directory.display()))));
     }
-    let program = args.collector.clone().or_else(|| find_collector(process));
+    let program = args.collector.clone().or_else(|| ampora_replay::find_collector(&process.environment));
     let program = program.ok_or(CliError::Usage("there is no collector on the PATH: name one with --collector"))?;
     let items = build_runtime()?.block_on(async {
         let (collector, mut items) = (open_collector(program).await?, Vec::new());

@@ -17,7 +17,6 @@ use tokio::sync::oneshot;
 use super::dashboard::{self, OpenArgs};
 use super::http::Client;
 use super::output::print_note;
-use super::samples::replay::find_collector;
 use super::{CommandContext, connect, output_settings};
 use crate::args::ConnectionArgs;
 use crate::{CliError, ProcessContext, Server};
@@ -54,7 +53,8 @@ pub(crate) fn demo(args: DemoArgs, process: &ProcessContext, server: &dyn Server
         ..Sources::default()
     };
     let mut config = config::load(&sources)?.config;
-    config.replay.collectors.extend(find_collector(process).map(|path| path.display().to_string()));
+    let collector = ampora_replay::find_collector(&process.environment);
+    config.replay.collectors.extend(collector.map(|path| path.display().to_string()));
     let _logs = Logs::start(&config.log, process.stderr)?;
     print_note("Starting a node with simulated agents…");
     if config.replay.collectors.is_empty() {

@@ -15,19 +15,16 @@ use ampora_time::WallTime;
 use http::StatusCode;
 
 use super::report;
+use crate::CliError;
 use crate::client::args::parse_version_name;
 use crate::client::configs::upload;
 use crate::client::error::ClientError;
 use crate::client::output::Output;
 use crate::client::text::escape;
 use crate::client::{CommandContext, input};
-use crate::{CliError, ProcessContext};
 
 /// The maximum size of a sample file.
 const SAMPLE_BYTES_MAX: u64 = 64 * 1024 * 1024;
-
-/// The names under which collectors are installed, the largest distribution first.
-const COLLECTOR_NAMES: [&str; 3] = ["otelcol-contrib", "otelcol-k8s", "otelcol"];
 
 /// Arguments of `samples replay`.
 #[derive(Debug, clap::Args)]
@@ -68,12 +65,6 @@ impl From<ReplayError> for CliError {
     fn from(error: ReplayError) -> Self {
         Self::Failed(escape(&error.to_string()).into_owned())
     }
-}
-
-/// Returns the first collector on the `PATH`.
-pub(in crate::client) fn find_collector(process: &ProcessContext) -> Option<PathBuf> {
-    let folders = || std::env::split_paths(process.environment.get("PATH").map_or("", String::as_str));
-    COLLECTOR_NAMES.iter().flat_map(|name| folders().map(move |folder| folder.join(name))).find(|path| path.is_file())
 }
 
 /// Opens a collector on this machine. It runs in a sandbox if the system has one.
