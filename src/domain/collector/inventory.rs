@@ -309,7 +309,7 @@ fn remove(node: &mut YamlNode, at: SourceRange) {
 }
 
 /// Converts a value. A scalar without quotes is a boolean or a number if it is spelled like one.
-fn to_json(node: &YamlNode) -> Value {
+pub(crate) fn to_json(node: &YamlNode) -> Value {
     match &node.value {
         _ if node.is_null() => Value::Null,
         YamlValue::Text(text) if node.is_plain || node.tag.is_some() => match &**text {

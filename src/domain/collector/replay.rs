@@ -7,6 +7,7 @@
 //! file and open no connection. It has no `${…}` reference that a collector would look up.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use ampora_flow::Signal;
@@ -14,6 +15,7 @@ use ampora_proto::config::Files;
 use serde_json::{Value, json};
 
 use crate::destinations;
+use crate::inventory::to_json;
 use crate::pipelines::{self, Pipeline, type_of};
 use crate::tree::YamlNode;
 use crate::validation::document;
@@ -45,11 +47,10 @@ const EXACT: [&str; 16] = [
 ];
 
 /// The types whose result also depends on earlier requests or on time.
-const STATEFUL: [&str; 8] = [
+const STATEFUL: [&str; 7] = [
     "cumulativetodelta",
     "deltatocumulative",
     "deltatorate",
-    "groupbytrace",
     "interval",
     "logdedup",
     "metricstarttime",
@@ -155,7 +156,8 @@ impl ReplayedComponent {
         let skipped = |reason: &str| Treatment::Skipped(reason.to_owned());
         let approximate = |reason: &str| Treatment::Approximate(reason.to_owned());
         let treatment = match approximation {
-            _ if pipelines::is_transparent(id) => Treatment::Transparent,
+            // `groupbytrace` only delays spans, but would discard them at the end of the replay.
+            _ if pipelines::is_transparent(id) || kind == "groupbytrace" => Treatment::Transparent,
             _ if pipelines::is_host_bound(id) => skipped("it asks its host or the network"),
             _ if !EXACT.contains(&&*kind) && !STATEFUL.contains(&&*kind) => skipped("Ampora does not replay its type"),
             _ if build.name_of(section, id).is_none() => skipped("the collector of the replay lacks its type"),
@@ -182,6 +184,40 @@ pub struct PlannedPipeline {
     pub steps: Vec<ReplayedComponent>,
     /// The IDs of its exporters, including connectors, each with its address.
     pub exporters: Vec<(String, Option<Arc<str>>)>,
+    /// All of its components, from the receivers to the exporters.
+    pub components: Vec<ComponentUse>,
+}
+
+/// A component of a pipeline, in the form in which it is compared with that of another configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ComponentUse {
+    pub id: String,
+    pub treatment: Treatment,
+    /// The list of the pipeline that names it, such as `receivers`.
+    list: &'static str,
+    /// A hash of its settings as they are written, with their references.
+    settings: u64,
+}
+
+impl ComponentUse {
+    fn all_of(root: &YamlNode, pipeline: &Pipeline, build: &CollectorBuild) -> Vec<Self> {
+        let mut components = Vec::new();
+        let Pipeline { receivers, processors, exporters, .. } = pipeline;
+        for (list, ids) in [("receivers", receivers), ("processors", processors), ("exporters", exporters)] {
+            for id in ids {
+                let section =
+                    if list != "processors" && pipelines::is_connector(root, id) { "connectors" } else { list };
+                let treatment = match section {
+                    "receivers" | "exporters" => Treatment::Skipped(format!("a replay runs no {section}")),
+                    _ => ReplayedComponent::new(root, section, id, build).treatment,
+                };
+                let settings = pipelines::settings(root, section, id).map_or(Value::Null, to_json);
+                let settings = BuildHasherDefault::<DefaultHasher>::default().hash_one(settings);
+                components.push(Self { id: id.clone(), treatment, list, settings });
+            }
+        }
+        components
+    }
 }
 
 /// One of the generated pipelines into which a [`PlannedPipeline`] is cut. It ends with an exporter to the sink.
@@ -233,6 +269,7 @@ impl Plan {
         let plan_pipeline = |pipeline: &Pipeline| PlannedPipeline {
             id: pipeline.id.clone(),
             signal: pipeline.signal,
+            components: ComponentUse::all_of(&root, pipeline, build),
             receivers: pipeline.receivers.clone(),
             steps: pipeline
                 .processors

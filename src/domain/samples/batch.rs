@@ -13,6 +13,7 @@ use prost::Message;
 
 use crate::record::{Context, Item, Record};
 use crate::sensitive::NO_KEY;
+use crate::utf8;
 use crate::wire::{self, Budget};
 
 /// A replay stores each record's number in its `flags`, from this bit upward. OTLP defines the bits below it.
@@ -53,16 +54,17 @@ pub enum BatchError {
 type Edit<'a> = dyn FnMut(&str, &mut String) + 'a;
 
 impl Batch {
-    /// Decodes a request.
+    /// Decodes a request. In a text that is not UTF-8, the character SUB replaces each invalid byte.
     ///
     /// # Errors
     /// Fails if it is malformed.
     pub fn decode(signal: Signal, request: &[u8]) -> Result<Self, BatchError> {
-        let data = match signal {
+        let decode = |request: &[u8]| match signal {
             Signal::Traces => TracesData::decode(request).map(Data::Traces),
             Signal::Metrics => MetricsData::decode(request).map(Data::Metrics),
             Signal::Logs => LogsData::decode(request).map(Data::Logs),
         };
+        let data = decode(request).or_else(|_| decode(&utf8::repaired(signal, request)?));
         Ok(Self { data: data.map_err(|_| BatchError::Malformed)?, receivers: Vec::new(), passed: Vec::new() })
     }
 

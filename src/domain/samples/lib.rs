@@ -14,6 +14,8 @@ mod report;
 mod run;
 pub mod savings;
 pub mod sensitive;
+mod severity;
+mod utf8;
 mod wire;
 
 pub use self::batch::{Batch, BatchError};

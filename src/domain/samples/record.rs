@@ -8,7 +8,7 @@ use ampora_flow::Signal;
 use ampora_time::WallTime;
 use ampora_time::timestamp::rfc3339;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value};
-use opentelemetry_proto::tonic::logs::v1::{LogRecord, SeverityNumber};
+use opentelemetry_proto::tonic::logs::v1::LogRecord;
 use opentelemetry_proto::tonic::metrics::v1::{Metric, metric};
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::{Span, status};
@@ -17,12 +17,11 @@ use serde_json::{Value, json};
 
 use crate::batch::{NUMBER_SHIFT, divide_bytes, for_each_point, framed_size};
 use crate::sensitive;
+use crate::severity::ErrorStatus;
+use crate::utf8::SUBSTITUTE;
 
 /// The names of the levels of logs. Each covers four values of `severity_number`.
 pub(crate) const LEVELS: [&str; 6] = ["Trace", "Debug", "Info", "Warn", "Error", "Fatal"];
-
-/// The prefixes of `severity_text` that mark an error in a record without a `severity_number`.
-const ERROR_TEXTS: [&str; 6] = ["err", "fatal", "crit", "alert", "emerg", "panic"];
 
 /// The values of a record that are set, by names such as `body` and `attributes.http.route`.
 pub(crate) type Fields = BTreeMap<String, Value>;
@@ -167,16 +166,29 @@ impl Record {
         }
     }
 
-    /// Returns `true` for a log record of the level `ERROR` or above, and for a failed span.
+    /// Returns `true` for a failed span, and for a log record of the level `ERROR` or above. A log record without a
+    /// severity is judged by its text.
     pub fn is_error(&self) -> bool {
+        self.error_status() == ErrorStatus::Error
+    }
+
+    pub(crate) fn error_status(&self) -> ErrorStatus {
         match &self.item {
-            Item::Span(span) => {
-                span.status.as_ref().is_some_and(|span_status| span_status.code() == status::StatusCode::Error)
-            }
-            Item::Metric(_) => false,
-            Item::Log(log) if log.severity_number > 0 => log.severity_number >= SeverityNumber::Error as i32,
-            Item::Log(log) => ERROR_TEXTS.iter().any(|text| log.severity_text.to_lowercase().starts_with(text)),
+            Item::Span(span) => ErrorStatus::known(
+                span.status.as_ref().is_some_and(|span_status| span_status.code() == status::StatusCode::Error),
+            ),
+            Item::Metric(_) => ErrorStatus::NoError,
+            Item::Log(log) => ErrorStatus::of_log(log),
         }
+    }
+
+    /// Returns `true` if a name or a value had bytes that are not UTF-8.
+    pub(crate) fn has_invalid_text(&self) -> bool {
+        self.fields().iter().any(|(name, value)| name.contains(SUBSTITUTE) || has_substitute(value))
+    }
+
+    pub(crate) fn span(&self) -> Option<&Span> {
+        if let Item::Span(span) = &self.item { Some(span) } else { None }
     }
 
     /// Returns the index in [`LEVELS`] of a log record that has a `severity_number`.
@@ -268,8 +280,10 @@ impl Record {
     /// Returns the record as the API shows it, masked.
     pub fn to_masked_api_record(&self) -> rest::Record {
         let all = self.fields();
-        let mask =
-            |name: &str, value| if is_never_masked(name) { text(value) } else { sensitive::masked(name, &text(value)) };
+        let mask = |name: &str, value| {
+            let shown = if is_never_masked(name) { text(value) } else { sensitive::masked(name, &text(value)) };
+            shown.replace(SUBSTITUTE, "\u{fffd}")
+        };
         let fields: BTreeMap<_, _> =
             all.iter().map(|(name, value)| (sensitive::masked(sensitive::NO_KEY, name), mask(name, value))).collect();
         let times = ["time_unix_nano", "start_time_unix_nano", "observed_time_unix_nano"];
@@ -306,6 +320,15 @@ impl Record {
 fn is_never_masked(field: &str) -> bool {
     ["trace_id", "span_id", "parent_span_id", "as_int", "as_double", "sum"].contains(&field)
         || field.ends_with("_unix_nano") && !field.contains('.')
+}
+
+fn has_substitute(value: &Value) -> bool {
+    match value {
+        Value::String(text) => text.contains(SUBSTITUTE),
+        Value::Array(items) => items.iter().any(has_substitute),
+        Value::Object(fields) => fields.iter().any(|(name, value)| name.contains(SUBSTITUTE) || has_substitute(value)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => false,
+    }
 }
 
 /// Returns a text without quotes, and any other value as JSON.
@@ -385,7 +408,7 @@ fn object(attributes: &[KeyValue]) -> Value {
 }
 
 /// Returns a value as plain JSON. Bytes become text, so that they are masked like any other.
-fn plain(value: Option<&AnyValue>) -> Value {
+pub(crate) fn plain(value: Option<&AnyValue>) -> Value {
     match value.and_then(|value| value.value.as_ref()) {
         Some(any_value::Value::StringValue(text)) => json!(text),
         Some(any_value::Value::BoolValue(flag)) => json!(flag),

@@ -5,12 +5,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ampora_api_types::replays::{Replay, Saving, SavingKind};
+use ampora_api_types::replays::{Replay, ReplayFindingKind, Saving, SavingKind};
 use ampora_flow::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::record::{Fields, LEVELS, text};
+use crate::severity::no_error_condition;
 use crate::{Record, Run, matching, sensitive};
 
 /// The most proposals. Each costs a replay.
@@ -146,12 +147,9 @@ impl Target {
     fn describe(&self, signal: Signal) -> Wording {
         let quoted = |text: &str| Value::from(text).to_string();
         let (records, no_error) = match signal {
-            Signal::Traces => ("spans", " and status.code != STATUS_CODE_ERROR"),
-            Signal::Metrics => ("metric", ""),
-            Signal::Logs => (
-                "logs",
-                r#" and severity_number < SEVERITY_NUMBER_ERROR and not IsMatch(severity_text, "(?i)^(err|fatal|crit|alert|emerg|panic)")"#,
-            ),
+            Signal::Traces => ("spans", " and status.code != STATUS_CODE_ERROR".to_owned()),
+            Signal::Metrics => ("metric", String::new()),
+            Signal::Logs => ("logs", format!(" and {}", no_error_condition())),
         };
         let describe_service = |service: &str| match service {
             "" => (" without a service".to_owned(), r#"resource.attributes["service.name"] == nil"#.to_owned()),
@@ -251,13 +249,18 @@ fn escape(text: &str) -> String {
 }
 
 impl Proposal {
-    /// Returns the saving that `replay` has measured for the part, or `None` if the part saves no bytes.
+    /// Returns the saving that `replay` has measured for the part, or `None` if the part saves no bytes or breaks traces.
     pub fn confirmed(self, replay: Replay) -> Option<Saving> {
+        if replay.findings.iter().any(|finding| finding.kind == ReplayFindingKind::BrokenTraces && !finding.known) {
+            return None;
+        }
         let Self { kind, name, title, part } = self;
         let counts = matching::sum(replay.exporters.iter().map(|exporter| exporter.counts));
         let errors_dropped = replay.exporters.iter().map(|exporter| exporter.errors_dropped).sum();
+        let possible_errors_dropped = replay.exporters.iter().map(|exporter| exporter.possible_errors_dropped).sum();
         let Replay { summary, expected_drop, .. } = replay;
-        let saving = Saving { kind, name, title, part, summary, counts, errors_dropped, expected_drop };
+        let saving =
+            Saving { kind, name, title, part, summary, counts, errors_dropped, possible_errors_dropped, expected_drop };
         (counts.bytes_after < counts.bytes_before).then_some(saving)
     }
 }

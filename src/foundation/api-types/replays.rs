@@ -56,6 +56,10 @@ named_enum! {
         Renamed = "renamed",
         /// Personal data or a secret reaches an exporter.
         Sensitive = "sensitive",
+        /// A step drops spans, but keeps their children.
+        BrokenTraces = "broken_traces",
+        /// A step writes text that is not UTF-8.
+        InvalidText = "invalid_text",
     }
 }
 
@@ -164,6 +168,10 @@ pub struct Replay {
     pub skipped: Vec<StepRemark>,
     /// The steps whose result may differ on an agent.
     pub approximate: Vec<StepRemark>,
+    /// The components that the change adds, edits or removes, but that did not run. The counts say nothing about them.
+    #[serde(default)]
+    #[schema(required)]
+    pub untried: Vec<StepRemark>,
     /// The probable mistakes, the gravest first.
     pub findings: Vec<ReplayFinding>,
     /// Further limits of this replay, each in one sentence.
@@ -182,9 +190,14 @@ pub struct ExporterOutcome {
     pub destination: Option<Arc<str>>,
     #[serde(flatten)]
     pub counts: OutcomeCounts,
-    /// The error records from before: log records of the level `ERROR` or above, and failed spans.
+    /// The error records from before: failed spans, log records of the level `ERROR` or above, and those without a
+    /// severity whose text shows an error.
     pub errors: u64,
     pub errors_dropped: u64,
+    /// The dropped log records that have no severity. Their text shows no error, but they may be errors.
+    #[serde(default)]
+    #[schema(required)]
+    pub possible_errors_dropped: u64,
     /// The personal data and secrets that it gets.
     pub sensitive: Vec<SensitiveCount>,
     /// The records that have such a value, and did not arrive with it before.
@@ -377,5 +390,9 @@ pub struct Saving {
     #[serde(flatten)]
     pub counts: OutcomeCounts,
     pub errors_dropped: u64,
+    /// The dropped log records that have no severity. Their text shows no error, but they may be errors.
+    #[serde(default)]
+    #[schema(required)]
+    pub possible_errors_dropped: u64,
     pub expected_drop: Option<ExpectedDrop>,
 }

@@ -52,7 +52,16 @@ pub(super) fn of(comparison: &Comparison, steps: &StepPairs<'_>, deliveries: &[D
             findings.extend(renames(delivery, &comparison.varying));
         }
     }
-    let order = [Kind::NoTraceId, Kind::DropsAll, Kind::DropsErrors, Kind::Failure, Kind::Sensitive, Kind::NoMatch];
+    let order = [
+        Kind::NoTraceId,
+        Kind::DropsAll,
+        Kind::DropsErrors,
+        Kind::Failure,
+        Kind::InvalidText,
+        Kind::BrokenTraces,
+        Kind::Sensitive,
+        Kind::NoMatch,
+    ];
     findings.sort_by_key(|finding| {
         (finding.known, order.iter().position(|kind| *kind == finding.kind).unwrap_or(order.len()))
     });
@@ -80,6 +89,8 @@ fn of_steps(run: &Run, steps: &StepPairs<'_>) -> Vec<ReplayFinding> {
     let mut findings: Vec<_> = run.failures.iter().map(failure).collect();
     for (step, pairs) in by_id.into_values().filter(|(step, pairs)| step.runs() && !pairs.is_empty()) {
         findings.extend(drops(step, &pairs));
+        findings.extend(broken_traces(step, &pairs));
+        findings.extend(invalid_text(step, &pairs));
         let has_no_effect =
             SELECTIVE_PROCESSORS.contains(&&*step.kind) && pairs.iter().all(|pair| pair.outcome == Outcome::Kept);
         let all = records(pairs.iter().filter(|pair| pair.before.is_some()).count() as u64);
@@ -141,6 +152,31 @@ fn drops(step: &ReplayedComponent, pairs: &[Pair<'_>]) -> Option<ReplayFinding> 
         let text = format!("{id} drops {} of {} errors", figure(errors.dropped), figure(errors.total));
         (errors.dropped > 0).then(|| finding(Kind::DropsErrors, id, text, NO_DETAIL))
     }
+}
+
+/// Finds the spans that a step keeps although it drops their parents.
+fn broken_traces(step: &ReplayedComponent, pairs: &[Pair<'_>]) -> Option<ReplayFinding> {
+    let dropped = pairs.iter().filter_map(|pair| pair.dropped()?.span()).filter(|span| !span.span_id.is_empty());
+    let dropped: BTreeSet<_> = dropped.map(|span| (&span.trace_id, &span.span_id)).collect();
+    let kept = pairs.iter().filter_map(|pair| pair.after?.span());
+    let orphans = kept.filter(|span| dropped.contains(&(&span.trace_id, &span.parent_span_id))).count() as u64;
+    let text =
+        format!("{} leaves {} {} without a parent", step.id, figure(orphans), pluralize(orphans, "span", "spans"));
+    let detail = "Drop whole traces instead, in the application's sampler or with `tail_sampling`.";
+    (orphans > 0).then(|| finding(Kind::BrokenTraces, &step.id, text, detail))
+}
+
+/// Finds the records whose text was valid before a step, and is not afterwards.
+fn invalid_text(step: &ReplayedComponent, pairs: &[Pair<'_>]) -> Option<ReplayFinding> {
+    let is_broken = |pair: &&Pair<'_>| {
+        pair.outcome == Outcome::Changed
+            && pair.after.is_some_and(Record::has_invalid_text)
+            && !pair.before.is_some_and(Record::has_invalid_text)
+    };
+    let count = pairs.iter().filter(is_broken).count() as u64;
+    let text = format!("{} writes text that is not UTF-8 into {}", step.id, records(count));
+    let detail = "`Substring` counts bytes, and can cut a letter in two. A backend may refuse the whole batch.";
+    (count > 0).then(|| finding(Kind::InvalidText, &step.id, text, detail))
 }
 
 /// Returns the patterns of a step's replacements that match no name and no value before or after it. Go and Rust have

@@ -4,6 +4,7 @@ mod detail;
 mod findings;
 #[cfg(test)]
 mod tests;
+mod untried;
 mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ use ampora_flow::Signal;
 pub use self::words::percent_text;
 use crate::matching::{self, Pair};
 use crate::run::Exit;
+use crate::severity::ErrorStatus;
 use crate::{Record, Run, sensitive, signal_name};
 
 /// The runs of one replay.
@@ -79,6 +81,7 @@ impl Comparison {
             pipelines: self.new.used_pipelines().into_iter().map(|index| self.pipeline(index, &steps)).collect(),
             skipped,
             approximate,
+            untried: self.old.iter().flat_map(|old| untried::changes(old, &self.new)).collect(),
             findings,
             notes: self.notes(),
             detail: focus.map(|focus| detail::of(self, &steps, &deliveries, focus)).transpose()?.flatten(),
@@ -192,12 +195,20 @@ impl Comparison {
         notes.extend((!fields.is_empty()).then(|| {
             format!("The replay does not compare {}, whose values differ in every run.", enumerated(&fields))
         }));
+        let invalid = self.new.input.records().filter(|record| record.has_invalid_text()).count() as u64;
+        notes.extend((invalid > 0).then(|| {
+            format!(
+                "The sample has text that is not UTF-8 in {}. A substitute stands for each invalid byte.",
+                words::records(invalid)
+            )
+        }));
         notes.into_iter().collect()
     }
 }
 
 fn outcome(Delivery { exit: (id, signal), address, pairs }: &Delivery<'_>) -> ExporterOutcome {
     let errors = pairs.iter().filter(|pair| pair.before.is_some_and(Record::is_error));
+    let dropped = pairs.iter().filter_map(Pair::dropped);
     let is_newly_sensitive = |pair: &&Pair<'_>| {
         let known = |after: &Record| pair.before.is_some_and(|before| after.sensitive().is_subset(before.sensitive()));
         pair.outcome != Outcome::Kept && pair.after.is_some_and(|after| !after.sensitive().is_empty() && !known(after))
@@ -209,6 +220,7 @@ fn outcome(Delivery { exit: (id, signal), address, pairs }: &Delivery<'_>) -> Ex
         counts: matching::count(pairs),
         errors: errors.clone().count() as u64,
         errors_dropped: errors.filter_map(Pair::dropped).count() as u64,
+        possible_errors_dropped: dropped.filter(|record| record.error_status() == ErrorStatus::Unknown).count() as u64,
         sensitive: sensitive::count(pairs.iter().filter_map(|pair| pair.after)),
         newly_sensitive: pairs.iter().filter(is_newly_sensitive).count() as u64,
     }

@@ -33,6 +33,10 @@ pub(super) fn summary(replay: &Replay, outcomes: &[ExporterOutcome]) -> String {
             format!("{name} {}", enumerated(&effects))
         }
     }];
+    let unknown = outcomes.iter().map(|outcome| outcome.possible_errors_dropped).sum();
+    clauses.extend(
+        (unknown > 0).then(|| format!("it drops {} without a severity, so errors may be lost", records(unknown))),
+    );
     clauses.extend(warnings(replay));
     clauses.join("; ")
 }
@@ -58,8 +62,9 @@ fn warnings(replay: &Replay) -> impl Iterator<Item = String> {
         ids.dedup();
         (!ids.is_empty()).then(|| format!("{what} {}", enumerated(&ids)))
     };
-    let [skipped, approximate] =
-        [&replay.skipped, &replay.approximate].map(|steps| Vec::from_iter(steps.iter().map(|step| &step.id)));
+    let [mut skipped, approximate, untried] = [&replay.skipped, &replay.approximate, &replay.untried]
+        .map(|steps| Vec::from_iter(steps.iter().map(|step| &step.id)));
+    skipped.retain(|id| !untried.contains(id));
     let reached: Vec<_> = replay
         .exporters
         .iter()
@@ -69,6 +74,9 @@ fn warnings(replay: &Replay) -> impl Iterator<Item = String> {
     let is_new = replay.against.is_none() || replay.exporters.iter().any(|exporter| exporter.newly_sensitive > 0);
     let still = if is_new { "" } else { "still " };
     let all = [
+        (!untried.is_empty()).then(|| format!("the replay did not try the change of {}", enumerated(&untried))),
+        with(ReplayFindingKind::BrokenTraces, "spans lose their parents in"),
+        with(ReplayFindingKind::InvalidText, "text that is not UTF-8 comes from"),
         with(ReplayFindingKind::Failure, "a statement fails in"),
         with(ReplayFindingKind::NoMatch, "a pattern or condition matches nothing in"),
         (!reached.is_empty()).then(|| format!("personal data or secrets {still}reach {}", enumerated(&reached))),

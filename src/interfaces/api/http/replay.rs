@@ -226,7 +226,8 @@ async fn replay_group(
             let expected_drop = if has_enough_records { expected_drop } else { None };
             // The findings cover only single processors, but a changed pipeline or route drops records too.
             let drops_too_much = exporters.iter().any(|exporter| {
-                exporter.errors_dropped > 0 || exporter.counts.before() > 0 && exporter.counts.after() == 0
+                exporter.errors_dropped + exporter.possible_errors_dropped > 0
+                    || exporter.counts.before() > 0 && exporter.counts.after() == 0
             });
             let warns = drops_too_much || findings.iter().any(|finding| !finding.known);
             ChangeReplay { exporters, expected_drop, ..empty(&summary, warns) }

@@ -6,6 +6,7 @@ mod replay;
 mod sandbox;
 mod shop;
 mod taps;
+mod unknowns;
 mod worker;
 
 use std::fs;

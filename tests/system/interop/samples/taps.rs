@@ -5,7 +5,7 @@ use std::io::Read;
 use std::path::Path;
 use std::time::Duration;
 
-use ampora_api_types::samples::{LIST_RECORDS, SHOW_GROUP_SAMPLES, Sample};
+use ampora_api_types::samples::{LIST_RECORDS, SHOW_GROUP_SAMPLES, SHOW_SAMPLE, Sample};
 use ampora_test_kit::{Node, Signal, TIMEOUT, eventually, http_client, send, sum_of_samples};
 use regex::Regex;
 use serde_json::{Value, json};
@@ -88,6 +88,19 @@ pub(super) fn holds(path: &Path, text: &str) -> bool {
         Ok(entries) => entries.into_iter().any(|entry| holds(&entry.unwrap().path(), text)),
         Err(_) => path.is_file() && fs::read(path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(text)),
     }
+}
+
+/// Sends an encoded request of logs to an open sample, as a tap does.
+pub(super) fn add_logs(site: &Site, id: &str, batch: Vec<u8>) {
+    let node = site.node();
+    let before = node.call(&SHOW_SAMPLE.at([id])).records;
+    let request = http_client()
+        .post(format!("http://{}/v1/taps", node.opamp_addr))
+        .bearer_auth(tap_credential(site))
+        .header("content-type", "application/x-protobuf")
+        .header("ampora-points", r#"[{"signal": "logs", "components": ["otlp"]}]"#);
+    send(request.body(batch)).expect_success();
+    node.call_until(&SHOW_SAMPLE.at([id]), "the sample has the batch", |sample| sample.records > before);
 }
 
 #[test]

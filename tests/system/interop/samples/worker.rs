@@ -5,13 +5,12 @@ use std::io::Write;
 use std::net::TcpStream;
 
 use ampora_api_types::replays::LIST_SAVINGS;
-use ampora_api_types::samples::SHOW_SAMPLE;
 use ampora_samples::SampleFile;
-use ampora_test_kit::{Node, Signal, TIMEOUT, eventually, http_client, memory_bytes, send, within};
+use ampora_test_kit::{Node, Signal, TIMEOUT, eventually, memory_bytes, within};
 use rustix::process::{Pid, kill_process};
 use serde_json::{Value, json};
 
-use super::taps::{LAYOUT, PIPELINES, open, tap_credential, tapped_site};
+use super::taps::{LAYOUT, PIPELINES, add_logs, open, tapped_site};
 use super::with_processors;
 use crate::interop::data_gate::traffic::Pattern;
 
@@ -36,16 +35,7 @@ fn a_replay_takes_little_memory_of_the_node_and_ends_when_its_caller_leaves() {
     site.traffic.set_pattern(Pattern::Nothing);
     let node = site.node();
     let id = open(node);
-    let add_batch = |batch: Vec<u8>| {
-        let bytes = batch.len() as u64;
-        let request = http_client()
-            .post(format!("http://{}/v1/taps", node.opamp_addr))
-            .bearer_auth(tap_credential(&site))
-            .header("content-type", "application/x-protobuf")
-            .header("ampora-points", r#"[{"signal": "logs", "components": ["otlp"]}]"#);
-        send(request.body(batch)).expect_success();
-        node.call_until(&SHOW_SAMPLE.at([&id]), "the sample has the batch", |sample| sample.bytes >= bytes);
-    };
+    let add_batch = |batch| add_logs(&site, &id, batch);
     add_batch(logs(&json!({"severityNumber": 5, "body": {"stringValue": "1".repeat(200)}}), 100));
     assert!(node.call(&LIST_SAVINGS.at([&id])).items.iter().any(|saving| saving.name == "drop-debug"));
     let unknown_focus = json!({"focus": {"component": "absent"}});

@@ -108,10 +108,13 @@ fn remarks(replay: &Replay) -> String {
     let skipped = replay.skipped.iter().map(|step| format!("skipped: {}, because {}", step.id, step.reason));
     let approximate =
         replay.approximate.iter().map(|step| format!("approximate: {}, because {}", step.id, step.reason));
+    let untried =
+        replay.untried.iter().map(|step| format!("not tried: the change of {}, because {}", step.id, step.reason));
     let scope = format!(
         "Replayed in collector {}. Bytes are {}. Receivers and exporters were not tried, and a sample can miss rare records.",
         replay.collector, replay.measure,
     );
-    let lines = findings.chain(skipped).chain(approximate).chain(replay.notes.iter().cloned()).chain([scope]);
+    let lines =
+        findings.chain(untried).chain(skipped).chain(approximate).chain(replay.notes.iter().cloned()).chain([scope]);
     lines.fold("\n".to_owned(), |text, line| text + &cell(line.trim_end()) + "\n")
 }

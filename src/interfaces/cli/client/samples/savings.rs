@@ -21,6 +21,9 @@ pub struct SavingsArgs {
     name: Option<String>,
 }
 
+const NO_SEVERITY: &str = "Some logs have no severity. The parts keep the lines that mention an error, but cannot \
+                           recognize other errors.\n";
+
 const LIST: Renderers<SavingList> = Renderers {
     text: |list, options| {
         let saved = |saving: &Saving| 1.0 - saving.counts.bytes_after as f64 / saving.counts.bytes_before as f64;
@@ -29,10 +32,12 @@ const LIST: Renderers<SavingList> = Renderers {
             .column("SAVES", |saving| share(saved(saving)))
             .wide("BYTES", |saving| size_change(saving.counts))
             .column("DROPS", |saving| format!("{} of {}", saving.counts.dropped, saving.counts.before()))
-            .column("ERRORS DROPPED", |saving| saving.errors_dropped)
+            .column("ERRORS DROPPED", errors_dropped)
             .column("PART", |saving| &saving.title);
+        let has_unknown = list.items.iter().any(|saving| saving.possible_errors_dropped > 0);
+        let caution = if has_unknown { NO_SEVERITY } else { "" };
         let scope = format!(
-            "Each part spares errors, and was replayed. Savings are shares of the bytes as {}, and may overlap.\n\
+            "{caution}Each part was replayed. Savings are shares of the bytes as {}, and may overlap.\n\
              `ampora samples savings SAMPLE NAME` prints a part.\n",
             cell(&list.measure)
         );
@@ -41,6 +46,14 @@ const LIST: Renderers<SavingList> = Renderers {
     },
     names: |list| list.items.iter().map(|saving| cell(&saving.name)).collect(),
 };
+
+fn errors_dropped(saving: &Saving) -> String {
+    match (saving.errors_dropped, saving.possible_errors_dropped) {
+        (known, 0) => known.to_string(),
+        (0, _) => "unknown".to_owned(),
+        (known, _) => format!("at least {known}"),
+    }
+}
 
 pub(super) async fn run(context: &CommandContext, SavingsArgs { id, name }: SavingsArgs) -> Result<(), CliError> {
     let reply = context.client.call(LIST_SAVINGS.at([&id])).await?;

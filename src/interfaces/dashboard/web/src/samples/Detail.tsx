@@ -102,9 +102,10 @@ function TextFilter({ text, onText }: Pick<Props, 'text' | 'onText'>) {
 }
 
 /** Everything that a replay cannot vouch for. */
-export const Limits = ({ replay: { skipped, approximate, notes } }: { replay: Replay }) => (
+export const Limits = ({ replay: { untried, skipped, approximate, notes } }: { replay: Replay }) => (
   <ul className={classes.key}>
     {[
+      ...untried.map(({ id, reason }) => `The change of \`${id}\` was not tried: ${reason}.`),
       ...skipped.map(({ id, reason }) => `\`${id}\` was not replayed: ${reason}.`),
       ...approximate.map(({ id, reason }) => `\`${id}\` is approximate: ${reason}.`),
       ...notes.map((note) => sentence(note)),

@@ -51,6 +51,8 @@ export function Savings({ group: { settled, team }, sample }: { group: Group; sa
                   </Table>
                   <p className={page.remark}>
                     Each part was replayed on this sample. Savings may overlap. Bytes are {measure}.
+                    {items.some((saving) => saving.possible_errors_dropped) &&
+                      ' Some logs have no severity. The parts keep the lines that mention an error, but cannot recognize other errors.'}
                   </p>
                 </>
               ) : (
@@ -80,7 +82,7 @@ const Row = ({ saving, onOpen }: { saving: Saving; onOpen: () => void }) => (
       {count(saving.dropped)} of {count(countBefore(saving))}
     </td>
     <td className={table.number}>
-      {saving.errors_dropped ? <Toned tone="warn">{count(saving.errors_dropped)}</Toned> : 0}
+      <ErrorsDropped saving={saving} />
     </td>
     <td>
       <Button variant="subtle" aria-label={`Show the part ${saving.name}…`} onClick={onOpen}>
@@ -89,6 +91,11 @@ const Row = ({ saving, onOpen }: { saving: Saving; onOpen: () => void }) => (
     </td>
   </tr>
 )
+
+function ErrorsDropped({ saving: { errors_dropped: known, possible_errors_dropped: possible } }: { saving: Saving }) {
+  if (possible) return <Toned tone="warn">{known ? `At least ${count(known)}` : 'Unknown'}</Toned>
+  return known ? <Toned tone="warn">{count(known)}</Toned> : 0
+}
 
 /** Shows the part of a saving, and opens it as a new configuration. */
 function PartDialog({ saving, team, onClose }: { saving: Saving; team?: string; onClose: () => void }) {
