@@ -30,6 +30,8 @@ pub struct Batch {
     pub receivers: Vec<Arc<str>>,
     /// The IDs of the processors that it had passed when it was tapped.
     pub passed: Vec<Arc<str>>,
+    /// The number of values that [`crate::Disguise`] has replaced.
+    pub(crate) made_up_values: u32,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -65,7 +67,12 @@ impl Batch {
             Signal::Logs => LogsData::decode(request).map(Data::Logs),
         };
         let data = decode(request).or_else(|_| decode(&utf8::repaired(signal, request)?));
-        Ok(Self { data: data.map_err(|_| BatchError::Malformed)?, receivers: Vec::new(), passed: Vec::new() })
+        Ok(Self {
+            data: data.map_err(|_| BatchError::Malformed)?,
+            receivers: Vec::new(),
+            passed: Vec::new(),
+            made_up_values: 0,
+        })
     }
 
     /// Decodes a request that was tapped at `point`.

@@ -6,6 +6,7 @@
 //! See `docs/adr/2026-12-30-samples.md`.
 
 mod batch;
+mod disguise;
 pub mod expected;
 mod lines;
 mod matching;
@@ -19,9 +20,10 @@ mod utf8;
 mod wire;
 
 pub use self::batch::{Batch, BatchError};
-pub use self::lines::{LineError, SampleFile};
+pub use self::disguise::Disguise;
+pub use self::lines::{LineError, SampleFile, SampleOrigin};
 pub use self::record::Record;
-pub use self::report::{Comparison, UnknownFocus, percent_text};
+pub use self::report::{Comparison, UnknownFocus, made_up_text, percent_text};
 pub use self::run::{Failure, Input, Run};
 
 /// Returns the name of a signal in the API.

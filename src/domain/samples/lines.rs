@@ -1,9 +1,9 @@
 //! The file of a sample: one request of OTLP JSON on each line, as a collector's `file` exporter writes it.
 //!
-//! A line may also name its `receivers`, the processors that it has `passed`, and its `group`.
-//! OTLP tells other readers to ignore such fields.
+//! A line may also name its `receivers`, the processors that it has `passed`, its `group`, the `parts` of its
+//! agent, and the number of its `madeUpValues`. OTLP tells other readers to ignore such fields.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use opentelemetry_proto::tonic::logs::v1::{LogsData, ResourceLogs};
@@ -17,9 +17,16 @@ use crate::batch::{Batch, Data};
 /// The content of a sample's file.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SampleFile {
-    /// The group from which the sample was taken.
-    pub group: Option<Arc<str>>,
+    pub origin: SampleOrigin,
     pub batches: Vec<Batch>,
+}
+
+/// The place where a sample was taken. It is empty for a file that a collector has written.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct SampleOrigin {
+    pub group: Option<Arc<str>>,
+    /// The names of the group's parts that the tapped agent gets.
+    pub parts: BTreeSet<Arc<str>>,
 }
 
 /// A line that is no request of OTLP JSON.
@@ -34,6 +41,10 @@ pub struct LineError {
 #[serde(rename_all = "camelCase")]
 struct Line {
     group: Option<Arc<str>>,
+    #[serde(default)]
+    parts: Vec<Arc<str>>,
+    #[serde(default)]
+    made_up_values: u32,
     #[serde(default)]
     receivers: Vec<Arc<str>>,
     #[serde(default)]
@@ -73,8 +84,14 @@ impl SampleFile {
                 }
                 _ => return Err(invalid("expected one of resourceLogs, resourceSpans and resourceMetrics")),
             };
-            file.group = file.group.or(request.group);
-            file.batches.push(Batch { data, receivers: request.receivers, passed: request.passed });
+            file.origin.group = file.origin.group.or(request.group);
+            file.origin.parts.extend(request.parts);
+            file.batches.push(Batch {
+                data,
+                receivers: request.receivers,
+                passed: request.passed,
+                made_up_values: request.made_up_values,
+            });
         }
         Ok(file)
     }
@@ -82,8 +99,11 @@ impl SampleFile {
 
 /// A line as it is written.
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct WrittenLine<'a, D> {
-    group: &'a str,
+    #[serde(flatten)]
+    origin: &'a SampleOrigin,
+    made_up_values: &'a u32,
     receivers: &'a [Arc<str>],
     passed: &'a [Arc<str>],
     #[serde(flatten)]
@@ -91,16 +111,16 @@ struct WrittenLine<'a, D> {
 }
 
 impl Batch {
-    /// Returns the batch as one line of the file of a sample from `group`, with its line break.
+    /// Returns the batch as one line of a sample's file, with its line break.
     ///
     /// # Errors
     /// Fails if the records cannot be written as JSON.
-    pub fn to_line(&self, group: &str) -> serde_json::Result<String> {
-        let Self { data, receivers, passed } = self;
+    pub fn to_line(&self, origin: &SampleOrigin) -> serde_json::Result<String> {
+        let Self { data, receivers, passed, made_up_values } = self;
         let line = match data {
-            Data::Traces(data) => to_raw_value(&WrittenLine { group, receivers, passed, data }),
-            Data::Metrics(data) => to_raw_value(&WrittenLine { group, receivers, passed, data }),
-            Data::Logs(data) => to_raw_value(&WrittenLine { group, receivers, passed, data }),
+            Data::Traces(data) => to_raw_value(&WrittenLine { origin, made_up_values, receivers, passed, data }),
+            Data::Metrics(data) => to_raw_value(&WrittenLine { origin, made_up_values, receivers, passed, data }),
+            Data::Logs(data) => to_raw_value(&WrittenLine { origin, made_up_values, receivers, passed, data }),
         }?;
         Ok(format!("{}\n", without_defaults(&line)?))
     }

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use ampora_api_types::samples::{SensitiveCount, SensitiveKind};
 use regex::Regex;
 
-use crate::{Batch, Record};
+use crate::Record;
 
 /// The key for a text that is not the value of an attribute.
 pub const NO_KEY: &str = "";
@@ -16,9 +16,13 @@ pub const NO_KEY: &str = "";
 /// The names of the settings whose value is a secret.
 const SECRET_NAMES: &str = "(?i:password|passwd|secret|api[_-]?key|access[_-]token|refresh[_-]token|auth[_-]token)";
 
+/// The public beginnings of the tokens of well-known services.
+pub(crate) const TOKEN_PREFIXES: &str = "gh[pousr]_|github_pat_|glpat-|xox[abprs]-|[sr]k_live_|AIza|ampora_";
+
 /// The first group of each pattern is the sensitive text.
 static RULES: LazyLock<Vec<(SensitiveKind, Regex)>> = LazyLock::new(|| {
     let assigned = format!(r#"{SECRET_NAMES}(?:=\\?["']?|\\?": ?\\?")([^\s"'&,;\\]{{4,}})"#);
+    let token = format!("(A[KS]IA[A-Z0-9]{{16}}|(?:{TOKEN_PREFIXES})[A-Za-z0-9_-]{{20,}})");
     let rules = [
         (SensitiveKind::Secret, r"(-----BEGIN [A-Z ]*PRIVATE KEY-----[^-]*(?:-----END [A-Z ]+-----)?)"),
         (SensitiveKind::Secret, r"://[^\s:/@]+:([^\s:/@]+)@"),
@@ -26,10 +30,7 @@ static RULES: LazyLock<Vec<(SensitiveKind, Regex)>> = LazyLock::new(|| {
         (SensitiveKind::Secret, r"[?&]token=([A-Za-z0-9._~%+-]{12,})"),
         (SensitiveKind::Secret, r"(eyJ[A-Za-z0-9_-]{8,}\.eyJ[A-Za-z0-9_-]{8,}\.[A-Za-z0-9_-]+)"),
         (SensitiveKind::Secret, r"(?:Bearer|Basic) ([A-Za-z0-9._~+/-]{20,}=*)"),
-        (
-            SensitiveKind::Secret,
-            r"(A[KS]IA[A-Z0-9]{16}|(?:gh[pousr]_|github_pat_|glpat-|xox[abprs]-|[sr]k_live_|AIza|ampora_)[A-Za-z0-9_-]{20,})",
-        ),
+        (SensitiveKind::Secret, &token),
         (SensitiveKind::EmailAddress, r"([A-Za-z0-9][A-Za-z0-9._%+-]*@(?:[A-Za-z0-9-]+\.)+[A-Za-z]{2,})"),
         (SensitiveKind::CardNumber, r"([0-9](?:[ -]?[0-9]){13,})"),
     ];
@@ -108,7 +109,7 @@ fn cards(text: &str, run: Range<usize>) -> Vec<Range<usize>> {
     found
 }
 
-fn is_card(text: &str) -> bool {
+pub(crate) fn is_card(text: &str) -> bool {
     let digits: Vec<u32> = text.chars().filter_map(|letter| letter.to_digit(10)).collect();
     let issuer = digits.iter().take(4).fold(0, |number, digit| 10 * number + digit);
     let groups: Vec<_> = text.split([' ', '-']).map(str::len).collect();
@@ -118,7 +119,7 @@ fn is_card(text: &str) -> bool {
 }
 
 /// Returns the remainder of the check of ISO/IEC 7812-1, which is 0 for a valid number.
-fn luhn(digits: &[u32]) -> u32 {
+pub(crate) fn luhn(digits: &[u32]) -> u32 {
     let weighted = digits.iter().rev().zip([1, 2].into_iter().cycle()).map(|(digit, weight)| digit * weight);
     weighted.map(|product| product / 10 + product % 10).sum::<u32>() % 10
 }
@@ -128,7 +129,7 @@ pub(crate) fn kinds(key: &str, text: &str) -> impl Iterator<Item = SensitiveKind
     find(key, text).into_iter().map(|(_, kind)| kind)
 }
 
-fn replace(key: &str, text: &str, with: impl Fn(&SensitiveKind, &str) -> String) -> String {
+pub(crate) fn replace(key: &str, text: &str, mut with: impl FnMut(&SensitiveKind, &str) -> String) -> String {
     let mut result = String::new();
     let mut end = 0;
     for (range, kind) in find(key, text) {
@@ -142,33 +143,6 @@ fn replace(key: &str, text: &str, with: impl Fn(&SensitiveKind, &str) -> String)
 /// text is, or [`NO_KEY`].
 pub fn masked(key: &str, text: &str) -> String {
     replace(key, text, |kind, _| format!("[masked {}]", noun(kind)))
-}
-
-/// Replaces each sensitive text with a made-up one of the same form, so that a mask in a configuration still matches it.
-pub fn disguise(batch: &mut Batch) {
-    let made_up = |kind: &SensitiveKind, original: &str| match kind {
-        SensitiveKind::EmailAddress => "someone@example.com".to_owned(),
-        SensitiveKind::CardNumber => made_up_card(original),
-        SensitiveKind::Secret | SensitiveKind::Other(_) => "made-up-secret".to_owned(),
-    };
-    batch.edit_texts(&mut |key, text| *text = replace(key, text, made_up));
-}
-
-/// Returns a valid number with the issuer, the length and the delimiters of a card.
-fn made_up_card(original: &str) -> String {
-    let mut digits: Vec<u32> = original.chars().filter_map(|letter| letter.to_digit(10)).collect();
-    let last = digits.len() - 1;
-    digits[2..].fill(0);
-    digits[2..4].copy_from_slice(if original.starts_with("60") {
-        &[1, 1]
-    } else if original.starts_with("27") {
-        &[1, 0]
-    } else {
-        &[3, 0]
-    });
-    digits[last] = (10 - luhn(&digits)) % 10;
-    let mut digits = digits.into_iter().filter_map(|digit| char::from_digit(digit, 10));
-    original.chars().filter_map(|letter| if letter.is_ascii_digit() { digits.next() } else { Some(letter) }).collect()
 }
 
 /// Returns the name of a kind, without an article.
@@ -217,14 +191,5 @@ mod tests {
             assert_eq!(masked("body", text), text);
         }
         assert_eq!(masked("attributes.db.password", "open sesame"), "[masked secret]");
-    }
-
-    #[test]
-    fn a_made_up_card_has_the_form_of_the_original_and_is_still_recognized() {
-        for original in ["4111 1111 1111 1111", "378282246310005", "6011-1111-1111-1117", "2720990000000007"] {
-            let made_up = made_up_card(original);
-            assert!(is_card(original) && is_card(&made_up) && made_up != original, "{made_up}");
-            assert_eq!(made_up.replace(char::is_numeric, "0"), original.replace(char::is_numeric, "0"));
-        }
     }
 }

@@ -172,6 +172,10 @@ pub struct Replay {
     #[serde(default)]
     #[schema(required)]
     pub untried: Vec<StepRemark>,
+    /// The number of sensitive values that were replaced when the sample was saved. It is 0 in a replay on a node.
+    #[serde(default)]
+    #[schema(required)]
+    pub made_up_values: u64,
     /// The probable mistakes, the gravest first.
     pub findings: Vec<ReplayFinding>,
     /// Further limits of this replay, each in one sentence.

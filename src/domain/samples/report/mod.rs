@@ -20,7 +20,7 @@ use ampora_api_types::sentences::enumerated;
 use ampora_collector::replay::{PlannedPipeline, Treatment};
 use ampora_flow::Signal;
 
-pub use self::words::percent_text;
+pub use self::words::{made_up_text, percent_text};
 use crate::matching::{self, Pair};
 use crate::run::Exit;
 use crate::severity::ErrorStatus;
@@ -82,6 +82,7 @@ impl Comparison {
             skipped,
             approximate,
             untried: self.old.iter().flat_map(|old| untried::changes(old, &self.new)).collect(),
+            made_up_values: self.new.input.batches().map(|batch| u64::from(batch.made_up_values)).sum(),
             findings,
             notes: self.notes(),
             detail: focus.map(|focus| detail::of(self, &steps, &deliveries, focus)).transpose()?.flatten(),

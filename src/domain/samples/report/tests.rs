@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::*;
 use crate::batch::Data;
-use crate::{Batch, Input, SampleFile, savings};
+use crate::{Batch, Disguise, Input, SampleFile, SampleOrigin, savings};
 
 const BUILD: &str = "{buildinfo: {version: '1'}, receivers: [{name: otlp}], processors: [{name: transform}],
     exporters: [{name: otlp_http}], connectors: [{name: forward}]}";
@@ -87,10 +87,11 @@ fn a_batch_whose_points_would_each_repeat_a_long_text_is_refused() {
 #[test]
 fn a_saved_sample_has_no_recognized_value_and_reads_back_as_it_was() {
     let mut batches = sample(&[(9, "jo@example.org paid with 5555 5555 5555 4444"), (0, "")]);
-    sensitive::disguise(&mut batches[0]);
-    let file = SampleFile { group: Some("prod".into()), batches };
-    let lines = String::from_iter(file.batches.iter().map(|batch| batch.to_line("prod").unwrap()));
-    assert!(lines.contains("someone@example.com paid with 55") && !lines.contains("4444"), "{lines}");
+    Disguise::default().apply(&mut batches[0]);
+    let origin = SampleOrigin { group: Some("prod".into()), parts: ["quiet".into()].into() };
+    let file = SampleFile { origin, batches };
+    let lines = String::from_iter(file.batches.iter().map(|batch| batch.to_line(&file.origin).unwrap()));
+    assert!(lines.contains("someone1@example.com paid with 55") && !lines.contains("4444"), "{lines}");
     assert_eq!(SampleFile::parse(&lines).unwrap(), file);
     assert!(SampleFile::parse(&(lines + "{}\n")).unwrap_err().to_string().starts_with("line 2"));
 }

@@ -38,7 +38,16 @@ pub(super) fn summary(replay: &Replay, outcomes: &[ExporterOutcome]) -> String {
         (unknown > 0).then(|| format!("it drops {} without a severity, so errors may be lost", records(unknown))),
     );
     clauses.extend(warnings(replay));
+    clauses.extend(made_up_text(replay));
     clauses.join("; ")
+}
+
+/// Returns the caution for a replay whose sample has made-up values.
+pub fn made_up_text(replay: &Replay) -> Option<String> {
+    let count = replay.made_up_values;
+    let values = pluralize(count, "value", "values");
+    (count > 0)
+        .then(|| format!("the sample has {} made-up {values}, so real records may match differently", figure(count)))
 }
 
 fn errors(outcomes: &[ExporterOutcome]) -> String {

@@ -48,3 +48,27 @@ fn a_saved_sample_guards_the_output_of_its_group() {
     let difference = "record 1 differs at otlp_http:\n    - body: \"upstream timed out\"\n    + body: \"y\"\n  record";
     assert!(printed.contains(difference), "{printed}");
 }
+
+#[test]
+fn a_part_with_a_selector_runs_within_its_group_or_is_named_as_left_out() {
+    let place = Workplace::new();
+    let part = "processors: {filter: {logs: {log_record: ['severity_number <= 5']}}}\n\
+                service: {pipelines: {logs: {processors: [filter]}}}\n";
+    let group = "{selector: '*', configuration: {name: edge}, parts: [{name: quiet, selector: app=web}]}";
+    place.write("fleet/configurations/edge.yaml", &with_processors(&["logs"], &[]));
+    place.write("fleet/configurations/quiet.yaml", part);
+    place.write("fleet/groups/prod.yaml", group);
+    let mut of_web = shop::logs(0);
+    of_web["parts"] = ["quiet"].as_slice().into();
+    place.write_sample("fleet/tests/prod/web.jsonl", &[of_web]);
+    place.write_sample("fleet/tests/prod/other.jsonl", &[shop::logs(0)]);
+    place.write_sample("fleet/tests/quiet/any.jsonl", &[shop::logs(0)]);
+    let printed = place.run("configs test fleet --update").succeeded();
+    for expected in [
+        "web.jsonl (prod delivers 70 records)",
+        "any.jsonl (prod delivers 70 records)",
+        "other.jsonl (prod delivers 100 records)\n  warning: the part quiet was left out",
+    ] {
+        assert!(printed.contains(expected), "{expected}: {printed}");
+    }
+}

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::taps::{LAYOUT, PIPELINES, add_logs, open, run, tapped_site};
 use super::{Workplace, shop, with_processors};
+use crate::interop::data_gate::site::GROUP;
 use crate::interop::data_gate::traffic::Pattern;
 
 /// Returns a log record without a severity.
@@ -131,4 +132,26 @@ fn a_replay_notices_spans_that_lose_their_parents_and_passes_over_groupbytrace()
         assert_eq!(Vec::from_iter(replay.findings.iter().map(|finding| &*finding.text)), expected);
         assert!(replay.skipped.is_empty() && replay.approximate.is_empty(), "{}", replay.summary);
     }
+}
+
+#[test]
+fn a_saved_sample_names_its_parts_and_its_made_up_values_which_masks_still_match() {
+    let site = tapped_site(LAYOUT, PIPELINES, "samples");
+    site.traffic.set_pattern(Pattern::Nothing);
+    let node = site.node();
+    let id = open(node);
+    add_logs(&site, &id, encoded(&[line("mail to a@shop.example"), line("token eyJoriginal1.eyJoriginal2.original3")]));
+    let parts = [("own", "*"), ("foreign", "app=other")].map(|(name, selector)| {
+        node.create_version(name, &format!("processors: {{batch/{name}: {{}}}}"));
+        json!({"name": name, "selector": selector})
+    });
+    node.put(&format!("/groups/{GROUP}"), &json!({"parts": parts})).expect_success();
+    let saved = run(node, &format!("samples save {id} -"));
+    assert!(saved.contains(r#""parts":["own"]"#) && !saved.contains("original") && !saved.contains("shop"), "{saved}");
+
+    let place = Workplace::new();
+    place.write("sample.jsonl", &saved);
+    let mask = [("transform", r#"{log_statements: ['replace_pattern(log.body, "eyJ[A-Za-z0-9._-]+", "****")']}"#)];
+    let summary = place.replay(&with_processors(&["logs"], &mask), &with_processors(&["logs"], &[])).summary;
+    assert!(summary.contains("changes 1 of the 2 records") && summary.contains("2 made-up values"), "{summary}");
 }

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use ampora_api_types::samples::{MergedConfig, NewSampleExport, RecordList, RecordQuery, SampleExport};
 use ampora_changes::replays::ReplayLayers;
 use ampora_fleet::proposal::{NoteVersionRead, SampleUse, UseSample};
-use ampora_fleet::records::Role;
+use ampora_fleet::records::{Role, Sample};
+use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::SAMPLE_RECORDS_MAX;
 use ampora_flow::TapPoint;
-use ampora_samples::{Batch, Record, sensitive};
+use ampora_samples::{Batch, Disguise, Record, SampleOrigin};
 use axum::Json;
 use axum::extract::State;
 
@@ -95,15 +96,28 @@ pub(super) async fn export(
     }
     let purpose = if raw { SampleUse::SaveRaw } else { SampleUse::Save };
     write.submit_audited_step(&api, UseSample { id: Arc::clone(&sample.id), purpose }.into()).await?;
-    let group = Arc::clone(&sample.group);
+    let origin = origin_of(&fleet, &sample);
+    let mut disguise = Disguise::default();
     let to_line = move |mut batch: Batch| {
         if !raw {
-            sensitive::disguise(&mut batch);
+            disguise.apply(&mut batch);
         }
-        batch.to_line(&group)
+        batch.to_line(&origin)
     };
     let lines: Result<String, _> =
         api.read_batches(&sample, |point| !point.is_exit(), |batches| batches.map(to_line).collect()).await?;
     let lines = lines.map_err(|_| Problem::new(Code::Internal, "the records could not be written as JSON"))?;
     Ok(Json(SampleExport { lines, configs }))
+}
+
+/// Returns the group of a sample, and the parts of the agent whose files a replay on the node would use.
+fn origin_of(fleet: &Fleet, sample: &Sample) -> SampleOrigin {
+    let agent = sample.taps.iter().find_map(|tap| fleet.agent(tap.agent));
+    let spec = fleet.group(&sample.group).and_then(|group| group.settled.as_ref().or(group.assigned.as_ref()));
+    let parts =
+        spec.into_iter().flat_map(|spec| spec.parts()).filter(|part| agent.is_some_and(|agent| part.applies_to(agent)));
+    SampleOrigin {
+        group: Some(Arc::clone(&sample.group)),
+        parts: parts.map(|part| Arc::clone(&part.configuration)).collect(),
+    }
 }

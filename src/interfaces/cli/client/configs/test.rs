@@ -5,15 +5,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ampora_api_types::client::Reply;
-use ampora_replay::{Collector, NamedFiles};
+use ampora_replay::Collector;
 use ampora_samples::expected::Output;
+use ampora_samples::{SampleOrigin, made_up_text};
 use ampora_text::counted;
 use ampora_time::WallTime;
 use serde::Serialize;
 
 use super::upload;
 use crate::client::cells::cell;
-use crate::client::directory::offline;
+use crate::client::directory::offline::{TestSubject, test_subject};
 use crate::client::error::ClientError;
 use crate::client::input::{read_error, read_text};
 use crate::client::output::Renderers;
@@ -66,7 +67,7 @@ struct Case {
     updated: bool,
     /// The differences, or the reason why the test could not run. Empty if it has passed.
     failures: Vec<String>,
-    /// The findings of the replay and the steps that it skipped, which fail no test.
+    /// The findings and the limits of the replay, which fail no test.
     warnings: Vec<String>,
 }
 
@@ -150,14 +151,20 @@ fn find_samples(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Result
 }
 
 async fn run_case(collector: &Collector, args: &TestArgs, path: &Path, case: &mut Case) -> Result<(), CliError> {
-    let (group, input) = read_sample(path)?;
-    let tested = find_subject(&args.directory, path, group.as_deref())?;
+    let (origin, input) = read_sample(path)?;
+    let TestSubject { files: tested, left_out } = find_subject(&args.directory, path, &origin)?;
+    case.warnings.extend(left_out.iter().map(|part| {
+        format!("the part {part} was left out, because it has a selector and the sample does not name it")
+    }));
     let comparison = collector.compare(&input, &tested, None).await?;
     let report = comparison.report(None).map_err(|error| CliError::Failed(error.to_string()))?;
     let (actual, expected_path) = (Output::of(&comparison.new), path.with_extension(&EXPECTED[1..]));
     (case.config, case.records) = (tested.name.clone(), actual.records());
+    case.warnings.extend(made_up_text(&report));
     case.warnings.extend(report.findings.into_iter().map(|finding| finding.text).chain(report.notes));
     case.warnings.extend(report.skipped.iter().map(|step| format!("{} was skipped, because {}", step.id, step.reason)));
+    case.warnings
+        .extend(report.approximate.iter().map(|step| format!("{} is approximate, because {}", step.id, step.reason)));
     if args.update {
         let varying = comparison.new.varying_fields(&collector.run(&input, &tested).await?);
         case.updated = true;
@@ -175,17 +182,21 @@ async fn run_case(collector: &Collector, args: &TestArgs, path: &Path, case: &mu
 }
 
 /// Finds the files for a sample: the file of its name, or else a group or configuration in a directory of `apply`, or
-/// else the only YAML file near it. `group` is the one that the sample names.
-fn find_subject(directory: &Path, sample: &Path, group: Option<&str>) -> Result<NamedFiles, ClientError> {
-    let of_file = |path: &PathBuf| subject(path.display().to_string(), [(String::new(), upload::read(path)?)]);
+/// else the only YAML file near it.
+fn find_subject(directory: &Path, sample: &Path, origin: &SampleOrigin) -> Result<TestSubject, ClientError> {
+    let of_file = |path: &PathBuf| {
+        let files = subject(path.display().to_string(), [(String::new(), upload::read(path)?)])?;
+        Ok(TestSubject { files, left_out: Vec::new() })
+    };
     if let Some(own) = ["yaml", "yml"].map(|it| sample.with_extension(it)).iter().find(|path| path.is_file()) {
         return of_file(own);
     }
     let folder = sample.parent().filter(|folder| folder.is_dir()).unwrap_or(directory);
+    let group = origin.group.as_deref();
     let names = [folder.file_name().and_then(|it| it.to_str()), group, sample.file_stem().and_then(|it| it.to_str())];
     for root in [directory.to_owned(), directory.join("..")] {
-        if let Some((name, files)) = offline::merged_files(&root, &Vec::from_iter(names.into_iter().flatten()))? {
-            return Ok(NamedFiles { name, files });
+        if let Some(found) = test_subject(&root, &Vec::from_iter(names.into_iter().flatten()), origin)? {
+            return Ok(found);
         }
     }
     for folder in [folder, directory] {

@@ -13,6 +13,8 @@ use ampora_fleet::records::FileRules;
 use ampora_fleet::selector::Selector;
 use ampora_policy::{Files as PolicyInput, GroupFacts, GroupFields, PolicyEvaluator, group_value_from_fields};
 use ampora_proto::config::{File, Files};
+use ampora_replay::NamedFiles;
+use ampora_samples::SampleOrigin;
 
 use super::layout::{self, Layout, POLICIES, Paths};
 use super::reading::{DirectoryContent, read_all, violation_text};
@@ -91,14 +93,22 @@ pub(in crate::client) fn judge_groups(directory: &Path) -> Result<Judgment, CliE
     Ok(judgment)
 }
 
-/// Returns the name and the merged files of a group or configuration in a directory of `apply`.
+/// The files through which a sample runs.
+pub(in crate::client) struct TestSubject {
+    pub(in crate::client) files: NamedFiles,
+    /// The names of the group's parts that the files do not include.
+    pub(in crate::client) left_out: Vec<String>,
+}
+
+/// Returns the merged files of a group or configuration in a directory of `apply`; `None` if there is no such object.
 ///
 /// Uses the first of `names` that exists. Otherwise it uses the only group or, if there are no groups, the only
-/// configuration. Parts with a selector are left out. Returns `None` if there is no such object.
-pub(in crate::client) fn merged_files(
+/// configuration. A part runs within a group that has it. Any other part with a selector must be one of `origin`.
+pub(in crate::client) fn test_subject(
     directory: &Path,
     names: &[&str],
-) -> Result<Option<(String, Files)>, ClientError> {
+    origin: &SampleOrigin,
+) -> Result<Option<TestSubject>, ClientError> {
     if ![layout::CONFIGURATIONS, layout::TEAMS].iter().any(|folder| directory.join(folder).is_dir()) {
         return Ok(None);
     }
@@ -111,6 +121,9 @@ pub(in crate::client) fn merged_files(
     let Some(name) = known.copied().or(only) else {
         return Ok(None);
     };
+    let owner = if layout.groups.contains_key(name) { None } else { group_with_part(&layout, name, origin)? };
+    let tested_part = owner.map(|_| name);
+    let name = owner.unwrap_or(name);
     let (group, path) = match layout.groups.get(name) {
         Some(path) => (group_file::GroupFile::read(path)?.into_request(None), path.as_path()),
         None => {
@@ -119,11 +132,28 @@ pub(in crate::client) fn merged_files(
         }
     };
     let layers = read_layers(&layout, &group, path)?.unwrap_or_default();
-    let all = Vec::from_iter(layers.iter().filter(|layer| layer.selector.is_none()).map(Layer::as_part));
+    let (included, left_out): (Vec<_>, Vec<_>) = layers.into_iter().partition(|layer| {
+        let part = layer.name.split('@').next().unwrap_or_default();
+        layer.selector.is_none() || origin.parts.contains(part) || tested_part == Some(part)
+    });
+    let all = Vec::from_iter(included.iter().map(Layer::as_part));
     let (base, rest) =
         all.split_first().ok_or_else(|| invalid(path, "the directory does not have all files of the group"))?;
     let merged = parts::merge(base.name, base.files, rest).map_err(|error| invalid(path, error))?;
-    Ok(Some((name.to_owned(), merged.files)))
+    let files = NamedFiles { name: name.to_owned(), files: merged.files };
+    Ok(Some(TestSubject { files, left_out: left_out.into_iter().map(|layer| layer.name).collect() }))
+}
+
+/// Returns the first group that has a part. The group of the sample comes before all others.
+fn group_with_part<'a>(layout: &'a Layout, part: &str, origin: &SampleOrigin) -> Result<Option<&'a str>, ClientError> {
+    let own = origin.group.as_deref().and_then(|name| layout.groups.get_key_value(name));
+    for (name, path) in own.into_iter().chain(&layout.groups) {
+        let group = group_file::GroupFile::read(path)?.into_request(None);
+        if group.parts.iter().flatten().any(|used| used.name == part) {
+            return Ok(Some(name));
+        }
+    }
+    Ok(None)
 }
 
 fn parse_policies(

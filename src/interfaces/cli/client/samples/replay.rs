@@ -10,7 +10,7 @@ use ampora_api_types::samples::{EXPORT_SAMPLE, NewSampleExport};
 use ampora_collector::parts::{self, Part};
 use ampora_proto::config::{File, Files, UNNAMED_FILE};
 use ampora_replay::{Collector, Launcher, NamedFiles, ReplayError};
-use ampora_samples::{Input, SampleFile};
+use ampora_samples::{Input, SampleFile, SampleOrigin};
 use ampora_time::WallTime;
 use http::StatusCode;
 
@@ -72,21 +72,21 @@ pub(in crate::client) async fn open_collector(program: PathBuf) -> Result<Collec
     Ok(Collector::open(Launcher::of_this_program(false).map_err(ReplayError::from)?, program).await?)
 }
 
-/// Reads a sample file. Returns the group that it was taken from, if the file names one, and its records.
-pub(in crate::client) fn read_sample(path: &Path) -> Result<(Option<Arc<str>>, Arc<Input>), ClientError> {
+/// Reads a sample file. Returns where it was taken, and its records.
+pub(in crate::client) fn read_sample(path: &Path) -> Result<(SampleOrigin, Arc<Input>), ClientError> {
     parse_sample(&path.display().to_string(), &input::read_text(path, SAMPLE_BYTES_MAX)?)
 }
 
-fn parse_sample(name: &str, text: &str) -> Result<(Option<Arc<str>>, Arc<Input>), ClientError> {
+fn parse_sample(name: &str, text: &str) -> Result<(SampleOrigin, Arc<Input>), ClientError> {
     let invalid = |message: String| ClientError::InvalidFiles(escape(&format!("{name}: {message}")).into_owned());
-    let SampleFile { group, batches } = SampleFile::parse(text).map_err(|error| invalid(error.to_string()))?;
+    let SampleFile { origin, batches } = SampleFile::parse(text).map_err(|error| invalid(error.to_string()))?;
     let input = Input::new(batches);
     match input.records().count() {
         0 => Err(invalid("the sample has no records".to_owned())),
         count if count > Input::RECORDS_MAX => {
             Err(invalid(format!("the sample has more than {} records", Input::RECORDS_MAX)))
         }
-        _ => Ok((group, Arc::new(input))),
+        _ => Ok((origin, Arc::new(input))),
     }
 }
 
