@@ -146,8 +146,8 @@ impl ChangeContext<'_> {
         };
         let mut teams = planned.after.fleet.teams_affected_since(&basis.fleet);
         teams.extend(retried.fleet.teams_affected_since(&latest.fleet));
-        // A change that affects no team, such as a source's declaration, may depend on any group.
-        !teams.is_empty() && teams.is_disjoint(&latest.fleet.teams_affected_since(&basis.fleet))
+        teams.extend(basis.fleet.scope().cloned().map(Some));
+        teams.is_disjoint(&latest.fleet.teams_affected_since(&basis.fleet))
     }
 
     /// Adds the new files and versions of a request to copies of `view`.
