@@ -152,6 +152,7 @@ mod tests {
         let id = "ff".repeat(16);
         let span = json!({"traceId": id, "attributes": attributes, "events": [owner], "links": [owner], "status": {}});
         let log = json!({"traceId": id, "body": value, "attributes": attributes});
+        let marker = regex::bytes::Regex::new(r"Gr\?\?e").unwrap();
         for request in [
             json!({"resourceLogs": [{"resource": owner, "scopeLogs": [{"scope": owner, "logRecords": [log]}]}]}),
             json!({"resourceSpans": [{"scopeSpans": [{"spans": [span]}]}]}),
@@ -160,7 +161,7 @@ mod tests {
             let mut batch = SampleFile::parse(&request.to_string()).unwrap().batches.remove(0);
             batch.edit_texts(&mut |_, text| *text = "Gr??e ä".to_owned());
             let encoded = batch.encode();
-            let latin = regex::bytes::Regex::new(r"Gr\?\?e").unwrap().replace_all(&encoded, b"Gr\xf6\xdfe");
+            let latin = marker.replace_all(&encoded, b"Gr\xf6\xdfe");
             batch.edit_texts(&mut |_, text| *text = "Gr\x1a\x1ae ä".to_owned());
             assert_eq!(Batch::decode(batch.signal(), &latin), Ok(batch));
         }

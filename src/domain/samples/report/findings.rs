@@ -5,12 +5,11 @@ use std::sync::LazyLock;
 
 use ampora_api_types::replays::{FieldChange, Outcome, ReplayFinding, ReplayFindingKind as Kind};
 use ampora_api_types::samples::SensitiveKind;
-use ampora_api_types::sentences::enumerated;
 use ampora_collector::replay::ReplayedComponent;
 use ampora_text::pluralize;
 use regex::{Regex, RegexBuilder};
 
-use super::words::{figure, records};
+use super::words::{figure, first_names, records};
 use super::{Comparison, Delivery, StepPairs, detail, step_pairs};
 use crate::matching::Pair;
 use crate::{Failure, Record, Run, record, sensitive};
@@ -208,7 +207,8 @@ fn sensitive_findings(Delivery { exit: (id, _), address, pairs }: &Delivery<'_>,
         let with_it: Vec<_> = delivered().filter(|(_, after)| after.sensitive().contains(kind)).collect();
         let services = with_it.iter().map(|(_, after)| after.service().to_owned()).filter(|name| !name.is_empty());
         let fields = with_it.iter().flat_map(|(_, after)| after.sensitive_fields()).filter(|(_, own)| own == kind);
-        let [services, fields] = [services.collect(), fields.map(|(name, _)| name).collect()].map(list_first_three);
+        let [services, fields] = [services.collect(), fields.map(|(name, _)| name).collect()]
+            .map(|names: BTreeSet<_>| first_names(names, 3));
         let origin = if services.is_empty() { services } else { format!(", in records from {services}") };
         let place = address.as_deref().unwrap_or(id);
         let article = if *kind == SensitiveKind::EmailAddress { "an" } else { "a" };
@@ -222,11 +222,6 @@ fn sensitive_findings(Delivery { exit: (id, _), address, pairs }: &Delivery<'_>,
         ReplayFinding { known, ..finding(Kind::Sensitive, id, text, &format!("It is in {fields}{origin}.")) }
     };
     delivered().flat_map(|(_, after)| after.sensitive()).collect::<BTreeSet<_>>().into_iter().map(describe).collect()
-}
-
-fn list_first_three(names: BTreeSet<String>) -> String {
-    let rest = (names.len() > 3).then(|| format!("{} more", names.len() - 3));
-    enumerated(&Vec::from_iter(names.into_iter().take(3).chain(rest)))
 }
 
 fn renames(delivery: &Delivery<'_>, varying: &BTreeSet<String>) -> impl Iterator<Item = ReplayFinding> {

@@ -6,6 +6,9 @@ use ampora_text::pluralize;
 
 use crate::matching;
 
+/// The most untried components that the verdict names. The report lists all of them.
+const UNTRIED_NAMES_MAX: usize = 20;
+
 /// Returns the one-line verdict of a replay, with the counts from `outcomes`.
 pub(super) fn summary(replay: &Replay, outcomes: &[ExporterOutcome]) -> String {
     let counts = matching::sum(outcomes.iter().map(|outcome| outcome.counts));
@@ -83,7 +86,8 @@ fn warnings(replay: &Replay) -> impl Iterator<Item = String> {
     let is_new = replay.against.is_none() || replay.exporters.iter().any(|exporter| exporter.newly_sensitive > 0);
     let still = if is_new { "" } else { "still " };
     let all = [
-        (!untried.is_empty()).then(|| format!("the replay did not try the change of {}", enumerated(&untried))),
+        (!untried.is_empty())
+            .then(|| format!("the replay did not try the change of {}", first_names(&untried, UNTRIED_NAMES_MAX))),
         with(ReplayFindingKind::BrokenTraces, "spans lose their parents in"),
         with(ReplayFindingKind::InvalidText, "text that is not UTF-8 comes from"),
         with(ReplayFindingKind::Failure, "a statement fails in"),
@@ -107,4 +111,13 @@ pub(super) fn figure(count: u64) -> String {
 
 pub(super) fn records(count: u64) -> String {
     format!("{} {}", figure(count), pluralize(count, "record", "records"))
+}
+
+/// Lists at most `max` names, and counts the rest.
+pub(super) fn first_names(names: impl IntoIterator<Item: ToString>, max: usize) -> String {
+    let mut names = names.into_iter();
+    let mut listed: Vec<_> = names.by_ref().take(max).map(|name| name.to_string()).collect();
+    let rest = names.count();
+    listed.extend((rest > 0).then(|| format!("{rest} more")));
+    enumerated(&listed)
 }

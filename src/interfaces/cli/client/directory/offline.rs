@@ -251,7 +251,7 @@ mod tests {
             fs::create_dir(directory.path().join(folder)).unwrap();
             fs::write(directory.path().join(folder).join("edge.yaml"), text).unwrap();
         }
-        let error = merged_files(directory.path(), &[]).unwrap_err().to_string();
+        let error = test_subject(directory.path(), &[], &SampleOrigin::default()).err().unwrap().to_string();
         assert!(error.ends_with("does not have all files of the group"), "{error}");
     }
 }
