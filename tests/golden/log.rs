@@ -40,7 +40,7 @@ fn kind_name(kind: EnvelopeKind) -> &'static str {
         // these have a test file of their own
         EnvelopeKind::BackupHead | EnvelopeKind::BackupRows | EnvelopeKind::BackupEnd => "backup",
         EnvelopeKind::SpoolMarks => "history",
-        EnvelopeKind::FlowSeries => "flow",
+        EnvelopeKind::FlowSeries | EnvelopeKind::VolumeHistory => "flow",
         // peer messages are not stored
         EnvelopeKind::PeerCall | EnvelopeKind::PeerAnswer => "peer",
     }

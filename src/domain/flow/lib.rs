@@ -29,7 +29,7 @@ mod wiring;
 
 pub use self::{
     decode::{
-        DecodeError, Level, LogLine, MAX_LINE_BYTES, MAX_LINES, MAX_REQUEST_BYTES, ServiceCount, decode_counts,
+        DecodeError, Level, LogLine, MAX_LINE_BYTES, MAX_LINES, MAX_REQUEST_BYTES, ResourceCount, decode_counts,
         decode_instance_id, decode_logs, decode_metrics,
     },
     export::{Buffer, Export, Kind, LogCounters, MAX_COMPONENTS, MAX_NAME_BYTES, Reading},

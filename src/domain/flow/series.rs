@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The minutes per slot and the number of slots of each tier: three hours, a day and a week.
-const TIERS: [(u64, usize); 3] = [(1, 181), (10, 145), (60, 169)];
+pub(crate) const TIERS: [(u64, usize); 3] = [(1, 181), (10, 145), (60, 169)];
 
 /// The mean rates in one step of a series, with three significant digits.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -126,7 +126,8 @@ fn start_of(minute: u64) -> WallTime {
     WallTime::from_ms(minute.saturating_mul(MINUTE_MS))
 }
 
-fn tier(since: WallTime, now: WallTime) -> usize {
+/// Returns the index of the finest tier that reaches back to `since`.
+pub(crate) fn tier(since: WallTime, now: WallTime) -> usize {
     let reaches = |(width, slots): &(u64, usize)| now.ms_since(since) < width * *slots as u64 * MINUTE_MS;
     TIERS.iter().position(reaches).unwrap_or(TIERS.len() - 1)
 }

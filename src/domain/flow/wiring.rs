@@ -24,6 +24,8 @@ pub struct CounterSemantics {
     pub gateway_queues: BTreeMap<Arc<str>, u32>,
     /// The components whose counters are not known. A connector is listed as an exporter.
     pub unknown: PerSignal<BTreeSet<(Kind, Arc<str>)>>,
+    /// The connectors. Some, such as `failover`, count like exporters, but what they pass on is not delivered.
+    pub connectors: BTreeSet<Arc<str>>,
     /// The ID of the first tail sampler.
     pub tail_sampler: Option<Arc<str>>,
 }

@@ -11,10 +11,10 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::{Span, TracesData};
 use prost::Message;
 
+use crate::otlp::utf8;
+use crate::otlp::wire::{self, Budget};
 use crate::record::{Context, Item, Record};
 use crate::sensitive::NO_KEY;
-use crate::utf8;
-use crate::wire::{self, Budget};
 
 /// A replay stores each record's number in its `flags`, from this bit upward. OTLP defines the bits below it.
 pub(crate) const NUMBER_SHIFT: u32 = 10;
@@ -139,6 +139,43 @@ impl Batch {
             Data::Metrics(_) => Signal::Metrics,
             Data::Logs(_) => Signal::Logs,
         }
+    }
+
+    /// Returns the time of the newest record, in nanoseconds since 1970; 0 if no record has a time.
+    pub fn newest_time(&self) -> u64 {
+        macro_rules! newest {
+            ($data:expr) => {
+                $data.data_points.iter().map(|point| point.time_unix_nano).max()
+            };
+        }
+        let newest =
+            match &self.data {
+                Data::Traces(data) => {
+                    let scopes = data.resource_spans.iter().flat_map(|resource| &resource.scope_spans);
+                    scopes.flat_map(|scope| &scope.spans).map(|span| span.end_time_unix_nano).max()
+                }
+                Data::Logs(data) => {
+                    let scopes = data.resource_logs.iter().flat_map(|resource| &resource.scope_logs);
+                    let logs = scopes.flat_map(|scope| &scope.log_records);
+                    logs.map(|log| {
+                        if log.observed_time_unix_nano > 0 { log.observed_time_unix_nano } else { log.time_unix_nano }
+                    })
+                    .max()
+                }
+                Data::Metrics(data) => {
+                    let scopes = data.resource_metrics.iter().flat_map(|resource| &resource.scope_metrics);
+                    let times =
+                        scopes.flat_map(|scope| &scope.metrics).filter_map(|metric| match metric.data.as_ref()? {
+                            metric::Data::Gauge(data) => newest!(data),
+                            metric::Data::Sum(data) => newest!(data),
+                            metric::Data::Histogram(data) => newest!(data),
+                            metric::Data::ExponentialHistogram(data) => newest!(data),
+                            metric::Data::Summary(data) => newest!(data),
+                        });
+                    times.max()
+                }
+            };
+        newest.unwrap_or(0)
     }
 
     /// Numbers the records consecutively from `last + 1`, and updates `last`.

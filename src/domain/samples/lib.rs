@@ -10,14 +10,13 @@ mod disguise;
 pub mod expected;
 mod lines;
 mod matching;
+mod otlp;
 mod record;
 mod report;
 mod run;
 pub mod savings;
 pub mod sensitive;
 mod severity;
-mod utf8;
-mod wire;
 
 pub use self::batch::{Batch, BatchError};
 pub use self::disguise::Disguise;

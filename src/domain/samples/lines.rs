@@ -3,16 +3,17 @@
 //! A line may also name its `receivers`, the processors that it has `passed`, its `group`, the `parts` of its
 //! agent, and the number of its `madeUpValues`. OTLP tells other readers to ignore such fields.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use opentelemetry_proto::tonic::logs::v1::{LogsData, ResourceLogs};
-use opentelemetry_proto::tonic::metrics::v1::{MetricsData, ResourceMetrics};
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, TracesData};
+use ampora_flow::Signal;
+use serde::ser::Error;
 use serde::{Deserialize, Serialize};
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::Value;
 
-use crate::batch::{Batch, Data};
+use crate::batch::Batch;
+use crate::otlp::json;
+use crate::otlp::utf8::SUBSTITUTE;
 
 /// The content of a sample's file.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,7 +23,7 @@ pub struct SampleFile {
 }
 
 /// The place where a sample was taken. It is empty for a file that a collector has written.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SampleOrigin {
     pub group: Option<Arc<str>>,
     /// The names of the group's parts that the tapped agent gets.
@@ -37,119 +38,116 @@ pub struct LineError {
     message: String,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Line {
+/// Ampora's own fields in a line.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Annotations {
+    #[serde(skip_serializing_if = "Option::is_none")]
     group: Option<Arc<str>>,
-    #[serde(default)]
-    parts: Vec<Arc<str>>,
-    #[serde(default)]
-    made_up_values: u32,
-    #[serde(default)]
-    receivers: Vec<Arc<str>>,
-    #[serde(default)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    made_up_values: Option<u32>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    parts: BTreeSet<Arc<str>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     passed: Vec<Arc<str>>,
-    resource_spans: Option<Vec<ResourceSpans>>,
-    resource_metrics: Option<Vec<ResourceMetrics>>,
-    resource_logs: Option<Vec<ResourceLogs>>,
+    receivers: Vec<Arc<str>>,
 }
 
 impl SampleFile {
-    /// Reads a file. A request may also span several lines.
+    /// Reads a file. A request may also span several lines. A substitute replaces each byte that is not UTF-8.
     ///
     /// # Errors
     /// Returns the first line that is not OTLP JSON.
-    pub fn parse(text: &str) -> Result<Self, LineError> {
+    pub fn parse(content: &(impl AsRef<[u8]> + ?Sized)) -> Result<Self, LineError> {
+        let substitute = format!("\\u{:04x}", u32::from(SUBSTITUTE));
+        let mut text = String::new();
+        for chunk in content.as_ref().utf8_chunks() {
+            text.extend([chunk.valid(), &substitute.repeat(chunk.invalid().len())]);
+        }
         let mut file = Self::default();
-        let mut requests = serde_json::Deserializer::from_str(text).into_iter::<Line>();
+        let mut requests = serde_json::Deserializer::from_str(&text).into_iter();
         while let Some(request) = requests.next() {
             let request = request.map_err(|error| LineError { line: error.line(), message: error.to_string() })?;
-            let invalid = |message: &str| LineError {
-                line: text[..requests.byte_offset()].lines().count(),
-                message: message.to_owned(),
-            };
-            let data = match (request.resource_spans, request.resource_metrics, request.resource_logs) {
-                (Some(resource_spans), None, None) => Data::Traces(TracesData { resource_spans }),
-                (None, None, Some(resource_logs)) => Data::Logs(LogsData { resource_logs }),
-                (None, Some(resource_metrics), None) => {
-                    // The decoder drops the points of a metric silently if it cannot read one of them.
-                    let mut metrics = resource_metrics
-                        .iter()
-                        .flat_map(|resource| &resource.scope_metrics)
-                        .flat_map(|scope| &scope.metrics);
-                    if let Some(metric) = metrics.find(|metric| metric.data.is_none()) {
-                        return Err(invalid(&format!("the points of the metric {} cannot be read", metric.name)));
-                    }
-                    Data::Metrics(MetricsData { resource_metrics })
-                }
-                _ => return Err(invalid("expected one of resourceLogs, resourceSpans and resourceMetrics")),
-            };
-            file.origin.group = file.origin.group.or(request.group);
-            file.origin.parts.extend(request.parts);
-            file.batches.push(Batch {
-                data,
-                receivers: request.receivers,
-                passed: request.passed,
-                made_up_values: request.made_up_values,
-            });
+            let line = || text[..requests.byte_offset()].lines().count();
+            file.add(&request).map_err(|error| LineError { line: line(), message: error.to_string() })?;
         }
         Ok(file)
     }
-}
 
-/// A line as it is written.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct WrittenLine<'a, D> {
-    #[serde(flatten)]
-    origin: &'a SampleOrigin,
-    made_up_values: &'a u32,
-    receivers: &'a [Arc<str>],
-    passed: &'a [Arc<str>],
-    #[serde(flatten)]
-    data: &'a D,
+    fn add(&mut self, request: &Value) -> Result<(), Box<dyn std::error::Error>> {
+        let signals: Vec<_> = Signal::ALL.into_iter().filter(|signal| json::has_signal(*signal, request)).collect();
+        // A collector writes a request without records as `{}`.
+        if signals.is_empty() && !request.as_object().is_some_and(serde_json::Map::is_empty) {
+            return Err("expected one of resourceLogs, resourceSpans and resourceMetrics".into());
+        }
+        for signal in signals {
+            let Annotations { group, made_up_values, parts, passed, receivers } = Annotations::deserialize(request)?;
+            let batch = Batch::decode(signal, &json::to_protobuf(signal, request)?)?;
+            self.origin.group = self.origin.group.take().or(group);
+            self.origin.parts.extend(parts);
+            self.batches.push(Batch { receivers, passed, made_up_values: made_up_values.unwrap_or(0), ..batch });
+        }
+        Ok(())
+    }
 }
 
 impl Batch {
-    /// Returns the batch as one line of a sample's file, with its line break.
+    /// Returns the batch as one line of a sample's file, with its line break. An empty batch has no line.
     ///
     /// # Errors
     /// Fails if the records cannot be written as JSON.
     pub fn to_line(&self, origin: &SampleOrigin) -> serde_json::Result<String> {
-        let Self { data, receivers, passed, made_up_values } = self;
-        let line = match data {
-            Data::Traces(data) => to_raw_value(&WrittenLine { origin, made_up_values, receivers, passed, data }),
-            Data::Metrics(data) => to_raw_value(&WrittenLine { origin, made_up_values, receivers, passed, data }),
-            Data::Logs(data) => to_raw_value(&WrittenLine { origin, made_up_values, receivers, passed, data }),
-        }?;
-        Ok(format!("{}\n", without_defaults(&line)?))
-    }
-}
-
-/// Removes the fields that have their default value. They would double the size of the file.
-///
-/// It works on text, because a tree of JSON values can take more than a hundred times the size of the encoded records.
-fn without_defaults(value: &RawValue) -> serde_json::Result<Box<RawValue>> {
-    let text = value.get();
-    if text.starts_with('[') {
-        let items: Vec<&RawValue> = serde_json::from_str(text)?;
-        to_raw_value(&items.into_iter().map(without_defaults).collect::<Result<Vec<_>, _>>()?)
-    } else if text.starts_with('{') {
-        let mut kept = BTreeMap::new();
-        for (name, value) in serde_json::from_str::<BTreeMap<&str, &RawValue>>(text)? {
-            if !is_omitted(name, value.get()) {
-                kept.insert(name, without_defaults(value)?);
-            }
+        let request = self.encode();
+        if request.is_empty() {
+            return Ok(String::new());
         }
-        to_raw_value(&kept)
-    } else {
-        Ok(value.to_owned())
+        let mut line = serde_json::to_string(&Annotations {
+            group: origin.group.clone(),
+            made_up_values: (self.made_up_values > 0).then_some(self.made_up_values),
+            parts: origin.parts.clone(),
+            passed: self.passed.clone(),
+            receivers: self.receivers.clone(),
+        })?;
+        // The request joins the same object.
+        line.pop();
+        line.push(',');
+        json::write_members(self.signal(), &request, &mut line).map_err(serde_json::Error::custom)?;
+        Ok(line + "}\n")
     }
 }
 
-fn is_omitted(name: &str, json: &str) -> bool {
-    let is_default = ["0", r#""""#, r#""0""#, "[]"].contains(&json);
-    let is_content =
-        name.ends_with("Value") || ["asInt", "asDouble", "key", "values", "sum", "min", "max"].contains(&name);
-    json == "null" || is_default && !is_content
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn rewritten(content: &[u8]) -> Value {
+        let batch = SampleFile::parse(content).unwrap().batches.remove(0);
+        serde_json::from_str(&batch.to_line(&SampleOrigin::default()).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn metrics_as_a_collector_writes_them_survive_reading_and_writing() {
+        let exemplar = json!({"asInt": "-3", "spanId": "0102030405060708"});
+        let metrics = json!([
+            {"name": "without points"},
+            {"gauge": {"dataPoints": [{"asDouble": "NaN"}, {"asInt": "0"}, {"asDouble": "-Infinity", "flags": 1}]}},
+            {"histogram": {"dataPoints": [{"bucketCounts": ["0", "2"], "explicitBounds": [0.5], "exemplars": [exemplar]}]}},
+            {"exponentialHistogram": {"dataPoints": [{"scale": -2, "positive": {"offset": -1, "bucketCounts": ["4"]}}]}},
+            {"summary": {"dataPoints": [{"quantileValues": [{"value": "NaN"}, {"quantile": 0.9}]}]}},
+        ]);
+        let request = json!({"receivers": [], "resourceMetrics": [{"scopeMetrics": [{"metrics": metrics}]}]});
+        assert_eq!(rewritten(request.to_string().as_bytes()), request);
+    }
+
+    #[test]
+    fn the_other_spellings_that_a_collector_reads_are_read_too() {
+        let content = b"{}\n{\"resource_logs\": [{\"resource\": null, \"scope_logs\": [{\"log_records\": [{\"later\": 1, \
+            \"severity_number\": \"SEVERITY_NUMBER_WARN\", \"time_unix_nano\": 7, \"body\": {\"string_value\": \"Gr\xf6\xdfe\"}}]}]}]}";
+        let expected = json!({"severityNumber": 13, "timeUnixNano": "7", "body": {"stringValue": "Gr\x1a\x1ae"}});
+        assert_eq!(rewritten(content)["resourceLogs"][0]["scopeLogs"][0]["logRecords"][0], expected);
+        let error = SampleFile::parse("{}\n{\"resourceLogs\": [{\"schemaUrl\": 1}]}").unwrap_err();
+        assert_eq!(error.to_string(), "line 2: the value of schemaUrl is not valid");
+    }
 }

@@ -16,9 +16,9 @@ use prost::Message;
 use serde_json::{Value, json};
 
 use crate::batch::{NUMBER_SHIFT, divide_bytes, for_each_point, framed_size};
+use crate::otlp::utf8::SUBSTITUTE;
 use crate::sensitive;
 use crate::severity::ErrorStatus;
-use crate::utf8::SUBSTITUTE;
 
 /// The names of the levels of logs. Each covers four values of `severity_number`.
 pub(crate) const LEVELS: [&str; 6] = ["Trace", "Debug", "Info", "Warn", "Error", "Fatal"];
@@ -156,14 +156,15 @@ impl Record {
 
     /// Returns `service.name`, or an empty text.
     pub fn service(&self) -> &str {
-        let name = self.context.resource.attributes.iter().find(|attribute| attribute.key == "service.name");
-        if let Some(any_value::Value::StringValue(name)) =
-            name.and_then(|attribute| attribute.value.as_ref()?.value.as_ref())
-        {
-            name
-        } else {
-            ""
-        }
+        self.resource_texts().find(|(key, _)| *key == "service.name").map_or("", |(_, name)| name)
+    }
+
+    /// Iterates over the keys and values of those attributes of the resource that are texts.
+    pub fn resource_texts(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.context.resource.attributes.iter().filter_map(|attribute| {
+            let any_value::Value::StringValue(text) = attribute.value.as_ref()?.value.as_ref()? else { return None };
+            Some((attribute.key.as_str(), text.as_str()))
+        })
     }
 
     /// Returns `true` for a failed span, and for a log record of the level `ERROR` or above. A log record without a

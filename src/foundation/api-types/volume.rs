@@ -1,4 +1,4 @@
-//! `/volume`: the records and bytes that leave the pipelines of groups, by service and destination.
+//! `/volume`: the records and bytes that leave the pipelines of groups, by producer and destination.
 //!
 //! Collectors count the records. Their size is measured at the taps, so bytes need samples to be on too.
 
@@ -11,7 +11,7 @@ use crate::OrOther;
 use crate::flow::Signal;
 
 endpoints! {
-    /// Show records and bytes by service or destination
+    /// Show records and bytes by service, namespace, workload or destination
     SHOW_VOLUME = GET "/api/v1/volume" query(VolumeQuery) -> Volume;
 }
 
@@ -20,6 +20,10 @@ closed_enum! {
     VolumeBy {
         /// A service at one destination.
         Service = "service",
+        /// A namespace of Kubernetes at one destination.
+        Namespace = "namespace",
+        /// A Deployment or another owner of pods, in its namespace, at one destination.
+        Workload = "workload",
         Destination = "destination",
     }
 }
@@ -37,9 +41,14 @@ pub struct VolumeQuery {
     /// Only this signal.
     #[param(inline)]
     pub signal: Option<Signal>,
+    /// The start of the period: a time within the last week, or an age such as `24h`.
+    #[param(example = "24h")]
+    pub since: Option<String>,
+    /// The end of the period, in the same form. Needs `since`, and defaults to now.
+    pub until: Option<String>,
 }
 
-/// The mean rates of the last one to five minutes.
+/// The mean rates of a period, or else of the last one to five minutes.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Volume {
     /// The meaning of every number of bytes.
@@ -55,8 +64,12 @@ pub struct Volume {
 /// The rates of one signal to one destination.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct VolumeRow {
-    /// The `service.name`, `(none)`, or `(other)` beyond the team's limit. Null in a row for a whole destination.
+    /// The `service.name`, `(none)`, or `(other)` beyond a limit. Null unless the rows are by service.
     pub service: Option<Arc<str>>,
+    /// The `k8s.namespace.name`, likewise. Null unless the rows are by namespace or by workload.
+    pub namespace: Option<Arc<str>>,
+    /// The owner of the pods, or else their name without its generated ending. Null unless the rows are by workload.
+    pub workload: Option<Arc<str>>,
     /// The address of the exporter, or else its ID.
     pub destination: Arc<str>,
     #[schema(value_type = Signal)]
@@ -64,11 +77,15 @@ pub struct VolumeRow {
     /// The groups that send the records.
     pub groups: Vec<Arc<str>>,
     pub records_per_second: f64,
-    /// Null unless a tap has measured records for this destination.
+    /// Null unless a tap has measured records for this destination, under the revision that sent them.
     pub bytes_per_second: Option<f64>,
     /// Whether the mean size of other services stands in for that of records which no tap has seen.
     pub rough: bool,
-    /// From 0 to 1: a service's share of the signal at its destination, or a destination's share of all rows. It is by
+    /// Whether counts are missing, so that the true rates may be higher. `notes` has the reason.
+    #[serde(default)]
+    #[schema(required)]
+    pub incomplete: bool,
+    /// From 0 to 1: a producer's share of the signal at its destination, or a destination's share of all rows. It is by
     /// bytes if they are known, and otherwise by records.
     pub share: f64,
 }

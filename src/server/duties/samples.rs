@@ -13,7 +13,7 @@ use ampora_changes::Bodies;
 use ampora_changes::taps::TapSearch;
 use ampora_cluster::origin;
 use ampora_fleet::proposal::{MoveSamples, SampleStep};
-use ampora_fleet::records::{Group, RevisionVolume, VolumeFigure};
+use ampora_fleet::records::{Group, RevisionVolume, TapShape, VolumeFigure};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::{SAMPLE_LIFETIME_MS, SAMPLE_STEPS_MAX};
 use ampora_flow::volume::Window;
@@ -42,25 +42,49 @@ const VOLUME_BEFORE_KEPT_MS: u64 = 120_000;
 /// only known once a sample has been taken.
 const VOLUME_AFTER_AWAITED_MS: u64 = 3_600_000;
 
-/// The time at which this node first saw that all agents run the revision of a rollout.
-type Arrivals = BTreeMap<RolloutId, WallTime>;
+/// The restarts of collectors that this node has seen. A window with a restart has too many or too few counts.
+#[derive(Default)]
+struct Restarts {
+    /// The time from which all agents have run the revision of a rollout.
+    arrivals: BTreeMap<RolloutId, WallTime>,
+    /// The time by which the last temporary taps of a group were gone.
+    untapped: BTreeMap<Arc<str>, WallTime>,
+}
+
+impl Restarts {
+    fn update(&mut self, fleet: &Fleet, now: WallTime) {
+        self.arrivals.retain(|id, _| fleet.rollout(*id).is_some());
+        self.untapped.retain(|group, _| fleet.group(group).is_some());
+        for sample in fleet.samples().filter(|sample| sample.is_open) {
+            if sample.taps.iter().any(|tap| tap.shape != TapShape::Standing) {
+                self.untapped.insert(Arc::clone(&sample.group), now + volume::RESTART_MS);
+            }
+        }
+    }
+
+    /// Returns the part of a window in which no temporary tap came or went.
+    fn calm_part(&self, group: &Group, window: Window) -> Option<Window> {
+        self.untapped.get(&group.name).map_or(Some(window), |since| window.after(*since))
+    }
+}
 
 /// Runs until `stop` is cancelled.
 pub async fn watch(flow: Arc<Flow>, bodies: impl Bodies, stop: CancellationToken) {
     let node = &flow.node;
     let mut pause = PAUSE_MIN;
     let mut volume_due_at = node.clock.boot_time();
-    let mut arrivals = Arrivals::new();
+    let mut restarts = Restarts::default();
     while stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_some() {
         let fleet = node.consensus.view().fleet.clone();
         let began_at = node.clock.boot_time();
         if fleet.lease(leases::ROLLOUT).is_none_or(|lease| lease.node != node.id) {
             continue;
         }
+        restarts.update(&fleet, node.clock.wall_time());
         let is_volume_due = began_at >= volume_due_at;
         volume_due_at = if is_volume_due { began_at + VOLUME_PERIOD_MS } else { volume_due_at };
         let Some(steps) =
-            stop.run_until_cancelled(due_steps(&flow, &bodies, &fleet, is_volume_due.then_some(&mut arrivals))).await
+            stop.run_until_cancelled(due_steps(&flow, &bodies, &fleet, is_volume_due.then_some(&mut restarts))).await
         else {
             return;
         };
@@ -77,12 +101,12 @@ pub async fn watch(flow: Arc<Flow>, bodies: impl Bodies, stop: CancellationToken
     }
 }
 
-/// Returns the steps that are due for samples and taps. If `arrivals` is given, also returns those that record volume.
+/// Returns the steps that are due for samples and taps. If `restarts` is given, also returns those that record volume.
 async fn due_steps(
     flow: &Arc<Flow>,
     bodies: &dyn Bodies,
     fleet: &Fleet,
-    mut arrivals: Option<&mut Arrivals>,
+    mut restarts: Option<&mut Restarts>,
 ) -> Vec<SampleStep> {
     let now = flow.node.consensus.fleet_time();
     let stuck = Arc::clone(&flow.cluster_flow().statuses.stuck);
@@ -101,12 +125,11 @@ async fn due_steps(
             steps.extend(is_new.then_some(SampleStep::SetTaps(row)));
         }
         if group.volume
-            && let Some(arrivals) = arrivals.as_deref_mut()
+            && let Some(restarts) = restarts.as_deref_mut()
         {
-            steps.extend(volume_step(flow, fleet, group, now, arrivals).await);
+            steps.extend(volume_step(flow, fleet, group, now, restarts).await);
         }
     }
-    arrivals.into_iter().for_each(|all| all.retain(|id, _| fleet.rollout(*id).is_some()));
     steps
 }
 
@@ -117,7 +140,7 @@ async fn volume_step(
     fleet: &Fleet,
     group: &Group,
     now: FleetTime,
-    arrivals: &mut Arrivals,
+    restarts: &mut Restarts,
 ) -> Option<SampleStep> {
     let rollout =
         fleet.rollout(group.rollout?).filter(|rollout| !rollout.is_withdrawn() && !rollout.is_group_rollback)?;
@@ -128,7 +151,7 @@ async fn volume_step(
             // An earlier window would belong to an earlier revision.
             let window =
                 volume::window(fleet, group, rollout.started_at).filter(|window| window.ends_at(rollout.started_at))?;
-            let before = figure(flow, fleet, group, window, false).await?;
+            let before = figure(flow, fleet, group, restarts.calm_part(group, window).unwrap_or(window)).await?;
             RevisionVolume { rollout: rollout.id, before, after: None }
         }
         None => return None,
@@ -138,12 +161,13 @@ async fn volume_step(
             let has_arrived =
                 !rollout.is_open() || counts.confirmed >= counts.agents.saturating_sub(counts.silent).max(1);
             (has_arrived && now.ms_since(rollout.settled_at?) < VOLUME_AFTER_AWAITED_MS).then_some(())?;
-            let window = Window::between(*arrivals.entry(rollout.id).or_insert(wall_time), wall_time)?;
+            let window = Window::between(*restarts.arrivals.entry(rollout.id).or_insert(wall_time), wall_time)?;
+            let window = restarts.calm_part(group, window)?;
             let known = noted.after.map(quality);
             let has_bytes = noted.before.bytes.is_some() || known.is_some_and(|known| known.has_bytes);
             let best = Quality { has_bytes, minutes: window.minutes };
             known.is_none_or(|known| known < best).then_some(())?;
-            let after = figure(flow, fleet, group, window, true)
+            let after = figure(flow, fleet, group, window)
                 .await
                 .filter(|after| noted.after.is_none_or(|earlier| refines(*after, earlier)))?;
             RevisionVolume { after: Some(after), ..noted }
@@ -172,19 +196,12 @@ fn refines(new: VolumeFigure, known: VolumeFigure) -> bool {
     adds_bytes || quality(new) > quality(known) && new.records >= known.records - known.records / 10
 }
 
-/// Returns the volume of a group, unless the counts of a node are missing.
-async fn figure(
-    flow: &Arc<Flow>,
-    fleet: &Fleet,
-    group: &Group,
-    window: Window,
-    is_after: bool,
-) -> Option<VolumeFigure> {
+/// Returns the volume of a group, unless some counts are missing.
+async fn figure(flow: &Arc<Flow>, fleet: &Fleet, group: &Group, window: Window) -> Option<VolumeFigure> {
     let windows = [(Arc::clone(&group.name), window)].into();
     let now = flow.node.clock.wall_time();
-    let (tallies, missing) =
-        volume::gather(fleet, &windows, now, |node, question| flow::ask(flow, node, question)).await;
-    missing.is_empty().then(|| volume::figure(&tallies, window, is_after))
+    let gathered = volume::gather(fleet, &windows, now, |node, question| flow::ask(flow, node, question)).await;
+    if gathered.missing.is_empty() { volume::figure(gathered.groups.get(&group.name)?) } else { None }
 }
 
 #[cfg(test)]

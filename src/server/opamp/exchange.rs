@@ -293,6 +293,9 @@ pub trait AgentHandler: Send + Sync + 'static {
         None
     }
 
+    /// Reports that a wanted export was dropped or refused, by the listener or by the handler.
+    fn export_dropped(&self, _sender: &ExportSender, _kind: ExportKind) {}
+
     /// Returns `false` if the export is not needed, so that its body is not read. The handler then counts it.
     fn wants(&self, _sender: &ExportSender, _kind: ExportKind) -> bool {
         true

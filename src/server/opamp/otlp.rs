@@ -203,10 +203,11 @@ pub(super) async fn respond<A: AgentHandler>(
     let may_stay_open = connection.admit_exports(&sender);
     let budget = if kind.is_about_records() { &connection.shared.tap_budget } else { &connection.shared.export_budget };
     let received = match budget.take(&sender, REQUEST_BYTES) {
-        Some(permit) => receive(&connection.shared, sender, kind, permit, request).await,
+        Some(permit) => receive(&connection.shared, sender.clone(), kind, permit, request).await,
         None => Err(Refusal::Overloaded),
     };
     let Err(refusal) = received else { return success(may_stay_open) };
+    connection.shared.handler.export_dropped(&sender, kind);
     let response = refusal.into_response(may_stay_open);
     if matches!(refusal, Refusal::Overloaded | Refusal::Dropped) {
         tokio::time::sleep(DROP_PAUSE.mul_f64(1.0 + f64::from(entropy::bytes::<1>()[0]) / 255.0)).await;

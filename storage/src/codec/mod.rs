@@ -96,6 +96,8 @@ pub enum EnvelopeKind {
     SpoolMarks = 9,
     /// A page of the time series of the data flow.
     FlowSeries = 10,
+    /// A page of the history of volume.
+    VolumeHistory = 11,
     /// A request to another node. Never stored.
     PeerCall = 32,
     /// A response of another node. Never stored.

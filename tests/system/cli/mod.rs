@@ -109,7 +109,7 @@ fn json(node: &Node, words: &str) -> Value {
 
 /// Checks that a text contains all of these parts.
 #[track_caller]
-fn assert_contains(text: &str, parts: &[&str]) {
+pub(crate) fn assert_contains(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "`{part}` is not in:\n{text}");
     }

@@ -24,13 +24,13 @@ use uuid::Uuid;
 
 use crate::AMPORA;
 
-const CONFIGURATION: &str = "
+pub(super) const CONFIGURATION: &str = "
 receivers: {otlp: {protocols: {http: {endpoint: 'localhost:4318'}}}}
 exporters: {otlp_http/out: {endpoint: 'https://backend.example.com'}}
 service: {pipelines: {traces: {receivers: [otlp], exporters: [otlp_http/out]}}}
 ";
 
-const PROTOBUF: &str = "Content-Type: application/x-protobuf";
+pub(super) const PROTOBUF: &str = "Content-Type: application/x-protobuf";
 
 fn captured(name: &str) -> Vec<u8> {
     std::fs::read(source(&format!("src/domain/flow/fixtures/{name}.bin"))).unwrap()
@@ -43,7 +43,7 @@ fn gzip(body: &[u8]) -> Vec<u8> {
 }
 
 /// Posts a body in one chunk, as a collector does if it compresses. Returns the status, and the open connection.
-fn post(address: SocketAddr, path: &str, headers: &[&str], body: &[u8]) -> (u16, TcpStream) {
+pub(super) fn post(address: SocketAddr, path: &str, headers: &[&str], body: &[u8]) -> (u16, TcpStream) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let head = format!("POST {path} HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n{}", headers.join("\r\n"));
@@ -56,14 +56,14 @@ fn post(address: SocketAddr, path: &str, headers: &[&str], body: &[u8]) -> (u16,
 }
 
 /// An agent that has been asked for its own metrics.
-struct Collector {
+pub(super) struct Collector {
     agent: Agent,
     /// The header with its credential.
-    authorization: String,
+    pub(super) authorization: String,
 }
 
 impl Collector {
-    fn connected(node: &Node) -> Self {
+    pub(super) fn connected(node: &Node) -> Self {
         let mut agent = Agent::new("edge");
         agent.capabilities |= REPORTS_OWN_METRICS | REPORTS_OWN_LOGS;
         agent.connect(node.opamp_addr);

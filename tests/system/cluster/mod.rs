@@ -22,6 +22,7 @@ mod secrets;
 mod seeds;
 mod upgrade;
 mod versions;
+mod volume;
 
 use std::time::Duration;
 

@@ -1,18 +1,35 @@
 //! Reads the export in which a collector's `count` connectors report their records.
+//!
+//! A large fleet sends millions of counts a minute, each in eight nested messages. They are therefore read in place,
+//! without the lists that prost's derived messages would allocate.
 
-use bytes::Bytes;
-use prost::Message;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 use super::DecodeError;
-use super::otlp::{self, Metric, NumberDataPoint, Parent, Points, Request};
+use crate::volume::ResourceNames;
+
+/// The number and the wire type of a field of `opentelemetry-proto` 1.x.
+type Key = (u32, WireType);
+
+const REQUEST_RESOURCES: Key = (1, WireType::LengthDelimited);
+const RESOURCE: Key = (1, WireType::LengthDelimited);
+const RESOURCE_ATTRIBUTES: Key = (1, WireType::LengthDelimited);
+const ATTRIBUTE_KEY: Key = (1, WireType::LengthDelimited);
+const ATTRIBUTE_VALUE: Key = (2, WireType::LengthDelimited);
+const STRING_VALUE: Key = (1, WireType::LengthDelimited);
+const SCOPES: Key = (2, WireType::LengthDelimited);
+const SCOPE_METRICS: Key = (2, WireType::LengthDelimited);
+const METRIC_NAME: Key = (1, WireType::LengthDelimited);
+const METRIC_SUM: Key = (7, WireType::LengthDelimited);
+const SUM_POINTS: Key = (1, WireType::LengthDelimited);
+const POINT_AS_INT: Key = (6, WireType::SixtyFourBit);
 
 /// The number of records of one resource that have left the pipelines at one point since the collector's last export.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ServiceCount {
+pub struct ResourceCount<'a> {
     /// The index of that point in [`TAP_POINTS_HEADER`](crate::TAP_POINTS_HEADER).
     pub point: usize,
-    /// The resource's `service.name`; empty if it has none.
-    pub service: Bytes,
+    pub names: ResourceNames<'a>,
     /// The number of records.
     pub records: u32,
 }
@@ -26,22 +43,72 @@ pub struct ServiceCount {
 ///
 /// # Errors
 /// Fails if the request is malformed.
-pub fn decode_counts(body: Bytes) -> Result<Vec<ServiceCount>, DecodeError> {
+pub fn decode_counts(body: &[u8]) -> Result<Vec<ResourceCount<'_>>, DecodeError> {
     let mut counts = Vec::new();
-    for resource in Request::decode(body)?.resources {
-        let Parent { origin, children: scopes } = Parent::decode(resource)?;
-        let service = otlp::resource_attribute(origin, "service.name")?.unwrap_or_default();
-        for scope in scopes {
-            for metric in Parent::decode(scope)?.children {
-                let Metric { name, sum, .. } = Metric::decode(metric)?;
-                let point = str::from_utf8(&name).ok().and_then(|name| name.parse().ok());
-                let Some((point, sum)) = point.zip(sum) else { continue };
-                for value in Points::decode(sum)?.data_points {
-                    let records = NumberDataPoint::decode(value)?.as_int.and_then(|count| u32::try_from(count).ok());
-                    counts.extend(records.map(|records| ServiceCount { point, service: service.clone(), records }));
-                }
+    for_each(body, REQUEST_RESOURCES, |resource| {
+        let mut names = ResourceNames::default();
+        for_each(first(resource, RESOURCE)?, RESOURCE_ATTRIBUTES, |attribute| {
+            names.add(first(attribute, ATTRIBUTE_KEY)?, first(first(attribute, ATTRIBUTE_VALUE)?, STRING_VALUE)?);
+            Ok(())
+        })?;
+        for_each(resource, SCOPES, |scope| {
+            for_each(scope, SCOPE_METRICS, |metric| add_metric(metric, names, &mut counts))
+        })
+    })?;
+    Ok(counts)
+}
+
+fn add_metric<'a>(
+    metric: &[u8],
+    names: ResourceNames<'a>,
+    counts: &mut Vec<ResourceCount<'a>>,
+) -> Result<(), DecodeError> {
+    let name = str::from_utf8(first(metric, METRIC_NAME)?);
+    let Some(point) = name.ok().and_then(|name| name.parse().ok()) else { return Ok(()) };
+    for_each(first(metric, METRIC_SUM)?, SUM_POINTS, |value| {
+        if let Ok(bytes) = first(value, POINT_AS_INT)?.try_into()
+            && let Ok(records) = i64::from_le_bytes(bytes).try_into()
+        {
+            counts.push(ResourceCount { point, names, records });
+        }
+        Ok(())
+    })
+}
+
+/// Calls `visit` with each item of a repeated field.
+fn for_each<'a>(
+    mut message: &'a [u8],
+    key: Key,
+    mut visit: impl FnMut(&'a [u8]) -> Result<(), DecodeError>,
+) -> Result<(), DecodeError> {
+    while let Some(item) = next(&mut message, key)? {
+        visit(item)?;
+    }
+    Ok(())
+}
+
+/// Returns the content of a field, which is empty if the message lacks it.
+fn first(mut message: &[u8], key: Key) -> Result<&[u8], DecodeError> {
+    Ok(next(&mut message, key)?.unwrap_or_default())
+}
+
+/// Advances `rest` past the next field with this key, and returns its content.
+#[inline]
+fn next<'a>(rest: &mut &'a [u8], key: Key) -> Result<Option<&'a [u8]>, DecodeError> {
+    while !rest.is_empty() {
+        let (tag, wire_type) = decode_key(rest)?;
+        let length = match wire_type {
+            WireType::LengthDelimited => usize::try_from(decode_varint(rest)?).unwrap_or(usize::MAX),
+            WireType::SixtyFourBit => size_of::<u64>(),
+            WireType::Varint | WireType::ThirtyTwoBit | WireType::StartGroup | WireType::EndGroup => {
+                skip_field(wire_type, tag, rest, DecodeContext::default())?;
+                continue;
             }
+        };
+        let content = rest.split_off(..length).ok_or(DecodeError::Malformed)?;
+        if (tag, wire_type) == key {
+            return Ok(Some(content));
         }
     }
-    Ok(counts)
+    Ok(None)
 }

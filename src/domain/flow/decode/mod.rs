@@ -10,7 +10,7 @@ mod tests;
 use std::fmt;
 
 pub use self::{
-    counts::{ServiceCount, decode_counts},
+    counts::{ResourceCount, decode_counts},
     logs::{Level, LogLine, MAX_LINE_BYTES, MAX_LINES, decode_logs},
     metrics::decode_metrics,
     otlp::decode_instance_id,

@@ -116,7 +116,7 @@ pub fn decode_instance_id(body: Bytes) -> Result<Option<Bytes>, DecodeError> {
 }
 
 /// Returns the text of an attribute of an encoded `Resource`.
-pub(super) fn resource_attribute(resource: Bytes, name: &str) -> Result<Option<Bytes>, DecodeError> {
+fn resource_attribute(resource: Bytes, name: &str) -> Result<Option<Bytes>, DecodeError> {
     for attribute in Resource::decode(resource)?.attributes {
         let KeyValue { key, value } = KeyValue::decode(attribute)?;
         if key == name {

@@ -1,4 +1,4 @@
-//! Volume: the records that leave the pipelines of each group, by destination and service.
+//! Volume: the records that leave the pipelines of each group, by destination and [`Producer`].
 //!
 //! Collectors send the counts since their last export, so any node can add them to its [`Ledger`], and the ledgers of
 //! all nodes add up to the total. A collector exports four times a minute, so a [`Window`] of whole minutes covers
@@ -7,8 +7,11 @@
 //!
 //! The size of records comes from the batches that taps offer at the exits.
 
+mod history;
+mod producer;
 #[cfg(test)]
 mod tests;
+mod usage;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,6 +19,9 @@ use std::sync::Arc;
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
+pub use self::history::{GroupIdentity, History, NAMED_STREAMS_MAX, Step};
+pub use self::producer::{Producer, ResourceNames};
+pub use self::usage::{Amount, ByteCount, Stream, Usage};
 use crate::signal::Signal;
 
 /// The time for which a collector gathers its counts.
@@ -24,13 +30,10 @@ pub const INTERVAL_SECONDS: u64 = 15;
 /// The length of the longest window.
 pub const MINUTES_MAX: u32 = 5;
 
-/// The name under which the services and destinations beyond a team's limit count.
+/// The name under which the producers and destinations beyond a limit count.
 pub const OTHER: &str = "(other)";
 
-/// The name of the service of records that have none.
-pub const NO_SERVICE: &str = "(none)";
-
-/// The most pairs of a destination and a service that one node keeps for the groups of one team. Each takes about 1 kB.
+/// The most pairs of a destination and a producer that one node keeps for the groups of one team. Each takes about 1 kB.
 pub const TEAM_CELLS_MAX: usize = 10_000;
 
 /// The most such pairs of all teams.
@@ -55,13 +58,29 @@ pub struct Window {
     /// The first tick after it.
     end: u32,
     pub minutes: u32,
+    /// The number of ticks before its end in which the group ran the same revision. Earlier sizes do not apply.
+    revision_ticks: u32,
 }
 
 impl Window {
     /// Returns the longest window that ends at `to` and starts after `from`; `None` if there is no room for a minute.
+    /// The group must have had no change since `from`.
     pub fn between(from: WallTime, to: WallTime) -> Option<Self> {
-        let minutes = MINUTES_MAX.min(tick(to).saturating_sub(tick(from) + 1) / TICKS_PER_MINUTE);
-        (minutes > 0).then(|| Self { end: tick(to), minutes })
+        let revision_ticks = tick(to).saturating_sub(tick(from) + 1);
+        let minutes = MINUTES_MAX.min(revision_ticks / TICKS_PER_MINUTE);
+        (minutes > 0).then(|| Self { end: tick(to), minutes, revision_ticks })
+    }
+
+    /// Returns the whole minutes of the window that lie after `from`, if there are any. Earlier sizes still apply.
+    pub fn after(self, from: WallTime) -> Option<Self> {
+        let minutes = self.minutes.min(self.end.saturating_sub(tick(from) + 1) / TICKS_PER_MINUTE);
+        (minutes > 0).then_some(Self { minutes, ..self })
+    }
+
+    /// Returns the last minute of the window.
+    #[must_use]
+    pub fn last_minute(self) -> Self {
+        Self { minutes: 1, ..self }
     }
 
     /// Converts the window to another node's clock, which shows `theirs` while this one shows `ours`. If the clocks
@@ -88,6 +107,10 @@ impl Window {
 
     fn start(self) -> u32 {
         self.end.saturating_sub(self.minutes.saturating_mul(TICKS_PER_MINUTE))
+    }
+
+    fn sum(self, counts: &VecDeque<(u32, u64)>) -> u64 {
+        counts.iter().filter(|(at, _)| (self.start()..self.end).contains(at)).map(|(_, count)| count).sum()
     }
 }
 
@@ -123,17 +146,19 @@ pub struct Place<'a> {
 }
 
 /// A group, a signal and a destination.
-pub type Route = (Arc<str>, Signal, Arc<str>);
+type Route = (Arc<str>, Signal, Arc<str>);
 
 /// The counts and sizes that have reached one node.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    routes: BTreeMap<Route, BTreeMap<Arc<str>, Cell>>,
+    routes: BTreeMap<Route, BTreeMap<Producer, Cell>>,
+    /// The number of dropped exports of each group, by tick.
+    dropped: BTreeMap<Arc<str>, VecDeque<(u32, u64)>>,
     /// The number of cells that count toward the limit of each team.
     cells: BTreeMap<Option<Arc<str>>, usize>,
 }
 
-/// One service on one route, by tick.
+/// One producer on one route, by tick.
 #[derive(Debug, Default)]
 struct Cell {
     team: Option<Arc<str>>,
@@ -141,27 +166,47 @@ struct Cell {
     sizes: VecDeque<(u32, Size)>,
 }
 
-/// The sums of one service on one route in a window.
+/// The sums of one producer on one route in a window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tally {
+struct Tally {
     records: u64,
     /// The records that were measured since the window began.
     recent: Size,
-    /// The records that were measured before the window.
+    /// The records that were measured before the window, under the same revision.
     earlier: Size,
 }
 
-/// The tallies of services by route.
-pub type Tallies = BTreeMap<Route, BTreeMap<Arc<str>, Tally>>;
+/// The sums of some groups in their windows, from one node or from several.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Tallies {
+    routes: BTreeMap<Route, BTreeMap<Producer, Tally>>,
+    /// The number of dropped exports of each group.
+    dropped: BTreeMap<Arc<str>, u64>,
+}
 
 impl Ledger {
-    /// Adds counted records, each number with its service.
-    pub fn count<'a>(&mut self, place: Place<'_>, counts: impl Iterator<Item = (&'a str, u32)>, now: WallTime) {
+    /// Adds counted records, each number with its producer.
+    pub fn count<'a>(
+        &mut self,
+        place: Place<'_>,
+        counts: impl Iterator<Item = (ResourceNames<'a>, u32)>,
+        now: WallTime,
+    ) {
         self.update(place, counts, |cell, records| *current_value(&mut cell.counts, now) += u64::from(records));
     }
 
-    /// Adds measured records, each size with its service.
-    pub fn measure<'a>(&mut self, place: Place<'_>, sizes: impl Iterator<Item = (&'a str, Size)>, now: WallTime) {
+    /// Notes that an export of a group has not been counted.
+    pub fn note_dropped(&mut self, group: &Arc<str>, now: WallTime) {
+        *current_value(self.dropped.entry(Arc::clone(group)).or_default(), now) += 1;
+    }
+
+    /// Adds measured records, each size with its producer.
+    pub fn measure<'a>(
+        &mut self,
+        place: Place<'_>,
+        sizes: impl Iterator<Item = (ResourceNames<'a>, Size)>,
+        now: WallTime,
+    ) {
         self.update(place, sizes, |cell, size| current_value(&mut cell.sizes, now).add(size));
     }
 
@@ -175,7 +220,7 @@ impl Ledger {
     fn update<'a, T>(
         &mut self,
         place: Place<'_>,
-        items: impl Iterator<Item = (&'a str, T)>,
+        items: impl Iterator<Item = (ResourceNames<'a>, T)>,
         mut add: impl FnMut(&mut Cell, T),
     ) {
         let total: usize = self.cells.values().sum();
@@ -186,15 +231,16 @@ impl Ledger {
         if before >= limit && !self.routes.contains_key(&route) {
             route.2 = OTHER.into();
         }
-        let services = self.routes.entry(route).or_default();
-        for (service, item) in items {
-            let service = if service.is_empty() { NO_SERVICE } else { service };
-            if let Some(cell) = services.get_mut(service) {
+        let producers = self.routes.entry(route).or_default();
+        let mut key = Vec::new();
+        for (names, item) in items {
+            names.write_key(&mut key);
+            if let Some(cell) = producers.get_mut(&*key) {
                 add(cell, item);
                 continue;
             }
-            let name = if *held < limit { service } else { OTHER };
-            let cell = services.entry(name.into()).or_insert_with(|| {
+            let producer = if *held < limit { names.to_producer() } else { Producer::other() };
+            let cell = producers.entry(producer).or_insert_with(|| {
                 *held += 1;
                 Cell { team: place.team.cloned(), ..Cell::default() }
             });
@@ -204,34 +250,39 @@ impl Ledger {
 
     /// Drops expired counts and sizes, and the groups for which `is_kept` returns `false`.
     pub fn sweep(&mut self, now: WallTime, is_kept: impl Fn(&str) -> bool) {
+        self.dropped.retain(|group, _| is_kept(group));
         self.cells.clear();
-        self.routes.retain(|(group, ..), services| {
-            services.retain(|_, cell| {
+        self.routes.retain(|(group, ..), producers| {
+            producers.retain(|_, cell| {
                 cell.counts.retain(|(at, _)| at.abs_diff(tick(now)) <= TICKS_KEPT);
                 cell.sizes.retain(|(at, _)| at.abs_diff(tick(now)) <= SIZE_TICKS_KEPT);
                 let is_used = is_kept(group) && !(cell.counts.is_empty() && cell.sizes.is_empty());
                 *self.cells.entry(cell.team.clone()).or_default() += usize::from(is_used);
                 is_used
             });
-            !services.is_empty()
+            !producers.is_empty()
         });
     }
 
-    /// Sums some groups, each in its window. Takes time in proportion to their services.
+    /// Sums some groups, each in its window. Takes time in proportion to their producers.
     pub fn tallies(&self, windows: &BTreeMap<Arc<str>, Window>) -> Tallies {
         let sum = |cell: &Cell, window: Window| {
-            let counts = cell.counts.iter().filter(|(at, _)| (window.start()..window.end).contains(at));
-            let mut tally = Tally { records: counts.map(|(_, records)| records).sum(), ..Tally::default() };
-            for (at, size) in cell.sizes.iter().filter(|(at, _)| *at < window.end) {
+            let mut tally = Tally { records: window.sum(&cell.counts), ..Tally::default() };
+            let revision = window.end.saturating_sub(window.revision_ticks)..window.end;
+            for (at, size) in cell.sizes.iter().filter(|(at, _)| revision.contains(at)) {
                 if *at < window.start() { tally.earlier.add(*size) } else { tally.recent.add(*size) }
             }
             tally
         };
-        let routes = self.routes.iter().filter_map(|(route, services)| {
+        let routes = self.routes.iter().filter_map(|(route, producers)| {
             let window = *windows.get(&route.0)?;
-            Some((route.clone(), services.iter().map(|(name, cell)| (Arc::clone(name), sum(cell, window))).collect()))
+            Some((route.clone(), producers.iter().map(|(name, cell)| (name.clone(), sum(cell, window))).collect()))
         });
-        routes.collect()
+        let dropped = self
+            .dropped
+            .iter()
+            .filter_map(|(group, counts)| Some((Arc::clone(group), windows.get(group)?.sum(counts))));
+        Tallies { routes: routes.collect(), dropped: dropped.collect() }
     }
 }
 
@@ -251,44 +302,49 @@ fn current_value<T: Default>(values: &mut VecDeque<(u32, T)>, now: WallTime) -> 
     &mut values[last].1
 }
 
-/// Adds the tallies of another node.
-pub fn merge(sum: &mut Tallies, other: Tallies) {
-    for (route, services) in other {
-        let own = sum.entry(route).or_default();
-        for (service, Tally { records, recent, earlier }) in services {
-            let tally = own.entry(service).or_default();
-            tally.records = tally.records.saturating_add(records);
-            tally.recent.add(recent);
-            tally.earlier.add(earlier);
+impl Tallies {
+    /// Adds the tallies of another node.
+    pub fn merge(&mut self, other: Self) {
+        for (route, producers) in other.routes {
+            let own = self.routes.entry(route).or_default();
+            for (producer, Tally { records, recent, earlier }) in producers {
+                let tally = own.entry(producer).or_default();
+                tally.records = tally.records.saturating_add(records);
+                tally.recent.add(recent);
+                tally.earlier.add(earlier);
+            }
+        }
+        for (group, exports) in other.dropped {
+            *self.dropped.entry(group).or_default() += exports;
         }
     }
-}
 
-/// The rates of one service on one route, per second.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Rate {
-    pub records: f64,
-    /// Their bytes; `None` if no record of the route was measured.
-    pub bytes: Option<f64>,
-    /// Whether `bytes` is estimated from other services, because no record of this service was measured.
-    pub is_rough: bool,
-    /// Whether the size was measured before the window, and so perhaps under another revision.
-    pub is_old: bool,
-}
-
-/// Returns the rates of the services of one route that had records in the window.
-pub fn rates(services: &BTreeMap<Arc<str>, Tally>, window: Window) -> impl Iterator<Item = (&Arc<str>, Rate)> {
-    let mut recent = Size::default();
-    let mut earlier = Size::default();
-    for tally in services.values() {
-        recent.add(tally.recent);
-        earlier.add(tally.earlier);
+    /// Returns the usage of each group in its window.
+    pub fn into_usage(self, windows: &BTreeMap<Arc<str>, Window>) -> BTreeMap<Arc<str>, Usage> {
+        let mut groups = BTreeMap::new();
+        for (group, window) in windows {
+            let dropped_exports = self.dropped.get(group).copied().unwrap_or(0);
+            groups.insert(Arc::clone(group), Usage { minutes: window.minutes, dropped_exports, streams: Vec::new() });
+        }
+        for ((group, signal, destination), producers) in self.routes {
+            let Some(usage) = groups.get_mut(&group) else { continue };
+            let mut route = Tally::default();
+            for tally in producers.values() {
+                route.recent.add(tally.recent);
+                route.earlier.add(tally.earlier);
+            }
+            let estimate = route.mean_size().map_or(ByteCount::NotMeasured, ByteCount::Estimated);
+            for (producer, tally) in producers.into_iter().filter(|(_, tally)| tally.records > 0) {
+                let amount = Amount::new(tally.records, tally.mean_size().map_or(estimate, ByteCount::Measured));
+                usage.streams.push((Stream { signal, destination: Arc::clone(&destination), producer }, amount));
+            }
+        }
+        groups
     }
-    let is_old = recent.records == 0;
-    services.iter().filter(|(_, tally)| tally.records > 0).map(move |(service, tally)| {
-        let records = tally.records as f64 / f64::from(window.minutes * 60);
-        let own = tally.recent.mean().or(tally.earlier.mean());
-        let bytes = own.or(recent.mean()).or(earlier.mean()).map(|size| size * records);
-        (service, Rate { records, bytes, is_rough: own.is_none() && bytes.is_some(), is_old })
-    })
+}
+
+impl Tally {
+    fn mean_size(self) -> Option<f64> {
+        self.recent.mean().or(self.earlier.mean())
+    }
 }

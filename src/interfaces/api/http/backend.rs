@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use ampora_cluster::peer::Reading;
@@ -15,9 +15,10 @@ use ampora_fleet::proposal::{Origin, Proposal};
 use ampora_fleet::records::{AuditRecord, NodeRole, Transport};
 use ampora_fleet::rows::{Row, RowKey};
 use ampora_fleet::state::Fleet;
+use ampora_flow::volume::Usage;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
-use ampora_index::flow::{Answer, Archive, ClusterFlow, Question};
+use ampora_index::flow::{Answer, Archive, ClusterFlow, Question, volume};
 use ampora_index::incidents::Alerts;
 pub use ampora_raft::{ClockStatus, Committed, MemberStep, Progress, ProposeError, RaftStatus, View};
 use ampora_secrets::Vault;
@@ -69,6 +70,14 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns past rates that include at least those of one group, or of the whole fleet.
     fn flow_archive(&self, _group: Option<&str>) -> Arc<RwLock<Archive>> {
         Arc::clone(&self.flow().archive)
+    }
+
+    /// Returns the recorded volume of a group in a period. Takes time in proportion to its streams in all steps.
+    fn past_volume(&self, group: &str, period: &Range<WallTime>) -> Usage {
+        let Some(group) = self.view().fleet.group(group).map(|group| volume::identity(group)) else {
+            return Usage::default();
+        };
+        self.flow().volume_history.read().usage(&group, period, self.now().wall_time)
     }
 
     /// Asks a node about the telemetry of the agents that it owns. Returns `None` if it does not answer within seconds.

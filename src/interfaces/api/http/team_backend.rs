@@ -6,12 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use ampora_fleet::proposal::{Origin, Proposal};
 use ampora_fleet::records::{AuditRecord, NodeRole};
 use ampora_fleet::rows::{Row, RowKey};
+use ampora_flow::volume::Usage;
 use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, KeyId, NodeId};
 use ampora_index::flow::{Answer, Archive, ClusterFlow, Question};
@@ -73,6 +74,10 @@ impl Backend for TeamBackend {
         let own = group.and_then(|name| self.view().fleet.group(name).cloned());
         let archive = own.map(|own| self.whole.flow_archive(group).read().of_group(&own.name, own.created_at));
         Arc::new(RwLock::new(archive.unwrap_or_default()))
+    }
+
+    fn past_volume(&self, group: &str, period: &Range<WallTime>) -> Usage {
+        if self.view().fleet.group(group).is_some() { self.whole.past_volume(group, period) } else { Usage::default() }
     }
 
     fn ask_owner(&self, owner: NodeId, mut question: Question) -> BoxFuture<'_, Option<Answer>> {

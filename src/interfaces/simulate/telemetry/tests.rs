@@ -118,7 +118,7 @@ service: {pipelines: {logs: {receivers: [otlp], processors: [filter], exporters:
     let [entrance, exit, counts] = Vec::from_iter(requests).try_into().unwrap();
     let logs = |request: &[u8]| request.windows(10).filter(|window| window == b"http.route").count();
     assert_eq!((logs(&entrance), logs(&exit)), (100, 88));
-    let counts: Vec<_> = decode_counts(counts.into()).unwrap().iter().map(|count| count.records).collect();
+    let counts: Vec<_> = decode_counts(&counts).unwrap().iter().map(|count| count.records).collect();
     assert_eq!(counts, [520, 160, 130, 70]);
 }
 

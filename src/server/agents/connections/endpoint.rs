@@ -170,6 +170,12 @@ impl AgentHandler for AgentEndpoint {
         kind != ExportKind::Tap || flow::is_tap_open(&self.server.flow, sender)
     }
 
+    fn export_dropped(&self, sender: &ExportSender, kind: ExportKind) {
+        if kind == ExportKind::Volume {
+            flow::note_dropped_counts(&self.server.flow, sender);
+        }
+    }
+
     fn export(&self, sender: &ExportSender, kind: ExportKind, body: Bytes) -> Result<(), BadExport> {
         flow::receive_export(&self.server.flow, sender, kind, credential::erase(body))
     }

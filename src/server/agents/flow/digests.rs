@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ampora_base::tasks::heavy;
@@ -121,16 +120,18 @@ fn publish(flow: &Flow, fleet: &Fleet, has_flow: bool) {
     let traffic = figures.traffic(&tiers, None);
     if !missing.is_empty() {
         // Rates that lack some nodes would look like a loss of data, so they are not recorded.
-        flow.has_gap.store(true, Ordering::Relaxed);
+        flow.series_upkeep.note_gap();
     } else if !traffic.groups.is_empty() {
         old.archive.write().record(flow.node.clock.wall_time(), &traffic, &tiers);
-        flow.is_unsaved.store(true, Ordering::Relaxed);
+        flow.series_upkeep.note_change();
     }
     let statuses = old.statuses.replaced_by(statuses);
     let suspects: BTreeSet<_> = digests.values().flat_map(|digest| digest.suspects.iter().copied()).collect();
     let have_suspects_changed = suspects != old.suspects;
     let archive = Arc::clone(&old.archive);
-    *flow.cluster.write() = Arc::new(ClusterFlow { figures, statuses, suspects, missing, observations, archive });
+    let volume_history = Arc::clone(&old.volume_history);
+    *flow.cluster.write() =
+        Arc::new(ClusterFlow { figures, statuses, suspects, missing, observations, archive, volume_history });
     if have_suspects_changed {
         flow.node.changes.check_rollouts();
     }

@@ -162,7 +162,7 @@ pub(crate) fn receive_export(
             }
         },
         ExportKind::Tap => taps::receive_export(flow, sender, uid, &body)?,
-        ExportKind::Volume => volume::receive_export(flow, sender, uid, body)?,
+        ExportKind::Volume => volume::receive_export(flow, sender, uid, &body)?,
         ExportKind::Logs => {
             take_lines(flow, uid, &sender.quota_key, decode_logs(body).map_err(|_| BadExport::Malformed)?)
         }

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use ampora_base::tasks::heavy;
 use ampora_cluster::peer::{PeerAnswer, PeerCall};
+use ampora_flow::volume::{History, Step, Usage};
 use ampora_flow::{AgentTraffic, Evidence, Export, LogLine, Series, TapPoint};
 use ampora_ids::{InstanceUid, NodeId};
-use ampora_index::flow::{Answer, Digest, Observations, Question, Subject};
+use ampora_index::flow::{Answer, Archive, Digest, Observations, Question, Subject};
 use ampora_rollouts::kinds::Survey;
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use ampora_time::FleetTime;
@@ -18,7 +19,8 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::{Flow, archive, intake, samples, tracks};
+use super::archive::Paged;
+use super::{Flow, intake, samples, tracks};
 
 /// The time that another node has to reply.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -50,6 +52,8 @@ pub enum Message {
     Tapped(Arc<str>, TapPoint, Bytes),
     /// Asks for the [`Reply::Traffic`] of agents.
     Traffic(Vec<InstanceUid>),
+    /// Asks for the page of [`Reply::VolumeHistory`] that follows this step, or for the first page.
+    VolumeHistory(Option<Step>),
 }
 
 /// The reply to a [`Message`]. New variants belong at the end.
@@ -65,6 +69,8 @@ pub enum Reply {
     Series(Vec<(Subject, Series)>),
     /// The traffic of each agent whose rates are known.
     Traffic(Vec<(InstanceUid, AgentTraffic)>),
+    /// A page of the history of volume.
+    VolumeHistory(Vec<(Step, Arc<Usage>)>),
 }
 
 /// Sends a message to another node. Returns `None` if it does not reply in time.
@@ -101,7 +107,8 @@ async fn handle(flow: &Arc<Flow>, from: NodeId, message: Message) -> Option<Repl
             let with_evidence = |(uid, since)| (uid, tracks::evidence(flow, uid, since));
             return Some(Reply::Evidence(agents.into_iter().map(with_evidence).collect()));
         }
-        Message::Series(after) => return Some(Reply::Series(archive::page(flow, after.as_ref()))),
+        Message::Series(after) => return Some(Reply::Series(Archive::own_page(flow, after.as_ref()))),
+        Message::VolumeHistory(after) => return Some(Reply::VolumeHistory(History::own_page(flow, after.as_ref()))),
         Message::Traffic(uids) => return Some(Reply::Traffic(tracks::traffic(flow, &uids))),
     }
     Some(Reply::Taken)

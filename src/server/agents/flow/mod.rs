@@ -18,6 +18,7 @@ mod suspects;
 mod taps;
 mod tracks;
 mod volume;
+mod volume_history;
 
 pub(crate) use self::intake::receive_export;
 pub use self::messages::{Message, Reply, ask, evidence, serve, survey};
@@ -25,3 +26,4 @@ pub use self::outlets::difference;
 pub use self::state::{Flow, drive};
 pub(crate) use self::taps::is_tap_open;
 pub(crate) use self::tracks::note_offer;
+pub(crate) use self::volume::note_dropped_counts;

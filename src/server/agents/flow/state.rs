@@ -1,16 +1,16 @@
 //! The state that a node keeps about the telemetry of agents, and the task that maintains it.
 
 use std::path::PathBuf;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use ampora_cluster::peer::Peers;
-use ampora_index::flow::{ClusterFlow, Digest, Observations};
+use ampora_flow::volume::History;
+use ampora_index::flow::{Archive, ClusterFlow, Digest, Observations};
 use ampora_index::incidents::Alerts;
 use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
 
-use super::archive;
+use super::archive::{self, Upkeep};
 use super::digests::{self, Latest};
 use super::intake::{self, Intake};
 use super::logs::Logs;
@@ -18,6 +18,7 @@ use super::outlets::OutletCache;
 use super::samples::Samples;
 use super::tracks::Tracks;
 use super::volume::Volume;
+use super::volume_history;
 use crate::node::LocalNode;
 use crate::reports::Reports;
 use crate::sessions::Sessions;
@@ -42,10 +43,8 @@ pub struct Flow {
     /// The problems that this node has last detected. The detection needs the agent index, so it runs in another crate.
     pub alerts: RwLock<Arc<Alerts>>,
     pub(super) cluster: RwLock<Arc<ClusterFlow>>,
-    /// Whether other nodes may have recorded minutes that the archive lacks.
-    pub(super) has_gap: AtomicBool,
-    /// Whether the archive has changed since it was saved.
-    pub(super) is_unsaved: AtomicBool,
+    pub(super) series_upkeep: Upkeep,
+    pub(super) volume_upkeep: Upkeep,
 }
 
 impl Flow {
@@ -65,8 +64,8 @@ impl Flow {
             observations: Latest::default(),
             alerts: RwLock::default(),
             cluster: RwLock::default(),
-            has_gap: AtomicBool::default(),
-            is_unsaved: AtomicBool::default(),
+            series_upkeep: Upkeep::default(),
+            volume_upkeep: Upkeep::default(),
         }
     }
 
@@ -76,7 +75,13 @@ impl Flow {
     }
 }
 
-/// Passes on samples, exchanges digests and keeps the archive in `data_dir`, until `stop` is cancelled.
+/// Passes on samples, exchanges digests and keeps the archives in `data_dir`, until `stop` is cancelled.
 pub async fn drive(flow: Arc<Flow>, data_dir: PathBuf, stop: CancellationToken) {
-    tokio::join!(intake::drive(&flow, &stop), digests::drive(&flow, &stop), archive::drive(&flow, &data_dir, &stop));
+    tokio::join!(
+        intake::drive(&flow, &stop),
+        digests::drive(&flow, &stop),
+        volume_history::drive(&flow, &stop),
+        archive::drive::<Archive>(&flow, &data_dir, &stop),
+        archive::drive::<History>(&flow, &data_dir, &stop)
+    );
 }

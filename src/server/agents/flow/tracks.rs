@@ -183,7 +183,9 @@ impl Watched {
         }
         let outlets = &self.process.get_or_insert(current).outlets;
         let wiring = &outlets.topology.wiring;
-        sample.readings.retain(|reading| !outlets.generated.matches(&reading.id));
+        sample
+            .readings
+            .retain(|reading| !outlets.generated.matches(&reading.id) && !wiring.connectors.contains(&reading.id));
         for reading in &mut sample.readings {
             if reading.kind == Kind::Exporter && reading.destination.is_none() {
                 let address = outlets.destination(&reading.id, reading.signal.name());

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use ampora_base::observability::exports::{ExportOutcome, count_exports};
 use ampora_fleet::records::{AgentRecord, Group};
 use ampora_fleet::state::Fleet;
-use ampora_flow::volume::{Ledger, OTHER, Place, Size, Window};
-use ampora_flow::{MAX_NAME_BYTES, TapPoint, decode_counts};
+use ampora_flow::volume::{Ledger, Place, ResourceNames, Size, Window};
+use ampora_flow::{TapPoint, decode_counts};
 use ampora_ids::InstanceUid;
 use ampora_index::flow::{Answer, Coverage};
-use ampora_opamp::{BadExport, ExportSender};
+use ampora_opamp::{BadExport, ExportOrigin, ExportSender};
 use ampora_samples::Batch;
 use ampora_time::WallTime;
-use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{Flow, taps};
@@ -54,7 +53,7 @@ impl Volume {
         for place in places {
             let sizes = records
                 .iter()
-                .map(|record| (service_name(record.service().as_bytes()), Size { records: 1, bytes: record.bytes }));
+                .map(|record| (ResourceNames::of(record.resource_texts()), Size { records: 1, bytes: record.bytes }));
             self.ledger.lock().measure(place, sizes, now);
         }
     }
@@ -77,12 +76,14 @@ fn places<'a>(
     point.destinations.iter().filter_map(place)
 }
 
-/// Returns `bytes` as a service name, or `OTHER` if they are not UTF-8, are too long, or contain control characters.
-fn service_name(bytes: &[u8]) -> &str {
-    str::from_utf8(bytes)
-        .ok()
-        .filter(|name| name.len() <= MAX_NAME_BYTES && !name.contains(char::is_control))
-        .unwrap_or(OTHER)
+/// Notes that an export of counts was dropped or refused, so that the figures of its group say that they are too low.
+pub(crate) fn note_dropped_counts(flow: &Flow, sender: &ExportSender) {
+    let fleet = &flow.node.consensus.view().fleet;
+    if let ExportOrigin::OfferedCredential(uid) = sender.origin
+        && let Some(group) = fleet.agent(uid).and_then(|agent| counting_group(fleet, agent))
+    {
+        flow.volume.ledger.lock().note_dropped(&group.name, flow.node.clock.wall_time());
+    }
 }
 
 /// Adds an export of counts.
@@ -90,7 +91,7 @@ pub(super) fn receive_export(
     flow: &Flow,
     sender: &ExportSender,
     uid: InstanceUid,
-    body: Bytes,
+    body: &[u8],
 ) -> Result<(), BadExport> {
     let points = taps::points(sender).ok_or(BadExport::Malformed)?;
     let fleet = &flow.node.consensus.view().fleet;
@@ -101,16 +102,13 @@ pub(super) fn receive_export(
     };
     let mut counts = decode_counts(body).map_err(|_| BadExport::Malformed)?;
     if let Some(scrub) = Scrub::of(&flow.sessions, uid) {
-        counts
-            .iter_mut()
-            .filter(|count| scrub.must_hide(&count.service))
-            .for_each(|count| count.service = OTHER.into());
+        counts.iter_mut().for_each(|count| count.names.hide(|name| scrub.must_hide(name)));
     }
     for (index, point) in points.iter().enumerate() {
         for place in places(Some(group), agent, point) {
             let at_point = counts.iter().filter(|count| count.point == index);
-            let by_service = at_point.map(|count| (service_name(&count.service), count.records));
-            flow.volume.ledger.lock().count(place, by_service, now);
+            let by_producer = at_point.map(|count| (count.names, count.records));
+            flow.volume.ledger.lock().count(place, by_producer, now);
         }
     }
     count_exports(ExportOutcome::Used, 1);

@@ -15,6 +15,7 @@ pub mod volume;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ampora_flow::volume::History;
 use ampora_ids::{InstanceUid, NodeId};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
@@ -54,4 +55,6 @@ pub struct ClusterFlow {
     pub observations: Option<Observations>,
     /// The rates of the last week. All cluster flows of a node share it.
     pub archive: Arc<RwLock<Archive>>,
+    /// The volume of the last week, which they share too.
+    pub volume_history: Arc<RwLock<History>>,
 }

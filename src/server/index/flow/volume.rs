@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use ampora_fleet::records::{Group, Rollout, VolumeFigure};
 use ampora_fleet::state::Fleet;
-use ampora_flow::volume::{self, Tallies, Window};
+use ampora_flow::volume::{GroupIdentity, Tallies, Usage, Window};
 use ampora_ids::NodeId;
 use ampora_time::WallTime;
 use futures_util::future::join_all;
 
 use super::{Answer, Coverage, Question};
 
-/// The time within which the collectors of an all-at-once rollout have usually restarted.
-const RESTART_MS: u64 = 10_000;
+/// The time within which collectors have usually restarted after an offer.
+pub const RESTART_MS: u64 = 10_000;
 
 /// Returns the latest window before `now` in which all members of a group counted their volume, and no rollout started.
 ///
@@ -42,35 +42,51 @@ fn all_count_since(rollout: &Rollout) -> Option<WallTime> {
     Some(rollout.changed_at + settled_at.ms_since(changed_at) - changed_at.ms_since(settled_at))
 }
 
-/// Asks all nodes for their counts. Also returns the nodes that lack some, or that do not answer.
+/// Returns the key of a group in the history of volume.
+pub fn identity(group: &Group) -> GroupIdentity {
+    GroupIdentity { name: Arc::clone(&group.name), created_at: group.created_at }
+}
+
+/// The counts of all nodes.
+#[derive(Debug)]
+pub struct Gathered {
+    /// The usage of each group in its window.
+    pub groups: BTreeMap<Arc<str>, Usage>,
+    /// The nodes that lack some counts, or that do not answer.
+    pub missing: Vec<NodeId>,
+}
+
+/// Asks all nodes for their counts.
 pub async fn gather<F: Future<Output = Option<Answer>>>(
     fleet: &Fleet,
     windows: &BTreeMap<Arc<str>, Window>,
     now: WallTime,
     ask: impl Fn(NodeId, Question) -> F,
-) -> (Tallies, Vec<NodeId>) {
+) -> Gathered {
     let (live, dead): (Vec<_>, Vec<_>) =
         fleet.nodes().map(|node| (node.id, node.live)).partition(|(_, is_live)| *is_live);
     let calls: Vec<_> =
         live.iter().map(|(node, _)| ask(*node, Question::Volume { windows: windows.clone(), now })).collect();
-    let mut sum = Tallies::new();
+    let mut sum = Tallies::default();
     let mut missing = Vec::from_iter(dead.into_iter().map(|(node, _)| node));
     for ((node, _), answer) in live.into_iter().zip(join_all(calls).await) {
         missing.extend((!matches!(answer, Some(Answer::Volume(_, Coverage { is_complete: true })))).then_some(node));
         if let Some(Answer::Volume(tallies, _)) = answer {
-            volume::merge(&mut sum, tallies);
+            sum.merge(tallies);
         }
     }
-    (sum, missing)
+    Gathered { groups: sum.into_usage(windows), missing }
 }
 
-/// Returns the volume of one group. With `needs_new_sizes`, `bytes` is `None` if a record size was measured before the
-/// window.
+/// Returns the volume of a group for the record of a revision. Returns `None` if counts were dropped or none have
+/// arrived, because either would look like a saving.
 #[expect(clippy::cast_possible_truncation, reason = "the conversion saturates")]
-pub fn figure(tallies: &Tallies, window: Window, needs_new_sizes: bool) -> VolumeFigure {
-    let rates: Vec<_> = tallies.values().flat_map(|services| volume::rates(services, window)).collect();
-    let bytes = rates.iter().map(|(_, rate)| if needs_new_sizes && rate.is_old { None } else { rate.bytes }).sum();
-    let hourly = |per_second: f64| (3600.0 * per_second).round() as u64;
-    let records = hourly(rates.iter().map(|(_, rate)| rate.records).sum());
-    VolumeFigure { records, bytes: Option::map(bytes, hourly), minutes: window.minutes }
+pub fn figure(usage: &Usage) -> Option<VolumeFigure> {
+    if usage.dropped_exports > 0 || usage.streams.is_empty() {
+        return None;
+    }
+    let hourly = |total: f64| (total * 60.0 / f64::from(usage.minutes)).round() as u64;
+    let records = usage.streams.iter().map(|(_, amount)| amount.records as f64).sum();
+    let bytes: Option<f64> = usage.streams.iter().map(|(_, amount)| amount.bytes().value()).sum();
+    Some(VolumeFigure { records: hourly(records), bytes: bytes.map(hourly), minutes: usage.minutes })
 }

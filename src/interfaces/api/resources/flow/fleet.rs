@@ -2,6 +2,7 @@
 //! any other filter, asks the nodes that own the matching agents.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use ampora_api_types::flow::{FleetFlow, FlowQuery, FlowState};
@@ -35,11 +36,8 @@ pub(super) async fn show(
 ) -> Result<Json<FleetFlow>, Problem> {
     let filter = query_filter(query.filter.as_deref(), reader.caller.role)?;
     let now = api.backend.now().wall_time;
-    let since = query.since.as_deref().map(|text| parse_time("since", text, now)).transpose()?;
-    let until = query.until.as_deref().map(|text| parse_time("until", text, now)).transpose()?;
-    if until.is_some_and(|until| since.is_none_or(|since| since >= until)) {
-        return Err(invalid_parameter("until", "needs an earlier since, within the last week"));
-    }
+    let period = parse_period(query.since.as_deref(), query.until.as_deref(), now)?;
+    let since = period.as_ref().map(|period| period.start);
     let overview = Overview { signal: query.signal, since: since.unwrap_or(now - HOUR_MS), ..Overview::default() };
     let index = api.index().await?;
     let group = filter.only_group().cloned();
@@ -53,15 +51,36 @@ pub(super) async fn show(
         let archive = api.backend.flow_archive(group.as_deref());
         let overview = Overview { group, ..overview };
         blocking(move || {
-            of_cluster_flow(overview, &index, &cluster_flow, &archive, since.is_some(), until.unwrap_or(now))
+            of_cluster_flow(
+                overview,
+                &index,
+                &cluster_flow,
+                &archive,
+                since.is_some(),
+                period.map_or(now, |period| period.end),
+            )
         })
         .await
         .map(Json)
-    } else if until.is_some() {
+    } else if query.until.is_some() {
         Err(invalid_parameter("until", "needs the whole fleet or the filter group=NAME"))
     } else {
         of_owners(overview, &api.for_counts(), filter).await.map(Json)
     }
+}
+
+/// Parses the parameters `since` and `until`. Returns `None` if neither is given.
+pub(super) fn parse_period(
+    since: Option<&str>,
+    until: Option<&str>,
+    now: WallTime,
+) -> Result<Option<Range<WallTime>>, Problem> {
+    let since = since.map(|text| parse_time("since", text, now)).transpose()?;
+    let until = until.map(|text| parse_time("until", text, now)).transpose()?;
+    if until.is_some_and(|until| since.is_none_or(|since| since >= until)) {
+        return Err(invalid_parameter("until", "needs an earlier since, within the last week"));
+    }
+    Ok(since.map(|since| since..until.unwrap_or(now)))
 }
 
 /// Parses a time, or an age in minutes, hours or days. The result is within the last week.

@@ -26,7 +26,7 @@ pub(super) fn routes() -> Vec<Route> {
             .returns(200, "The flow")
             .errors(&[Code::Forbidden, Code::InvalidSelector]),
         Route::new(SHOW_VOLUME, VIEWER, volume::show)
-            .description("Collectors send their counts every 15 s. The nodes keep them for some minutes, in memory.")
+            .description("Collectors send their counts every 15 s. The nodes keep the largest rows for a week.")
             .returns(200, "The volume")
             .errors(&[Code::GroupNotFound]),
         Route::new(SHOW_AGENT_FLOW, VIEWER, agent::flow)

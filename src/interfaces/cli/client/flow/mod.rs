@@ -33,8 +33,8 @@ pub struct FlowArgs {
     /// Only the destinations of this signal
     #[arg(long, value_parser = one_of(Signal::ALL, Signal::as_str))]
     signal: Option<Signal>,
-    /// Show records and bytes by service or by destination; --filter can then only name one group
-    #[arg(long, value_parser = one_of(VolumeBy::ALL, VolumeBy::as_str), conflicts_with = "since")]
+    /// Show records and bytes by who sends them, or by destination; --filter can then only name one group
+    #[arg(long, value_parser = one_of(VolumeBy::ALL, VolumeBy::as_str))]
     by: Option<VolumeBy>,
     /// Show the mean rates since this time, at most 7 days ago: an age (24h), a time or date in UTC, or RFC 3339
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
@@ -61,7 +61,8 @@ pub(super) async fn run(context: &CommandContext, args: FlowArgs) -> Result<(), 
         let group = args.filter.map(|filter| filter.strip_prefix("group=").and_then(|name| parse_name(name).ok()));
         let group =
             group.map(|name| name.ok_or(CliError::Usage("with --by, the filter must be group=NAME"))).transpose()?;
-        let call = SHOW_VOLUME.call().query(&VolumeQuery { by: args.by, group, signal: args.signal });
+        let query = VolumeQuery { by: args.by, group, signal: args.signal, since: args.since, until: args.until };
+        let call = SHOW_VOLUME.call().query(&query);
         return watch::show(context, args.watch, volume::VIEW, async || context.client.call(call.clone()).await).await;
     }
     let query = FlowQuery { filter: args.filter, signal: args.signal, since: args.since, until: args.until };

@@ -1,4 +1,4 @@
-//! `ampora flow --by`: shows records and bytes by service or destination.
+//! `ampora flow --by`: shows records and bytes by service, namespace, workload or destination.
 
 use ampora_api_types::volume::{Volume, VolumeRow};
 
@@ -8,23 +8,39 @@ use crate::client::output::Renderers;
 use crate::client::table::Table;
 use crate::client::text::RenderOptions;
 
-pub(super) const VIEW: Renderers<Volume> = Renderers {
-    text,
-    names: |volume| volume.items.iter().map(|row| cell(row.service.as_ref().unwrap_or(&row.destination))).collect(),
-};
+pub(super) const VIEW: Renderers<Volume> = Renderers { text, names: |volume| volume.items.iter().map(name).collect() };
+
+fn name(row: &VolumeRow) -> String {
+    let names: Vec<_> = [&row.service, &row.namespace, &row.workload].into_iter().flatten().collect();
+    if names.is_empty() { cell(&row.destination) } else { cell(joined(names, "/")) }
+}
+
+fn size(row: &VolumeRow) -> String {
+    match row.bytes_per_second.map(bytes) {
+        None => "not measured".to_owned(),
+        Some(size) if row.rough => format!("about {size}/s"),
+        Some(size) if row.incomplete => format!("at least {size}/s"),
+        Some(size) => format!("{size}/s"),
+    }
+}
 
 fn text(volume: &Volume, options: &RenderOptions) -> String {
-    let size = |row: &VolumeRow| {
-        optional(row.bytes_per_second.map(|rate| format!("{}{}/s", if row.rough { "about " } else { "" }, bytes(rate))))
-    };
     let mut table = Table::new(&volume.items, options);
     if volume.items.iter().any(|row| row.service.is_some()) {
         table = table.column("SERVICE", |row| optional(row.service.as_ref()));
     }
+    if volume.items.iter().any(|row| row.namespace.is_some()) {
+        table = table.column("NAMESPACE", |row| optional(row.namespace.as_ref()));
+    }
+    if volume.items.iter().any(|row| row.workload.is_some()) {
+        table = table.column("WORKLOAD", |row| optional(row.workload.as_ref()));
+    }
     let table = table
         .column("DESTINATION", |row| &row.destination)
         .column("SIGNAL", |row| &row.signal)
-        .column("RECORDS", |row| rate(row.records_per_second))
+        .column("RECORDS", |row| {
+            format!("{}{}", if row.incomplete { "at least " } else { "" }, rate(row.records_per_second))
+        })
         .column("BYTES", size)
         .column("SHARE", |row| share(row.share))
         .wide("GROUPS", |row| joined(&row.groups, ", "));

@@ -21,7 +21,14 @@ export const flowQuery = (query: { filter?: string; since?: string; until?: stri
     refetchInterval: ({ state: { data } }) => (data && awaitsReports(data) ? FIRST_REPORT_MS : REPORT_MS),
   })
 
-export const volumeQuery = (query: { by: 'service' | 'destination'; signal: Signal; group?: string }) =>
+export const VOLUME_BY = ['service', 'namespace', 'workload', 'destination'] as const
+
+export const volumeQuery = (query: {
+  by: (typeof VOLUME_BY)[number]
+  signal: Signal
+  group?: string
+  since?: string
+}) =>
   queryOptions({
     queryKey: ['flow', 'volume', query],
     queryFn: () => unwrap(api.GET('/api/v1/volume', { params: { query } })),

@@ -1,13 +1,13 @@
 import { Button, SegmentedControl } from '@mantine/core'
 import { useQuery } from '@tanstack/react-query'
 import { useState } from 'react'
-import { volumeQuery } from '~/api/flow'
+import { VOLUME_BY, volumeQuery } from '~/api/flow'
 import { groupsQuery } from '~/api/groups'
 import type { Signal, VolumeRow } from '~/api/types'
 import { ObserveButton } from '~/changes/ObserveButton'
 import { dataSize, rate, share } from '~/domain/figures'
 import { ITEMS } from '~/domain/flow'
-import { count, listed, plural, sentence } from '~/domain/format'
+import { capitalize, count, listed, plural, sentence } from '~/domain/format'
 import { Masked } from '~/samples/Names'
 import { Coded } from '~/ui/Coded'
 import { Empty } from '~/ui/Empty'
@@ -21,7 +21,14 @@ import classes from './FlowPage.module.css'
 /** The number of rows that are shown at first. */
 const SHOWN = 10
 
-/** The records and bytes of a signal by service or by destination, in all groups or in the one that has the focus. */
+const NAME_COLUMNS = {
+  service: ['Service'],
+  namespace: ['Namespace'],
+  workload: ['Namespace', 'Workload'],
+  destination: [],
+}
+
+/** The records and bytes of a signal by producer or destination, in all groups or in the one that has the focus. */
 export function Volume({ signal }: { signal: Signal }) {
   const { by, focus, change } = useView()
   const all = useQuery(groupsQuery()).data
@@ -41,10 +48,7 @@ export function Volume({ signal }: { signal: Signal }) {
             <SegmentedControl
               aria-label="Volume by"
               value={by}
-              data={[
-                { value: 'service', label: 'By service' },
-                { value: 'destination', label: 'By destination' },
-              ]}
+              data={VOLUME_BY.map((value) => ({ value, label: capitalize(value) }))}
               onChange={(next) => change({ by: next === 'service' ? undefined : next })}
             />
           </div>
@@ -63,15 +67,15 @@ export function Volume({ signal }: { signal: Signal }) {
 }
 
 function Figures({ signal, group, names }: { signal: Signal; group?: string; names: string[] }) {
-  const { by } = useView()
+  const { by, range } = useView()
   const [isExpanded, setExpanded] = useState(false)
   return (
-    <Loaded query={useQuery(volumeQuery({ by, signal, group }))} rows={4}>
+    <Loaded query={useQuery(volumeQuery({ by, signal, group, since: range.since }))} rows={4}>
       {({ items, omitted, notes, measure }) => (
         <>
           {items.length ? (
             <Table
-              columns={[by === 'service' && 'Service', 'Destination', 'Groups', 'Records', 'Bytes', 'Share']}
+              columns={[...NAME_COLUMNS[by], 'Destination', 'Groups', 'Records', 'Bytes', 'Share']}
               numbers={['Records', 'Bytes']}
               className={classes.volume}
             >
@@ -98,8 +102,8 @@ function Figures({ signal, group, names }: { signal: Signal; group?: string; nam
               <li>“About” marks records that no tap has seen, for which the mean size of other services stands in.</li>
             )}
             <li>
-              Rates are means of the last one to five minutes. Bytes are {measure}.
-              {by === 'service' && ' A share is that of a service at its destination.'}
+              Rates are means of the {range.since ? range.period : 'last one to five minutes'}. Bytes are {measure}.
+              {by !== 'destination' && ` A share is that of a ${by} at its destination.`}
             </li>
           </ul>
         </>
@@ -110,19 +114,24 @@ function Figures({ signal, group, names }: { signal: Signal; group?: string; nam
 
 const Row = ({ row }: { row: VolumeRow }) => (
   <tr>
-    {row.service !== null && (
-      <td>
-        <Masked text={row.service} />
-      </td>
-    )}
+    {[row.service, row.namespace, row.workload]
+      .filter((name) => name !== null)
+      .map((name, column) => (
+        <td key={column}>
+          <Masked text={name} />
+        </td>
+      ))}
     <td>{row.destination}</td>
     <td className="quiet">{listed(row.groups)}</td>
-    <td className={table.number}>{rate(row.records_per_second)}</td>
+    <td className={table.number}>
+      {row.incomplete && 'at least '}
+      {rate(row.records_per_second)}
+    </td>
     <td className={table.number}>
       {row.bytes_per_second === null ? (
-        <span className="quiet">unknown</span>
+        <span className="quiet">not measured</span>
       ) : (
-        `${row.rough ? 'about ' : ''}${dataSize(row.bytes_per_second)}/s`
+        `${row.rough ? 'about ' : row.incomplete ? 'at least ' : ''}${dataSize(row.bytes_per_second)}/s`
       )}
     </td>
     <td>

@@ -1,4 +1,5 @@
 import { getRouteApi } from '@tanstack/react-router'
+import { VOLUME_BY } from '~/api/flow'
 import { SIGNALS } from '~/domain/flow'
 
 const route = getRouteApi('/flow')
@@ -19,7 +20,7 @@ export function useView() {
     range: RANGES.find(({ since }) => since === search.range) ?? RANGES[0],
     /** The name of a group or a destination. */
     focus: search.focus,
-    by: search.by === 'destination' ? ('destination' as const) : ('service' as const),
+    by: VOLUME_BY.find((by) => by === search.by) ?? VOLUME_BY[0],
     change: (next: typeof search) =>
       void navigate({ search: (before) => ({ ...before, ...next }), replace: true, resetScroll: false }),
   }

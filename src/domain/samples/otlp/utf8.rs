@@ -1,120 +1,52 @@
-//! Repairs the texts of an encoded OTLP request that are not UTF-8. Collectors pass such texts on, but `prost` refuses
-//! the whole request.
+//! Repairs the texts of an encoded OTLP request that are not UTF-8, and values that are nested too deeply. Collectors
+//! pass both on, but `prost` refuses the whole request.
 
 use ampora_flow::Signal;
 use prost::DecodeError;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
+use super::schema::{self, ANY_VALUE, Field, Kind};
+
 /// Stands for an invalid byte. Unlike U+FFFD, the ASCII character SUB has one byte, so all sizes and offsets stay true.
 pub(crate) const SUBSTITUTE: char = '\x1a';
 
-/// The deepest nesting that is repaired. The decoder refuses anything deeper.
-const DEPTH_MAX: usize = 101;
+/// The depth from which a map or list becomes a text of substitutes. The decoder refuses a depth of 100.
+const DEPTH_MAX: usize = 80;
 
-/// A string, or a message of OTLP that can contain one.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum FieldType {
-    Text,
-    Request(Signal),
-    /// `ResourceLogs`, `ResourceSpans` or `ResourceMetrics`.
-    OfResource(Signal),
-    /// `ScopeLogs`, `ScopeSpans` or `ScopeMetrics`.
-    OfScope(Signal),
-    Resource,
-    EntityRef,
-    Scope,
-    KeyValue,
-    KeyValueList,
-    AnyValue,
-    ArrayValue,
-    LogRecord,
-    Span,
-    Event,
-    Link,
-    Status,
-    Metric,
-    /// `Gauge`, `Sum` and the like.
-    Points(PointKind),
-    Point(PointKind),
-    Exemplar,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum PointKind {
-    Number,
-    Histogram,
-    ExponentialHistogram,
-    Summary,
-}
-
-impl FieldType {
-    /// Returns the type of the field with this number, as the `.proto` files of OTLP define it.
-    fn field(self, number: u32) -> Option<Self> {
-        use FieldType::*;
-        use PointKind::*;
-        Some(match (self, number) {
-            (Request(signal), 1) => OfResource(signal),
-            (OfResource(_), 1) => Resource,
-            (OfResource(signal), 2) => OfScope(signal),
-            (OfScope(_), 1) => Scope,
-            (OfScope(Signal::Logs), 2) => LogRecord,
-            (OfScope(Signal::Traces), 2) => Span,
-            (OfScope(Signal::Metrics), 2) => Metric,
-            (Resource, 3) => EntityRef,
-            (OfResource(_) | OfScope(_), 3) | (EntityRef, 1..=4) | (Scope, 1 | 2) | (KeyValue | AnyValue, 1) => Text,
-            (Resource | KeyValueList, 1) | (Scope, 3) => KeyValue,
-            (KeyValue, 2) | (ArrayValue, 1) => AnyValue,
-            (AnyValue, 5) => ArrayValue,
-            (AnyValue, 6) => KeyValueList,
-
-            (LogRecord, 3 | 12) => Text,
-            (LogRecord, 5) => AnyValue,
-            (LogRecord, 6) => KeyValue,
-
-            (Span, 3 | 5) | (Event | Status, 2) | (Link, 3) => Text,
-            (Span, 9) | (Event, 3) | (Link, 4) => KeyValue,
-            (Span, 11) => Event,
-            (Span, 13) => Link,
-            (Span, 15) => Status,
-
-            (Metric, 1..=3) => Text,
-            (Metric, 5 | 7) => Points(Number),
-            (Metric, 9) => Points(Histogram),
-            (Metric, 10) => Points(ExponentialHistogram),
-            (Metric, 11) => Points(Summary),
-            (Metric, 12) | (Exemplar, 7) => KeyValue,
-            (Points(kind), 1) => Point(kind),
-            (Point(Number | Summary), 7) | (Point(Histogram), 9) | (Point(ExponentialHistogram), 1) => KeyValue,
-            (Point(Number), 5) | (Point(Histogram), 8) | (Point(ExponentialHistogram), 11) => Exemplar,
-            _ => return None,
-        })
-    }
-}
+/// The encoded key of `AnyValue.string_value`.
+const STRING_VALUE_KEY: u8 = 0x0a;
 
 /// Returns a copy of a request in which [`SUBSTITUTE`] replaces each invalid byte of a text.
 pub(crate) fn repaired(signal: Signal, request: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let mut copy = request.to_vec();
-    repair_message(&mut copy, FieldType::Request(signal), 0)?;
+    repair_message(&mut copy, schema::request(signal), 0)?;
     Ok(copy)
 }
 
-fn repair_message(message: &mut [u8], own_type: FieldType, depth: usize) -> Result<(), DecodeError> {
+fn repair_message(message: &mut [u8], fields: &[Field], depth: usize) -> Result<(), DecodeError> {
     let mut end = 0;
     while end < message.len() {
+        let key_at = end;
         let mut rest = &message[end..];
         let (number, wire_type) = decode_key(&mut rest)?;
         let mut content = rest;
         skip_field(wire_type, number, &mut rest, DecodeContext::default())?;
         end = message.len() - rest.len();
         if wire_type == WireType::LengthDelimited
-            && let Some(field_type) = own_type.field(number)
+            && let Some(field) = fields.iter().find(|field| field.number == number)
         {
             decode_varint(&mut content)?;
             let start = message.len() - content.len();
-            if field_type == FieldType::Text {
+            if let Kind::Text = field.kind {
                 repair_text(&mut message[start..end]);
-            } else if depth < DEPTH_MAX {
-                repair_message(&mut message[start..end], field_type, depth + 1)?;
+            } else if let Kind::Message(inner) = field.kind {
+                // Only values can contain themselves, so this bounds the recursion.
+                if depth >= DEPTH_MAX && std::ptr::eq(fields, ANY_VALUE.as_slice()) {
+                    message[key_at] = STRING_VALUE_KEY;
+                    message[start..end].fill(SUBSTITUTE as u8);
+                } else {
+                    repair_message(&mut message[start..end], inner, depth + 1)?;
+                }
             }
         }
     }
@@ -133,6 +65,15 @@ mod tests {
     use serde_json::json;
 
     use crate::{Batch, SampleFile};
+
+    #[test]
+    fn a_value_that_is_nested_too_deeply_costs_no_record() {
+        let deep = (0..60).fold(json!({}), |inner, _| json!({"arrayValue": {"values": [inner]}}));
+        let request = json!({"resourceLogs": [{"scopeLogs": [{"logRecords": [{"body": deep}, {}]}]}]});
+        let encoded = super::super::json::to_protobuf(super::Signal::Logs, &request).unwrap();
+        let records = Batch::decode(super::Signal::Logs, &encoded).unwrap().into_records();
+        assert_eq!(Vec::from_iter(records.iter().map(crate::Record::has_invalid_text)), [true, false]);
+    }
 
     #[test]
     fn an_invalid_byte_in_any_text_is_replaced_and_binary_fields_stay() {
