@@ -10,7 +10,7 @@ cd "$(dirname "$0")/../.."
 readonly GO_MINOR_MIN=25 NODE_MIN=20 PYTHON_MINOR_MIN=10 JAVA_MIN=17
 readonly MAVEN_DEPENDENCY=org.apache.maven.plugins:maven-dependency-plugin:2.8
 readonly PARTS=(supervisor collector collector-common supervisor-0.149 collector-0.149 opamp-go-0.23.0 opamp-go-0.25.0 opamp-node opamp-python opamp-java yaml-reader schemathesis)
-readonly NIGHTLY_PARTS=(collector-pipelines collector-starters kafka)
+readonly NIGHTLY_PARTS=(collector-pipelines collector-starters collector-0.166 kafka)
 here="$PWD/tests/interop"
 case "${CARGO_TARGET_DIR:-target}" in
 /*) cache="${CARGO_TARGET_DIR:-target}/interop" ;;

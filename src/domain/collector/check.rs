@@ -40,7 +40,7 @@ pub(crate) use self::merge::{expand_paths, merge_order, merge_trees};
 use self::outline::Outline;
 pub(crate) use self::plain_secrets::locate as locate_secrets;
 pub(crate) use self::purpose::{FOREIGN_FILE, foreign_file, is_for_collector};
-pub use self::settings::SETTING_RULES;
+pub use self::settings::{REMOVED_SETTING, SETTING_RULES};
 pub(crate) use self::supervised::EMPTY_SECTION;
 pub(crate) use self::walk::walk;
 use super::components::{Component, ComponentKind};

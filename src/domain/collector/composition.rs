@@ -53,6 +53,13 @@ impl Layer {
         Self::of_part(&temporary.part, &temporary.variables)
     }
 
+    /// Returns the layer of files that no node has stored, such as a draft.
+    pub fn unstored(name: String, variables: Variables) -> Self {
+        let no_hash = ConfigHash([0; 32]);
+        let source = LayerSource { rules: FileRules::LATEST, ..LayerSource::fixed(no_hash, no_hash) };
+        Self { name, source, variables, overrides: false }
+    }
+
     /// Returns the layer as a part with these files.
     pub fn as_part<'a>(&'a self, files: &'a Files) -> parts::Part<'a> {
         parts::Part { name: &self.name, files, overrides: self.overrides }

@@ -121,7 +121,12 @@ impl Run {
         let mut exits = BTreeMap::<_, (_, Vec<_>)>::new();
         for index in self.used_pipelines() {
             let pipeline = &self.plan.pipelines[index];
-            let ends = pipeline.exporters.iter().filter(|(id, _)| !self.plan.is_running_connector(id));
+            // Beside an exporter, a connector such as `span_metrics` would count the same records a second time.
+            let has_exporter = pipeline.exporters.iter().any(|(id, _)| !self.plan.connectors.contains_key(id));
+            let is_passed_over = |id: &str| {
+                self.plan.is_running_connector(id) || has_exporter && self.plan.converts_signal(id, pipeline.signal)
+            };
+            let ends = pipeline.exporters.iter().filter(|(id, _)| !is_passed_over(id));
             for (id, address) in ends.filter(|(id, _)| id.split('/').next() != Some("nop")) {
                 let exit = exits.entry((id.clone(), pipeline.signal)).or_insert_with(|| (address.clone(), Vec::new()));
                 exit.1.extend(self.after(index, pipeline.steps.len()));

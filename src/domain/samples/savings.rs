@@ -1,4 +1,5 @@
-//! Proposes parts that would save many of the bytes which a run delivers. No part is meant to drop an error.
+//! Proposes parts that would save many of the bytes which a run delivers, or mask its sensitive values.
+//! No part is meant to drop an error.
 //!
 //! A part adds one processor to the end of the pipelines that deliver, so the proposals come from the delivered records.
 
@@ -6,13 +7,15 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_api_types::replays::{Replay, ReplayFindingKind, Saving, SavingKind};
+use ampora_api_types::samples::SensitiveKind;
+use ampora_collector::starters::{self, Placement};
 use ampora_flow::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::record::{Fields, LEVELS, text};
 use crate::severity::no_error_condition;
-use crate::{Record, Run, matching, sensitive};
+use crate::{Record, Run, matching, sensitive, signal_name};
 
 /// The most proposals. Each costs a replay.
 const PROPOSALS_MAX: usize = 6;
@@ -56,8 +59,12 @@ enum Target {
     Attribute(String),
 }
 
-/// Returns the proposals, the largest first.
-pub fn propose(run: &Run) -> Vec<Proposal> {
+/// Returns the proposals, the largest saving first and the masks last.
+pub fn propose(run: &Run, placement: &Placement) -> Vec<Proposal> {
+    // A saving drops nothing in a pipeline that the sample says nothing about.
+    let mut sampled = placement.clone();
+    let used = run.used_pipelines();
+    sampled.pipelines.retain(|id| used.iter().any(|index| run.plan.pipelines[*index].id == *id));
     let mut saved = BTreeMap::<_, u64>::new();
     let mut total = 0;
     for record in run.exits().into_values().flat_map(|(_, records)| records) {
@@ -71,7 +78,7 @@ pub fn propose(run: &Run) -> Vec<Proposal> {
     let mut proposals = Vec::<Proposal>::new();
     let mut sizes = BTreeSet::new();
     for ((target, signal), bytes) in ranked.into_iter().filter(|((target, _), _)| target.is_harmless()) {
-        let proposal = target.proposal(run, signal);
+        let Some(proposal) = target.proposal(&sampled, signal) else { continue };
         let is_new = proposals.iter().all(|other| other.name != proposal.name);
         // Two targets that save exactly the same bytes almost certainly match the same records.
         if is_new
@@ -82,7 +89,25 @@ pub fn propose(run: &Run) -> Vec<Proposal> {
         }
     }
     proposals.truncate(PROPOSALS_MAX);
+    let found = sensitive::count(run.exits().into_values().flat_map(|(_, records)| records));
+    proposals.extend(found.iter().filter_map(|found| mask(&found.kind, placement)));
     proposals
+}
+
+/// Returns the name of the starter processor that masks a kind of value.
+pub fn mask_name(kind: &SensitiveKind) -> Option<&'static str> {
+    match kind {
+        SensitiveKind::EmailAddress => Some("mask-email-addresses"),
+        SensitiveKind::CardNumber => Some("mask-card-numbers"),
+        SensitiveKind::Secret => Some("mask-tokens"),
+        SensitiveKind::Other(_) => None,
+    }
+}
+
+fn mask(kind: &SensitiveKind, placement: &Placement) -> Option<Proposal> {
+    let starter = starters::all().processors.into_iter().find(|starter| Some(&*starter.name) == mask_name(kind))?;
+    let part = starters::part(std::slice::from_ref(&starter.name), &BTreeMap::new(), placement).ok()?.body;
+    Some(Proposal { kind: SavingKind::Mask, name: starter.name, title: starter.title, part })
 }
 
 /// Returns the targets to which a record belongs, each with the bytes that it would save.
@@ -205,7 +230,7 @@ impl Target {
         }
     }
 
-    fn proposal(&self, run: &Run, signal: Signal) -> Proposal {
+    fn proposal(&self, placement: &Placement, signal: Signal) -> Option<Proposal> {
         let Wording { words, title, ottl } = self.describe(signal);
         let words = words.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
         let mut name = ["drop"].into_iter().chain(words.take(4)).collect::<Vec<_>>().join("-").to_lowercase();
@@ -219,25 +244,13 @@ impl Target {
         let (id, settings) = if self.kind() == SavingKind::Attribute {
             let settings =
                 format!("{singular}_statements:\n      - context: {context}\n        statements:\n          {line}");
-            (format!("transform/{name}"), settings)
+            (placement.free_id("transform", &name), settings)
         } else {
-            (format!("filter/{name}"), format!("{signal}:\n      {item}:\n        {line}"))
+            (placement.free_id("filter", &name), format!("{signal}:\n      {item}:\n        {line}"))
         };
-        let mut part =
-            format!("processors:\n  {id}:\n    error_mode: ignore\n    {settings}\nservice:\n  pipelines:\n");
-        for pipeline in run.used_pipelines().into_iter().map(|index| &run.plan.pipelines[index]) {
-            if pipeline.signal == signal && pipeline.exporters.iter().any(|(id, _)| !run.plan.is_running_connector(id))
-            {
-                // A part places its processor beside one that it names, and `batch` should stay last.
-                let list = match pipeline.steps.last() {
-                    Some(last) if last.kind == "batch" => format!("{id}, {}", last.id),
-                    Some(last) => format!("{}, {id}", last.id),
-                    None => id.clone(),
-                };
-                part += &format!("    {}:\n      processors: [{list}]\n", pipeline.id);
-            }
-        }
-        Proposal { kind: self.kind(), name, title, part }
+        let service = placement.service_section(&[(id.clone(), &[signal_name(signal)])])?;
+        let part = format!("processors:\n  {id}:\n    error_mode: ignore\n    {settings}\n{service}");
+        Some(Proposal { kind: self.kind(), name, title, part })
     }
 }
 
@@ -249,7 +262,7 @@ fn escape(text: &str) -> String {
 }
 
 impl Proposal {
-    /// Returns the saving that `replay` has measured for the part, or `None` if the part saves no bytes or breaks traces.
+    /// Returns the saving that `replay` has measured for the part, or `None` if the part has no effect or breaks traces.
     pub fn confirmed(self, replay: Replay) -> Option<Saving> {
         if replay.findings.iter().any(|finding| finding.kind == ReplayFindingKind::BrokenTraces && !finding.known) {
             return None;
@@ -258,9 +271,11 @@ impl Proposal {
         let counts = matching::sum(replay.exporters.iter().map(|exporter| exporter.counts));
         let errors_dropped = replay.exporters.iter().map(|exporter| exporter.errors_dropped).sum();
         let possible_errors_dropped = replay.exporters.iter().map(|exporter| exporter.possible_errors_dropped).sum();
+        let has_effect =
+            if kind == SavingKind::Mask { counts.changed > 0 } else { counts.bytes_after < counts.bytes_before };
         let Replay { summary, expected_drop, .. } = replay;
         let saving =
             Saving { kind, name, title, part, summary, counts, errors_dropped, possible_errors_dropped, expected_drop };
-        (counts.bytes_after < counts.bytes_before).then_some(saving)
+        has_effect.then_some(saving)
     }
 }

@@ -111,17 +111,41 @@ pub struct Effect {
     /// a caller who may read those samples.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replays: Vec<ChangeReplay>,
+    /// The answers of the agents' own collector versions to the new files. Present only in a dry run, which has failed
+    /// if one of them is `refused`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub validations: Vec<CollectorValidation>,
     /// Whether the change needs a `comment`, because a source owns what it edits. A note names the source.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_comment: bool,
     /// The reasons why the change needs approval. Omitted if it needs none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approval: Vec<ApprovalReason>,
-    /// The effect in words, apart from `diffs`, `notes`, `policies`, `replays` and `approval`.
+    /// The effect in words, apart from `diffs`, `notes`, `policies`, `replays`, `validations` and `approval`.
     // A change request stores its effect without the sentences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(required)]
     pub sentences: Vec<Sentence>,
+}
+
+named_enum! {
+    /// The answer of a collector to some files.
+    ValidationOutcome {
+        /// It accepts all settings. That does not show that the components start.
+        Accepted = "accepted",
+        /// The node lacks that collector or a sandbox, or the answer depends on the agents' hosts.
+        NotChecked = "not_checked",
+        Refused = "refused",
+    }
+}
+
+/// The groups whose new files have got the same answer.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct CollectorValidation {
+    pub groups: Vec<Arc<str>>,
+    pub outcome: ValidationOutcome,
+    /// The answer in one sentence, with the collector's error or the reason why there is none.
+    pub text: String,
 }
 
 /// Agents that move from one group to another. Null stands for no group.

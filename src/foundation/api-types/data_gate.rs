@@ -23,6 +23,17 @@ pub struct ExpectedDrop {
     pub logs: Option<u32>,
 }
 
+impl ExpectedDrop {
+    /// Returns the percentage of one signal, for reading or writing.
+    pub fn percent_mut(&mut self, signal: Signal) -> &mut Option<u32> {
+        match signal {
+            Signal::Traces => &mut self.traces,
+            Signal::Metrics => &mut self.metrics,
+            Signal::Logs => &mut self.logs,
+        }
+    }
+}
+
 named_enum! {
     /// The result of comparing the data of the new revision with that of the old one.
     DataVerdict {

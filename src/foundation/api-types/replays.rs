@@ -84,6 +84,8 @@ named_enum! {
         Message = "message",
         /// One attribute.
         Attribute = "attribute",
+        /// Personal data or secrets of one kind, which the part masks. Its rollout should be `one_way`.
+        Mask = "mask",
     }
 }
 
@@ -376,9 +378,17 @@ pub struct SavingList {
     pub measure: String,
     /// At most six, the largest first. They may overlap.
     pub items: Vec<Saving>,
+    /// The starter processor that masks each kind of personal data or secret which reaches an exporter.
+    #[serde(default)]
+    #[schema(required)]
+    pub masks: Vec<Saving>,
+    /// The proposals that could not be replayed and the pipelines that the parts leave out, each in one sentence.
+    #[serde(default)]
+    #[schema(required)]
+    pub notes: Vec<String>,
 }
 
-/// A part that drops some data, with its replay.
+/// A part that drops or masks some data, with its replay.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Saving {
     pub kind: SavingKind,

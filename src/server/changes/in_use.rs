@@ -16,6 +16,9 @@ use crate::settings;
 /// The maximum number of combinations that the members of one group have.
 pub(crate) const COMBINATIONS_MAX: usize = 256;
 
+/// The most versions of the collector that are told apart in one group.
+const VERSIONS_MAX: usize = 16;
+
 /// The parts that an agent has of a revision, and of the temporary parts of its group.
 pub(crate) type Combination = (PartSet, PartSet);
 
@@ -28,6 +31,8 @@ pub(crate) struct Members {
     pub(crate) without_label: BTreeMap<Arc<str>, usize>,
     /// Whether a connected member runs the collector version against which settings are validated.
     pub(crate) runs_validated_version: bool,
+    /// The first [`VERSIONS_MAX`] versions that connected members report.
+    pub(crate) versions: BTreeSet<String>,
 }
 
 impl Members {
@@ -48,6 +53,11 @@ impl Members {
             return;
         }
         self.runs_validated_version = self.runs_validated_version || settings::runs_validated_version(fleet, agent);
+        let version = agent.description.agent_version();
+        let is_new = !version.is_empty() && self.versions.len() < VERSIONS_MAX && !self.versions.contains(version);
+        if is_new && fleet.session_valid(agent) {
+            self.versions.insert(version.to_owned());
+        }
         if let Some(key) = agent.missing_label(spec) {
             *self.without_label.entry(Arc::clone(key)).or_default() += 1;
         } else if self.combinations.len() <= COMBINATIONS_MAX {

@@ -53,6 +53,7 @@ pub mod secrets;
 pub mod settings;
 pub mod sources;
 pub mod taps;
+pub mod validation;
 pub mod versions;
 
 pub use self::context::{Bodies, ChangeContext};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use ampora_api_types::replays::ReplayConfig;
 use ampora_base::tasks::heavy;
-use ampora_collector::composition::{Composition, Layer};
-use ampora_collector::replay::PLACEHOLDER;
-use ampora_collector::template::ValueKind;
-use ampora_fleet::records::{AgentRecord, FileRules, Group, LayerSource, Part, RevisionSpecRef, Tap};
+use ampora_collector::composition::Layer;
+use ampora_collector::replay;
+use ampora_collector::starters::Placement;
+use ampora_fleet::records::{AgentRecord, Group, Part, RevisionSpecRef, Tap};
 use ampora_fleet::state::Fleet;
 use ampora_ids::ConfigHash;
 use ampora_proto::config::Files;
@@ -65,11 +65,7 @@ impl ReplayLayers {
                 };
                 layers.push((layer, files));
             }
-            let source = LayerSource {
-                rules: FileRules::LATEST,
-                ..LayerSource::fixed(ConfigHash([0; 32]), ConfigHash([0; 32]))
-            };
-            let blank = Layer { name: String::new(), source, variables: group.variables.clone(), overrides: false };
+            let blank = Layer::unstored(String::new(), group.variables.clone());
             Ok(Self { name: revision_name(fleet, &group.name, &spec.reference), layers, agent, blank })
         })
     }
@@ -137,16 +133,47 @@ impl ReplayLayers {
     /// Fails if they conflict, or lack a variable.
     pub async fn merge(&self) -> Result<Files, ChangeError> {
         let stack = self.clone();
-        heavy(move || stack.merge_blocking()).await.map_err(ChangeError::check_failed)?
+        let composing = heavy(move || replay::compose(&stack.layers, stack.agent.as_deref()));
+        composing.await.map_err(ChangeError::check_failed)?.map_err(|error| ChangeError::invalid("/files", error))
     }
+}
 
-    fn merge_blocking(&self) -> Result<Files, ChangeError> {
-        let composition = Composition::new(&self.layers).map_err(|error| ChangeError::invalid("/files", error))?;
-        let filled = composition.fill(|kind, name| match (kind, &self.agent) {
-            (ValueKind::Label, Some(agent)) => agent.label(name).flatten(),
-            _ => Some(PLACEHOLDER),
-        });
-        // If a reference cannot be filled in, the replay substitutes a value for it.
-        Ok(filled.unwrap_or_else(|_| composition.template().files().clone()))
+/// The place of a further part that all members of a group get.
+#[derive(Debug)]
+pub struct GroupPlacement {
+    pub placement: Placement,
+    /// One sentence for each pipeline that only some members have, or that they have only for a time.
+    pub notes: Vec<String>,
+}
+
+impl GroupPlacement {
+    /// Reads the newest revision of a group.
+    ///
+    /// # Errors
+    /// Fails if the group has no configuration, or its files cannot be read or merged.
+    pub async fn of(bodies: &dyn Bodies, fleet: &Fleet, group: &Group) -> Result<Self, ChangeError> {
+        let permanent = Group { temporary: [].into(), ..group.clone() };
+        let common =
+            ReplayLayers::of((bodies, &BTreeMap::new()), fleet, (&permanent, group.assigned.as_ref()), &[]).await?;
+        let files = common.merge().await?;
+        let mut placement = heavy(move || Placement::of(&files)).await.map_err(ChangeError::check_failed)?;
+        let spec = group.assigned.as_ref().and_then(|reference| resolve_spec(fleet, reference));
+        let mut optional =
+            spec.map(|spec| Layer::of_spec(&spec, |_, part| part.selector.is_some())).unwrap_or_default();
+        optional.extend(group.temporary.iter().map(|temporary| Layer::of_temporary(temporary)));
+        let mut notes = Vec::new();
+        // The first layer is the configuration.
+        for layer in optional.into_iter().skip(1) {
+            let files = read_files(bodies, layer.source.template).await?;
+            let own = heavy(move || Placement::of(&files)).await.map_err(ChangeError::check_failed)?;
+            placement.processors.extend(own.processors);
+            notes.extend(own.pipelines.difference(&placement.pipelines).map(|id| {
+                format!(
+                    "the pipeline {id} of {} is left out, because that part is temporary or has a selector",
+                    layer.name
+                )
+            }));
+        }
+        Ok(Self { placement, notes })
     }
 }

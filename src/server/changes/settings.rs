@@ -2,9 +2,10 @@
 //!
 //! Settings are validated against a table that describes one version of the collector. Other versions may have other
 //! settings, so a finding is only a warning, unless a connected agent that would get the files runs that version.
+//! Likewise, a setting that later versions have removed is an error if such an agent runs one of them.
 
 use ampora_api_types::checks::{Finding, Severity};
-use ampora_collector::check::SETTING_RULES;
+use ampora_collector::check::{REMOVED_SETTING, SETTING_RULES};
 use ampora_collector::settings;
 use ampora_fleet::records::{AgentRecord, Group, RevisionSpecRef};
 use ampora_fleet::selector::Selector;
@@ -12,13 +13,66 @@ use ampora_fleet::state::Fleet;
 
 use crate::scan::AgentScan;
 
-/// Turns the findings about settings into errors if a member of the group runs the version that the table describes.
-pub async fn escalate_for_group(fleet: &Fleet, group: &Group, findings: &mut [Finding]) {
-    let is_member = |record: &AgentRecord| fleet.group_of(record).is_some_and(|own| own.name == group.name);
-    escalate(fleet, &group.selector, is_member, findings).await;
+/// The collectors of some connected agents, compared with the table.
+#[derive(Debug, Default)]
+pub struct CollectorVersions {
+    has_described: bool,
+    /// The first version that was found to be newer than the table.
+    newer: Option<String>,
 }
 
-/// Like [`escalate_for_group`], for each group that has `name` as its configuration or as a part, in this `version` or
+impl CollectorVersions {
+    /// Scans the members of a group.
+    pub async fn of_group(fleet: &Fleet, group: &Group) -> Self {
+        Self::scan(fleet, &group.selector, |record| fleet.group_of(record).is_some_and(|own| own.name == group.name))
+            .await
+    }
+
+    /// Scans the agents that match `selector`.
+    pub async fn of_selected(fleet: &Fleet, selector: &Selector) -> Self {
+        Self::scan(fleet, selector, |_| true).await
+    }
+
+    async fn scan(fleet: &Fleet, selector: &Selector, is_included: impl Fn(&AgentRecord) -> bool) -> Self {
+        let mut found = Self::default();
+        let mut scan = AgentScan::new(fleet.search(Some(selector)));
+        while let Some(agents) = scan.next().await {
+            for record in agents.into_iter().filter(|record| fleet.session_valid(record) && is_included(record)) {
+                let version = record.description.agent_version();
+                found.has_described |= settings::describes(version);
+                if found.newer.is_none() && settings::is_newer(version) {
+                    found.newer = Some(ampora_redact::text(version).into_owned());
+                }
+            }
+        }
+        found
+    }
+
+    /// Turns the findings about settings into errors, as far as they are certain for these collectors.
+    pub fn escalate(&self, findings: &mut [Finding]) {
+        for finding in findings.iter_mut().filter(|finding| can_escalate(finding)) {
+            let is_certain = if finding.rule == REMOVED_SETTING { self.newer.is_some() } else { self.has_described };
+            if is_certain {
+                finding.severity = Severity::Error;
+            }
+        }
+        findings.sort_by_key(|finding| finding.severity.clone());
+    }
+
+    /// Returns the limit of the check for collectors that are newer than its table.
+    pub fn not_checked(&self) -> Option<String> {
+        let release = &settings::TABLE.release;
+        self.newer.as_ref().map(|newer| {
+            format!("the settings of collector {newer}, which agents run: the check knows those of {release}")
+        })
+    }
+}
+
+fn can_escalate(finding: &Finding) -> bool {
+    finding.severity != Severity::Error && (SETTING_RULES.contains(&&*finding.rule) || finding.rule == REMOVED_SETTING)
+}
+
+/// Escalates findings for each group that has `name` as its configuration or as a part, in this `version` or
 /// else in any.
 pub async fn escalate_for_groups_using(fleet: &Fleet, name: &str, version: Option<u32>, findings: &mut [Finding]) {
     let users = fleet.groups(None).filter(|group| {
@@ -27,39 +81,13 @@ pub async fn escalate_for_groups_using(fleet: &Fleet, name: &str, version: Optio
     });
     let users: Vec<_> = users.collect();
     for group in users {
-        escalate_for_group(fleet, group, findings).await;
+        if findings.iter().any(can_escalate) {
+            CollectorVersions::of_group(fleet, group).await.escalate(findings);
+        }
     }
-}
-
-/// Like [`escalate_for_group`], for the agents that match `selector`.
-pub async fn escalate_for_selected(fleet: &Fleet, selector: &Selector, findings: &mut [Finding]) {
-    escalate(fleet, selector, |_| true, findings).await;
 }
 
 /// Returns whether an agent is connected, and runs the collector version that the table describes.
 pub(crate) fn runs_validated_version(fleet: &Fleet, record: &AgentRecord) -> bool {
     settings::describes(record.description.agent_version()) && fleet.session_valid(record)
-}
-
-async fn escalate(
-    fleet: &Fleet,
-    selector: &Selector,
-    is_included: impl Fn(&AgentRecord) -> bool,
-    findings: &mut [Finding],
-) {
-    let can_escalate =
-        |finding: &Finding| finding.severity != Severity::Error && SETTING_RULES.contains(&&*finding.rule);
-    if !findings.iter().any(can_escalate) {
-        return;
-    }
-    let mut scan = AgentScan::new(fleet.search(Some(selector)));
-    while let Some(agents) = scan.next().await {
-        if agents.into_iter().any(|record| runs_validated_version(fleet, record) && is_included(record)) {
-            for finding in findings.iter_mut().filter(|finding| can_escalate(finding)) {
-                finding.severity = Severity::Error;
-            }
-            findings.sort_by_key(|finding| finding.severity.clone());
-            return;
-        }
-    }
 }

@@ -25,7 +25,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::log::Log;
 use crate::process::Process;
-use crate::{Collector, ReplayError};
+use crate::{CONFIG_FROM_STDIN, Collector, ReplayError};
 
 /// The most bytes that the sink takes in one run.
 const SINK_BYTES_MAX: usize = 48 * 1024 * 1024;
@@ -52,8 +52,9 @@ pub(crate) async fn run(
     let address = sink.listener.local_addr()?;
     let document = plan.to_collector_config(&ports, &format!("http://{address}{}", sink.path));
     let allowed_ports = [&ports[..], &[address.port()]].concat();
-    let argument = "--config=file:/dev/stdin";
-    let mut process = Process::start(&collector.launcher, &collector.program, &allowed_ports, argument)
+    let gates = collector.launcher.feature_gates.as_ref().map(|gates| format!("--feature-gates={gates}"));
+    let arguments = Vec::from_iter([CONFIG_FROM_STDIN].into_iter().chain(gates.as_deref()));
+    let mut process = Process::start(&collector.launcher, &collector.program, &allowed_ports, &arguments)
         .map_err(ReplayError::Failed)?;
     let stop = process.stopper();
     let mut log = Log::default();

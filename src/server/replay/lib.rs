@@ -10,16 +10,19 @@ mod process;
 pub mod sandbox;
 pub mod worker;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ampora_api_types::replays::Saving;
+use ampora_api_types::replays::{SavingKind, SavingList};
+use ampora_api_types::samples::MEASURE;
 use ampora_base::tasks::heavy;
 use ampora_collector::replay::{CollectorBuild, Plan};
+use ampora_collector::validation::{RemoteValidation, Verdict};
 use ampora_proto::config::Files;
 use ampora_samples::savings::Proposal;
-use ampora_samples::{BatchError, Comparison, Input, Run};
+use ampora_samples::{Batch, BatchError, Comparison, Input, Run};
 use futures_util::future::{OptionFuture, join};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, OnceCell, OwnedMutexGuard, Semaphore, SemaphorePermit};
@@ -35,6 +38,8 @@ const STARTS_MAX: usize = 3;
 
 /// The names under which collectors are installed, the largest distribution first.
 const COLLECTOR_NAMES: [&str; 3] = ["otelcol-contrib", "otelcol-k8s", "otelcol"];
+
+const CONFIG_FROM_STDIN: &str = "--config=file:/dev/stdin";
 
 const NO_COLLECTOR: &str = "this node has no collector to replay in: install `otelcol-contrib` in its `PATH` or name \
                             one in `replay.collectors`, and restart the node";
@@ -98,17 +103,32 @@ impl Collector {
     /// # Errors
     /// Fails if it is no collector, lacks a component that replays need, or cannot be confined.
     pub async fn open(launcher: Launcher, program: PathBuf) -> Result<Self, ReplayError> {
-        let listing = async { Process::start(&launcher, &program, &[], "components")?.output().await };
+        let listing = async { Process::start(&launcher, &program, &[], &["components"])?.output().await };
         let listing = tokio::time::timeout(TIME_LIMIT, listing).await.unwrap_or(Err("it does not answer".to_owned()));
         let unusable = |reason| ReplayError::Unavailable(format!("{} cannot replay: {reason}", program.display()));
         let listing = listing.map_err(unusable)?;
-        let build = CollectorBuild::parse(&listing).map_err(unusable)?;
+        let mut build = CollectorBuild::parse(&listing).map_err(unusable)?;
+        build.environment.extend(launcher.environment.keys().cloned());
         Ok(Self { launcher, program, listing, build })
     }
 
     /// Returns the version that the binary reports.
     pub fn version(&self) -> &str {
         &self.build.version
+    }
+
+    /// Asks the collector whether it accepts the settings in merged files. It creates none of their components.
+    /// See [`RemoteValidation::verdict`].
+    pub async fn validate(&self, files: Files, may_see_secrets: bool) -> Verdict {
+        let validating = async {
+            let Some(validation) = heavy(move || RemoteValidation::new(files)).await? else {
+                return Ok(Verdict::NotChecked("they are not the configuration of one collector".to_owned()));
+            };
+            let process = Process::spawn(self.launcher.command(&self.program, &[], &["validate", CONFIG_FROM_STDIN]))?;
+            let output = tokio::time::timeout(TIME_LIMIT, process.error_output(validation.document())).await??;
+            heavy(move || validation.verdict(&output, may_see_secrets)).await
+        };
+        validating.await.unwrap_or_else(|error| Verdict::NotChecked(format!("the collector did not run: {error}")))
     }
 
     /// Runs a sample through some files.
@@ -126,7 +146,8 @@ impl Collector {
         Ok((name.clone(), plan.map_err(|error| ReplayError::Plan(name.clone(), error.to_string()))?))
     }
 
-    async fn run_plan(&self, input: &Arc<Input>, (name, plan): (String, Plan)) -> Result<Run, ReplayError> {
+    async fn run_plan(&self, input: &Arc<Input>, (name, mut plan): (String, Plan)) -> Result<Run, ReplayError> {
+        plan.set_clock(input.batches().map(Batch::newest_time).max().unwrap_or(0));
         let mut starts = 0;
         let (requests, failures) = loop {
             starts += 1;
@@ -184,17 +205,30 @@ impl Collector {
         input: &Arc<Input>,
         running: &NamedFiles,
         proposals: Vec<(Proposal, NamedFiles)>,
-    ) -> Result<Vec<Saving>, ReplayError> {
+    ) -> Result<SavingList, ReplayError> {
         let (old, again) = join(self.run(input, running), self.run(input, running)).await;
         let old = Arc::new(old?);
         let varying = old.varying_fields(&again?);
         let mut savings = Vec::new();
+        let mut notes = Vec::new();
         for (proposal, files) in proposals {
-            let Ok(run) = self.run(input, &files).await else { continue };
-            let comparison = Comparison { varying: varying.clone(), ..self.comparison(run, Some(Arc::clone(&old))) };
-            savings.extend(comparison.report(None).ok().and_then(|replay| proposal.confirmed(replay)));
+            let replayed = self.run(input, &files).await.map_err(|error| error.to_string()).and_then(|run| {
+                let comparison =
+                    Comparison { varying: varying.clone(), ..self.comparison(run, Some(Arc::clone(&old))) };
+                let replay = comparison.report(None).map_err(|error| error.to_string())?;
+                let skipped = replay.skipped.iter().find(|step| step.id.contains(&proposal.name));
+                skipped.map(|step| step.reason.clone()).map_or(Ok(replay), Err)
+            });
+            match replayed {
+                Ok(replay) => savings.extend(proposal.confirmed(replay)),
+                Err(reason) => {
+                    notes.push(format!("{} is left out, because it was not replayed: {reason}", proposal.name))
+                }
+            }
         }
-        Ok(savings)
+        let (masks, mut items): (_, Vec<_>) = savings.into_iter().partition(|saving| saving.kind == SavingKind::Mask);
+        items.sort_by_key(|saving| Reverse(saving.counts.bytes_before - saving.counts.bytes_after));
+        Ok(SavingList { measure: MEASURE.to_owned(), items, masks, notes })
     }
 
     fn comparison(&self, new: Run, old: Option<Arc<Run>>) -> Comparison {
@@ -229,6 +263,11 @@ impl Collectors {
     /// Creates the set. No binary is run until it is needed.
     pub fn new(programs: Vec<PathBuf>) -> Self {
         Self { programs, opened: OnceCell::new(), turns: Semaphore::new(CONCURRENT_REPLAYS) }
+    }
+
+    /// Returns `true` if the node has no collector.
+    pub fn is_empty(&self) -> bool {
+        self.programs.is_empty()
     }
 
     /// Returns the collector with this version, or else the first.

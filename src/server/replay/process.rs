@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
 use crate::Launcher;
@@ -14,7 +14,7 @@ use crate::Launcher;
 /// The time that a collector has from its start to its end.
 pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(10);
 
-/// The maximum size of each output of a collector that lists its components.
+/// The maximum size of each output of a collector that lists its components or validates files.
 const OUTPUT_BYTES_MAX: u64 = 1024 * 1024;
 
 pub(crate) struct Process {
@@ -23,8 +23,13 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn start(launcher: &Launcher, program: &Path, ports: &[u16], argument: &str) -> Result<Self, String> {
-        Self::spawn(launcher.command(program, ports, argument)).map_err(|error| error.to_string())
+    pub(crate) fn start(
+        launcher: &Launcher,
+        program: &Path,
+        ports: &[u16],
+        arguments: &[&str],
+    ) -> Result<Self, String> {
+        Self::spawn(launcher.command(program, ports, arguments)).map_err(|error| error.to_string())
     }
 
     /// Starts a command, which must create its own process group.
@@ -44,6 +49,15 @@ impl Process {
             Ok(status) if status.success() => stdout.map_err(|error| error.to_string()),
             _ => Err(stderr.unwrap_or_default().lines().next_back().unwrap_or("it has failed").to_owned()),
         }
+    }
+
+    /// Writes `input` to the process, and returns its error output.
+    pub(crate) async fn error_output(mut self, input: &str) -> io::Result<String> {
+        let mut stdin = self.child.stdin.take().ok_or_else(|| io::Error::other("the process has no pipes"))?;
+        // A process that ends without reading explains that in its output.
+        let write = async move { drop(stdin.write_all(input.as_bytes()).await) };
+        let ((), output) = tokio::join!(write, read_text(self.child.stderr.take()));
+        output
     }
 
     /// Returns a function that asks the collector to flush its processors and to end.

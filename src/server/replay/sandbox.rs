@@ -3,6 +3,7 @@
 //! With Landlock, the collector can read only its program and the system's programs and libraries, and can write nothing.
 //! From Linux 6.7 on, it can also use no TCP port but those of the replay. It ends when Ampora does.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -14,7 +15,7 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 /// The memory that a collector may write to.
 pub(crate) const MEMORY_BYTES: u64 = 512 << 20;
 
-/// The first argument of the copy. The others are `required` or `optional`, the ports, the program and its argument.
+/// The first argument of the copy. The others are `required` or `optional`, the ports, the program and its arguments.
 const FLAG: &str = "--confine-collector";
 
 /// The program that confines collectors.
@@ -24,6 +25,10 @@ pub struct Launcher {
     pub program: PathBuf,
     /// Whether a collector must not run without Landlock.
     pub needs_landlock: bool,
+    /// All environment variables of a collector. A node sets none.
+    pub environment: BTreeMap<String, String>,
+    /// The value of a collector's option `--feature-gates`.
+    pub feature_gates: Option<String>,
 }
 
 impl Launcher {
@@ -34,15 +39,15 @@ impl Launcher {
     pub fn of_this_program(needs_landlock: bool) -> io::Result<Self> {
         // This link still works after an upgrade has replaced the file.
         let program = if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { std::env::current_exe()? };
-        Ok(Self { program, needs_landlock })
+        Ok(Self { program, needs_landlock, environment: BTreeMap::new(), feature_gates: None })
     }
 
-    /// Returns the command that runs a collector with one argument, and lets it use these ports.
-    pub(crate) fn command(&self, collector: &Path, ports: &[u16], argument: &str) -> Command {
+    /// Returns the command that runs a collector, and lets it use these ports.
+    pub(crate) fn command(&self, collector: &Path, ports: &[u16], arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
         let ports = Vec::from_iter(ports.iter().map(u16::to_string)).join(",");
         command.args([FLAG, if self.needs_landlock { "required" } else { "optional" }, &ports]);
-        command.arg(collector).arg(argument).env_clear().process_group(0);
+        command.arg(collector).args(arguments).env_clear().envs(&self.environment).process_group(0);
         command
     }
 }
@@ -50,7 +55,7 @@ impl Launcher {
 /// If the process was started as a launcher, confines it and execs the collector, and so returns only on an error.
 /// Otherwise returns `None`.
 pub fn launch_if_asked(arguments: &[OsString]) -> Option<io::Error> {
-    let [_, flag, landlock_mode, ports, collector, argument] = arguments else { return None };
+    let [_, flag, landlock_mode, ports, collector, arguments @ ..] = arguments else { return None };
     let ports: Vec<u16> = ports.to_str()?.split(',').filter_map(|port| port.parse().ok()).collect();
     let launch = || {
         let collector = Path::new(collector).canonicalize()?;
@@ -58,7 +63,7 @@ pub fn launch_if_asked(arguments: &[OsString]) -> Option<io::Error> {
         if !confine(&collector, &ports).map_err(io::Error::other)? && landlock_mode == "required" {
             return Err(io::Error::other("this system has no Landlock, so the collector would have no sandbox"));
         }
-        Ok(Command::new(collector).arg(argument).current_dir("/").exec())
+        Ok(Command::new(collector).args(arguments).current_dir("/").exec())
     };
     (flag == FLAG).then(|| launch().unwrap_or_else(|error| error))
 }

@@ -11,9 +11,10 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_api_types::replays::{Replay, ReplayFocus, Saving};
+use ampora_api_types::replays::{Replay, ReplayFocus, SavingList};
 use ampora_base::tasks::heavy;
 use ampora_collector::replay::CollectorBuild;
+use ampora_collector::starters::Placement;
 use ampora_flow::TapPoint;
 use ampora_proto::config::{decode_files, encode_files};
 use ampora_samples::savings::{self, Proposal};
@@ -58,7 +59,7 @@ struct Job {
 #[derive(Serialize, Deserialize)]
 enum Task {
     Report { new: NamedFiles, old: Option<NamedFiles>, focus: Option<ReplayFocus> },
-    ProposeSavings { running: NamedFiles },
+    ProposeSavings { running: NamedFiles, placement: Placement },
     ConfirmSavings { running: NamedFiles, proposals: Vec<(Proposal, NamedFiles)> },
 }
 
@@ -76,23 +77,27 @@ impl Replayer<'_> {
         self.run(Task::Report { new, old, focus }).await
     }
 
-    /// Proposes parts that would save bytes if they were added to `running`.
+    /// Proposes parts that would save bytes or mask values if they were added to `running`.
     ///
     /// # Errors
     /// Fails if `running` cannot be replayed.
-    pub async fn propose_savings(&self, running: NamedFiles) -> Result<Vec<Proposal>, ReplayError> {
-        self.run(Task::ProposeSavings { running }).await
+    pub async fn propose_savings(
+        &self,
+        running: NamedFiles,
+        placement: Placement,
+    ) -> Result<Vec<Proposal>, ReplayError> {
+        self.run(Task::ProposeSavings { running, placement }).await
     }
 
-    /// Replays each proposal on the files that include its part, and returns those that save bytes.
+    /// Replays each proposal on the files that include its part, and returns those that have their effect.
     ///
     /// # Errors
-    /// Fails if `running` cannot be replayed. A proposal that cannot be replayed is left out.
+    /// Fails if `running` cannot be replayed. A proposal that cannot be replayed gets a note.
     pub async fn confirm_savings(
         &self,
         running: NamedFiles,
         proposals: Vec<(Proposal, NamedFiles)>,
-    ) -> Result<Vec<Saving>, ReplayError> {
+    ) -> Result<SavingList, ReplayError> {
         self.run(Task::ConfirmSavings { running, proposals }).await
     }
 
@@ -171,8 +176,8 @@ impl Job {
                     comparison.report(focus.as_ref()).map_err(|error| ReplayError::UnknownFocus(error.to_string()))
                 }))
             }
-            Task::ProposeSavings { running } => {
-                to_json(&collector.run(&input, &running).await.map(|run| savings::propose(&run)))
+            Task::ProposeSavings { running, placement } => {
+                to_json(&collector.run(&input, &running).await.map(|run| savings::propose(&run, &placement)))
             }
             Task::ConfirmSavings { running, proposals } => {
                 to_json(&collector.confirm_savings(&input, &running, proposals).await)

@@ -53,6 +53,8 @@ pub(crate) enum CollectorVersion {
     Pipelines,
     /// Like [`Self::Pipelines`], with the components of the starter parts instead.
     Starters,
+    /// A collector that is newer than the table of settings, under the usual supervisor. Only nightly tests may use it.
+    V0166,
 }
 
 impl CollectorVersion {
@@ -62,7 +64,8 @@ impl CollectorVersion {
             Self::Common if part == "collector" => build("collector-common").join("common"),
             Self::Pipelines if part == "collector" => build("collector-pipelines").join("pipelines"),
             Self::Starters if part == "collector" => build("collector-starters").join("starters"),
-            Self::Newest | Self::Common | Self::Pipelines | Self::Starters => build(part),
+            Self::V0166 if part == "collector" => build("collector-0.166").join("0.166"),
+            Self::Newest | Self::Common | Self::Pipelines | Self::Starters | Self::V0166 => build(part),
             Self::V0149 => build(&format!("{part}-0.149")).join("0.149"),
         }
     }
@@ -72,6 +75,7 @@ impl CollectorVersion {
         match self {
             Self::Newest | Self::Common | Self::Pipelines | Self::Starters => "0.164.0",
             Self::V0149 => "0.149.0",
+            Self::V0166 => "0.166.0",
         }
     }
 
@@ -79,7 +83,7 @@ impl CollectorVersion {
     /// with this setting. From 0.163 on, it refuses to start if the setting is present.
     fn capabilities(self) -> &'static str {
         match self {
-            Self::Newest | Self::Common | Self::Pipelines | Self::Starters => "",
+            Self::Newest | Self::Common | Self::Pipelines | Self::Starters | Self::V0166 => "",
             Self::V0149 => "  reports_remote_config: true\n",
         }
     }

@@ -1,6 +1,7 @@
 //! Reports the remarks of a merge, and the findings about the merged file, at the lines of the original files.
 
 use ampora_api_types::checks::{Finding, Severity};
+use ampora_proto::config::Files;
 
 use super::{MergeError, Merged, Origin};
 use crate::template::Place;
@@ -23,8 +24,20 @@ pub(super) enum RemarkKind {
     )]
     JoinedList,
     /// A list of processors has no processor in common with the earlier list, so their order is not stated.
-    #[strum(to_string = "these processors go last, or before a final batch: name an earlier one to choose their place")]
+    #[strum(
+        to_string = "these processors go last, or before a final batch: name an earlier one to choose their place, or end the line with `# last`"
+    )]
     UnstatedOrder,
+}
+
+impl RemarkKind {
+    /// Returns `true` if a comment in the line at `origin` of a part's files says that it is meant so.
+    pub(super) fn is_confirmed(self, origin: &Origin, files: &Files) -> bool {
+        let own = files.iter().filter(|file| *file.name == *origin.file);
+        let mut lines = own.flat_map(|file| file.body.split(|byte| *byte == b'\n'));
+        self == Self::UnstatedOrder
+            && lines.nth(origin.line.saturating_sub(1)).is_some_and(|line| line.trim_ascii_end().ends_with(b"# last"))
+    }
 }
 
 /// A finding about merged files, and the place where its line was written.

@@ -193,7 +193,8 @@ impl Tree {
             earlier: names.origin(conflict.earlier),
             later: names.origin(conflict.later),
         })?;
-        remarks.extend(found.into_iter().map(|(kind, at)| (kind, names.origin(at))));
+        let located = found.into_iter().map(|(kind, at)| (kind, names.origin(at)));
+        remarks.extend(located.filter(|(kind, origin)| !kind.is_confirmed(origin, part.files)));
         Ok(())
     }
 

@@ -16,6 +16,15 @@ pub fn describes(version: &str) -> bool {
     release_and_patch.is_some_and(|(release, patch)| release == TABLE.release && patch.parse::<u32>().is_ok())
 }
 
+/// Returns whether a `service.version` is that of a later release than the table's. A vendor's own numbers, which do not
+/// begin with 0, say nothing about that.
+#[must_use]
+pub fn is_newer(version: &str) -> bool {
+    let minor =
+        |version: &str| version.trim_start_matches('v').strip_prefix("0.")?.split('.').next()?.parse::<u32>().ok();
+    minor(version) > minor(&TABLE.release)
+}
+
 #[cfg(test)]
 mod tests {
     use ampora_api_types::settings::SettingKind;

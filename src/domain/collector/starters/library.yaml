@@ -1,7 +1,8 @@
 # The starter parts. Each text of `yaml` is merged as a part, and keeps the comments that stand above its lines.
 #
 # `{{NAME}}` stands for a whole scalar, list or map, and a line is left out if there is no such value. The names are
-# those of the fields, `component`, `headers`, and `host`, `port` and `insecure`, which follow from the endpoint.
+# those of the fields, `component`, `routing_key`, `headers`, and `host`, `port` and `insecure`, which follow from the endpoint. The fields
+# of processors stand within statements in single quotes. A line with only the name of a fragment stands for its lines.
 
 base: |
   receivers:
@@ -17,6 +18,26 @@ base: |
   service:
     extensions: [file_storage]
 
+fragments:
+  severity_operators: |
+    # These four operators set the severity, and leave the line as it is. They find the level in a field of JSON or
+    # logfmt, behind a leading time, in capitals at the start, or as klog's first letter. Other lines get no severity.
+    - id: find_level
+      type: regex_parser
+      parse_to: attributes.found_level
+      regex: '^(?:(?:\{(?:[^{}]|\{[^{}]*\})*?"(?:level|lvl|severity|levelname|log\.level)": ?"|(?:[\w.]+=(?:"(?:[^"\\]|\\.)*"|[^\s"]*) +)*?(?:level|lvl)="?|(?:[^A-Za-z"]|[0-9][TZ]|\[[^\]]*\])*?[\[\t])(?P<field>(?i:trace|debug|info|warning|warn|error|critical|crit|fatal|panic))(?:["\]\t]| *\]| [\w.]+=|\z)|(?:[^A-Za-z"]|[0-9][TZ]|\[[^\]]*\])*?(?P<capitals>TRACE|DEBUG|INFO|WARNING|WARN|ERROR|ERR|SEVERE|CRITICAL|FATAL|PANIC)(?:[\s\]|>)]|:[\w.]*[: ]|\z)|(?P<klog>[IWEF])[0-9]{4} )?'
+    - id: join_level
+      type: add
+      field: attributes.found_level
+      value: EXPR(attributes.found_level.field + attributes.found_level.capitals + attributes.found_level.klog)
+    # A line with a lower level that also has the mark of an error gets no severity either, so that no filter drops it.
+    - type: severity_parser
+      if: 'attributes.found_level matches `^(?i:[cefps])` or attributes.found_level != "" and not (body matches `\b(?:ERR|ERROR|SEVERE|CRITICAL|FATAL|PANIC)\b|(?i:[\[:](?:err|error|crit|alert|emerg|fatal)\]|(?:level|severity)"?[=:] ?"?(?:err|crit|fatal|[56]0))`)'
+      parse_from: attributes.found_level
+      overwrite_text: true
+      mapping: {info: I, warn: W, error: [E, err, severe], fatal: [F, crit, critical, panic]}
+    - {type: remove, field: attributes.found_level}
+
 sources:
   - name: otlp
     title: OTLP
@@ -24,6 +45,7 @@ sources:
     signals: [traces, metrics, logs]
     fields: []
     component: otlp
+    processors: [resource_detection/unless-set]
     yaml:
       - |
         receivers:
@@ -32,6 +54,12 @@ sources:
             protocols:
               grpc: {endpoint: "${env:OTELCOL_LISTEN:-localhost}:4317"}
               http: {endpoint: "${env:OTELCOL_LISTEN:-localhost}:4318"}
+        processors:
+          # Adds this host's name to data that has none. On a gateway, remove it from the pipelines.
+          resource_detection/unless-set:
+            detectors: [env, system]
+            override: false
+            system: {hostname_sources: [os]}
 
   - name: host-metrics
     title: Host metrics
@@ -86,6 +114,16 @@ sources:
             include_file_path: true
             # The first start also sends the lines that the files already have. With `end`, it skips them.
             start_at: beginning
+            operators:
+              # The service is the name of the file up to its first dot, without a date or a number.
+              - id: find_service
+                type: regex_parser
+                parse_from: attributes["log.file.name"]
+                parse_to: resource
+                regex: '^(?P<service>.+?)(?:\.|[-_][0-9]|\z)'
+                cache: {size: 1024}
+              - {type: move, from: resource.service, to: 'resource["service.name"]'}
+              {{severity_operators}}
       - &checkpoints |
         receivers:
           {{component}}:
@@ -110,6 +148,17 @@ sources:
             priority: info
             # The first start skips the entries that the journal already has. With `beginning`, it sends them.
             start_at: end
+            operators:
+              - type: add
+                field: resource["service.name"]
+                value: EXPR(string(body.SYSLOG_IDENTIFIER ?? body._SYSTEMD_UNIT ?? body._COMM ?? "journal"))
+              # The journal gives all output of a unit the priority 6, also its errors. Such entries get no severity.
+              - type: severity_parser
+                if: body.PRIORITY != nil and not (body.PRIORITY == "6" and body._TRANSPORT == "stdout")
+                parse_from: body.PRIORITY
+                preset: none
+                overwrite_text: true
+                mapping: {fatal: ["0", "1", "2"], error: "3", warn: "4", info: ["5", "6"], debug: "7"}
       - *checkpoints
       - *host_name
 
@@ -129,8 +178,18 @@ sources:
             include_file_path: true
             # The first start also sends the lines that the files already have. With `end`, it skips them.
             start_at: beginning
-            # The operator reads the runtime's format, and takes the namespace, pod and container from the path.
-            operators: [{type: container}]
+            operators:
+              # This operator reads the runtime's format, and takes the namespace, pod and container from the path.
+              - type: container
+              # The service is the workload: the name of the pod without the endings that Kubernetes has added.
+              - id: find_service
+                type: regex_parser
+                parse_from: resource["k8s.pod.name"]
+                parse_to: resource
+                regex: '^(?P<service>.+?)(?:(?:-[bcdf4-9]{6,10}|-[0-9]{8})?-[bcdfghj-np-tvwxz24-9]{5}|-[0-9]+)?\z'
+                cache: {size: 1024}
+              - {type: move, from: resource.service, to: 'resource["service.name"]'}
+              {{severity_operators}}
       - *checkpoints
 
   - name: kubelet-metrics
@@ -183,6 +242,7 @@ sources:
         kind: targets
         required: true
     component: prometheus
+    processors: [resource_detection]
     yaml:
       - |
         receivers:
@@ -193,6 +253,203 @@ sources:
                   scrape_interval: 30s
                   static_configs:
                     - targets: {{targets}}
+      - *host_name
+
+# Pipelines get the chosen processors in this order. Each has the ID `COMPONENT/NAME`.
+processors:
+  - name: parse-json
+    title: Parse JSON
+    about: Turns the fields of a JSON line into attributes, its message into the body, and its level into the severity.
+    signals: [logs]
+    fields: []
+    component: transform
+    yaml:
+      - |
+        processors:
+          # A line that is no JSON object stays as it is. Nested fields get names such as http.status.
+          {{component}}:
+            error_mode: silent
+            log_statements:
+              - conditions: ['IsString(log.body) and HasPrefix(log.body, "{")']
+                statements:
+                  - set(log.cache["line"], log.body)
+                  # The parser would round long numbers, such as IDs, so fields with 14 digits or more become texts. A line
+                  # with a longer number in a list is not parsed.
+                  - 'replace_pattern(log.cache["line"], "([^\\\\]\" *: *)(-?[0-9]{14,})([ ,}])", "$$1\"$$2\"$$3")'
+                  - 'set(log.cache["fields"], ParseJSON(log.cache["line"])) where not IsMatch(log.cache["line"], "[,\\[] *-?[0-9]{16,} *[,\\]]")'
+                  - flatten(log.cache["fields"])
+                  - set(log.cache["key"], "msg") where IsString(log.cache["fields"]["msg"])
+                  - set(log.cache["key"], "message") where IsString(log.cache["fields"]["message"])
+                  - set(log.body, log.cache["fields"][log.cache["key"]]) where log.cache["key"] != nil
+                  - delete_key(log.cache["fields"], log.cache["key"]) where log.cache["key"] != nil
+                  - merge_maps(log.attributes, log.cache["fields"], "upsert")
+              - conditions: ['log.severity_number == 0 and log.severity_text == ""']
+                statements:
+                  - set(log.cache["level"], log.attributes["severity"]) where IsString(log.attributes["severity"])
+                  - set(log.cache["level"], log.attributes["log.level"]) where IsString(log.attributes["log.level"])
+                  - set(log.cache["level"], log.attributes["level"]) where log.attributes["level"] != nil
+                  - set(log.cache["level"], log.attributes["severity"]) where IsMatch(log.attributes["severity"], "(?i)^(err|crit|fatal)")
+                  - set(log.severity_number, SEVERITY_NUMBER_TRACE) where IsMatch(log.cache["level"], "(?i)^trace")
+                  - set(log.severity_number, SEVERITY_NUMBER_DEBUG) where IsMatch(log.cache["level"], "(?i)^debug")
+                  - set(log.severity_number, SEVERITY_NUMBER_INFO) where IsMatch(log.cache["level"], "(?i)^info")
+                  - set(log.severity_number, SEVERITY_NUMBER_WARN) where IsMatch(log.cache["level"], "(?i)^warn")
+                  - set(log.severity_number, SEVERITY_NUMBER_ERROR) where IsMatch(log.cache["level"], "(?i)^err")
+                  - set(log.severity_number, SEVERITY_NUMBER_FATAL) where IsMatch(log.cache["level"], "(?i)^(fatal|crit|panic)")
+                  - set(log.severity_text, log.cache["level"]) where log.severity_number > 0
+
+  - name: drop-by-severity
+    title: Drop by severity
+    about: Drops the logs below a level. It keeps those without a severity.
+    signals: [logs]
+    fields:
+      - name: below
+        title: Lowest level to keep
+        about: One of debug, info, warn and error.
+        example: info
+        kind: severity
+        required: true
+    component: filter
+    purpose: drop
+    yaml:
+      - |
+        processors:
+          {{component}}:
+            error_mode: ignore
+            logs:
+              log_record: ['severity_number > 0 and severity_number < {{below}}']
+
+  - name: drop-by-pattern
+    title: Drop by pattern
+    about: Drops the logs whose body matches a regular expression, whatever their severity.
+    signals: [logs]
+    fields:
+      - name: pattern
+        title: Pattern
+        about: A regular expression in the syntax of RE2. It may match anywhere in the body.
+        example: /(healthz|readyz)
+        kind: pattern
+        required: true
+    component: filter
+    purpose: drop
+    yaml:
+      - |
+        processors:
+          {{component}}:
+            error_mode: ignore
+            logs:
+              log_record: ['IsMatch(body, {{pattern}})']
+
+  - name: sample-traces
+    title: Sample traces
+    about: Keeps a share of the traces by their ID, whether they have errors or not. All collectors keep the same ones.
+    signals: [traces]
+    fields:
+      - name: percent
+        title: Percent to keep
+        about: A whole number from 1 to 99.
+        example: "10"
+        kind: percent
+        required: true
+    component: probabilistic_sampler
+    purpose: drop
+    yaml:
+      - |
+        processors:
+          {{component}}: {sampling_percentage: {{percent}}}
+
+  - name: mask-email-addresses
+    title: Mask e-mail addresses
+    about: Replaces e-mail addresses in logs and spans with asterisks.
+    signals: [traces, logs]
+    fields: []
+    component: transform
+    purpose: mask
+    constants:
+      # The names of some systemd units match too.
+      pattern: '[\pL0-9][\pL\w.%+-]*(?:@|%40)(?:[\pL0-9-]+\.)+\pL{2,}'
+      replacement: '****'
+    yaml:
+      - &mask |
+        processors:
+          # Resources, and maps and lists within a value, are not searched.
+          {{component}}:
+            error_mode: ignore
+            log_statements:
+              - 'replace_pattern(log.body, {{pattern}}, {{replacement}}) where IsString(log.body)'
+              - 'replace_all_patterns(log.body, "value", {{pattern}}, {{replacement}}) where IsMap(log.body)'
+              - 'replace_all_patterns(log.attributes, "value", {{pattern}}, {{replacement}})'
+              - 'delete_matching_keys(log.body, {{keys}}) where IsMap(log.body)'
+              - 'delete_matching_keys(log.attributes, {{keys}})'
+            trace_statements:
+              - statements:
+                  - 'replace_pattern(span.name, {{pattern}}, {{replacement}})'
+                  - 'replace_pattern(span.status.message, {{pattern}}, {{replacement}})'
+                  - 'replace_all_patterns(span.attributes, "value", {{pattern}}, {{replacement}})'
+                  - 'delete_matching_keys(span.attributes, {{keys}})'
+              - statements:
+                  - 'replace_all_patterns(spanevent.attributes, "value", {{pattern}}, {{replacement}})'
+                  - 'delete_matching_keys(spanevent.attributes, {{keys}})'
+
+  - name: mask-card-numbers
+    title: Mask card numbers
+    about: Replaces numbers with the length and the first digits of a payment card with asterisks.
+    signals: [traces, logs]
+    fields: []
+    component: transform
+    purpose: mask
+    constants:
+      # A pattern cannot verify the check digit.
+      pattern: '\b(?:(?:2[2-7]|35|4[0-9]|5[1-5]|6[0-5])[0-9]{2}(?:[0-9]{12}|(?:[ -][0-9]{4}){3})|3[467][0-9]{2}[ -]?[0-9]{6}[ -]?[0-9]{4,5})\b'
+      replacement: '****'
+    yaml:
+      - *mask
+
+  - name: mask-tokens
+    title: Mask tokens
+    about: Replaces passwords, keys and well-known tokens with asterisks, and removes attributes such as db.password.
+    signals: [traces, logs]
+    fields: []
+    component: transform
+    purpose: mask
+    constants:
+      # The groups hold the text around a secret, which stays.
+      pattern: '((?i:password|passwd|secret|(?:api|access|secret)[_-]?key|(?:access|refresh|auth)[_-]?token)\x22? ?(?:=>|[=:]) ?\x22)(?:[^\x22\\]|\\.)+|((?i:password|passwd|secret|(?:api|access|secret)[_-]?key|(?:access|refresh|auth)[_-]?token)(?:\x27? ?(?:=>|[=:]) ?\x27|(?:\\\x22)? ?(?:=>|[=:]) ?\\\x22))[^\x27\x22\\]+|((?i:password|passwd|secret|(?:api|access|secret)[_-]?key|(?:access|refresh|auth)[_-]?token)(?:=|: | = )|\btoken=|--password |(?i:authorization)\W{1,5}(?:Bearer|Basic) )[^\s\x22\x27&,;\\]{4,}|((?:Bearer|Basic) )[\w.~+/-]{20,}=*|(://[^\s:/@]*:)[^\s:/@]+(@)|eyJ[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]+|A[KS]IA[A-Z0-9]{16}|(?:gh[pousr]_|github_pat_|glpat-|xox[abprs]-|[sr]k_live_|AIza|ampora_)[\w-]{20,}|-{5}BEGIN [A-Z ]*PRIVATE KEY-{5}[^-]*(?:-{5}END [A-Z ]+-{5})?'
+      replacement: '$$1$$2$$3$$4$$5****$$6'
+      keys: '(?i)(?:password|passwd|secret|(?:api|access|secret)[_-]?key|(?:access|refresh|auth)[_-]?token|authorization)\z'
+    yaml:
+      - *mask
+
+  - name: add-attribute
+    title: Add an attribute
+    about: Sets an attribute on the resource of all data.
+    signals: [traces, metrics, logs]
+    fields:
+      - {name: attribute, title: Attribute, about: Its name., example: deployment.environment.name, kind: text, required: true}
+      - {name: value, title: Value, about: It replaces an existing value., example: production, kind: text, required: true}
+    component: transform
+    yaml:
+      - |
+        processors:
+          {{component}}:
+            error_mode: ignore
+            trace_statements: ['set(resource.attributes[{{attribute}}], {{value}})']
+            metric_statements: ['set(resource.attributes[{{attribute}}], {{value}})']
+            log_statements: ['set(resource.attributes[{{attribute}}], {{value}})']
+
+  - name: remove-attribute
+    title: Remove an attribute
+    about: Removes an attribute from logs, spans and their resources. Metrics keep it, because their series would collide.
+    signals: [traces, logs]
+    fields:
+      - {name: attribute, title: Attribute, about: Its name., example: log.file.path, kind: text, required: true}
+    component: transform
+    yaml:
+      - |
+        processors:
+          {{component}}:
+            error_mode: ignore
+            trace_statements: ['delete_key(span.attributes, {{attribute}})', 'delete_key(resource.attributes, {{attribute}})']
+            log_statements: ['delete_key(log.attributes, {{attribute}})', 'delete_key(resource.attributes, {{attribute}})']
 
 destinations:
   - name: otlp
@@ -292,8 +549,12 @@ destinations:
       - *header
       - *ca_file
     component: prometheus_remote_write
+    processors: [delta_to_cumulative]
     yaml:
       - |
+        processors:
+          # Remote write cannot carry deltas. Their sums begin at 0 again after a restart, or after an hour without a point.
+          delta_to_cumulative: {max_stale: 1h}
         exporters:
           prometheus_remote_write:
             http:
@@ -303,12 +564,13 @@ destinations:
             # Without these labels, the series of different hosts and pods would be the same.
             resource_constant_labels:
               included: [host.name, k8s.*.name]
-            # This exporter has a log on the disk instead of a queue. The log has no limit. Without `wal`, a restart
-            # during an outage loses data.
-            wal:
-              directory: ${env:OTELCOL_STATE:-/var/lib/otelcol/supervisor/collector}
-              truncate_frequency: 5s
-            remote_write_queue: {enabled: false}
+            # This queue is in memory, so a restart during an outage loses it. From collector 0.165 on, add `wal` to keep
+            # it on the disk. In earlier versions, that log can stop delivering for good.
+            remote_write_queue: {enabled: true, queue_size: 10000}
+            # The exporter keeps trying, however long an outage lasts.
+            retry_on_failure: {enabled: true, initial_interval: 1s, max_interval: 30s, max_elapsed_time: 0s}
+            # Prometheus refuses a sample that is older than the last one of its series, so requests must keep their order.
+            max_batch_request_parallelism: 1
 
   - name: gateway
     title: Load-balanced gateway
@@ -323,10 +585,13 @@ destinations:
         required: true
       - *ca_file
     component: load_balancing
+    routing_keys: {traces: traceID, metrics: resource, logs: resource}
     yaml:
       - |
         exporters:
-          load_balancing:
+          {{component}}:
+            # The default for metrics and logs is the service, with which metrics that have none would be dropped.
+            routing_key: {{routing_key}}
             resolver:
               dns: {hostname: {{host}}, port: {{port}}}
             protocol:

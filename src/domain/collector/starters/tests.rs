@@ -25,7 +25,12 @@ fn refusal(choice: &StarterChoice) -> String {
 fn everything() -> StarterChoice {
     let names = |starters: Vec<Starter>| starters.into_iter().map(|it| it.name + " ").collect::<String>();
     let keys = [("otlp.key", "a"), ("otlp-http.key", "b"), ("prometheus-remote-write.key", "c")];
-    choice(&names(all().sources), &names(all().destinations), &keys)
+    let mut choice = choice(&names(all().sources), &names(all().destinations), &keys);
+    for processor in all().processors {
+        choice.values.extend(values::fields(&processor).map(|(key, field)| (key, field.example.clone())));
+        choice.processors.push(processor.name);
+    }
+    choice
 }
 
 #[test]
@@ -47,8 +52,12 @@ fn every_file_passes_the_check_without_a_warning_and_the_table_knows_its_compone
 #[test]
 fn every_comment_of_the_library_stays_above_its_line() {
     let body = combine(&everything()).unwrap().body;
-    let entries = LIBRARY.sources.iter().chain(&LIBRARY.destinations);
-    let lines = entries.flat_map(|entry| &entry.yaml).chain([&LIBRARY.base]).flat_map(|text| text.lines());
+    let entries = LIBRARY.sources.iter().chain(&LIBRARY.processors).chain(&LIBRARY.destinations);
+    let lines = entries
+        .flat_map(|entry| &entry.yaml)
+        .chain([&LIBRARY.base])
+        .chain(LIBRARY.fragments.values())
+        .flat_map(|text| text.lines());
     for comment in lines.map(str::trim).filter(|line| line.starts_with('#')) {
         assert!(body.contains(comment), "{comment}");
     }
@@ -66,7 +75,7 @@ fn each_signal_goes_to_the_destinations_that_take_it() {
             .collect::<Vec<_>>()
     };
     let expected = [
-        "metrics/host-metrics host_metrics memory_limiter resource_detection k8s_attributes otlp_grpc \
+        "metrics/host-metrics host_metrics memory_limiter resource_detection k8s_attributes delta_to_cumulative otlp_grpc \
          prometheus_remote_write",
         "logs/pod-logs file_log/pods memory_limiter k8s_attributes otlp_grpc",
     ];
@@ -76,7 +85,7 @@ fn each_signal_goes_to_the_destinations_that_take_it() {
     );
     assert_eq!(
         pipelines("otlp", "prometheus-remote-write"),
-        ["metrics/otlp otlp memory_limiter prometheus_remote_write"]
+        ["metrics/otlp otlp memory_limiter resource_detection/unless-set delta_to_cumulative prometheus_remote_write"]
     );
 }
 
@@ -150,7 +159,7 @@ fn tls_is_verified_and_binds_the_key_to_its_host_unless_the_endpoint_says_http()
 
 #[test]
 fn every_destination_may_hold_its_key() {
-    let StarterFile { body, secrets } = combine(&everything()).unwrap();
+    let StarterFile { body, secrets, .. } = combine(&everything()).unwrap();
     let uses = crate::secrets::uses(&Files::new(vec![File { body: body.into(), ..File::default() }]).unwrap()).unwrap();
     let accepting =
         all().destinations.into_iter().filter(|destination| destination.fields.iter().any(|field| field.name == "key"));
@@ -171,5 +180,46 @@ fn every_destination_takes_a_private_ca_unless_it_has_no_tls() {
         assert!(report.findings.iter().all(|it| it.severity == Severity::Info), "{:?}", report.findings);
         let refusal = refusal(&choice("otlp", &name, &[(&ca_file, "/ca.pem"), (&endpoint, "http://a.example:1")]));
         assert!(refusal.ends_with("needs an endpoint with TLS"), "{refusal}");
+    }
+}
+
+/// Returns the placement in files that have routes, a metrics pipeline and an earlier filter.
+fn placement() -> Placement {
+    let body = "connectors: {forward: }\nprocessors: {filter/drop-by-pattern: }\nservice: {pipelines: {\
+                logs/in: {exporters: [forward]}, logs/out: {exporters: [debug]}, metrics: {exporters: [debug]}}}";
+    Placement::of(&Files::new(vec![File { body: body.into(), ..File::default() }]).unwrap())
+}
+
+fn part_with(processor: &str, values: &[(&str, &str)]) -> Result<StarterFile, StarterError> {
+    let values = values.iter().map(|(field, value)| (format!("{processor}.{field}"), (*value).to_owned())).collect();
+    part(&[processor.to_owned()], &values, &placement())
+}
+
+#[test]
+fn a_part_joins_the_exporting_pipelines_of_its_signals_and_declares_its_purpose() {
+    let filter = part_with("drop-by-pattern", &[("pattern", r#"it's "\d+"$"#)]).unwrap();
+    assert!(filter.body.ends_with("pipelines:\n    logs/out:\n      processors: [filter/drop-by-pattern-2] # last\n"));
+    let root = tree::read(&filter.body, 0).unwrap();
+    let conditions = root.at(&["processors", "filter/drop-by-pattern-2", "logs", "log_record"]).unwrap();
+    assert_eq!(conditions.items()[0].text(), Some(r#"IsMatch(body, "it's \"\\d+\"$")"#));
+    assert!(!filter.one_way && filter.drops == [Signal::Logs]);
+    let mask = part_with("mask-tokens", &[]).unwrap();
+    assert!(mask.one_way && mask.drops.is_empty());
+    assert_eq!(combine(&everything()).unwrap().expected_drop.traces, Some(90));
+    assert!(matches!(part_with("sample-traces", &[("percent", "5")]), Err(StarterError::UnusedProcessor(_))));
+}
+
+#[test]
+fn the_value_of_a_processor_can_be_neither_a_reference_nor_further_ottl() {
+    for (processor, field, value) in [
+        ("drop-by-pattern", "pattern", "a${1}"),
+        ("drop-by-pattern", "pattern", "a$$"),
+        ("drop-by-pattern", "pattern", "(open"),
+        ("drop-by-severity", "below", "info or true"),
+        ("drop-by-severity", "below", "fatal"),
+        ("remove-attribute", "attribute", "${env:HOME}"),
+        ("sample-traces", "percent", "0"),
+    ] {
+        assert!(matches!(part_with(processor, &[(field, value)]), Err(StarterError::InvalidValue(..))), "{value}");
     }
 }

@@ -1,15 +1,15 @@
 //! Checks the values of a starter part, and writes them into its YAML.
 //!
-//! Each value is written in quotes and has no `$`, so it can be neither further YAML nor a reference.
+//! Each value is written in quotes and has no `${`, so it can be neither further YAML nor a reference.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use ampora_api_types::flow::Signal;
 use ampora_api_types::starters::{Starter, StarterField, StarterFieldKind as Kind};
-use regex::{Captures, Regex};
+use regex::{Captures, Regex, RegexBuilder};
 
-use super::{Entry, StarterError};
+use super::{Entry, LIBRARY, StarterError};
 use crate::address::host;
 use crate::yaml::scalar::quoted;
 
@@ -19,7 +19,7 @@ const VALUE_BYTES_MAX: usize = 4096;
 static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\{\{([a-z_]+)\}\}").expect("the pattern is valid"));
 
 /// The pattern and the description of each kind of value. The pattern of a list is that of one item.
-static FORMS: LazyLock<[(Kind, Regex, &str); 7]> = LazyLock::new(|| {
+static FORMS: LazyLock<[(Kind, Regex, &str); 11]> = LazyLock::new(|| {
     let host = r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])";
     let port = ":[0-9]{1,5}";
     [
@@ -27,6 +27,10 @@ static FORMS: LazyLock<[(Kind, Regex, &str); 7]> = LazyLock::new(|| {
         (Kind::Header, "[A-Za-z0-9_-]{1,64}".to_owned(), "the name of a header"),
         (Kind::Path, r"[^$\p{Cc}]+".to_owned(), "a path without `$`"),
         (Kind::Paths, r"[^$\p{Cc}]+".to_owned(), "paths without `$`"),
+        (Kind::Pattern, r"(\$?[^$\p{Cc}{]|\{)+\$?".to_owned(), "a regular expression without `${` or `$$`"),
+        (Kind::Percent, "[1-9][0-9]?".to_owned(), "a whole number from 1 to 99"),
+        (Kind::Severity, "(?i-u:debug|info|warn|error)".to_owned(), "one of the levels debug, info, warn and error"),
+        (Kind::Text, r"[^$\p{Cc}]+".to_owned(), "a text without `$`"),
         (Kind::Secret, "[a-z0-9][a-z0-9._-]{0,62}".to_owned(), "the name of a secret, of at most 63 characters"),
         (Kind::Targets, format!("{host}{port}"), "hosts with their ports"),
         (Kind::Url, format!("https?://{host}({port})?(/[!-~&&[^$]]*)?"), "a URL without a password or `$`"),
@@ -48,8 +52,11 @@ pub(super) struct Values {
 }
 
 impl Values {
-    pub(super) fn of(entry: &'static Entry, given: &BTreeMap<String, String>) -> Result<Self, StarterError> {
-        let mut yaml = BTreeMap::from([("component", entry.component.clone())]);
+    /// Checks the `given` values of an entry whose component has this `id`.
+    pub(super) fn of(entry: &'static Entry, id: &str, given: &BTreeMap<String, String>) -> Result<Self, StarterError> {
+        let mut yaml = BTreeMap::from([("component", id.to_owned())]);
+        yaml.extend(entry.constants.iter().map(|(name, text)| (name.as_str(), ottl_string(text))));
+        yaml.extend(entry.routing_keys.values().find(|key| id.ends_with(*key)).map(|key| ("routing_key", key.clone())));
         let mut texts = BTreeMap::new();
         for (key, field) in fields(&entry.starter) {
             let text = given.get(&key).map_or("", |text| text.trim());
@@ -90,6 +97,7 @@ impl Values {
     /// Replaces the placeholders of a text, and omits each line in which a placeholder has no value.
     pub(super) fn fill(&self, text: &str) -> String {
         let value = |found: &Captures<'_>| self.yaml.get(&found[1]).cloned();
+        let text: String = text.lines().map(with_fragment).collect();
         let lines = text.split_inclusive('\n');
         let lines = lines.filter(|line| PLACEHOLDER.captures_iter(line).all(|found| value(&found).is_some()));
         lines
@@ -98,7 +106,22 @@ impl Values {
     }
 }
 
-/// Checks a value, and returns it as a scalar or a list.
+/// Returns a line with its end, or the lines of the fragment that it names.
+fn with_fragment(line: &str) -> String {
+    let content = line.trim_start();
+    let indentation = &line[..line.len() - content.len()];
+    let name = content.strip_prefix("{{").and_then(|rest| rest.strip_suffix("}}"));
+    let lines = name.and_then(|name| LIBRARY.fragments.get(name)).map_or(content, String::as_str).lines();
+    lines.flat_map(|line| [indentation, line, "\n"]).collect()
+}
+
+/// Returns a string literal of OTTL, for a statement in single quotes. YAML would read some characters as line breaks.
+fn ottl_string(text: &str) -> String {
+    let literal = serde_json::Value::from(text).to_string();
+    literal.replace('\'', "''").replace('\u{2028}', r"\u2028").replace('\u{2029}', r"\u2029")
+}
+
+/// Checks a value, and returns it as a scalar, a list or a term of OTTL.
 fn to_yaml(key: String, field: &StarterField, text: &str) -> Result<String, StarterError> {
     let is_list = matches!(field.kind, Kind::Paths | Kind::Targets);
     // A comma between braces belongs to a pattern, such as `{a,b}.log`.
@@ -111,10 +134,21 @@ fn to_yaml(key: String, field: &StarterField, text: &str) -> Result<String, Star
     let (_, pattern, form) = FORMS.iter().find(|(kind, ..)| *kind == field.kind).expect("a test fills every field");
     if text.len() > VALUE_BYTES_MAX {
         return Err(StarterError::InvalidValue(key, format!("at most {VALUE_BYTES_MAX} bytes")));
-    } else if !items.iter().all(|item| pattern.is_match(item)) {
+    } else if !items.iter().all(|item| pattern.is_match(item)) || field.kind == Kind::Pattern && !is_regex(text) {
         let example = if field.required { format!(", such as {}", field.example) } else { String::new() };
         return Err(StarterError::InvalidValue(key, format!("{form}{example}")));
     }
     let items = items.into_iter().map(quoted).collect::<Vec<_>>().join(", ");
-    Ok(if is_list { format!("[{items}]") } else { items })
+    Ok(match field.kind {
+        Kind::Paths | Kind::Targets => format!("[{items}]"),
+        Kind::Pattern | Kind::Text => ottl_string(text),
+        Kind::Percent => text.to_owned(),
+        Kind::Severity => format!("SEVERITY_NUMBER_{}", text.to_uppercase()),
+        Kind::Address | Kind::Header | Kind::Path | Kind::Secret | Kind::Url | Kind::Other(_) => items,
+    })
+}
+
+/// Checks only the syntax, because compiling a caller's pattern could take long.
+fn is_regex(text: &str) -> bool {
+    !matches!(RegexBuilder::new(text).size_limit(0).build(), Err(regex::Error::Syntax(_)))
 }

@@ -84,6 +84,8 @@ impl Topology {
                 }
             }
         }
+        let connectors = root.get(ComponentKind::Connector.section()).into_iter().flat_map(YamlNode::entries);
+        wiring.connectors.extend(connectors.take(MAX_COMPONENTS).map(|(key, _)| Arc::from(Id::of(key).truncated())));
         let has_all_receivers = outline.started(ComponentKind::Receiver).count() <= MAX_COMPONENTS;
         for signal in Signal::ALL {
             let pipelines = outline.pipelines.iter().filter(|pipeline| pipeline.id.type_name() == signal.name());

@@ -13,8 +13,9 @@ const REDUCERS: [&str; 3] = ["filter", "probabilisticsampler", "tailsampling"];
 
 /// The components, apart from `REDUCERS`, that are known to have no counters. Items that disappear in them count as
 /// lost.
-const UNCOUNTED: [(ComponentKind, &str); 7] = [
+const UNCOUNTED: [(ComponentKind, &str); 8] = [
     (ComponentKind::Processor, "batch"),
+    (ComponentKind::Processor, "deltatocumulative"),
     (ComponentKind::Processor, "groupbytrace"),
     (ComponentKind::Exporter, "nop"),
     (ComponentKind::Connector, "count"),
@@ -69,6 +70,7 @@ pub(crate) fn why_delivery_unconfirmed(id: &str, settings: &YamlNode) -> Option<
              `protocol::otlp::sending_queue::enabled: false`, it counts deliveries",
         ),
         "prometheus" => Some("counts items as sent whether or not they are scraped"),
+        "elasticsearch" | "opensearch" => Some("counts documents as sent although the backend has refused them"),
         "alibabacloudlogservice" | "azuremonitor" | "datadog" => {
             Some("counts items as sent when it has handed them to its vendor's library")
         }

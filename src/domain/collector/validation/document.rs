@@ -41,6 +41,11 @@ pub(crate) fn has_stand_ins(node: &YamlNode, environment: &BTreeSet<String>) -> 
     write(node, environment).contains(STAND_IN)
 }
 
+/// Returns whether a stand-in replaces the whole of a text.
+pub(crate) fn is_stand_in(text: &str, environment: &BTreeSet<String>) -> bool {
+    with_stand_ins(text, environment) == STAND_IN
+}
+
 fn with_stand_ins(mut text: &str, environment: &BTreeSet<String>) -> String {
     let mut result = String::new();
     while let Some(start) = text.find('$') {

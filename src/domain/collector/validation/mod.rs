@@ -6,6 +6,7 @@
 
 pub(crate) mod document;
 mod errors;
+mod remote;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +17,7 @@ use ampora_proto::config::Files;
 use ampora_redact::Certainty;
 
 use self::errors::ValidationError;
+pub use self::remote::{RemoteValidation, Verdict};
 use crate::check::{self, FINDINGS_MAX, SourceFile};
 use crate::files::describe_finding;
 use crate::tree::{self, SourceRange, YamlNode, YamlValue};
@@ -130,7 +132,8 @@ impl<'a> Validation<'a> {
 
     fn describe(&self, ValidationError { place, message, is_about_key }: &ValidationError<'_>) -> Finding {
         let needs_file = FILE_ERRORS.iter().any(|error| message.contains(error));
-        let needs_value = !is_about_key && document::has_stand_ins(place.node, self.environment);
+        let needs_value = !is_about_key
+            && (document::has_stand_ins(place.node, self.environment) || self.names_stand_in(&place.path, message));
         let message = self.without_secrets(message);
         let (severity, rule, message) = match (needs_file, needs_value) {
             (true, _) => (Severity::Warning, "host_file", format!("this machine lacks a file of the host: {message}")),
@@ -144,6 +147,17 @@ impl<'a> Validation<'a> {
             (place.location, place.path.join("::"), message)
         };
         describe_finding(self.files, check::Finding { severity, rule, message, location, path })
+    }
+
+    /// Returns whether a message names a setting beside the one at `path` that has a stand-in, as when it compares two.
+    fn names_stand_in(&self, path: &[String], message: &str) -> bool {
+        let [parent @ .., _] = path else { return false };
+        let parent = self.root.at(&Vec::from_iter(parent.iter().map(String::as_str)));
+        let words: BTreeSet<_> = message.split(|letter: char| !letter.is_alphanumeric() && letter != '_').collect();
+        parent.into_iter().flat_map(YamlNode::entries).any(|(key, value)| {
+            key.text().is_some_and(|key| words.contains(key))
+                && value.text().is_some_and(|text| document::is_stand_in(text, self.environment))
+        })
     }
 
     /// Redacts the secrets of the files in a message, because a collector may quote any value.

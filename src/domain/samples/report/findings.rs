@@ -182,7 +182,8 @@ fn invalid_text(step: &ReplayedComponent, pairs: &[Pair<'_>]) -> Option<ReplayFi
 /// nearly the same syntax, and a pattern that cannot be compiled here is not judged.
 fn unmatched_patterns<'a>(step: &'a ReplayedComponent, pairs: &[Pair<'_>]) -> Vec<&'a str> {
     let calls = step.scalar_values.iter().flat_map(|text| REPLACE_PATTERN_CALL.captures_iter(text));
-    let written = calls.filter_map(|captures| captures.get(1));
+    // A replacement in the cache is an intermediate step, whose input no record shows.
+    let written = calls.filter(|call| !call[0].contains("cache[")).filter_map(|captures| captures.get(1));
     let compiled =
         written.take(PATTERNS_MAX).filter(|pattern| !pattern.as_str().contains("${")).filter_map(|written| {
             let pattern = serde_json::from_str::<String>(written.as_str()).ok()?.replace("$$", "$");

@@ -2,6 +2,7 @@
 //! collectors.
 
 use ampora_collector::replay::{CollectorBuild, Plan};
+use ampora_collector::starters::Placement;
 use ampora_proto::config::{File, Files};
 use opentelemetry_proto::tonic::logs::v1::LogRecord;
 use serde_json::json;
@@ -93,13 +94,14 @@ fn a_saved_sample_has_no_recognized_value_and_reads_back_as_it_was() {
     let lines = String::from_iter(file.batches.iter().map(|batch| batch.to_line(&file.origin).unwrap()));
     assert!(lines.contains("someone1@example.com paid with 55") && !lines.contains("4444"), "{lines}");
     assert_eq!(SampleFile::parse(&lines).unwrap(), file);
-    assert!(SampleFile::parse(&(lines + "{}\n")).unwrap_err().to_string().starts_with("line 2"));
+    assert!(SampleFile::parse(&(lines + "{\"level\": 1}\n")).unwrap_err().to_string().starts_with("line 2"));
 }
 
 #[test]
 fn no_saving_is_proposed_for_errors_or_with_a_sensitive_text() {
     let bodies = [(17, "connection refused by the peer"), (13, "mail to jo@example.org bounced"), (5, "tick")];
     let input = Arc::new(Input::new(sample(&bodies)));
-    let proposals = savings::propose(&run(&input, "otlp_http", |_| ()));
-    assert_eq!(Vec::from_iter(proposals.iter().map(|it| &*it.name)), ["drop-debug"]);
+    let placement = Placement { pipelines: ["logs".to_owned()].into(), ..Placement::default() };
+    let proposals = savings::propose(&run(&input, "otlp_http", |_| ()), &placement);
+    assert_eq!(Vec::from_iter(proposals.iter().map(|it| &*it.name)), ["drop-debug", "mask-email-addresses"]);
 }

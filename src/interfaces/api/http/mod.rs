@@ -27,3 +27,4 @@ pub mod settings;
 pub(crate) mod state;
 mod team_backend;
 mod teams;
+pub(crate) mod validation;

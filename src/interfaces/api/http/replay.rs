@@ -37,8 +37,7 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(6);
 impl From<ReplayError> for Problem {
     fn from(error: ReplayError) -> Problem {
         if let ReplayError::Unavailable(reason) = error {
-            let remedy = "`ampora samples replay SAMPLE --collector PATH` replays on your own machine";
-            return Problem::new(Code::ReplayUnavailable, format_args!("{reason}; {remedy}"));
+            return Problem::new(Code::ReplayUnavailable, reason);
         }
         if let ReplayError::UnknownFocus(reason) = error {
             return Problem::at(Code::ValidationFailed, "/focus/component", reason);

@@ -32,6 +32,7 @@ use super::extract::WriteRequest;
 use super::problem::{Code, Problem};
 use super::reject::unknown_group;
 use super::replay::replay_change;
+use super::validation::try_in_collectors;
 use crate::Api;
 
 /// How often a change is planned, and how often one plan is proposed, before the caller is asked to retry.
@@ -168,7 +169,7 @@ pub(crate) async fn run_change<P: Plannable>(
         };
         let view = api.backend.view();
         let (mut planned, report) = request.plan(&context, &view).await?;
-        planned.effect.replays = replay_change(api, write, &view.fleet, &planned).await;
+        try_in_collectors(api, write, &view.fleet, &mut planned).await;
         return Ok(ChangeOutcome::DryRun(Box::new(planned), report));
     }
     if let Some(earlier) = earlier_result(api, write, &api.backend.view())? {

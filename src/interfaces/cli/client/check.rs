@@ -29,7 +29,7 @@ use super::cells::{cell, optional};
 use super::configs::upload::read;
 use super::directory::offline::{self, Judgment};
 use super::error::ClientError;
-use super::groups::variables::parse_variable;
+use super::host_args::HostArgs;
 use super::http::Client;
 use super::output::{Output, Renderers};
 use super::text::{agents_text, escape};
@@ -39,6 +39,7 @@ use crate::{CliError, ProcessContext, print};
 
 /// Arguments of `configs check`.
 #[derive(Debug, Args)]
+#[command(mut_group("HostArgs", |options| options.requires("collector")))]
 pub struct CollectorArgs {
     /// Files, or `-` for standard input; several are merged by name
     #[arg(value_name = "FILE", required_unless_present_any = ["collector", "policies"])]
@@ -58,9 +59,8 @@ pub struct CollectorArgs {
     /// With --collector: check what every group runs
     #[arg(long, requires = "collector", conflicts_with_all = ["group", "files"])]
     all_groups: bool,
-    /// With --collector: a variable that the agents' hosts have; may be repeated
-    #[arg(long = "env", value_name = "NAME=VALUE", requires = "collector", value_parser = parse_variable)]
-    environment: Vec<(String, String)>,
+    #[command(flatten)]
+    host: HostArgs,
 }
 
 /// A file to check.

@@ -2,6 +2,7 @@
 
 mod diff;
 pub(super) mod new;
+mod processors;
 mod rollout;
 pub(super) mod test;
 pub(super) mod upload;
@@ -38,7 +39,7 @@ use crate::{CliError, print_bytes};
 /// The subcommands of `ampora configs`.
 #[derive(Debug, Subcommand)]
 pub enum ConfigsCommand {
-    /// Write a first configuration from sources and destinations; asks for what is missing
+    /// Write a first configuration, or add processors to a group; asks for what is missing
     #[command(after_help = new::help())]
     New(new::NewArgs),
     /// Store files as the newest version, even if an older version has the same content

@@ -1,6 +1,6 @@
 //! Prints the effect of a change. Every command that can change what agents run prints it in this way.
 
-use ampora_api_types::changes::{Effect, GroupDiff};
+use ampora_api_types::changes::{Effect, GroupDiff, ValidationOutcome};
 use ampora_api_types::policies::{PolicyMode, Violation};
 use ampora_api_types::replays::ChangeReplay;
 
@@ -26,11 +26,21 @@ pub(super) fn text(effect: &Effect, run: Run) -> String {
         .collect();
     lines.extend(effect.notes.iter().map(|note| format!("note: {}", cell(note))));
     lines.extend(effect.policies.iter().map(violation_line));
+    lines.extend(effect.validations.iter().map(|validation| cell(&validation.text)));
     lines.extend(effect.replays.iter().flat_map(replay_lines));
     let verdict = if run == Run::Dry { "needs approval" } else { "made without approval" };
     lines.extend(effect.approval.iter().map(|reason| format!("{verdict}: {}", cell(&reason.text))));
     let diffs = if run == Run::Dry { diffs_text(effect) } else { String::new() };
     diffs + &lines.join("\n") + "\n"
+}
+
+/// Fails if a reply is that of a dry run whose files a collector has refused.
+pub(super) fn check_validations(reply: &serde_json::Value) -> Result<(), crate::CliError> {
+    let mut validations = reply["effect"]["validations"].as_array().into_iter().flatten();
+    if validations.any(|validation| validation["outcome"] == ValidationOutcome::Refused.as_str()) {
+        return Err(crate::CliError::Failed("the agents' collector refuses the new files".to_owned()));
+    }
+    Ok(())
 }
 
 /// Formats the replay of a change, and the option that would declare what it drops.

@@ -2,6 +2,7 @@
 
 mod delete;
 mod empty;
+pub(super) mod generated_part;
 pub(super) mod parts;
 mod put;
 pub(super) mod variables;

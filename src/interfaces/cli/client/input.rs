@@ -27,6 +27,11 @@ pub(super) fn read_text(path: &Path, bytes_max: u64) -> Result<String, ClientErr
     ampora_files::read_text(open(path)?, bytes_max).map_err(read_error(path))
 }
 
+/// Like [`read_text`], for a text that may have bytes which are not UTF-8.
+pub(super) fn read_bytes(path: &Path, bytes_max: u64) -> Result<Vec<u8>, ClientError> {
+    ampora_files::read_without_bom(open(path)?, bytes_max).map_err(read_error(path))
+}
+
 /// Returns a function that converts an I/O error into a [`ClientError::File`] for `path`.
 pub(super) fn read_error(path: &Path) -> impl Fn(io::Error) -> ClientError {
     move |source| ClientError::File { path: path.to_owned(), source }

@@ -59,6 +59,7 @@ mod error;
 mod flow;
 mod gaps;
 mod groups;
+mod host_args;
 mod http;
 mod input;
 mod login;
@@ -108,9 +109,10 @@ struct CommandContext {
 }
 
 impl CommandContext {
-    /// Prints a response.
+    /// Prints a response. Fails afterwards if it is that of a dry run whose files a collector has refused.
     fn show<T>(&self, reply: &Reply<T>, renderers: Renderers<T>) -> Result<(), CliError> {
-        self.output.show(reply, renderers, SystemClock.wall_time())
+        self.output.show(reply, renderers, SystemClock.wall_time())?;
+        effect::check_validations(&reply.json)
     }
 
     /// Prints a list, with a note if it is truncated. Fails if a single region was queried and did not respond.
@@ -180,7 +182,7 @@ pub(super) fn run(
     if let ClientCommand::Configs(ResourceArgs { command: ConfigsCommand::New(args), .. }) = &command {
         // clap also copies the command's own `--set` into the global option of the same name.
         connection.source.set.clear();
-        if args.dry_run {
+        if args.dry_run && args.group.is_none() {
             return configs::new::dry_run(args, output);
         }
     }
@@ -190,10 +192,11 @@ pub(super) fn run(
     if let ClientCommand::Configs(ResourceArgs { command: ConfigsCommand::Test(args), .. }) = &command {
         return configs::test::run(args, output, process);
     }
-    if let ClientCommand::Samples(ResourceArgs { command: SamplesCommand::Replay(args), .. }) = &command
-        && !args.needs_node()
-    {
-        return build_runtime()?.block_on(samples::replay::run(None, output, args));
+    if let ClientCommand::Samples(ResourceArgs { command: SamplesCommand::Replay(args), .. }) = &mut command {
+        args.find_collector(process)?;
+        if !args.needs_node() {
+            return build_runtime()?.block_on(samples::replay::run(None, output, args));
+        }
     }
     if let ClientCommand::Admin(ResourceArgs {
         command: AdminCommand::Packages(PackagesCommand::Keygen { file }),

@@ -1,6 +1,8 @@
 //! Tests replays, taps and volume with official collectors and supervisors.
 
+mod changes;
 mod files;
+mod host;
 mod nightly;
 mod replay;
 mod sandbox;

@@ -92,6 +92,24 @@ fn a_collector_without_failover_gets_a_temporary_tap_that_is_harmless_too() {
     });
 }
 
+#[test]
+fn collector_0_166_has_flow_volume_and_replays_and_refuses_what_the_check_names() {
+    let site = tapped_site(Layout { collector: CollectorVersion::V0166, ..LAYOUT }, PIPELINES, "volume,samples");
+    let node = site.node();
+    site.until_flowing();
+    assert!(run(node, &format!("samples replay {}", take(node, "--records 60").id)).contains("changes 60 of the 60"));
+    node.within(3 * TIMEOUT).call_until(&SHOW_VOLUME.call(), "the bytes are known", |volume| {
+        volume.items.iter().any(|row| row.bytes_per_second.is_some())
+    });
+    for (place, setting) in [("otlp_http: {", "max_idle_conns: 5"), ("{http: {", "idle_timeout: 1m")] {
+        let files = serde_json::json!({"files": [{"body": PIPELINES.replace(place, &format!("{place}{setting}, "))}]});
+        let finding = &node.post("/configurations/edge/versions", &files).expect_status(201)["findings"][0];
+        assert_eq!([&finding["rule"], &finding["severity"]], ["removed_setting", "error"]);
+        let printed = node.try_run(&["groups", "put", GROUP, "--config", "edge", "--dry-run"]).printed();
+        assert!(printed.contains("collector 0.166.0 refuses"), "{printed}");
+    }
+}
+
 /// Returns the bytes that the backend gets in a second, measured until it has got three further megabytes.
 fn backend_rate(site: &Site) -> f64 {
     let (bytes, stopwatch) = (site.traffic.bytes(), Stopwatch::now());

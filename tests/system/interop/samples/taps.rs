@@ -41,7 +41,8 @@ const RECORDS_OF_A_TRY: u32 = 1400;
 
 /// Starts collectors whose group has these switches of `--observe` on, and waits for their standing taps.
 pub(super) fn tapped_site(layout: Layout, yaml: &str, switches: &str) -> Site {
-    let site = Site::start(layout, &[&format!("replay.collectors={}", super::collector().display())]);
+    let collector = layout.collector.build("collector").join("otelcol");
+    let site = Site::start(layout, &[&format!("replay.collectors={}", collector.display())]);
     site.node().create_version("edge", yaml);
     let options = format!("--selector * --config edge --plan all-at-once --observe {switches}");
     run(site.node(), &format!("groups put {GROUP} {options}"));

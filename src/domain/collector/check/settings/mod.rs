@@ -27,6 +27,15 @@ const REMOVED_COMPONENT: &str = "removed_component";
 /// The rules whose findings are certain only for the collector release that the table of settings describes.
 pub const SETTING_RULES: [&str; 3] = [UNKNOWN_SETTING, INVALID_SETTING, REMOVED_COMPONENT];
 
+/// The rule whose findings are certain for the releases after that of the table.
+pub const REMOVED_SETTING: &str = "removed_setting";
+
+/// The settings of HTTP clients, and those of HTTP servers, that the section `keepalive` has replaced.
+const REPLACED_BY_KEEPALIVE: [&[&str]; 2] = [
+    &["disable_keep_alives", "idle_conn_timeout", "max_idle_conns", "max_idle_conns_per_host"],
+    &["idle_timeout", "keep_alives_enabled"],
+];
+
 /// The types that earlier collectors had, and what replaces them.
 const REMOVED: [(ComponentKind, &str, &str); 9] = [
     (Exporter, "jaeger", "the exporter otlp_grpc"),
@@ -122,6 +131,7 @@ impl<'a> Checker<'a> {
             }
             (SettingKind::Object | SettingKind::ObjectOrString, YamlValue::Map(entries)) => {
                 for (key, value) in entries {
+                    self.report_removed(key, expected);
                     match expected.settings.get(key.text().unwrap_or_default()) {
                         Some(type_name) => self.check_entry(key, value, refined_type(key, value, type_name)),
                         None => self.report_unknown(key, expected),
@@ -145,6 +155,17 @@ impl<'a> Checker<'a> {
             self.path.push(shorten(name));
             self.check(value, type_name);
             self.path.pop();
+        }
+    }
+
+    fn report_removed(&mut self, key: &YamlNode, object: &SettingType) {
+        let name = key.text().unwrap_or_default();
+        let names = REPLACED_BY_KEEPALIVE.into_iter().find(|names| names.contains(&name));
+        if names.is_some_and(|names| names.iter().all(|name| object.settings.contains_key(*name))) {
+            let path = [&self.path[..], &[name]].concat();
+            let message =
+                format!("from collector 0.165 on, {} stops the start: use the section keepalive", path.join("::"));
+            self.findings.warning(REMOVED_SETTING, key.location, &path, message);
         }
     }
 

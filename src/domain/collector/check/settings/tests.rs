@@ -169,3 +169,21 @@ fn a_removed_component_is_named_with_its_successor() {
     assert!(matches!(&messages("exporters: {logging/a: }")[..], [only] if only.starts_with(expected)));
     assert_eq!(findings("receivers: {jaeger: , loki: }\nconnectors: {spanmetrics: }"), []);
 }
+
+#[test]
+fn settings_that_stop_newer_collectors_or_lose_data_are_named() {
+    let pipeline = "service: {pipelines: {metrics: {processors: [queue_batch], exporters: [prometheus_remote_write]}}}";
+    let with_log = |more: &str| format!("exporters: {{prometheus_remote_write: {{wal: {{directory: a}}, {more}}}}}");
+    for (text, rule, expected) in [
+        ("exporters: {otlp_http: {max_idle_conns: 5}}", "removed_setting", true),
+        ("exporters: {otlp_http: {keepalive: {max_idle_conns: 5}}}", "removed_setting", false),
+        ("receivers: {otlp: {protocols: {http: {idle_timeout: 1m}}}}", "removed_setting", true),
+        ("processors: {queue_batch: }", "small_queue", true),
+        ("processors: {queue_batch: {queue_size: 1000}}", "small_queue", false),
+        (&with_log(""), "unordered_writes", true),
+        (&with_log("max_batch_request_parallelism: 1"), "unordered_writes", false),
+    ] {
+        let report = check(&[SourceFile { name: "", body: format!("{text}\n{pipeline}").as_bytes() }]);
+        assert_eq!(report.findings.iter().any(|finding| finding.rule == rule), expected, "{text}");
+    }
+}

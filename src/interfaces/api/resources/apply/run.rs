@@ -20,8 +20,8 @@ use crate::http::backend::View;
 use crate::http::extract::WriteRequest;
 use crate::http::idempotency;
 use crate::http::problem::{Code, Problem};
-use crate::http::replay::replay_change;
 use crate::http::run_change::{ChangeOutcome, NotApplied, run_change};
+use crate::http::validation::try_in_collectors;
 use crate::resources::configurations::delete_configuration;
 
 /// The comment on a request that is withdrawn.
@@ -35,8 +35,8 @@ pub(super) struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Returns what the request would do, with the replays of its groups if `with_replays` is set.
-    pub(super) async fn dry_run(&self, with_replays: bool) -> Result<ApplyResult, Problem> {
+    /// Returns what the request would do, with the validations and replays of its groups if `uses_collectors` is set.
+    pub(super) async fn dry_run(&self, uses_collectors: bool) -> Result<ApplyResult, Problem> {
         let context = self.api.change_context_for(self.write.step_origin(), self.write.caller.role);
         let start = self.api.backend.view();
         let mut others = ApplyResult::default();
@@ -61,8 +61,8 @@ impl Run<'_> {
         if let Err(suspended) = self.declared.check_not_suspended(&view.fleet) {
             result.warnings.push(suspended.detail().to_owned());
         }
-        if with_replays {
-            planned.effect.replays = replay_change(self.api, self.write, &view.fleet, &planned).await;
+        if uses_collectors {
+            try_in_collectors(self.api, self.write, &view.fleet, &mut planned).await;
         }
         view = advance_view(&planned);
         for pruned in result.changes.iter().filter(|change| is_pruned_configuration(change)) {

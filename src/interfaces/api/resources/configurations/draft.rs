@@ -12,7 +12,7 @@ use ampora_changes::drafts::Draft;
 use ampora_changes::files::run_collector_checks;
 use ampora_changes::names::parse_selector;
 use ampora_changes::policies::violations_of_draft;
-use ampora_changes::settings::{escalate_for_group, escalate_for_selected};
+use ampora_changes::settings::CollectorVersions;
 use ampora_collector::check::{FINDINGS_MAX, Unchecked, undefined_secrets, undefined_variables};
 use ampora_collector::files::{CheckedFiles, describe_finding, is_valid_after_merge, limit_findings};
 use ampora_collector::settings::TABLE;
@@ -61,6 +61,7 @@ pub(super) async fn check_draft(
             .extend(violations.iter().map(|violation| ampora_policy::finding(violation, &files, group.is_some())));
         report.findings.sort_by_key(|finding| finding.severity.clone());
     }
+    let mut versions = CollectorVersions::default();
     let survey = match (scope.group, scope.selector) {
         (None, None) => ComponentSurvey::default(),
         (Some(name), None) => {
@@ -70,14 +71,14 @@ pub(super) async fn check_draft(
             let undefined = undefined_variables(&files, &name, view.fleet.variables(&name));
             let undefined = undefined.take(FINDINGS_MAX);
             report.findings.extend(undefined.map(|found| describe_finding(&files, found)));
-            escalate_for_group(&view.fleet, &group, &mut report.findings).await;
+            versions = CollectorVersions::of_group(&view.fleet, &group).await;
             survey_group(&api, &view.fleet, &group, &required).await
         }
         (None, Some(text)) => {
             // Reject a selector with which a viewer could guess redacted values from the agents that it matches.
             secret_guessing::authorize(&view.fleet, Some(&text), reader.caller.role, "/selector").await?;
             let selector = parse_selector(&text, "/selector")?;
-            escalate_for_selected(&view.fleet, &selector, &mut report.findings).await;
+            versions = CollectorVersions::of_selected(&view.fleet, &selector).await;
             survey_selected(&api, &view.fleet, &selector, &required).await
         }
         (Some(_), Some(_)) => {
@@ -85,6 +86,7 @@ pub(super) async fn check_draft(
             return Err(Problem::at(Code::ValidationFailed, "/selector", detail));
         }
     };
+    versions.escalate(&mut report.findings);
     limit_findings(&mut report.findings);
     let has_compared_all = !survey.available.is_empty() && survey.unread_count == 0;
     if has_compared_all && unchecked.remove(&Unchecked::Components) {
@@ -93,7 +95,7 @@ pub(super) async fn check_draft(
     Ok(Json(CheckedConfiguration {
         available_components: survey.available,
         missing_components: survey.missing,
-        not_checked: unchecked.iter().map(Unchecked::to_string).collect(),
+        not_checked: unchecked.iter().map(Unchecked::to_string).chain(versions.not_checked()).collect(),
         ..report
     }))
 }

@@ -1,18 +1,24 @@
-//! `/starters`: lists the starter parts, and writes a file from them. Neither reads nor changes the fleet.
+//! `/starters`: lists the starter parts, and writes a file from them. Neither changes the fleet.
 
 use ampora_api_types::paging::NoQuery;
-use ampora_api_types::starters::{COMBINE_STARTERS, SHOW_STARTERS, StarterFile, Starters};
+use ampora_api_types::starters::{COMBINE_STARTERS, SHOW_STARTERS, StarterChoice, StarterFile, Starters};
+use ampora_changes::replays::GroupPlacement;
 use ampora_collector::starters::{self, StarterError};
+use ampora_fleet::records::Role;
 use axum::Json;
+use axum::extract::State;
 use serde_json::json;
 
+use crate::Api;
+use crate::http::blocking::blocking;
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
+use crate::http::reject::find_group;
 use crate::http::route::{Route, VIEWER};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::new(SHOW_STARTERS, VIEWER, show).returns(200, "The sources and destinations"),
+        Route::new(SHOW_STARTERS, VIEWER, show).returns(200, "The sources, processors and destinations"),
         Route::write(COMBINE_STARTERS, VIEWER, combine)
             .description("Stores nothing. Store the secrets first, and then the file as a configuration.")
             .example(json!({
@@ -20,7 +26,8 @@ pub(super) fn routes() -> Vec<Route> {
                 "destinations": ["otlp"],
                 "values": {"otlp.endpoint": "otlp.example.com:4317", "otlp.key": "vendor-key"},
             }))
-            .returns(200, "The file"),
+            .returns(200, "The file")
+            .errors(&[Code::Forbidden, Code::GroupNotFound]),
     ]
 }
 
@@ -30,13 +37,30 @@ async fn show(QueryParams(NoQuery {}): QueryParams<NoQuery>) -> Json<Starters> {
 }
 
 /// `POST /starters/combine`.
-async fn combine(write: WriteRequest) -> Result<Json<StarterFile>, Problem> {
-    starters::combine(&write.json()?).map(Json).map_err(|error| {
+async fn combine(State(api): State<Api>, write: WriteRequest) -> Result<Json<StarterFile>, Problem> {
+    let choice: StarterChoice = write.json()?;
+    starters::fields(&choice)?;
+    let Some(group) = &choice.group else { return Ok(Json(blocking(move || starters::combine(&choice)).await??)) };
+    let fleet = api.backend.view().fleet;
+    let group = find_group(&fleet, group)?;
+    if write.caller.role < Role::Operator && !group.variables.is_empty() {
+        return Err(Problem::new(
+            Code::Forbidden,
+            "the names of pipelines may hold variables, which only operators read",
+        ));
+    }
+    let GroupPlacement { placement, notes } = GroupPlacement::of(&api, &fleet, group).await?;
+    let part = blocking(move || starters::part(&choice.processors, &choice.values, &placement)).await??;
+    Ok(Json(StarterFile { notes, ..part }))
+}
+
+impl From<StarterError> for Problem {
+    fn from(error: StarterError) -> Self {
         let StarterError::InvalidValue(key, _) = &error else {
-            return Problem::new(Code::ValidationFailed, error.to_string());
+            return Self::new(Code::ValidationFailed, error.to_string());
         };
-        Problem::at(Code::ValidationFailed, format!("/values/{key}"), &error)
-    })
+        Self::at(Code::ValidationFailed, format!("/values/{key}"), &error)
+    }
 }
 
 #[cfg(test)]

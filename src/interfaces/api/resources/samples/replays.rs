@@ -1,13 +1,11 @@
 //! Replays a sample on the files of a request, or on the parts that would save the most.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_api_types::paging::NoQuery;
 use ampora_api_types::replays::{NewReplay, Replay, SavingList};
-use ampora_api_types::samples::MEASURE;
-use ampora_changes::replays::ReplayLayers;
+use ampora_changes::replays::{GroupPlacement, ReplayLayers};
 use ampora_fleet::proposal::{SampleUse, UseSample};
 use ampora_fleet::records::Sample;
 use ampora_proto::config::{File, Files};
@@ -17,7 +15,7 @@ use axum::extract::State;
 use super::find;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
-use crate::http::problem::Problem;
+use crate::http::problem::{Code, Problem};
 use crate::http::replay::{PreparedReplay, merge_for_replay};
 
 async fn running(api: &Api, sample: &Sample) -> Result<ReplayLayers, Problem> {
@@ -46,7 +44,13 @@ pub(super) async fn replay(
         .changed(&api, &fleet, config.unwrap_or_default())
         .await
         .map_err(|error| Problem::from(error).within("/config"))?;
-    Ok(Json(api.replay(&sample, (&new, old.as_ref()), focus).await?))
+    match api.replay(&sample, (&new, old.as_ref()), focus).await {
+        Err(problem) if problem.code() == Code::ReplayUnavailable => {
+            let remedy = "`ampora samples replay SAMPLE --collector PATH` replays on your own machine";
+            Err(Problem::new(Code::ReplayUnavailable, format!("{}; {remedy}", problem.detail())))
+        }
+        replayed => replayed.map(Json),
+    }
 }
 
 pub(super) async fn savings(
@@ -59,18 +63,26 @@ pub(super) async fn savings(
     read.audit(&api, UseSample { id: Arc::clone(&sample.id), purpose: SampleUse::Read }).await?;
     let stack = running(&api, &sample).await?;
     let files = merge_for_replay(&stack).await?;
+    let fleet = api.backend.view().fleet;
+    let GroupPlacement { placement, mut notes } =
+        GroupPlacement::of(&api, &fleet, fleet.existing_group(&sample.group)?).await?;
     let PreparedReplay { turn: _turn, replayer } = api.begin_replay(&sample, &stack).await?;
     let mut proposals = Vec::new();
-    for proposal in replayer.propose_savings(files.clone()).await? {
+    for proposal in replayer.propose_savings(files.clone(), placement).await? {
         let file =
             File { name: String::new(), content_type: "text/yaml".to_owned(), body: proposal.part.clone().into() };
         if let Ok(part) = Files::new(vec![file])
             && let Ok(with_part) = merge_for_replay(&stack.with(proposal.name.clone(), part, None)).await
         {
             proposals.push((proposal, with_part));
+        } else {
+            notes.push(format!(
+                "{} is left out, because it cannot be merged with the files that the group runs",
+                proposal.name
+            ));
         }
     }
-    let mut items = replayer.confirm_savings(files, proposals).await?;
-    items.sort_by_key(|saving| Reverse(saving.counts.bytes_before - saving.counts.bytes_after));
-    Ok(Json(SavingList { measure: MEASURE.to_owned(), items }))
+    let mut list = replayer.confirm_savings(files, proposals).await?;
+    list.notes.append(&mut notes);
+    Ok(Json(list))
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
+use crate::client::host_args::HostArgs;
 use crate::{CliError, ProcessContext};
 
 const NO_INPUT: &str = "";
@@ -27,6 +28,7 @@ const INHERITED: [&str; 2] = ["HOME", "PATH"];
 pub(super) struct Program {
     path: PathBuf,
     environment: BTreeMap<String, String>,
+    feature_gates: Option<String>,
 }
 
 struct RunOutput {
@@ -36,10 +38,9 @@ struct RunOutput {
 }
 
 impl Program {
-    /// `given` has the environment variables that the operator has set for the collector.
-    pub(super) fn new(path: PathBuf, given: Vec<(String, String)>, process: &ProcessContext) -> Self {
+    pub(super) fn new(path: PathBuf, host: HostArgs, process: &ProcessContext) -> Self {
         let inherited = process.environment.clone().into_iter().filter(|(name, _)| INHERITED.contains(&name.as_str()));
-        Self { path, environment: inherited.chain(given).collect() }
+        Self { path, environment: inherited.chain(host.environment).collect(), feature_gates: host.feature_gates }
     }
 
     /// Returns the name and version of the collector, such as `otelcol version 0.164.0`.
@@ -56,7 +57,9 @@ impl Program {
 
     /// Returns the error output of `validate`, or `None` if the collector accepts the document.
     pub(super) async fn validate(&self, document: &str) -> Result<Option<String>, CliError> {
-        let run = self.run(&["validate", "--config=file:/dev/stdin"], document).await?;
+        let gates = self.feature_gates.as_ref().map(|gates| format!("--feature-gates={gates}"));
+        let arguments = Vec::from_iter(["validate", "--config=file:/dev/stdin"].into_iter().chain(gates.as_deref()));
+        let run = self.run(&arguments, document).await?;
         Ok((!run.is_success).then_some(run.stderr))
     }
 

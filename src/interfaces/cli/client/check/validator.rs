@@ -103,8 +103,8 @@ pub(super) fn run(
     connection: ConnectionArgs,
     process: &ProcessContext,
 ) -> Result<(), CliError> {
-    let environment = args.environment.iter().map(|(name, _)| name.clone()).collect();
-    let program = Program::new(path, args.environment, process);
+    let environment = args.host.environment.iter().map(|(name, _)| name.clone()).collect();
+    let program = Program::new(path, args.host, process);
     let output = output_settings(&connection, process);
     if args.files.is_empty() == (args.group.is_none() && !args.all_groups) {
         return Err(CliError::Usage("--collector needs one of FILE, --group and --all-groups"));

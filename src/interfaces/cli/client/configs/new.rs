@@ -1,5 +1,5 @@
 //! `ampora configs new`: writes a first configuration, with its secrets and its group. The configuration is assembled
-//! from *starters*: built-in templates for common sources and destinations.
+//! from *starters*: built-in templates for common sources, processors and destinations.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, Read, Write};
@@ -20,9 +20,10 @@ use ampora_collector::starters::{self, StarterError};
 use ampora_fleet::selector::Selector;
 use serde_json::Value;
 
-use super::{CREATED, finding_text};
+use super::{CREATED, finding_text, processors};
 use crate::client::args::{VersionName, parse_name};
 use crate::client::cells::cell;
+use crate::client::change::DropArgs;
 use crate::client::error::ClientError;
 use crate::client::output::{Output, Renderers};
 use crate::client::teams::TeamArgs;
@@ -34,13 +35,17 @@ const ANSWER_BYTES_MAX: u64 = 64 * 1024;
 
 /// Arguments of `configs new`.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("expect_drop", |option| option.requires("group")))]
 pub struct NewArgs {
     /// Configuration
     #[arg(value_parser = parse_name)]
-    name: String,
+    pub(super) name: String,
     /// Source of the data; may be repeated
     #[arg(long = "source", value_name = "SOURCE", value_delimiter = ',')]
     sources: Vec<String>,
+    /// Processor; may be repeated
+    #[arg(long = "processor", value_name = "PROCESSOR", value_delimiter = ',')]
+    processors: Vec<String>,
     /// Destination of the data; may be repeated
     #[arg(long = "destination", value_name = "DESTINATION", value_delimiter = ',')]
     destinations: Vec<String>,
@@ -50,7 +55,15 @@ pub struct NewArgs {
     /// Also create the group NAME, whose members run the configuration and report their flow
     #[arg(long, value_name = "SELECTOR", value_parser = parse_selector)]
     selector: Option<String>,
-    /// Only print the file; this needs no node
+    /// Write the processors as a part for this group, replay it on the group's sample, and roll it out
+    #[arg(long, value_parser = parse_name, conflicts_with_all = ["sources", "destinations", "selector", "team"])]
+    pub(in crate::client) group: Option<String>,
+    #[command(flatten)]
+    pub(super) drop: DropArgs,
+    /// Do not ask before rolling out a part whose replay drops errors
+    #[arg(long, short, requires = "group")]
+    pub(super) yes: bool,
+    /// Only print the file; without --group, this needs no node
     #[arg(long)]
     pub(in crate::client) dry_run: bool,
     #[command(flatten)]
@@ -65,7 +78,7 @@ fn parse_selector(text: &str) -> Result<String, String> {
 pub(super) fn help() -> String {
     let all = starters::all();
     format!(
-        "Sources and their fields:\n{}\nDestinations and their fields:\n{}
+        "Sources and their fields:\n{}\nProcessors and their fields:\n{}\nDestinations and their fields:\n{}
 key=@FILE, or key=@- for standard input, is stored as a secret. It is the whole value of the
 header Authorization, or of the one that `header` names.
 TLS is used unless an endpoint begins with http://.
@@ -74,8 +87,10 @@ Examples:
   ampora configs new pods --source pod-logs --destination otlp \\
     --set endpoint=otlp.example.com:4317 --selector k8s.role=node
   printenv API_KEY | ampora configs new hosts --source host-metrics --destination otlp-http \\
-    --set endpoint=https://otlp.example.com --set key=@- --set header=api-key",
+    --set endpoint=https://otlp.example.com --set key=@- --set header=api-key
+  ampora configs new no-debug --processor drop-by-severity --set below=info --group pods",
         menu(&all.sources),
+        menu(&all.processors),
         menu(&all.destinations)
     )
 }
@@ -90,18 +105,24 @@ fn menu(starters: &[Starter]) -> String {
     starters.iter().map(line).collect()
 }
 
-/// A generated configuration that has not been stored yet.
+/// The chosen starters with their values.
 struct Draft {
-    file: StarterFile,
+    choice: StarterChoice,
     /// The file that holds the value of each secret.
     keys: BTreeMap<String, PathBuf>,
+}
+
+impl Draft {
+    fn file(&self) -> Result<StarterFile, ClientError> {
+        starters::combine(&self.choice).map_err(|error| ClientError::Usage(error.to_string()))
+    }
 }
 
 /// Asks a question. Returns `None` if there is no answer.
 type Ask<'a> = &'a mut dyn FnMut(&str) -> Option<String>;
 
 impl NewArgs {
-    /// Generates the configuration, and prompts for required values that the options do not give.
+    /// Collects the choice, and prompts for required values that the options do not give.
     fn draft(&self, ask: Ask<'_>) -> Result<Draft, ClientError> {
         let refused = |error: StarterError| ClientError::Usage(error.to_string());
         // No message repeats a value, because it may be a key.
@@ -110,10 +131,18 @@ impl NewArgs {
         let Some(settings) = settings else { return usage("--set needs FIELD=VALUE".to_owned()) };
         let all = starters::all();
         let mut choice = StarterChoice {
-            sources: names(&self.sources, "source", &all.sources, ask)?,
-            destinations: names(&self.destinations, "destination", &all.destinations, ask)?,
-            values: BTreeMap::new(),
+            group: self.group.clone(),
+            processors: self.processors.clone(),
+            ..StarterChoice::default()
         };
+        if self.group.is_some() {
+            choice.processors = names(&self.processors, "processor", &all.processors, ask)?;
+        } else if !self.processors.is_empty() && self.sources.is_empty() && self.destinations.is_empty() {
+            return usage("add --group GROUP, or --source and --destination for a whole configuration".to_owned());
+        } else {
+            choice.sources = names(&self.sources, "source", &all.sources, ask)?;
+            choice.destinations = names(&self.destinations, "destination", &all.destinations, ask)?;
+        }
         let fields = starters::fields(&choice).map_err(refused)?;
         let mut keys = BTreeMap::new();
         for (name, value) in settings {
@@ -146,11 +175,11 @@ impl NewArgs {
                 choice.values.insert(key.clone(), answer.ok_or_else(missing)?);
             }
         }
-        Ok(Draft { file: starters::combine(&choice).map_err(refused)?, keys })
+        Ok(Draft { choice, keys })
     }
 }
 
-/// Returns the given names of sources or destinations, or else asks for some.
+/// Returns the given names of starters, or else asks for some.
 fn names(given: &[String], role: &str, starters: &[Starter], ask: Ask<'_>) -> Result<Vec<String>, ClientError> {
     if !given.is_empty() {
         return Ok(given.to_vec());
@@ -172,19 +201,23 @@ fn ask(output: Output, question: &str) -> Option<String> {
 
 /// Prints the generated configuration without storing it.
 pub(in crate::client) fn dry_run(args: &NewArgs, output: Output) -> Result<(), CliError> {
-    print(&args.draft(&mut |question| ask(output, question))?.file.body)
+    print(&args.draft(&mut |question| ask(output, question))?.file()?.body)
 }
 
 pub(super) async fn run(context: &CommandContext, args: NewArgs) -> Result<(), CliError> {
-    let Draft { file, keys } = args.draft(&mut |question| ask(context.output, question))?;
+    let draft = args.draft(&mut |question| ask(context.output, question))?;
     let name = &args.name;
     let team = &args.team.team;
     refuse_existing(context, "configuration", name, SHOW_CONFIGURATION.at([name]).request).await?;
+    if let Some(group) = &args.group {
+        return processors::run(context, &args, group, &draft.choice).await;
+    }
+    let file = draft.file()?;
     if args.selector.is_some() {
         refuse_existing(context, "group", name, SHOW_GROUP.at([name]).request).await?;
     }
     let mut new_secrets = Vec::new();
-    for (secret, path) in keys {
+    for (secret, path) in draft.keys {
         let show = SHOW_SECRET.at([&secret]).query(&SecretQuery { team: team.clone() });
         refuse_existing(context, "secret", &secret, show.request).await?;
         let value = Some(read_key(&path)?);
@@ -302,7 +335,7 @@ mod tests {
             questions.extend(question.lines().last().map(str::to_owned));
             answers.next().map(|answer| (*answer).to_owned())
         });
-        (draft.map_or_else(|error| error.to_string(), |draft| draft.file.body), questions)
+        (draft.and_then(|draft| draft.file()).map_or_else(|error| error.to_string(), |file| file.body), questions)
     }
 
     #[test]
@@ -322,7 +355,7 @@ mod tests {
             ("log-files --destination otlp --set paths=/a --set log-files.paths=/b", "`log-files.paths` is set twice"),
             ("otlp --destination otlp,otlp-http --set otlp.key=@- --set otlp-http.key=@-", "standard input holds only"),
             ("otlp --destination otlp --set hunter22", "--set needs FIELD=VALUE"),
-            ("otlp --destination otlp --set paths=/a", "no chosen source or destination has the field \"paths\""),
+            ("otlp --destination otlp --set paths=/a", "no chosen starter has the field \"paths\""),
         ] {
             let (error, _) = drafted(&format!("new a --source {options}"), &[]);
             assert!(error.starts_with(expected) && !error.contains("hunter22"), "{error}");

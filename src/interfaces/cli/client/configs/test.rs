@@ -16,9 +16,10 @@ use super::upload;
 use crate::client::cells::cell;
 use crate::client::directory::offline::{TestSubject, test_subject};
 use crate::client::error::ClientError;
+use crate::client::host_args::HostArgs;
 use crate::client::input::{read_error, read_text};
 use crate::client::output::Renderers;
-use crate::client::samples::replay::{open_collector, read_sample, subject};
+use crate::client::samples::replay::{NO_COLLECTOR, open_collector, read_sample, subject};
 use crate::client::text::escape_lines;
 use crate::client::{build_runtime, output};
 use crate::{CliError, ProcessContext};
@@ -44,6 +45,8 @@ pub struct TestArgs {
     /// Collector to run them in [default: otelcol-contrib, otelcol-k8s or otelcol on the PATH]
     #[arg(long, value_name = "PATH")]
     collector: Option<PathBuf>,
+    #[command(flatten)]
+    host: HostArgs,
     /// Write the expected output instead of comparing with it
     #[arg(long)]
     update: bool,
@@ -105,9 +108,10 @@ pub(in crate::client) fn run(
         return Err(CliError::Failed(format!("{} has no sample: {hint}", cell(args.directory.display()))));
     }
     let program = args.collector.clone().or_else(|| ampora_replay::find_collector(&process.environment));
-    let program = program.ok_or(CliError::Usage("there is no collector on the PATH: name one with --collector"))?;
+    let program = program.ok_or(NO_COLLECTOR)?;
     let items = build_runtime()?.block_on(async {
-        let (collector, mut items) = (open_collector(program).await?, Vec::new());
+        let collector = open_collector(program, &args.host).await?;
+        let mut items = Vec::new();
         for path in &samples {
             let mut case = Case { sample: path.display().to_string(), ..Case::default() };
             if let Err(error) = run_case(&collector, args, path, &mut case).await {

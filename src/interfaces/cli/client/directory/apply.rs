@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use ampora_api_types::apply::{APPLY, ApplyRequest, ApplyResult, PlannedChange, PlannedKind, SkippedGroup};
-use ampora_api_types::changes::{ChangeQuery, Effect};
+use ampora_api_types::changes::{ChangeQuery, Effect, ValidationOutcome};
 use ampora_api_types::client::{CallError, Reply};
 use ampora_api_types::problem::ProblemDetail;
 use ampora_text::counted;
@@ -206,6 +206,12 @@ pub(super) async fn apply(
         plan.body.dry_run = args.effect.dry_run;
         plan.json["dry_run"] = args.effect.dry_run.into();
         return if is_new_plan { context.show(&plan, RESULT) } else { Ok(()) }.map(|()| plan.body);
+    }
+    // Stopping here would also withhold the secrets of the directory. The rollout's gates still apply.
+    let refused =
+        plan.body.effect.validations.iter().filter(|validation| validation.outcome == ValidationOutcome::Refused);
+    if is_new_plan {
+        refused.for_each(|validation| print_note(&format!("warning: {}", cell(&validation.text))));
     }
     // With these ids, the node rejects the request if it needs any change that was not printed.
     let planned = Some(plan.body.changes.iter().map(|change| change.id.clone()).collect());

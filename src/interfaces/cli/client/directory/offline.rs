@@ -7,8 +7,9 @@ use std::sync::Arc;
 use ampora_api_types::groups::{Assignment, PutGroup};
 use ampora_api_types::policies::{NewPolicy, Violation};
 use ampora_api_types::rollout_plans::GroupPlan;
-use ampora_collector::parts::{self, MergeError, Part};
-use ampora_collector::variables;
+use ampora_collector::composition::{Composition, CompositionError, Layer};
+use ampora_collector::parts::{self, MergeError};
+use ampora_collector::{replay, variables};
 use ampora_fleet::records::FileRules;
 use ampora_fleet::selector::Selector;
 use ampora_policy::{Files as PolicyInput, GroupFacts, GroupFields, PolicyEvaluator, group_value_from_fields};
@@ -132,16 +133,17 @@ pub(in crate::client) fn test_subject(
         }
     };
     let layers = read_layers(&layout, &group, path)?.unwrap_or_default();
-    let (included, left_out): (Vec<_>, Vec<_>) = layers.into_iter().partition(|layer| {
-        let part = layer.name.split('@').next().unwrap_or_default();
-        layer.selector.is_none() || origin.parts.contains(part) || tested_part == Some(part)
-    });
-    let all = Vec::from_iter(included.iter().map(Layer::as_part));
-    let (base, rest) =
-        all.split_first().ok_or_else(|| invalid(path, "the directory does not have all files of the group"))?;
-    let merged = parts::merge(base.name, base.files, rest).map_err(|error| invalid(path, error))?;
-    let files = NamedFiles { name: name.to_owned(), files: merged.files };
-    Ok(Some(TestSubject { files, left_out: left_out.into_iter().map(|layer| layer.name).collect() }))
+    let (included, left_out): (Vec<_>, Vec<_>) =
+        layers.into_iter().partition(|LocalLayer { layer, selector, .. }| {
+            let part = layer.name.split('@').next().unwrap_or_default();
+            selector.is_none() || origin.parts.contains(part) || tested_part == Some(part)
+        });
+    if included.is_empty() {
+        return Err(invalid(path, "the directory does not have all files of the group"));
+    }
+    let composed = replay::compose(&Vec::from_iter(included.iter().map(LocalLayer::with_files)), None);
+    let files = NamedFiles { name: name.to_owned(), files: composed.map_err(|error| invalid(path, error))? };
+    Ok(Some(TestSubject { files, left_out: left_out.into_iter().map(|local| local.layer.name).collect() }))
 }
 
 /// Returns the first group that has a part. The group of the sample comes before all others.
@@ -173,22 +175,21 @@ fn parse_policies(
     Ok(PolicyEvaluator::new(parsed.collect::<Result<Vec<_>, _>>()?))
 }
 
-/// The configuration or a part of a group, with its variables filled in.
-struct Layer {
-    name: String,
+/// The configuration or a part of a group, as the directory has it.
+struct LocalLayer {
+    layer: Layer,
     files: Files,
     selector: Option<Selector>,
-    overrides: bool,
 }
 
-impl Layer {
-    fn as_part(&self) -> Part<'_> {
-        Part { name: &self.name, files: &self.files, overrides: self.overrides }
+impl LocalLayer {
+    fn with_files(&self) -> (Layer, Files) {
+        (self.layer.clone(), self.files.clone())
     }
 }
 
 /// Reads the configuration and the parts of the group at `path`. Returns `None` if the directory lacks one of them.
-fn read_layers(layout: &Layout, group: &PutGroup, path: &Path) -> Result<Option<Vec<Layer>>, ClientError> {
+fn read_layers(layout: &Layout, group: &PutGroup, path: &Path) -> Result<Option<Vec<LocalLayer>>, ClientError> {
     let own = group
         .configuration
         .iter()
@@ -211,26 +212,31 @@ fn read_layers(layout: &Layout, group: &PutGroup, path: &Path) -> Result<Option<
         });
         let files =
             Files::new(read.collect::<Result<_, ClientError>>()?).map_err(|error| invalid(&paths.path, error))?;
-        let files = variables::render(&files, &values, FileRules::LATEST);
-        let files = files.map_err(|error| invalid(path, format!("in {name}, {error}")))?;
+        let rendered = variables::render(&files, &values, FileRules::LATEST);
+        rendered.map_err(|error| invalid(path, format!("in {name}, {error}")))?;
         let selector = selector.map(Selector::parse).transpose().map_err(|error| invalid(path, error))?;
-        layers.push(Layer { name, files, selector, overrides });
+        layers.push(LocalLayer {
+            layer: Layer { overrides, ..Layer::unstored(name, values.clone()) },
+            files,
+            selector,
+        });
     }
     Ok(Some(layers))
 }
 
 /// Merges each set of layers whose selectors one agent could match.
-fn combinations(layers: &[Layer]) -> Vec<PolicyInput> {
+fn combinations(layers: &[LocalLayer]) -> Vec<PolicyInput> {
     let Some(sets) = Selector::possible_sets(layers.iter().flat_map(|layer| &layer.selector)) else {
         return vec![PolicyInput::too_many()];
     };
     let merge = |matched: Vec<&Selector>| {
         let included = layers.iter().filter(|layer| layer.selector.as_ref().is_none_or(|own| matched.contains(&own)));
-        let all: Vec<_> = included.map(Layer::as_part).collect();
-        match all.split_first().map(|(base, parts)| parts::merge(base.name, base.files, parts)) {
-            Some(Ok(merged)) => PolicyInput::Merged(merged),
-            None | Some(Err(MergeError::Conflict { .. })) => PolicyInput::None,
-            Some(Err(error)) => PolicyInput::Unknown(error.to_string()),
+        let all: Vec<_> = included.map(LocalLayer::with_files).collect();
+        match Composition::new(&all) {
+            _ if all.is_empty() => PolicyInput::None,
+            Ok(composition) => PolicyInput::Merged(composition.into_merged()),
+            Err(CompositionError::Merge(MergeError::Conflict { .. })) => PolicyInput::None,
+            Err(error) => PolicyInput::Unknown(error.to_string()),
         }
     };
     sets.into_iter().map(merge).collect()

@@ -6,6 +6,7 @@ pub(super) mod replay;
 mod report;
 mod savings;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use ampora_api_types::samples::{
     DELETE_SAMPLE, EXPORT_SAMPLE, LIST_RECORDS, LIST_SAMPLES, MEASURE, NewSample, NewSampleExport, Record, RecordList,
     RecordQuery, SHOW_SAMPLE, Sample, SampleList, SamplePoint, SampleState, TAKE_SAMPLE, TakeSampleQuery,
 };
+use ampora_samples::savings::mask_name;
 use ampora_samples::sensitive::noun;
 use ampora_text::counted;
 use clap::Subcommand;
@@ -62,11 +64,11 @@ Examples:
   ampora samples replay 3f9a02c1 --config drop-debug.yaml --part
   ampora samples replay checkout.jsonl --config new.yaml --against old.yaml --collector ./otelcol-contrib")]
     Replay(replay::ReplayArgs),
-    /// List the parts that would save the most bytes, each with its replay
+    /// List the parts that would save the most bytes or mask sensitive values, each with its replay
     #[command(after_help = "\
 Examples:
   ampora samples savings 3f9a02c1
-  ampora samples savings 3f9a02c1 drop-debug-checkout | ampora configs put drop-debug -")]
+  ampora samples savings 3f9a02c1 drop-debug-checkout --roll-out")]
     Savings(savings::SavingsArgs),
     /// Write a sample to a file of OTLP JSON, for `ampora configs test`
     Save {
@@ -178,6 +180,11 @@ fn sample_text(sample: &Sample, _: &RenderOptions) -> String {
             let noun = noun(&found.kind);
             ("warning", format!("{noun} in {} of the {records} records tapped on their way to {places}", found.records))
         }));
+    }
+    let found = sample.points.iter().flat_map(|point| &point.sensitive);
+    let masks: BTreeSet<_> = found.filter_map(|found| mask_name(&found.kind)).collect();
+    if !masks.is_empty() {
+        lines.push(("hint", format!("`ampora samples savings {}` replays {}", cell(&sample.id), joined(masks, ", "))));
     }
     card(&lines)
 }

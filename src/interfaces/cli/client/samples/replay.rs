@@ -1,5 +1,6 @@
 //! `ampora samples replay`: asks a node for a replay, or runs it in a collector on this machine.
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,16 +16,20 @@ use ampora_time::WallTime;
 use http::StatusCode;
 
 use super::report;
-use crate::CliError;
 use crate::client::args::parse_version_name;
 use crate::client::configs::upload;
 use crate::client::error::ClientError;
+use crate::client::host_args::HostArgs;
 use crate::client::output::Output;
 use crate::client::text::escape;
 use crate::client::{CommandContext, input};
+use crate::{CliError, ProcessContext};
 
 /// The maximum size of a sample file.
 const SAMPLE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+pub(in crate::client) const NO_COLLECTOR: CliError =
+    CliError::Usage("there is no collector on the PATH: install otelcol-contrib, or name one with --collector");
 
 /// Arguments of `samples replay`.
 #[derive(Debug, clap::Args)]
@@ -40,15 +45,26 @@ pub struct ReplayArgs {
     /// Configuration to compare with [default: what the group runs, or for a file the sample itself]
     #[arg(long, value_name = "NAME[@V]|FILE")]
     against: Option<String>,
-    /// Replay in this collector instead of on the node; a sample from a node is then masked first
+    /// Replay in this collector instead of on the node; a sample from a node is then masked first [default: the node's,
+    /// but for a file or with --env the one on the PATH]
     #[arg(long, value_name = "PATH")]
     collector: Option<PathBuf>,
+    #[command(flatten)]
+    host: HostArgs,
     /// Show at most this many records that differ
     #[arg(long, value_name = "N", default_value_t = 5)]
     limit: usize,
 }
 
 impl ReplayArgs {
+    /// Chooses the collector on the `PATH` for a replay that a node cannot run, unless an option names one.
+    pub(in crate::client) fn find_collector(&mut self, process: &ProcessContext) -> Result<(), CliError> {
+        if self.collector.is_none() && (is_file(&self.sample) || !self.host.is_empty()) {
+            self.collector = Some(ampora_replay::find_collector(&process.environment).ok_or(NO_COLLECTOR)?);
+        }
+        Ok(())
+    }
+
     /// Returns `true` unless the sample and the configurations are all files.
     pub(in crate::client) fn needs_node(&self) -> bool {
         ![&self.sample].into_iter().chain(&self.config).chain(&self.against).all(|name| is_file(name))
@@ -68,16 +84,31 @@ impl From<ReplayError> for CliError {
 }
 
 /// Opens a collector on this machine. It runs in a sandbox if the system has one.
-pub(in crate::client) async fn open_collector(program: PathBuf) -> Result<Collector, CliError> {
-    Ok(Collector::open(Launcher::of_this_program(false).map_err(ReplayError::from)?, program).await?)
+pub(in crate::client) async fn open_collector(program: PathBuf, host: &HostArgs) -> Result<Collector, CliError> {
+    let launcher = Launcher {
+        environment: host.environment.iter().cloned().collect(),
+        feature_gates: host.feature_gates.clone(),
+        ..Launcher::of_this_program(false).map_err(ReplayError::from)?
+    };
+    let mut start = [0; 2];
+    let is_script =
+        std::fs::File::open(&program).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == *b"#!";
+    match Collector::open(launcher, program).await {
+        Err(error) if is_script => Err(ReplayError::Unavailable(format!(
+            "{error}; in the sandbox, a script can start only the system's programs, so name the collector itself, \
+             with --env and --feature-gates"
+        ))
+        .into()),
+        opened => Ok(opened?),
+    }
 }
 
 /// Reads a sample file. Returns where it was taken, and its records.
 pub(in crate::client) fn read_sample(path: &Path) -> Result<(SampleOrigin, Arc<Input>), ClientError> {
-    parse_sample(&path.display().to_string(), &input::read_text(path, SAMPLE_BYTES_MAX)?)
+    parse_sample(&path.display().to_string(), &input::read_bytes(path, SAMPLE_BYTES_MAX)?)
 }
 
-fn parse_sample(name: &str, text: &str) -> Result<(SampleOrigin, Arc<Input>), ClientError> {
+fn parse_sample(name: &str, text: &[u8]) -> Result<(SampleOrigin, Arc<Input>), ClientError> {
     let invalid = |message: String| ClientError::InvalidFiles(escape(&format!("{name}: {message}")).into_owned());
     let SampleFile { origin, batches } = SampleFile::parse(text).map_err(|error| invalid(error.to_string()))?;
     let input = Input::new(batches);
@@ -116,7 +147,7 @@ pub(in crate::client) async fn run(
     let program = args.collector.clone();
     let node = if is_file(&args.sample) { None } else { context };
     let reply = match (program, node) {
-        (None, None) => return Err(CliError::Usage("a sample in a file needs --collector")),
+        (None, None) => return Err(NO_COLLECTOR),
         (None, Some(context)) => {
             let RequestedConfigs { config, against } = requested_configs(args)?;
             context
@@ -131,7 +162,7 @@ pub(in crate::client) async fn run(
                     None => read_locally(context, args).await,
                 }
             };
-            let (collector, prepared) = tokio::join!(open_collector(program), preparing);
+            let (collector, prepared) = tokio::join!(open_collector(program, &args.host), preparing);
             let Prepared { input, new, old } = prepared?;
             let comparison = collector?.compare(&input, &new, old.as_ref()).await?;
             let body = comparison.report(Some(&focus)).map_err(|error| CliError::Failed(error.to_string()))?;
@@ -182,7 +213,11 @@ async fn download(context: &CommandContext, args: &ReplayArgs) -> Result<Prepare
     let mut subjects =
         merged.map(|config| subject(config.name, config.files.into_iter().map(|(name, body)| (name, body.into()))));
     let new = subjects.next().ok_or_else(|| CliError::Failed("the node has sent no files".to_owned()))??;
-    Ok(Prepared { input: parse_sample(&args.sample, &export.lines)?.1, new, old: subjects.next().transpose()? })
+    Ok(Prepared {
+        input: parse_sample(&args.sample, export.lines.as_bytes())?.1,
+        new,
+        old: subjects.next().transpose()?,
+    })
 }
 
 async fn read_locally(context: Option<&CommandContext>, args: &ReplayArgs) -> Result<Prepared, CliError> {

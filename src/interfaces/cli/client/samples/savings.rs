@@ -1,13 +1,16 @@
-//! `ampora samples savings`: lists the parts that would save the most bytes of a sample, or prints one.
+//! `ampora samples savings`: lists the parts that would save the most bytes of a sample or mask its sensitive values,
+//! and prints one or rolls it out.
 
-use ampora_api_types::replays::{LIST_SAVINGS, Saving, SavingList};
+use ampora_api_types::replays::{LIST_SAVINGS, Saving, SavingKind, SavingList};
+use ampora_api_types::samples::SHOW_SAMPLE;
 
 use super::report::size_change;
 use crate::client::CommandContext;
 use crate::client::cells::{cell, joined};
 use crate::client::error::ClientError;
 use crate::client::flow::numbers::share;
-use crate::client::output::Renderers;
+use crate::client::groups::generated_part::{GeneratedPart, free_name};
+use crate::client::output::{Renderers, print_note};
 use crate::client::table::Table;
 use crate::client::text::escape_lines;
 use crate::{CliError, print};
@@ -17,8 +20,14 @@ use crate::{CliError, print};
 pub struct SavingsArgs {
     /// Sample
     id: String,
-    /// Print the part of this saving
+    /// Print the part of this saving or mask
     name: Option<String>,
+    /// Store that part, and roll it out to the sample's group. The rollout expects the drop, and that of a mask is one-way
+    #[arg(long, requires = "name")]
+    roll_out: bool,
+    /// Do not ask before rolling out a part that drops logs without a severity
+    #[arg(long, short, requires = "roll_out")]
+    yes: bool,
 }
 
 const NO_SEVERITY: &str = "Some logs have no severity. The parts keep the lines that mention an error, but cannot \
@@ -38,13 +47,17 @@ const LIST: Renderers<SavingList> = Renderers {
         let caution = if has_unknown { NO_SEVERITY } else { "" };
         let scope = format!(
             "{caution}Each part was replayed. Savings are shares of the bytes as {}, and may overlap.\n\
-             `ampora samples savings SAMPLE NAME` prints a part.\n",
+             `ampora samples savings SAMPLE NAME` prints a part, and `--roll-out` adds it to the group.\n",
             cell(&list.measure)
         );
-        table.render("no level, route, message or attribute has 2 % of the bytes")
-            + if list.items.is_empty() { "" } else { &scope }
+        let masks =
+            Table::new(&list.masks, options).column("MASK", |mask| &mask.name).column("REPLAY", |mask| &mask.summary);
+        let notes: String = list.notes.iter().map(|note| format!("note: {}\n", cell(note))).collect();
+        let scope = if parts(list).next().is_some() { scope } else { String::new() };
+        [table.render("no part was found that saves 2 % of the bytes"), masks.render_as_section(), notes, scope]
+            .concat()
     },
-    names: |list| list.items.iter().map(|saving| cell(&saving.name)).collect(),
+    names: |list| parts(list).map(|saving| cell(&saving.name)).collect(),
 };
 
 fn errors_dropped(saving: &Saving) -> String {
@@ -55,11 +68,30 @@ fn errors_dropped(saving: &Saving) -> String {
     }
 }
 
-pub(super) async fn run(context: &CommandContext, SavingsArgs { id, name }: SavingsArgs) -> Result<(), CliError> {
+fn parts(list: &SavingList) -> impl Iterator<Item = &Saving> {
+    list.items.iter().chain(&list.masks)
+}
+
+pub(super) async fn run(
+    context: &CommandContext,
+    SavingsArgs { id, name, roll_out, yes }: SavingsArgs,
+) -> Result<(), CliError> {
     let reply = context.client.call(LIST_SAVINGS.at([&id])).await?;
     let Some(name) = name else { return context.show(&reply, LIST) };
-    let items = &reply.body.items;
-    let unknown =
-        || ClientError::Usage(format!("choose one of {}", joined(items.iter().map(|saving| &saving.name), ", ")));
-    print(&escape_lines(&items.iter().find(|saving| saving.name == name).ok_or_else(unknown)?.part))
+    let names = joined(parts(&reply.body).map(|saving| &saving.name), ", ");
+    let unknown = || ClientError::Usage(format!("choose one of {names}"));
+    let saving = parts(&reply.body).find(|saving| saving.name == name).ok_or_else(unknown)?;
+    if !roll_out {
+        return print(&escape_lines(&saving.part));
+    }
+    [&saving.summary].into_iter().chain(&reply.body.notes).for_each(|line| print_note(&cell(line)));
+    let group = context.client.call(SHOW_SAMPLE.at([&id])).await?.body.group;
+    let part = GeneratedPart {
+        name: free_name(context, &name).await?,
+        body: saving.part.clone(),
+        expected_drop: saving.expected_drop,
+        one_way: saving.kind == SavingKind::Mask,
+        needs_consent: !yes && saving.errors_dropped + saving.possible_errors_dropped > 0,
+    };
+    part.roll_out(context, &group).await
 }

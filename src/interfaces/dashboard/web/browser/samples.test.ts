@@ -174,6 +174,25 @@ it('the replay of a change becomes its expected drop, and its approver sees it',
   await sees(page, verdict)
 })
 
+it('a saving is rolled out with its expected drop, and a mask one-way', async () => {
+  for (const [name, drop, oneWay] of [
+    ['drop-debug-search', { logs: 34 }, null],
+    ['mask-email-addresses', undefined, 'true'],
+  ] as const) {
+    await open(page, TAB)
+    await press(page, 'Find savings', `Show the part ${name}…`, 'Save and roll out…')
+    await sees(page, 'Collector 0.164.0 accepts the settings of prod')
+    await page.getByLabel('Comment').fill('Costs')
+    const sending = page.waitForRequest((it) => it.method() === 'PUT' && !it.url().includes('dry_run'))
+    await press(page, 'Request approval')
+    const sent = await sending
+    expect(sent.postDataJSON().parts).toEqual([{ name }])
+    expect(sent.postDataJSON().expected_drop).toEqual(drop)
+    expect(new URL(sent.url()).searchParams.get('one_way')).toBe(oneWay)
+    await page.waitForURL('/rollouts/requests/*')
+  }
+})
+
 it('a viewer sees counts and no record', async () => {
   const { token } = await node.call('POST', '/tokens', { name: 'vic', role: 'viewer' })
   const viewer = await newTab({ url: node.url, token })
@@ -195,14 +214,26 @@ it('volume is off, and then has rows that say which sizes are rough or unknown',
   const row = { destination: 'logs.example.com', signal: 'logs', groups: ['lab'], records_per_second: 20, share: 0.5 }
   await page.route('**/api/v1/volume?*', async (route) => {
     const items = route.request().url().includes('by=destination')
-      ? [{ ...row, service: null, bytes_per_second: null, rough: false }]
-      : [{ ...row, service: 'search', bytes_per_second: 4_200, rough: true }]
+      ? [{ ...row, service: null, namespace: null, workload: null, bytes_per_second: null, rough: false }]
+      : [
+          {
+            ...row,
+            service: null,
+            namespace: 'shop',
+            workload: 'search',
+            incomplete: true,
+            bytes_per_second: 4_200,
+            rough: true,
+          },
+        ]
     await route.fulfill({ json: { ...(await (await route.fetch()).json()), items } })
   })
   await open(page, '/flow?signal=logs&by=destination')
-  await page.getByRole('row', { name: /^logs.example.com lab 20\/s unknown/ }).waitFor()
-  await page.getByText('By service').click()
-  await page.getByRole('row', { name: /^search logs.example.com lab 20\/s about 4.2\skB\/s 50\s%/ }).waitFor()
+  await page.getByRole('row', { name: /^logs.example.com lab 20\/s not measured/ }).waitFor()
+  await page.getByLabel('Volume by').getByText('Workload').click()
+  await page
+    .getByRole('row', { name: /^shop search logs.example.com lab at least 20\/s about 4.2\skB\/s 50\s%/ })
+    .waitFor()
   await sees(page, 'Bytes are uncompressed OTLP protobuf')
   expect(await defects(page)).toEqual([])
 })

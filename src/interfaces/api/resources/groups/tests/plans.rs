@@ -50,7 +50,8 @@ async fn a_new_value_inherits_the_plan_of_the_open_rollout_unless_it_replaces_th
     let (app, agents) = app().await;
     let id = schedule(&app, 2).await;
     let mut body = json!({"variables": {"gateway": "new"}});
-    let dry_run = app.write(Method::PUT, "/groups/prod?dry_run=true").json(&body).send().await.ok(200);
+    let mut dry_run = app.write(Method::PUT, "/groups/prod?dry_run=true").json(&body).send().await.ok(200);
+    dry_run["effect"].as_object_mut().unwrap().remove("validations").expect("only a dry run asks a collector");
     let group = put_group(&app, "prod", body.clone()).await.ok(200);
     let (effect, started) = (&group["effect"], &group["effect"]["starts"][0]);
     assert_eq!(dry_run["effect"], *effect);

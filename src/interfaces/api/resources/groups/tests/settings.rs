@@ -14,12 +14,12 @@ exporters: {debug: }
 service: {pipelines: {logs: {receivers: [otlp], processors: [batch], exporters: [debug]}}}
 ";
 
-/// Creates the groups `current` and `older`. Each has one agent, and a configuration of its own name.
+/// Creates the groups `current`, `older` and `newer`. Each has one agent, and a configuration of its own name.
 async fn app() -> TestApp {
     let app = TestApp::new();
     let table = app.get("/collector-settings").await.ok(200);
     let current = format!("{}.1", table["release"].as_str().unwrap());
-    for (number, name, version) in [(1, "current", &*current), (2, "older", "0.149.0")] {
+    for (number, name, version) in [(1, "current", &*current), (2, "older", "0.149.0"), (3, "newer", "0.166.0")] {
         let uid = app.add_agent(number, &[]);
         let labels = vec![LabelFields { key: "env".into(), value: name.into(), scalar: true }];
         let description = DescriptionFields {
@@ -99,4 +99,21 @@ async fn a_new_version_of_a_part_is_judged_by_the_groups_that_have_it() {
     let request = app.write(Method::POST, "/configurations/big/versions");
     let created = request.raw("text/yaml", "processors: {batch: {send_bach_size: 9}}").send().await.ok(201);
     assert_eq!([&created["findings"][0]["rule"], &created["findings"][0]["severity"]], ["unknown_setting", "error"]);
+}
+
+#[tokio::test]
+async fn a_newer_collector_is_named_and_makes_a_removed_setting_an_error() {
+    let app = app().await;
+    let yaml = VALID.replace("{debug: }", "{debug: , otlp_http: {endpoint: 'https://a', max_idle_conns: 5}}");
+    for (group, severity) in [("current", "warning"), ("newer", "error")] {
+        let path = format!("/configurations/check?group={group}");
+        let checked = app.write(Method::POST, &path).json(&json!({"files": [{"body": yaml}]})).send().await.ok(200);
+        let finding =
+            checked["findings"].as_array().unwrap().iter().find(|finding| finding["rule"] == "removed_setting");
+        assert_eq!(finding.unwrap()["severity"], severity);
+        assert_eq!(checked["not_checked"].to_string().contains("0.166.0"), group == "newer");
+    }
+    app.upload_version("newer", &yaml).await;
+    let dry_run = put_group(&app, "newer?dry_run=true", json!({"configuration": {"name": "newer"}})).await.ok(200);
+    assert_eq!(dry_run["effect"]["validations"][0]["outcome"], "not_checked");
 }

@@ -37,6 +37,8 @@ interface Props<T extends { effect?: Effect }> {
   hasDataGate?: boolean
   /** The drop that the dialog proposes. */
   expectedDrop?: ExpectedDrop
+  /** Whether the dialog proposes a rollout that never goes back by itself. */
+  isOneWay?: boolean
   size?: number
   /** The fields. A function receives the answer to the dry run, or the reason why the node refused it. */
   children?: ReactNode | ((dryRun: { preview?: T; problem?: ApiError }) => ReactNode)
@@ -52,7 +54,10 @@ interface Props<T extends { effect?: Effect }> {
 /** Shows the effect of a change while the operator edits it, and makes the change or requests its approval. */
 export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
   const { title, verb, change, children, onDone, onClose } = props
-  const [options, setOptions] = useState<ChangeOptions>({ expected_drop: props.expectedDrop })
+  const [options, setOptions] = useState<ChangeOptions>({
+    expected_drop: props.expectedDrop,
+    one_way: props.isOneWay || undefined,
+  })
   const [allowsMissingFor, allowMissingFor] = useState<string>()
   const [typed, setTyped] = useState('')
   const refresh = useRefresh()
@@ -84,7 +89,8 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
     if (!disabledReason && !mutation.isPending) send()
   }
   const failures = effect?.failures ?? props.failures
-  const hasFailed = Boolean(failures?.length) && !props.goesBack
+  const isRefused = Boolean(effect?.validations?.some(({ outcome }) => outcome === 'refused'))
+  const hasFailed = (Boolean(failures?.length) || isRefused) && !props.goesBack
   const declaration = props.hasDataGate
     ? { value: expected_drop, onChange: (drop?: ExpectedDrop) => setOptions({ ...options, expected_drop: drop }) }
     : undefined
@@ -101,7 +107,7 @@ export function ChangeDialog<T extends { effect?: Effect }>(props: Props<T>) {
         <ConfirmNumber size={exposed} typed={typed} onType={setTyped} />
         {mutation.error && <Failure title="Nothing was changed" error={mutation.error} />}
         <Footer
-          isNeeded={Boolean(blockedBy || props.expectedDrop)}
+          isNeeded={Boolean(blockedBy || props.expectedDrop || props.isOneWay)}
           chosen={sending.lacks ?? optionsText(effect, all, sending.isRequest)}
           options={
             <>

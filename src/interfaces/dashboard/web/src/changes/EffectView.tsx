@@ -2,7 +2,7 @@ import { Checkbox } from '@mantine/core'
 import { useState } from 'react'
 import type { Effect, ExpectedDrop } from '~/api/types'
 import { UnifiedDiff } from '~/diff/Diff'
-import { dropText, effectLines, replayLines, type EffectLine } from '~/domain/effect'
+import { dropText, effectLines, replayLines, validationLines, type EffectLine } from '~/domain/effect'
 import { Coded } from '~/ui/Coded'
 import { ToneIcon } from '~/ui/ToneIcon'
 import { Violations } from './Violations'
@@ -25,6 +25,7 @@ export const EffectView = ({ effect, declaration }: { effect: Effect; declaratio
         <Violations items={effect.policies} />
       </div>
     )}
+    <Lines label="Validation" lines={validationLines(effect)} />
     <Lines label="Replay" lines={replayLines(effect)} declaration={declaration} />
     {effect.diffs.map((diff, index) =>
       effect.diffs.length === 1 ? (

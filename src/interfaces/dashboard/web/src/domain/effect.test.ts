@@ -61,7 +61,8 @@ it('a replay names its group only among others, and keeps its drop', () => {
     { ...replay, expected_drop: { logs: 31, traces: 0 } },
     { ...replay, warns: false, expected_drop: null },
   ]
-  expect(replayLines({ replays: replays.slice(1) })).toEqual([{ tone: 'ok', text: 'Revision 2 drops 5.' }])
+  // Without the counts of an exporter, nothing is known to be fine.
+  expect(replayLines({ replays: replays.slice(1) })).toEqual([{ tone: 'off', text: 'Revision 2 drops 5.' }])
   const [first] = replayLines({ replays })
   expect(first).toMatchObject({ tone: 'warn', text: 'In prod, revision 2 drops 5.' })
   expect(dropText(first?.drop)).toBe('31 % of logs')

@@ -50,10 +50,18 @@ export function effectLines({ sentences, notes, starts, changed, offline, unmana
 
 /** Returns the verdict of each replay. It names its group if there are several. */
 export const replayLines = ({ replays = [] }: Pick<Effect, 'replays'>): EffectLine[] =>
-  replays.map(({ group, summary, warns, expected_drop }) => ({
-    tone: warns ? 'warn' : 'ok',
+  replays.map(({ group, summary, warns, exporters, expected_drop }) => ({
+    // A change that was not replayed has no exporters.
+    tone: warns ? 'warn' : exporters.length ? 'ok' : 'off',
     text: sentence(replays.length > 1 ? `in ${group}, ${summary}` : summary),
     drop: expected_drop ?? undefined,
+  }))
+
+/** Returns the answers of the agents' own collector versions. */
+export const validationLines = ({ validations = [] }: Pick<Effect, 'validations'>): EffectLine[] =>
+  validations.map(({ outcome, text }) => ({
+    tone: outcome === 'accepted' ? 'ok' : outcome === 'refused' ? 'bad' : 'off',
+    text: sentence(text),
   }))
 
 /** Returns "31 % of logs", or nothing if no signal is dropped. */

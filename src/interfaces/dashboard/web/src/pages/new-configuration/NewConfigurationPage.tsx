@@ -45,6 +45,7 @@ function Form({ starters }: { starters: Starters }) {
   const [name, setName] = useState('')
   const [team, setTeam] = useState('')
   const [sources, setSources] = useState<string[]>([])
+  const [processors, setProcessors] = useState<string[]>([])
   const [destinations, setDestinations] = useState<string[]>([])
   const [texts, setTexts] = useState<Texts>({})
   const navigate = useNavigate()
@@ -52,6 +53,7 @@ function Form({ starters }: { starters: Starters }) {
 
   const fields = [
     ...starters.sources.filter((it) => sources.includes(it.name)),
+    ...starters.processors.filter((it) => processors.includes(it.name)),
     ...starters.destinations.filter((it) => destinations.includes(it.name)),
   ].flatMap((starter) => fieldsOf(starter, texts))
   // The file gets only the name of a key's secret.
@@ -68,7 +70,7 @@ function Form({ starters }: { starters: Starters }) {
     !sources.length || !destinations.length
       ? 'Choose a source and a destination.'
       : empty && `Fill in the ${empty.title.toLowerCase()}.`
-  const { file, error, isCurrent } = useFile({ sources, destinations, values }, !incomplete)
+  const { file, error, isCurrent } = useFile({ sources, processors, destinations, values }, !incomplete)
   const unnamed = isName(name) ? undefined : 'Enter a name.'
   const why = unnamed ?? incomplete ?? error?.message ?? (file && isCurrent ? undefined : 'Writing the file…')
   const refusal = error ?? (create.error instanceof ApiError ? create.error : undefined)
@@ -87,6 +89,13 @@ function Form({ starters }: { starters: Starters }) {
             starters={starters.destinations}
             chosen={destinations}
             onChoose={setDestinations}
+          />
+          <StarterList
+            {...list}
+            title="Processors (optional)"
+            starters={starters.processors}
+            chosen={processors}
+            onChoose={setProcessors}
           />
         </div>
         <div className={classes.file}>

@@ -23,7 +23,7 @@ interface Props {
   onType: (texts: Texts) => void
 }
 
-/** Sources or destinations. A chosen one shows its fields. */
+/** Sources, processors or destinations. A chosen one shows its fields. */
 export const StarterList = ({ title, starters, chosen, texts, refused, onChoose, onType }: Props) => (
   <Section title={title}>
     {starters.map((starter) => (

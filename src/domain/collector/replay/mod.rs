@@ -3,22 +3,28 @@
 //! Each pipeline gets one local OTLP receiver instead of its own receivers. After each processor (a *step*), an
 //! exporter posts a copy of the records to a local HTTP server (the *sink*).
 //!
-//! The generated configuration has only processors and connectors of the types in `EXACT` and `STATEFUL`, which read no
-//! file and open no connection. It has no `${…}` reference that a collector would look up.
+//! The generated configuration has only processors and connectors that read no file and open no connection. Its only
+//! `${…}` references name environment variables that the caller has given, or that have a default.
+
+mod treatment;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
+use ampora_fleet::records::AgentRecord;
 use ampora_flow::Signal;
 use ampora_proto::config::Files;
 use serde_json::{Value, json};
 
+pub(crate) use self::treatment::is_self_contained;
+pub use self::treatment::{ReplayedComponent, Treatment};
+use crate::composition::{Composition, CompositionError, Layer};
 use crate::destinations;
 use crate::inventory::to_json;
 use crate::pipelines::{self, Pipeline, type_of};
+use crate::template::ValueKind;
 use crate::tree::YamlNode;
-use crate::validation::document;
 
 /// The value of every secret in a replay, and of labels that are not known.
 pub const PLACEHOLDER: &str = "ampora-placeholder";
@@ -26,52 +32,27 @@ pub const PLACEHOLDER: &str = "ampora-placeholder";
 /// The maximum number of steps in all pipelines. The sink gets a copy of the sample for each.
 const STEPS_MAX: usize = 128;
 
-/// The component types whose output depends only on the current request.
-const EXACT: [&str; 16] = [
-    "attributes",
-    "count",
-    "exceptions",
-    "filter",
-    "forward",
-    "groupbyattrs",
-    "metricsgeneration",
-    "metricstransform",
-    "probabilisticsampler",
-    "redaction",
-    "resource",
-    "routing",
-    "span",
-    "sum",
-    "transform",
-    "unroll",
-];
-
-/// The types whose result also depends on earlier requests or on time.
-const STATEFUL: [&str; 7] = [
-    "cumulativetodelta",
-    "deltatocumulative",
-    "deltatorate",
-    "interval",
-    "logdedup",
-    "metricstarttime",
-    "tailsampling",
-];
-
-/// The substrings of settings that make a step approximate, each with the reason. The last row is there because a
-/// replay stores the number of each record in its OTLP field `flags`.
-const INEXACT_IF_SETTINGS_CONTAIN: [(&[&str], &str); 3] = [
-    (&[PLACEHOLDER], "a placeholder stands for a secret or a label in its settings"),
-    (
-        &["from_context", "request[", "otelcol.client", "otelcol.grpc"],
-        "it reads the headers of a request, which a sample lacks",
-    ),
-    (&[".flags", "(flags", "\"flags ", " flags "], "it reads `flags`, in which the replay numbers the records"),
-];
+/// Returns the files that a replay runs, on a node as well as in the command line. A placeholder stands for every
+/// secret, and without an `agent` for every label.
+///
+/// # Errors
+/// Fails if the layers conflict, or lack a variable.
+pub fn compose(layers: &[(Layer, Files)], agent: Option<&AgentRecord>) -> Result<Files, CompositionError> {
+    let composition = Composition::new(layers)?;
+    let filled = composition.fill(|kind, name| match agent {
+        Some(agent) if kind == ValueKind::Label => agent.label(name).flatten(),
+        Some(_) | None => Some(PLACEHOLDER),
+    });
+    // If a reference cannot be filled in, the replay substitutes a value for it.
+    Ok(filled.unwrap_or_else(|_| composition.template().files().clone()))
+}
 
 /// The version and the components of the collector binary that runs replays.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CollectorBuild {
     pub version: String,
+    /// The names of the environment variables with which it is started.
+    pub environment: BTreeSet<String>,
     /// Maps a section and a type without underscores, such as `otlphttp`, to this build's spelling, such as
     /// `otlp_http`.
     types: BTreeMap<(String, String), String>,
@@ -101,75 +82,6 @@ impl CollectorBuild {
 
     fn name_of(&self, section: &str, id: &str) -> Option<&String> {
         self.types.get(&(section.to_owned(), type_of(id)))
-    }
-}
-
-/// How a replay handles a processor or connector.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Treatment {
-    /// It runs as on an agent.
-    Exact,
-    /// It runs, but an agent may get another result, for this reason.
-    Approximate(String),
-    /// It is left out, and does not alter records.
-    Transparent,
-    /// It is left out for this reason, and may alter records.
-    Skipped(String),
-}
-
-/// A processor in a pipeline, or a connector.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReplayedComponent {
-    pub id: String,
-    /// Its type, in the spelling without underscores.
-    pub kind: String,
-    pub treatment: Treatment,
-    /// Its settings as they are replayed, in the flow style of YAML.
-    pub settings: String,
-    /// Every scalar string in its settings.
-    pub scalar_values: Vec<String>,
-}
-
-impl ReplayedComponent {
-    /// Returns `true` if the collector runs the step.
-    pub fn runs(&self) -> bool {
-        matches!(self.treatment, Treatment::Exact | Treatment::Approximate(_))
-    }
-
-    fn new(root: &YamlNode, section: &str, id: &str, build: &CollectorBuild) -> Self {
-        let kind = type_of(id);
-        let node = pipelines::settings(root, section, id);
-        // A replay provides no environment variables, so `document::write` replaces references to them with dummy
-        // values.
-        let known_env_vars = BTreeSet::new();
-        let settings = node.map_or_else(|| "null".to_owned(), |node| document::write(node, &known_env_vars));
-        let mut scalar_values = Vec::new();
-        node.inspect(|node| node.for_each_text(&mut |text| scalar_values.push(text.to_owned())));
-        let is_from_host = |text: &String| {
-            text.starts_with("${")
-                && text.contains(':')
-                && !["${env:", "${ampora:"].iter().any(|prefix| text.starts_with(prefix))
-        };
-        let approximation = INEXACT_IF_SETTINGS_CONTAIN
-            .into_iter()
-            .find(|(needles, _)| needles.iter().any(|needle| settings.contains(needle)));
-        let skipped = |reason: &str| Treatment::Skipped(reason.to_owned());
-        let approximate = |reason: &str| Treatment::Approximate(reason.to_owned());
-        let treatment = match approximation {
-            // `groupbytrace` only delays spans, but would discard them at the end of the replay.
-            _ if pipelines::is_transparent(id) || kind == "groupbytrace" => Treatment::Transparent,
-            _ if pipelines::is_host_bound(id) => skipped("it asks its host or the network"),
-            _ if !EXACT.contains(&&*kind) && !STATEFUL.contains(&&*kind) => skipped("Ampora does not replay its type"),
-            _ if build.name_of(section, id).is_none() => skipped("the collector of the replay lacks its type"),
-            _ if scalar_values.iter().any(is_from_host) => skipped("it takes settings from a file or URL of its host"),
-            _ if STATEFUL.contains(&&*kind) => approximate("it keeps state, and a sample has gaps and parts of traces"),
-            Some((_, reason)) => approximate(reason),
-            None if node.is_some_and(|node| document::has_stand_ins(node, &known_env_vars)) => {
-                approximate("the value 1 stands for a reference in its settings")
-            }
-            None => Treatment::Exact,
-        };
-        Self { id: id.to_owned(), kind, treatment, settings, scalar_values }
     }
 }
 
@@ -292,6 +204,19 @@ impl Plan {
     /// Returns `true` if an ID is that of a connector which runs.
     pub fn is_running_connector(&self, id: &str) -> bool {
         self.connectors.get(id).is_some_and(ReplayedComponent::runs)
+    }
+
+    /// Returns `true` if an ID is that of a connector which feeds no pipeline of this signal.
+    pub fn converts_signal(&self, id: &str, signal: Signal) -> bool {
+        let mut fed = self.pipelines.iter().filter(|pipeline| pipeline.receivers.iter().any(|own| own == id));
+        self.connectors.contains_key(id) && fed.all(|pipeline| pipeline.signal != signal)
+    }
+
+    /// Makes the steps that compare with the clock take this time as the present, so that a sample does not age.
+    pub fn set_clock(&mut self, unix_nanos: u64) {
+        let steps =
+            self.pipelines.iter_mut().flat_map(|pipeline| &mut pipeline.steps).chain(self.connectors.values_mut());
+        steps.for_each(|step| step.set_clock(unix_nanos));
     }
 
     /// Returns the indices of the pipelines into which a batch from one of these `receivers` is fed.
