@@ -195,7 +195,7 @@ nightly-real: nightly-system nightly-repeats nightly-browser $(if $(KUBELET_ELSE
 nightly-simulated: nightly-models nightly-mutants nightly-chaos
 
 nightly-system: setup-nightly system-tools
-	tests/interop/build.sh collector-pipelines collector-starters kafka
+	tests/interop/build.sh collector-pipelines collector-starters collector-0.166 kafka
 	old="$${AMPORA_OLD_BUILD:-$$(.ci/last-release)}" && AMPORA_OLD_BUILD="$$old" $(TEST) --test system -- nightly::
 
 # Repeats the system tests of the gate with our supervisor in place of the stock one, and with more random cases.
@@ -221,11 +221,13 @@ hotpath-node:
 	benches/hotpath/count.sh node
 	@wc -c $(or $(AMPORA_BUILD),$(TARGET)/dist/ampora)
 
-# Runs the chart and the collectors' recipes under a real kubelet. tests/kubelet/test.sh says what it needs.
+# Runs the chart and the collectors' recipes under a real kubelet. tests/kubelet/common.sh says what it needs.
+# cost.sh runs its backend on the node, so it needs the cluster of cluster.sh.
 test-kubelet: setup-build
 	tests/interop/build.sh supervisor collector-starters
 	$(BUILD) --bin ampora --bin ampora-supervisor
 	tests/kubelet/test.sh $(PROGRAMS)/ampora $(TARGET)/interop/bin/opampsupervisor $(TARGET)/interop/bin/starters/otelcol
+	$(if $(CLUSTER_KUBECONFIG),,tests/kubelet/cost.sh $(PROGRAMS)/ampora $(TARGET)/interop/bin/opampsupervisor $(TARGET)/interop/bin/starters/otelcol)
 
 # --- Releases ---
 

@@ -86,14 +86,19 @@ base="$(buildah from scratch)"
 (cd "$root" && ldd "$work/ampora" | grep -o '/[^ ]*' | cut -c 2- |
 	xargs cp --parents --dereference -t "$(buildah mount "$base")" etc/ssl/certs/ca-certificates.crt)
 buildah commit --quiet "$base" base
+# No registry is needed, so a small program stands in for the collector. tests/kubelet runs a real one in its place.
+buildah copy --quiet "$base" /bin/true /otelcol-contrib
+buildah commit --quiet "$base" collector
 tar -C "$work" -xf "$work"/1/ampora-[0-9]*.tar.gz
-buildah build --quiet --format docker --isolation chroot --build-arg BASE=localhost/base --tag ampora "$work"/ampora-[0-9]*/
+buildah build --quiet --format docker --isolation chroot --build-arg BASE=localhost/base --build-arg COLLECTOR=localhost/collector \
+	--tag ampora "$work"/ampora-[0-9]*/
 setting() { buildah inspect --type image --format "{{with .Docker.Config}}$1{{end}}" ampora | tr -d '[]'; }
 user="$(setting '{{.User}}')"
 read -ra serve <<<"$(setting '{{.Entrypoint}} {{.Cmd}}')"
 read -ra check <<<"$(setting '{{slice .Healthcheck.Test 1}}')"
 [ "${user%:*}" -gt 0 ]
 root="$(buildah mount "$(buildah from localhost/ampora)")"
+[ -x "$root/usr/bin/otelcol-contrib" ]
 mkdir -p "$root/proc"
 mount --bind "$root" "$root"
 mount --bind "$root/var/lib/ampora" "$root/var/lib/ampora"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # cluster.sh COMMAND…: starts a Kubernetes with one node and real pods, runs the command inside it, and removes it again.
-# The command finds kubectl and helm, and the variables CLUSTER_* that test.sh describes. The cluster has its own
+# The command finds kubectl and helm, and the variables CLUSTER_* that common.sh describes. The cluster has its own
 # namespaces and cgroups, and changes no setting of the machine. It needs root, Debian 12, micromamba and cgroup v1.
 set -euo pipefail
 SELF=$(realpath "$0")
