@@ -57,14 +57,7 @@ impl ReplayLayers {
                     .filter(|temporary| applies(&temporary.part))
                     .map(|temporary| Layer::of_temporary(temporary)),
             );
-            let mut layers = Vec::new();
-            for layer in wanted {
-                let files = match new_files.get(&layer.source.template) {
-                    Some(files) => files.clone(),
-                    None => read_files(bodies, layer.source.template).await?,
-                };
-                layers.push((layer, files));
-            }
+            let layers = read_layers(bodies, new_files, wanted).await?;
             let blank = Layer::unstored(String::new(), group.variables.clone());
             Ok(Self { name: revision_name(fleet, &group.name, &spec.reference), layers, agent, blank })
         })
@@ -136,6 +129,23 @@ impl ReplayLayers {
         let composing = heavy(move || replay::compose(&stack.layers, stack.agent.as_deref()));
         composing.await.map_err(ChangeError::check_failed)?.map_err(|error| ChangeError::invalid("/files", error))
     }
+}
+
+/// Pairs each layer with its files, which are among `new_files` or else stored.
+pub(crate) async fn read_layers(
+    bodies: &dyn Bodies,
+    new_files: &BTreeMap<ConfigHash, Files>,
+    layers: Vec<Layer>,
+) -> Result<Vec<(Layer, Files)>, ChangeError> {
+    let mut with_files = Vec::new();
+    for layer in layers {
+        let files = match new_files.get(&layer.source.template) {
+            Some(files) => files.clone(),
+            None => read_files(bodies, layer.source.template).await?,
+        };
+        with_files.push((layer, files));
+    }
+    Ok(with_files)
 }
 
 /// The place of a further part that all members of a group get.

@@ -9,7 +9,7 @@ use ampora_fleet::state::Fleet;
 use ampora_proto::config::Files;
 
 use crate::in_use::{Members, layers_of, resolve_spec};
-use crate::versions::read_files;
+use crate::replays::read_layers;
 use crate::{Bodies, ChangeError, Planned};
 
 /// The new files of one group, and the collectors that will read them.
@@ -58,14 +58,7 @@ impl Planned {
     /// # Errors
     /// Fails if their files cannot be read or merged.
     pub async fn compose(&self, bodies: &dyn Bodies, layers: &[Layer]) -> Result<Files, ChangeError> {
-        let mut with_files = Vec::new();
-        for layer in layers {
-            let files = match self.new_files.get(&layer.source.template) {
-                Some(files) => files.clone(),
-                None => read_files(bodies, layer.source.template).await?,
-            };
-            with_files.push((layer.clone(), files));
-        }
+        let with_files = read_layers(bodies, &self.new_files, layers.to_vec()).await?;
         let composed = heavy(move || Composition::new(&with_files)).await.map_err(ChangeError::check_failed)?;
         Ok(composed.map_err(|error| ChangeError::invalid("/parts", error))?.into_merged().files)
     }

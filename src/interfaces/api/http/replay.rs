@@ -99,17 +99,21 @@ impl Api {
         Ok(requests)
     }
 
+    /// Waits for a turn to run a collector, first within the caller's team.
+    pub(super) async fn collector_turn(&self) -> Result<Turn<'_>, Problem> {
+        let queue = self.team().map(|_| self.state::<TeamQueue>());
+        let turn = self.settings.collectors.turn(queue.as_deref()).await;
+        turn.ok_or_else(|| Problem::new(Code::Overloaded, "too many replays are running"))
+    }
+
     /// Waits for a turn to replay. Then chooses the collector and fetches the sample's records.
     pub(crate) async fn begin_replay(
         &self,
         sample: &Sample,
         stack: &ReplayLayers,
     ) -> Result<PreparedReplay<'_>, Problem> {
-        let collectors = &self.settings.collectors;
-        let queue = self.team().map(|_| self.state::<TeamQueue>());
-        let turn = collectors.turn(queue.as_deref()).await;
-        let turn = turn.ok_or_else(|| Problem::new(Code::Overloaded, "too many replays are running"))?;
-        let collector = collectors.choose(stack.collector_version()).await?;
+        let turn = self.collector_turn().await?;
+        let collector = self.settings.collectors.choose(stack.collector_version()).await?;
         let mut requests = self.tapped_requests(sample).await?;
         requests.retain(|(point, _)| !point.is_exit());
         if requests.is_empty() {

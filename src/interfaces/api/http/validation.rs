@@ -12,7 +12,6 @@ use ampora_collector::settings;
 use ampora_collector::validation::Verdict;
 use ampora_fleet::records::{Group, Role};
 use ampora_fleet::state::Fleet;
-use ampora_replay::TeamQueue;
 
 use super::extract::WriteRequest;
 use super::replay::replay_change;
@@ -108,9 +107,9 @@ async fn validate_in(
             return Verdict::NotChecked(format!("this node does not have that version{}", caution.unwrap_or_default()));
         }
     };
-    let queue = api.team().map(|_| api.state::<TeamQueue>());
-    let Some(_turn) = collectors.turn(queue.as_deref()).await else {
-        return Verdict::NotChecked("too many replays are running".to_owned());
+    let _turn = match api.collector_turn().await {
+        Ok(turn) => turn,
+        Err(problem) => return Verdict::NotChecked(problem.detail().to_owned()),
     };
     let mut worst = Verdict::Accepted;
     for layers in combinations {

@@ -26,18 +26,24 @@ fn collector() -> PathBuf {
 
 /// Returns the options that choose a part, with the examples of its required fields.
 fn options(role: &str, Starter { name, fields, .. }: &Starter) -> String {
-    let values = fields.iter().filter(|it| it.required).map(|it| format!("--set {name}.{}={} ", it.name, it.example));
+    let values = fields
+        .iter()
+        .filter(|field| field.required)
+        .map(|field| format!("--set {name}.{}={} ", field.name, field.example));
     format!("--{role} {name} {}", values.collect::<String>())
 }
 
 #[test]
 fn the_collector_accepts_every_part() {
-    let (dir, collector, all) = (TestDir::new(), collector(), starters::all());
+    let dir = TestDir::new();
+    let collector = collector();
+    let all = starters::all();
     let [otlp_in, otlp_out] = [options("source", &all.sources[0]), options("destination", &all.destinations[0])];
-    let sources = all.sources.iter().map(|it| options("source", it) + &otlp_in + &otlp_out);
-    let processors = all.processors.iter().map(|it| options("processor", it) + &otlp_in + &otlp_out);
-    for options in
-        sources.chain(processors).chain(all.destinations.iter().map(|it| options("destination", it) + &otlp_in))
+    let sources = all.sources.iter().map(|starter| options("source", starter) + &otlp_in + &otlp_out);
+    let processors = all.processors.iter().map(|starter| options("processor", starter) + &otlp_in + &otlp_out);
+    for options in sources
+        .chain(processors)
+        .chain(all.destinations.iter().map(|starter| options("destination", starter) + &otlp_in))
     {
         let file = format!("--config=yaml:{}", new_file(dir.path(), &options));
         let mut validate = Command::new(&collector);
@@ -83,7 +89,8 @@ struct Route {
 
 impl Route {
     fn new(destination: &str, protocol: &str) -> Self {
-        let (dir, address) = (TestDir::new(), format!("127.0.0.1:{}", free_port()));
+        let dir = TestDir::new();
+        let address = format!("127.0.0.1:{}", free_port());
         let options = format!("--destination {destination} --set endpoint=http://{address} --set paths=app.log");
         fs::write(dir.path().join("agent.yaml"), new_file(dir.path(), &format!("--source log-files {options}")))
             .unwrap();
@@ -97,7 +104,8 @@ impl Route {
     }
 
     fn start(&self, name: &str) -> Process {
-        let (program, file) = (self.collector.to_str().unwrap(), format!("--config={name}.yaml"));
+        let program = self.collector.to_str().unwrap();
+        let file = format!("--config={name}.yaml");
         let gate = "--feature-gates=stanza.synchronousLogEmitter";
         let words = ["OTELCOL_STATE=state", program, &file, gate, "--set=service.telemetry.metrics.level=none"];
         Process::with_children(self.dir.path(), name, &words)
