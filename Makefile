@@ -222,12 +222,14 @@ hotpath-node:
 	@wc -c $(or $(AMPORA_BUILD),$(TARGET)/dist/ampora)
 
 # Runs the chart and the collectors' recipes under a real kubelet. tests/kubelet/common.sh says what it needs.
-# cost.sh runs its backend on the node, so it needs the cluster of cluster.sh.
+# cost.sh and starters.sh run their backend on the node, so they need the cluster of cluster.sh.
+KUBELET_PROGRAMS = $(PROGRAMS)/ampora $(TARGET)/interop/bin/opampsupervisor $(TARGET)/interop/bin/starters/otelcol
 test-kubelet: setup-build
 	tests/interop/build.sh supervisor collector-starters
 	$(BUILD) --bin ampora --bin ampora-supervisor
-	tests/kubelet/test.sh $(PROGRAMS)/ampora $(TARGET)/interop/bin/opampsupervisor $(TARGET)/interop/bin/starters/otelcol
-	$(if $(CLUSTER_KUBECONFIG),,tests/kubelet/cost.sh $(PROGRAMS)/ampora $(TARGET)/interop/bin/opampsupervisor $(TARGET)/interop/bin/starters/otelcol)
+	tests/kubelet/test.sh $(KUBELET_PROGRAMS)
+	$(if $(CLUSTER_KUBECONFIG),,tests/kubelet/cost.sh $(KUBELET_PROGRAMS))
+	$(if $(CLUSTER_KUBECONFIG),,tests/kubelet/starters.sh $(KUBELET_PROGRAMS))
 
 # --- Releases ---
 

@@ -77,6 +77,9 @@ kind: KubeletConfiguration
 containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
 authentication: {anonymous: {enabled: true}, webhook: {enabled: false}}
 authorization: {mode: AlwaysAllow}
+# Pods trust this certificate, as they trust that of a kubelet whose cluster has signed it.
+tlsCertFile: $STATE/certs/apiserver.crt
+tlsPrivateKeyFile: $STATE/certs/apiserver.key
 cgroupDriver: cgroupfs
 protectKernelDefaults: true
 oomScoreAdj: 0

@@ -48,6 +48,18 @@ all_have_joined() { eventually has_joined node && eventually has_joined gateway;
 stop_ampora() { kubectl scale statefulset/ampora --replicas 0 && kubectl wait --for delete pod/ampora-0 --timeout 2m; }
 start_ampora() { kubectl scale statefulset/ampora --replicas 1 && eventually ampora status; }
 
+# start_backend COLLECTOR SIGNAL FORMAT: receives OTLP on the node at the address `backend`, and writes it to $work/received
+start_backend() {
+	backend="$(kubectl get nodes --output 'jsonpath={.items[0].status.addresses[0].address}'):14317"
+	"$1" --config "yaml:{receivers: {otlp: {protocols: {grpc: {endpoint: '$backend'}}}}, exporters: {file: {path: $work/received, format: $3}},
+		service: {telemetry: {metrics: {level: none}}, pipelines: {$2: {receivers: [otlp], exporters: [file]}}}}" 2>"$work/backend" &
+}
+
+install_with_defaults() {
+	helm install ampora "$repository/deploy/helm/ampora" --wait --set "image.repository=$IMAGE,replicas=1,admin.insecure=true" >/dev/null
+	ampora agents onboard --kind kubernetes | kubectl apply -f -
+}
+
 # load NAME PROGRAM=PATH…: loads an image like those of `make images`, with this machine's libraries in place of a base
 load() {
 	local root="$work/root" pair

@@ -34,11 +34,8 @@ has_all_errors() {
 }
 
 step "install"
-backend="$(kubectl get nodes --output 'jsonpath={.items[0].status.addresses[0].address}'):14317"
-"$3" --config "yaml:{receivers: {otlp: {protocols: {grpc: {endpoint: '$backend'}}}}, exporters: {file: {path: $work/received, format: proto}},
-	service: {telemetry: {metrics: {level: none}}, pipelines: {logs: {receivers: [otlp], exporters: [file]}}}}" 2>"$work/backend" &
-helm install ampora "$repository/deploy/helm/ampora" --wait --set "image.repository=$IMAGE,replicas=1,admin.insecure=true" >/dev/null
-ampora agents onboard --kind kubernetes | kubectl apply -f -
+start_backend "$3" logs proto
+install_with_defaults
 ampora configs new logs --source pod-logs --destination otlp --set "endpoint=http://$backend" --selector k8s.role=node
 twenty="$(seq -s ' ' 20)"
 workload shop search "for i in $twenty $twenty; do echo '{\"level\":\"debug\",\"msg\":\"cache lookup finished\",\"shard\":'\$i'}'; done

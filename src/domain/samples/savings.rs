@@ -273,9 +273,17 @@ impl Proposal {
         let possible_errors_dropped = replay.exporters.iter().map(|exporter| exporter.possible_errors_dropped).sum();
         let has_effect =
             if kind == SavingKind::Mask { counts.changed > 0 } else { counts.bytes_after < counts.bytes_before };
-        let Replay { summary, expected_drop, .. } = replay;
-        let saving =
-            Saving { kind, name, title, part, summary, counts, errors_dropped, possible_errors_dropped, expected_drop };
-        has_effect.then_some(saving)
+        has_effect.then(|| Saving {
+            kind,
+            name,
+            title,
+            part,
+            summary: replay.summary,
+            coverage: replay.unknowns.coverage(),
+            counts,
+            errors_dropped,
+            possible_errors_dropped,
+            expected_drop: replay.expected_drop,
+        })
     }
 }

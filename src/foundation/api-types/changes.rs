@@ -111,8 +111,8 @@ pub struct Effect {
     /// a caller who may read those samples.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replays: Vec<ChangeReplay>,
-    /// The answers of the agents' own collector versions to the new files. Present only in a dry run, which has failed
-    /// if one of them is `refused`.
+    /// The answers of the agents' own collector versions to the new files. Present only in a change request, and in a
+    /// dry run, which has failed if one of them is `refused`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub validations: Vec<CollectorValidation>,
     /// Whether the change needs a `comment`, because a source owns what it edits. A note names the source.

@@ -28,6 +28,23 @@ named_enum! {
     }
 }
 
+named_enum! {
+    /// How much of a change the figures of its replay cover.
+    ReplayCoverage {
+        /// Every step and every changed component ran as it would on an agent.
+        Complete = "complete",
+        /// Something was skipped, approximated or made up. The summary names it.
+        Partial = "partial",
+        /// There was no replay, or it has failed.
+        NotReplayed = "not_replayed",
+    }
+}
+
+/// Returns the coverage of a replay by version 0.4.0, which did not record it.
+fn unrecorded_coverage() -> ReplayCoverage {
+    ReplayCoverage::Partial
+}
+
 closed_enum! {
     /// What a step or a change does to a record.
     Outcome {
@@ -166,6 +183,20 @@ pub struct Replay {
     pub expected_drop: Option<ExpectedDrop>,
     /// The pipelines of `config` that the sample concerns.
     pub pipelines: Vec<ReplayedPipeline>,
+    #[serde(flatten)]
+    pub unknowns: ReplayUnknowns,
+    /// The probable mistakes, the gravest first.
+    pub findings: Vec<ReplayFinding>,
+    /// Further limits of this replay, each in one sentence.
+    pub notes: Vec<String>,
+    /// The records at the `focus` of the request.
+    pub detail: Option<ReplayDetail>,
+}
+
+/// Everything for which the counts of a replay are no evidence.
+// It has no `Default`, so that nobody can build a verdict without stating each field.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ReplayUnknowns {
     /// The steps that could not be replayed, and may alter records.
     pub skipped: Vec<StepRemark>,
     /// The steps whose result may differ on an agent.
@@ -178,12 +209,18 @@ pub struct Replay {
     #[serde(default)]
     #[schema(required)]
     pub made_up_values: u64,
-    /// The probable mistakes, the gravest first.
-    pub findings: Vec<ReplayFinding>,
-    /// Further limits of this replay, each in one sentence.
-    pub notes: Vec<String>,
-    /// The records at the `focus` of the request.
-    pub detail: Option<ReplayDetail>,
+}
+
+impl ReplayUnknowns {
+    /// Returns the short form, which every figure that is taken from a replay must carry.
+    pub fn coverage(&self) -> ReplayCoverage {
+        let Self { skipped, approximate, untried, made_up_values } = self;
+        if skipped.is_empty() && approximate.is_empty() && untried.is_empty() && *made_up_values == 0 {
+            ReplayCoverage::Complete
+        } else {
+            ReplayCoverage::Partial
+        }
+    }
 }
 
 /// The records that one exporter gets. Each record counts once: those from before are `kept`, `changed` or `dropped`.
@@ -364,6 +401,9 @@ pub struct ChangeReplay {
     pub sample: Arc<str>,
     /// The verdict in one line, or the reason why there is none.
     pub summary: String,
+    #[serde(default = "unrecorded_coverage")]
+    #[schema(required)]
+    pub coverage: ReplayCoverage,
     /// Whether the replay has a finding that the group's present files do not have, or has failed.
     pub warns: bool,
     pub exporters: Vec<ExporterOutcome>,
@@ -400,6 +440,9 @@ pub struct Saving {
     pub part: String,
     /// The verdict of its replay.
     pub summary: String,
+    #[serde(default = "unrecorded_coverage")]
+    #[schema(required)]
+    pub coverage: ReplayCoverage,
     /// The sums of its replay over all exporters.
     #[serde(flatten)]
     pub counts: OutcomeCounts,

@@ -13,6 +13,7 @@ use ampora_base::tasks::heavy;
 use ampora_collector::composition::Layer;
 use ampora_collector::destinations::{self, Destinations};
 use ampora_collector::topology::Topology;
+use ampora_collector::topology::masks::Masks;
 use ampora_collector::{bridge, parts, variables};
 use ampora_fleet::records::{Approval, ConfigKind, Part, RevisionSpec, TemporaryPart};
 use ampora_fleet::state::Fleet;
@@ -95,6 +96,9 @@ pub(crate) async fn describe(
     for switch in &switches {
         if let Some(SwitchContent { old, new }) = reader.both_sides(switch).await {
             reader.notes.extend(restarts::file_notes(comparison.after, switch, &old.topology, &new.topology));
+            reader
+                .notes
+                .extend(new.masks.removed_since(&old.masks).into_iter().map(|id| removed_mask_note(switch, id)));
         }
     }
     let mut added: BTreeSet<_> = additions.by_address.keys().cloned().collect();
@@ -130,6 +134,14 @@ pub(crate) async fn describe(
     additions
 }
 
+fn removed_mask_note(switch: &Switch, id: &str) -> String {
+    let group = switch.group.as_deref().unwrap_or("no group");
+    format!(
+        "agents of {group} lose {}, so the values that it hides or removes reach the backend",
+        ampora_redact::text(id)
+    )
+}
+
 /// Returns the diff between two revisions, and notes on whatever could not be compared.
 pub(crate) async fn compare_specs(
     bodies: &dyn Bodies,
@@ -148,6 +160,7 @@ pub(crate) async fn compare_specs(
 struct Content {
     destinations: Destinations,
     topology: Topology,
+    masks: Masks,
 }
 
 /// The content that the agents of a switch give up, and the one that they get.
@@ -334,6 +347,7 @@ impl<'a> Reader<'a> {
             Some(Arc::new(Content {
                 destinations: destinations::of(&files),
                 topology: destinations::outlets(&files).topology,
+                masks: Masks::of(&files),
             }))
         });
         let found = found.await.ok().flatten();

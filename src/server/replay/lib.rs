@@ -216,7 +216,7 @@ impl Collector {
                 let comparison =
                     Comparison { varying: varying.clone(), ..self.comparison(run, Some(Arc::clone(&old))) };
                 let replay = comparison.report(None).map_err(|error| error.to_string())?;
-                let skipped = replay.skipped.iter().find(|step| step.id.contains(&proposal.name));
+                let skipped = replay.unknowns.skipped.iter().find(|step| step.id.contains(&proposal.name));
                 skipped.map(|step| step.reason.clone()).map_or(Ok(replay), Err)
             });
             match replayed {

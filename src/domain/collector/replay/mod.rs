@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
-use ampora_fleet::records::AgentRecord;
+use ampora_fleet::records::{AgentRecord, Variables};
 use ampora_flow::Signal;
 use ampora_proto::config::Files;
 use serde_json::{Value, json};
@@ -23,8 +23,9 @@ use crate::composition::{Composition, CompositionError, Layer};
 use crate::destinations;
 use crate::inventory::to_json;
 use crate::pipelines::{self, Pipeline, type_of};
-use crate::template::ValueKind;
+use crate::template::{Problem, ValueError, ValueKind};
 use crate::tree::YamlNode;
+use crate::variables;
 
 /// The value of every secret in a replay, and of labels that are not known.
 pub const PLACEHOLDER: &str = "ampora-placeholder";
@@ -45,6 +46,24 @@ pub fn compose(layers: &[(Layer, Files)], agent: Option<&AgentRecord>) -> Result
     });
     // If a reference cannot be filled in, the replay substitutes a value for it.
     Ok(filled.unwrap_or_else(|_| composition.template().files().clone()))
+}
+
+/// Like [`compose`], for a configuration and its parts that belong to no group, each with its name. A placeholder also
+/// stands for every variable without a default.
+///
+/// # Errors
+/// Fails if the files conflict, or have a malformed reference.
+pub fn compose_without_group(sources: &[(&str, &Files)]) -> Result<Files, CompositionError> {
+    let layers = sources.iter().map(|&(name, files)| {
+        let mut layer = Layer::unstored(name.to_owned(), Variables::new());
+        if let Err(ValueError { problem: Problem::MissingVariables(names), .. }) =
+            variables::render(files, &layer.variables, layer.source.rules)
+        {
+            layer.variables = names.into_iter().map(|name| (name.into(), PLACEHOLDER.into())).collect();
+        }
+        (layer, files.clone())
+    });
+    compose(&Vec::from_iter(layers), None)
 }
 
 /// The version and the components of the collector binary that runs replays.

@@ -39,7 +39,7 @@ const STATEFUL: [&str; 7] = [
 /// The substrings of settings that make a step approximate, each with the reason. The last row is there because a
 /// replay stores the number of each record in its OTLP field `flags`.
 const INEXACT_IF_SETTINGS_CONTAIN: [(&[&str], &str); 3] = [
-    (&[PLACEHOLDER], "a placeholder stands for a secret or a label in its settings"),
+    (&[PLACEHOLDER], "a placeholder stands for a secret, a label or a variable in its settings"),
     (
         &["from_context", "request[", "otelcol.client", "otelcol.grpc"],
         "it reads the headers of a request, which a sample lacks",

@@ -413,8 +413,8 @@ processors:
     purpose: mask
     constants:
       # The groups hold the text around a secret, which stays.
-      pattern: '((?i:password|passwd|secret|(?:api|access|secret)[_-]?key|(?:access|refresh|auth)[_-]?token)\x22? ?(?:=>|[=:]) ?\x22)(?:[^\x22\\]|\\.)+|((?i:password|passwd|secret|(?:api|access|secret)[_-]?key|(?:access|refresh|auth)[_-]?token)(?:\x27? ?(?:=>|[=:]) ?\x27|(?:\\\x22)? ?(?:=>|[=:]) ?\\\x22))[^\x27\x22\\]+|((?i:password|passwd|secret|(?:api|access|secret)[_-]?key|(?:access|refresh|auth)[_-]?token)(?:=|: | = )|\btoken=|--password |(?i:authorization)\W{1,5}(?:Bearer|Basic) )[^\s\x22\x27&,;\\]{4,}|((?:Bearer|Basic) )[\w.~+/-]{20,}=*|(://[^\s:/@]*:)[^\s:/@]+(@)|eyJ[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]+|A[KS]IA[A-Z0-9]{16}|(?:gh[pousr]_|github_pat_|glpat-|xox[abprs]-|[sr]k_live_|AIza|ampora_)[\w-]{20,}|-{5}BEGIN [A-Z ]*PRIVATE KEY-{5}[^-]*(?:-{5}END [A-Z ]+-{5})?'
-      replacement: '$$1$$2$$3$$4$$5****$$6'
+      pattern: '((?i:password|passwd|secret|(?:api|access|secret)[_-]?key|(?:access|refresh|auth)[_-]?token)\x22? ?(?:=>|[=:]) ?\x22)(?:[^\x22\\]|\\.)+|((?i:password|passwd|secret|(?:api|access|secret)[_-]?key|(?:access|refresh|auth)[_-]?token)(?:\x27? ?(?:=>|[=:]) ?\x27|(?:\\\x22)? ?(?:=>|[=:]) ?\\\x22))[^\x27\x22\\]+|((?i:password|passwd|secret|(?:api|access|secret)[_-]?key|(?:access|refresh|auth)[_-]?token)(?:=|: | = )|\btoken=|\b[Pp]wd=|;PWD=|--password |(?i:authorization)\W{1,5}(?:Bearer|Basic) )[^\s\x22\x27&,;\\]{4,}|((?:Bearer|Basic) )[\w.~+/-]{20,}=*|(://[^\s:/@]*:)[^\s:/@]+(@)|(<(?:\w+:)?(?i:password|secret|api[_-]?key)(?: [^<>]*[^<>/])?>)[^<]+(</)|eyJ[\w-]{8,}\.eyJ[\w-]{8,}\.[\w-]+|A[KS]IA[A-Z0-9]{16}|(?:gh[pousr]_|github_pat_|glpat-|xox[abprs]-|[sr]k_live_|AIza|ampora_)[\w-]{20,}|-{5}BEGIN [A-Z ]*PRIVATE KEY-{5}[^-]*(?:-{5}END [A-Z ]+-{5})?'
+      replacement: '$$1$$2$$3$$4$$5$$7****$$6$$8'
       keys: '(?i)(?:password|passwd|secret|(?:api|access|secret)[_-]?key|(?:access|refresh|auth)[_-]?token|authorization)\z'
     yaml:
       - *mask

@@ -37,9 +37,9 @@ const STATEMENT_WORDS: [&str; 14] = [
 /// The actions of the processors `attributes` and `resource` that remove, replace or hash a value.
 const ACTIONS: [&str; 3] = ["delete", "hash", "update"];
 
-/// The masks of one collector: the ID of each pipeline, with a digest of the settings of each of its masks.
+/// The masks of one collector: for each pipeline, the IDs of its masks by the digests of their settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Masks(BTreeSet<(String, [u8; 32])>);
+pub struct Masks(BTreeMap<String, BTreeMap<[u8; 32], String>>);
 
 impl Masks {
     /// Reads the masks of a collector's files. Other files have none. Takes time in proportion to their size.
@@ -54,25 +54,41 @@ impl Masks {
                 digests.insert(id, hash(settings, &mut BTreeSet::new()));
             }
         }
-        let mut masks = BTreeSet::new();
-        for pipeline in &outline.pipelines {
-            for digest in pipeline.processors.ids.iter().filter_map(|id| digests.get(&id.text)) {
-                masks.insert((pipeline.id.truncated().to_owned(), *digest));
-            }
-        }
-        Self(masks)
+        let pipelines = outline.pipelines.iter().map(|pipeline| {
+            let ids = pipeline.processors.ids.iter();
+            let masks = ids.filter_map(|id| Some((*digests.get(&id.text)?, id.truncated().to_owned())));
+            (pipeline.id.truncated().to_owned(), masks.collect())
+        });
+        Self(pipelines.collect())
     }
 
     /// Returns `true` if no pipeline has a mask.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.0.values().all(BTreeMap::is_empty)
     }
 
     /// Returns `true` if a pipeline has a mask that it lacks in `earlier`, or has with other settings.
     #[must_use]
     pub fn adds_to(&self, earlier: &Self) -> bool {
-        !self.0.is_subset(&earlier.0)
+        self.0.iter().any(|(pipeline, masks)| {
+            masks.keys().any(|digest| earlier.0.get(pipeline).is_none_or(|known| !known.contains_key(digest)))
+        })
+    }
+
+    /// Returns the IDs of the masks of `earlier` that are missing from a pipeline which still exists. A mask that has
+    /// kept its ID or its settings is not missing.
+    #[must_use]
+    pub fn removed_since<'a>(&self, earlier: &'a Self) -> BTreeSet<&'a str> {
+        let mut removed = BTreeSet::new();
+        for (pipeline, masks) in &self.0 {
+            for (digest, id) in earlier.0.get(pipeline).into_iter().flatten() {
+                if !masks.contains_key(digest) && masks.values().all(|kept| kept != id) {
+                    removed.insert(id.as_str());
+                }
+            }
+        }
+        removed
     }
 }
 
@@ -138,5 +154,18 @@ mod tests {
         assert!(masks("transform", &CARDS.replace("16", "15,16"), &["logs"]).adds_to(&earlier));
         assert!(!masks("transform/renamed", CARDS, &["logs"]).adds_to(&earlier));
         assert!(!Masks::default().adds_to(&earlier));
+    }
+
+    #[test]
+    fn a_mask_is_removed_only_if_its_pipeline_goes_on_without_it() {
+        let earlier = masks("transform", CARDS, &["logs"]);
+        assert_eq!(masks("batch", "{}", &["logs"]).removed_since(&earlier), ["transform"].into());
+        for later in [
+            masks("transform/renamed", CARDS, &["logs"]),
+            masks("transform", &CARDS.replace("16", "15,16"), &["logs"]),
+            masks("batch", "{}", &[]),
+        ] {
+            assert!(later.removed_since(&earlier).is_empty(), "{later:?}");
+        }
     }
 }

@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use ampora_api_types::data_gate::ExpectedDrop;
 use ampora_api_types::replays::{
-    EarlierStep, ExporterOutcome, Outcome, Replay, ReplayFocus, ReplayedPipeline, ReplayedStep, StepFidelity,
-    StepRemark,
+    EarlierStep, ExporterOutcome, Outcome, Replay, ReplayFocus, ReplayUnknowns, ReplayedPipeline, ReplayedStep,
+    StepFidelity, StepRemark,
 };
 use ampora_api_types::samples::MEASURE;
 use ampora_api_types::sentences::enumerated;
@@ -68,7 +68,6 @@ impl Comparison {
         let deliveries = self.deliveries();
         let steps = step_pairs(&self.new);
         let exporters: Vec<_> = deliveries.iter().map(outcome).collect();
-        let Remarks { skipped, approximate } = remarks(&self.new);
         let findings = findings::of(self, &steps, &deliveries);
         let mut replay = Replay {
             summary: String::new(),
@@ -79,10 +78,7 @@ impl Comparison {
             expected_drop: if self.old.is_some() { expected_drop(&exporters) } else { None },
             exporters,
             pipelines: self.new.used_pipelines().into_iter().map(|index| self.pipeline(index, &steps)).collect(),
-            skipped,
-            approximate,
-            untried: self.old.iter().flat_map(|old| untried::changes(old, &self.new)).collect(),
-            made_up_values: self.new.input.batches().map(|batch| u64::from(batch.made_up_values)).sum(),
+            unknowns: self.unknowns(),
             findings,
             notes: self.notes(),
             detail: focus.map(|focus| detail::of(self, &steps, &deliveries, focus)).transpose()?.flatten(),
@@ -90,6 +86,16 @@ impl Comparison {
         let whole = if self.old.is_none() { vec![outcome(&self.whole())] } else { replay.exporters.clone() };
         replay.summary = words::summary(&replay, &whole);
         Ok(replay)
+    }
+
+    fn unknowns(&self) -> ReplayUnknowns {
+        let Remarks { skipped, approximate } = remarks(&self.new);
+        ReplayUnknowns {
+            skipped,
+            approximate,
+            untried: self.old.iter().flat_map(|old| untried::changes(old, &self.new)).collect(),
+            made_up_values: self.new.input.batches().map(|batch| u64::from(batch.made_up_values)).sum(),
+        }
     }
 
     fn deliveries(&self) -> Vec<Delivery<'_>> {

@@ -47,7 +47,7 @@ pub(super) fn summary(replay: &Replay, outcomes: &[ExporterOutcome]) -> String {
 
 /// Returns the caution for a replay whose sample has made-up values.
 pub fn made_up_text(replay: &Replay) -> Option<String> {
-    let count = replay.made_up_values;
+    let count = replay.unknowns.made_up_values;
     let values = pluralize(count, "value", "values");
     (count > 0)
         .then(|| format!("the sample has {} made-up {values}, so real records may match differently", figure(count)))
@@ -74,8 +74,9 @@ fn warnings(replay: &Replay) -> impl Iterator<Item = String> {
         ids.dedup();
         (!ids.is_empty()).then(|| format!("{what} {}", enumerated(&ids)))
     };
-    let [mut skipped, approximate, untried] = [&replay.skipped, &replay.approximate, &replay.untried]
-        .map(|steps| Vec::from_iter(steps.iter().map(|step| &step.id)));
+    let [mut skipped, approximate, untried] =
+        [&replay.unknowns.skipped, &replay.unknowns.approximate, &replay.unknowns.untried]
+            .map(|steps| Vec::from_iter(steps.iter().map(|step| &step.id)));
     skipped.retain(|id| !untried.contains(id));
     let reached: Vec<_> = replay
         .exporters

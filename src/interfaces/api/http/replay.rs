@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_api_types::replays::{ChangeReplay, Replay, ReplayFocus};
+use ampora_api_types::replays::{ChangeReplay, Replay, ReplayCoverage, ReplayFocus};
 use ampora_base::tasks::heavy_cancellable;
 use ampora_changes::replays::ReplayLayers;
 use ampora_changes::{Bodies, Planned};
@@ -152,7 +152,7 @@ pub(crate) async fn merge_for_replay(stack: &ReplayLayers) -> Result<NamedFiles,
 
 /// Replays a planned change on one sample for each signal of the groups whose files it changes, if the caller may read
 /// samples. It never fails: the summary of a replay without a result gives the reason.
-pub(crate) async fn replay_change(
+pub(super) async fn replay_change(
     api: &Api,
     write: &WriteRequest,
     before: &Fleet,
@@ -219,12 +219,13 @@ async fn replay_group(
         group: Arc::clone(&group),
         sample: Arc::clone(&id),
         summary: summary.to_owned(),
+        coverage: ReplayCoverage::NotReplayed,
         warns,
         exporters: Vec::new(),
         expected_drop: None,
     };
     match tokio::time::timeout(CHANGE_TIMEOUT, replaying).await {
-        Ok(Ok(Replay { summary, findings, exporters, expected_drop, .. })) => {
+        Ok(Ok(Replay { summary, unknowns, findings, exporters, expected_drop, .. })) => {
             let has_enough_records = exporters.iter().any(|exporter| exporter.counts.before() >= ENOUGH_RECORDS);
             let expected_drop = if has_enough_records { expected_drop } else { None };
             // The findings cover only single processors, but a changed pipeline or route drops records too.
@@ -233,7 +234,7 @@ async fn replay_group(
                     || exporter.counts.before() > 0 && exporter.counts.after() == 0
             });
             let warns = drops_too_much || findings.iter().any(|finding| !finding.known);
-            ChangeReplay { exporters, expected_drop, ..empty(&summary, warns) }
+            ChangeReplay { coverage: unknowns.coverage(), exporters, expected_drop, ..empty(&summary, warns) }
         }
         // The reason may quote the values of variables, and every viewer reads a change request.
         Ok(Err(problem)) if [Code::ReplayFailed, Code::ValidationFailed].contains(&problem.code()) => {

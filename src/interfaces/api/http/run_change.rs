@@ -31,8 +31,7 @@ use super::backend::View;
 use super::extract::WriteRequest;
 use super::problem::{Code, Problem};
 use super::reject::unknown_group;
-use super::replay::replay_change;
-use super::validation::try_in_collectors;
+use super::validation::{try_for_approver, try_in_collectors};
 use crate::Api;
 
 /// How often a change is planned, and how often one plan is proposed, before the caller is asked to retry.
@@ -277,7 +276,7 @@ fn authorize(write: &WriteRequest, view: &View, planned: &Planned) -> Result<(),
     Ok(())
 }
 
-/// Stages the new files of a change, and replays it if it needs approval. If a request for the same change exists
+/// Stages the new files of a change, and tries it in a collector if it needs approval. If a request for the same change exists
 /// already, only returns its ID.
 async fn prepare(
     api: &Api,
@@ -291,7 +290,7 @@ async fn prepare(
         if let Some(existing) = view.fleet.repeated_request(fingerprint, team, api.deadline_time()) {
             return Ok(Some(existing.id));
         }
-        planned.effect.replays = replay_change(api, write, &view.fleet, planned).await;
+        try_for_approver(api, write, &view.fleet, planned).await;
     }
     for (hash, files) in &planned.new_files {
         stage_files(api, write, *hash, files).await?;

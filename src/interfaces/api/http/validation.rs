@@ -1,4 +1,4 @@
-//! Asks this node's collectors whether they accept the new files of a dry run.
+//! Asks this node's collectors whether they accept the new files of a dry run or a change request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,6 +39,16 @@ impl Answer {
 /// Adds the validations and the replays to the effect of a dry run.
 pub(crate) async fn try_in_collectors(api: &Api, write: &WriteRequest, before: &Fleet, planned: &mut Planned) {
     let hides_secrets = write.caller.role < Role::Operator || write.calling_cluster.is_some();
+    add_results(api, write, before, planned, hides_secrets).await;
+}
+
+/// Adds the validations and the replays to the effect of a change request, which every viewer reads.
+pub(super) async fn try_for_approver(api: &Api, write: &WriteRequest, before: &Fleet, planned: &mut Planned) {
+    let hides_secrets = true;
+    add_results(api, write, before, planned, hides_secrets).await;
+}
+
+async fn add_results(api: &Api, write: &WriteRequest, before: &Fleet, planned: &mut Planned, hides_secrets: bool) {
     let validating = Box::pin(validate_change(api, before, planned, hides_secrets));
     let (validations, replays) = tokio::join!(validating, replay_change(api, write, before, planned));
     planned.effect.validations = validations;
@@ -77,7 +87,7 @@ async fn validate_group(api: &Api, planned: &Planned, group: &Group, hides_secre
     if files.versions.is_empty() || files.combinations.is_empty() {
         return vec![Answer::not_checked("no connected member that can get them reports its version")];
     } else if hides_secrets && files.combinations.iter().flatten().any(|layer| !layer.variables.is_empty()) {
-        return vec![Answer::not_checked("the caller may not read their variables")];
+        return vec![Answer::not_checked("an error could show their variables to a viewer")];
     }
     let mut answers = Vec::new();
     for version in files.versions {

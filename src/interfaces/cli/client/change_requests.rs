@@ -194,6 +194,8 @@ fn details_text(request: &ChangeRequest, options: &RenderOptions) -> String {
         join_lines(consequences.collect()).map(|text| ("consequences", text)),
         join_lines(edits.collect()).map(|text| ("edits", text)),
         join_lines(request.effect.policies.iter().map(effect::violation_line).collect()).map(|text| ("policies", text)),
+        join_lines(request.effect.validations.iter().map(|validation| cell(&validation.text)).collect())
+            .map(|text| ("validation", text)),
         join_lines(request.effect.replays.iter().map(effect::replay_verdict).collect()).map(|text| ("replay", text)),
         join_lines(request.effect.notes.iter().map(cell).collect()).map(|text| ("notes", text)),
         (!request.rollouts.is_empty()).then(|| ("rollouts", joined(&request.rollouts, ", "))),

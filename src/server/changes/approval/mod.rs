@@ -79,6 +79,7 @@ impl ChangeContext<'_> {
             let mut effect = Effect {
                 approval: stored.approval.clone(),
                 replays: stored.replays.clone(),
+                validations: stored.validations.clone(),
                 ..comparison.effect(self, &impact)
             };
             let mut renderer = Renderer::new(self, &after.fleet, &no_files);

@@ -49,6 +49,8 @@ fn filters_declare_their_drop_and_masks_are_one_way() {
     assert!(mask.contains("changes 6 of") && !mask.contains("reach") && !mask.contains("matches nothing"), "{mask}");
     run(node, &format!("samples savings {id} mask-card-numbers --roll-out"));
     assert!(newest_rollout(node)["one_way_reason"].is_string());
+    let rollback = run(node, &format!("rollouts rollback {GROUP} --dry-run"));
+    assert_contains(&rollback, &["lose transform/mask-card-numbers", "reach the backend"]);
 
     // No part depends on an earlier one.
     let effect = run(node, &format!("groups put {GROUP} --unset part.drop-debug-search --dry-run"));
@@ -116,6 +118,23 @@ fn a_dry_run_fails_only_for_errors_that_the_groups_collector_would_have_on_any_h
         with(undecided);
         assert_contains(&run(node, &dry_run), &["were not checked by collector 0.164.0"]);
     }
+}
+
+#[test]
+fn a_change_request_shows_that_the_groups_collector_refuses_the_files() {
+    let site = Site::start(LAYOUT, &[&format!("replay.collectors={}", super::collector().display())]);
+    site.until_running(&site.deploy(PIPELINES));
+    let node = site.node();
+    run(node, &format!("groups put {GROUP} --approval always"));
+    node.create_version(
+        "edge",
+        &PIPELINES.replace("processors: {", "processors: {filter: {logs: {log_record: [hidden]}}, "),
+    );
+    let change = json!({"configuration": {"name": "edge"}, "allow_missing": true});
+    let request = node.put(&format!("/groups/{GROUP}"), &change).expect_status(202);
+    let shown = run(node, &format!("rollouts show {}", request["id"].as_str().unwrap()));
+    let refusal = shown.lines().find(|line| line.contains("refuses the files")).expect(&shown);
+    assert!(refusal.contains("processors::filter") && !refusal.contains("hidden"), "{refusal}");
 }
 
 #[test]

@@ -81,7 +81,8 @@ fn a_replay_matches_spans_and_points_and_names_the_steps_that_it_cannot_trust() 
     ];
     let replay = place.replay(&with_processors(&SIGNALS, &processors), &with_processors(&SIGNALS, &[]));
     assert_eq!(outcomes(&replay), [[15, 0, 5, 0], [6, 6, 4, 0]]);
-    let ids = [&replay.skipped, &replay.approximate].map(|steps| Vec::from_iter(steps.iter().map(|it| &*it.id)));
+    let ids = [&replay.unknowns.skipped, &replay.unknowns.approximate]
+        .map(|steps| Vec::from_iter(steps.iter().map(|it| &*it.id)));
     assert_eq!(ids, [["k8s_attributes"], ["attributes"]]);
     let drop = replay.expected_drop.unwrap();
     assert_eq!((drop.traces, drop.metrics, drop.logs), (Some(25), Some(25), None));
@@ -133,7 +134,7 @@ fn a_replay_tells_a_removed_receiver_from_a_renamed_one_and_judges_nothing_behin
     assert_eq!(outcomes(&place.replay(&wired("otlp/b, otlp/c", "otlp_http", ""), &old)), [[100, 0, 0, 0]]);
     let behind = wired("otlp/a", "failover", "logs/first: {receivers: [failover], exporters: [otlp_http]},");
     let replay = place.replay(&behind, &old);
-    assert_eq!((outcomes(&replay), &*replay.skipped[0].id), (vec![[100, 0, 0, 0]], "failover"));
+    assert_eq!((outcomes(&replay), &*replay.unknowns.skipped[0].id), (vec![[100, 0, 0, 0]], "failover"));
     assert_eq!(outcomes(&place.replay(&old, &behind)), [[100, 0, 0, 0]]);
 }
 

@@ -1,6 +1,6 @@
 //! Replays and savings say what they did not try or cannot tell, and one odd record spoils no other.
 
-use ampora_api_types::replays::LIST_SAVINGS;
+use ampora_api_types::replays::{LIST_SAVINGS, ReplayCoverage};
 use ampora_api_types::samples::LIST_RECORDS;
 use ampora_samples::SampleFile;
 use serde_json::{Value, json};
@@ -130,7 +130,7 @@ fn a_replay_notices_spans_that_lose_their_parents_and_passes_over_groupbytrace()
         let steps = [("groupbytrace", "{}"), ("filter", &format!("{{traces: {{span: ['{condition}']}}}}"))];
         let replay = place.replay(&with_processors(&["traces"], &steps), &with_processors(&["traces"], &[]));
         assert_eq!(Vec::from_iter(replay.findings.iter().map(|finding| &*finding.text)), expected);
-        assert!(replay.skipped.is_empty() && replay.approximate.is_empty(), "{}", replay.summary);
+        assert!(replay.unknowns.skipped.is_empty() && replay.unknowns.approximate.is_empty(), "{}", replay.summary);
     }
 }
 
@@ -154,4 +154,23 @@ fn a_saved_sample_names_its_parts_and_its_made_up_values_which_masks_still_match
     let mask = [("transform", r#"{log_statements: ['replace_pattern(log.body, "eyJ[A-Za-z0-9._-]+", "****")']}"#)];
     let summary = place.replay(&with_processors(&["logs"], &mask), &with_processors(&["logs"], &[])).summary;
     assert!(summary.contains("changes 1 of the 2 records") && summary.contains("2 made-up values"), "{summary}");
+}
+
+#[test]
+fn a_replay_of_a_file_uses_the_defaults_of_variables_and_admits_those_that_it_lacks() {
+    let place = Workplace::new();
+    place.write_sample("sample.jsonl", &[request(&[line("order"), line("ready")])]);
+    for (reference, dropped, coverage) in
+        [("${ampora:noise:-ready}", 1, ReplayCoverage::Complete), ("${ampora:noise}", 0, ReplayCoverage::Partial)]
+    {
+        let filter = format!(r#"{{logs: {{log_record: ['body == "{reference}"']}}}}"#);
+        let replay =
+            place.replay(&with_processors(&["logs"], &[("filter", &filter)]), &with_processors(&["logs"], &[]));
+        assert_eq!(
+            (replay.exporters[0].counts.dropped, replay.unknowns.coverage()),
+            (dropped, coverage),
+            "{}",
+            replay.summary
+        );
+    }
 }

@@ -70,11 +70,12 @@ pub(super) fn assert_processors(version: CollectorVersion) {
         r#"login {"password":"correct horse"} secret='a;b' password: hunter22 Authorization: Basic dXNlcjpw jürgen@müller.de"#,
         r#"password = "a b" {"accessToken" : "abcd"} AWS_SECRET_ACCESS_KEY=abcd token=abcd redis://:abcd@cache"#,
         "4111 1111 1111 1111 at 1790000000000000 with api_key=abcd1234&x=1 to postgres://app:hunter22@db/x",
+        "Uid=app;Pwd=hunter22; PWD=/srv <wsse:Password Type='text'>a b</wsse:Password>",
     ];
     let options = "--processor parse-json,drop-by-severity,drop-by-pattern,mask-email-addresses,mask-card-numbers,mask-tokens \
                    --processor add-attribute,remove-attribute --set below=info --set pattern=/healthz$ \
                    --set add-attribute.attribute=site --set value=it's --set remove-attribute.attribute=log.file.path";
-    let logs = pod_logs(version, &lines, options, 6);
+    let logs = pod_logs(version, &lines, options, 7);
     let expected = [
         "no mail for ****",
         "{not JSON",
@@ -82,6 +83,7 @@ pub(super) fn assert_processors(version: CollectorVersion) {
         r#"login {"password":"****"} secret='****' password: **** Authorization: Basic **** ****"#,
         r#"password = "****" {"accessToken" : "****"} AWS_SECRET_ACCESS_KEY=**** token=**** redis://:****@cache"#,
         "**** at 1790000000000000 with api_key=****&x=1 to postgres://app:****@db/x",
+        "Uid=app;Pwd=****; PWD=/srv <wsse:Password Type='text'>****</wsse:Password>",
     ];
     assert_eq!(Vec::from_iter(logs.iter().map(|log| &log.body)), expected);
     let found = ["order.id", "order.card", "order.password", "site", "log.file.path"]

@@ -19,7 +19,7 @@ use crate::client::error::ClientError;
 use crate::client::host_args::HostArgs;
 use crate::client::input::{read_error, read_text};
 use crate::client::output::Renderers;
-use crate::client::samples::replay::{NO_COLLECTOR, open_collector, read_sample, subject};
+use crate::client::samples::replay::{NO_COLLECTOR, compose, open_collector, read_sample, subject};
 use crate::client::text::escape_lines;
 use crate::client::{build_runtime, output};
 use crate::{CliError, ProcessContext};
@@ -166,9 +166,11 @@ async fn run_case(collector: &Collector, args: &TestArgs, path: &Path, case: &mu
     (case.config, case.records) = (tested.name.clone(), actual.records());
     case.warnings.extend(made_up_text(&report));
     case.warnings.extend(report.findings.into_iter().map(|finding| finding.text).chain(report.notes));
-    case.warnings.extend(report.skipped.iter().map(|step| format!("{} was skipped, because {}", step.id, step.reason)));
     case.warnings
-        .extend(report.approximate.iter().map(|step| format!("{} is approximate, because {}", step.id, step.reason)));
+        .extend(report.unknowns.skipped.iter().map(|step| format!("{} was skipped, because {}", step.id, step.reason)));
+    case.warnings.extend(
+        report.unknowns.approximate.iter().map(|step| format!("{} is approximate, because {}", step.id, step.reason)),
+    );
     if args.update {
         let varying = comparison.new.varying_fields(&collector.run(&input, &tested).await?);
         case.updated = true;
@@ -190,7 +192,7 @@ async fn run_case(collector: &Collector, args: &TestArgs, path: &Path, case: &mu
 fn find_subject(directory: &Path, sample: &Path, origin: &SampleOrigin) -> Result<TestSubject, ClientError> {
     let of_file = |path: &PathBuf| {
         let files = subject(path.display().to_string(), [(String::new(), upload::read(path)?)])?;
-        Ok(TestSubject { files, left_out: Vec::new() })
+        Ok(TestSubject { files: compose(None, &files)?, left_out: Vec::new() })
     };
     if let Some(own) = ["yaml", "yml"].map(|it| sample.with_extension(it)).iter().find(|path| path.is_file()) {
         return of_file(own);

@@ -8,7 +8,7 @@ use ampora_api_types::client::Reply;
 use ampora_api_types::configurations::{SHOW_VERSION, VersionQuery};
 use ampora_api_types::replays::{NewReplay, Outcome, REPLAY_SAMPLE, ReplayConfig, ReplayFocus};
 use ampora_api_types::samples::{EXPORT_SAMPLE, NewSampleExport};
-use ampora_collector::parts::{self, Part};
+use ampora_collector::replay::compose_without_group;
 use ampora_proto::config::{File, Files, UNNAMED_FILE};
 use ampora_replay::{Collector, Launcher, NamedFiles, ReplayError};
 use ampora_samples::{Input, SampleFile, SampleOrigin};
@@ -222,18 +222,27 @@ async fn download(context: &CommandContext, args: &ReplayArgs) -> Result<Prepare
 
 async fn read_locally(context: Option<&CommandContext>, args: &ReplayArgs) -> Result<Prepared, CliError> {
     let name = args.config.as_ref().ok_or(CliError::Usage("a sample in a file needs --config"))?;
-    let mut new = read_config(context, name).await?;
+    let new = read_config(context, name).await?;
     let mut old = None;
     if let Some(name) = &args.against {
         old = Some(read_config(context, name).await?);
     }
-    if args.part {
-        let base = old.as_ref().ok_or(CliError::Usage("with a sample in a file, --part needs --against"))?;
-        let part = Part { name: &new.name, files: &new.files, overrides: false };
-        let merged = parts::merge(&base.name, &base.files, &[part]);
-        new.files = merged.map_err(|error| CliError::Failed(escape(&error.to_string()).into_owned()))?.files;
+    if args.part && old.is_none() {
+        return Err(CliError::Usage("with a sample in a file, --part needs --against"));
     }
-    Ok(Prepared { input: read_sample(Path::new(&args.sample))?.1, new, old })
+    Ok(Prepared {
+        new: compose(old.as_ref().filter(|_| args.part), &new)?,
+        old: old.map(|old| compose(None, &old)).transpose()?,
+        input: read_sample(Path::new(&args.sample))?.1,
+    })
+}
+
+/// Fills in the references of files as a node would. With a `base`, the files are added to it as a part.
+pub(in crate::client) fn compose(base: Option<&NamedFiles>, added: &NamedFiles) -> Result<NamedFiles, ClientError> {
+    let sources = Vec::from_iter(base.into_iter().chain([added]).map(|source| (&*source.name, &source.files)));
+    let files = compose_without_group(&sources)
+        .map_err(|error| ClientError::InvalidFiles(escape(&error.to_string()).into_owned()))?;
+    Ok(NamedFiles { name: added.name.clone(), files })
 }
 
 async fn read_config(context: Option<&CommandContext>, name: &str) -> Result<NamedFiles, ClientError> {

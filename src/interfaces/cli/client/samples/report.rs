@@ -105,11 +105,14 @@ fn remarks(replay: &Replay) -> String {
         let known = if finding.known { ", as before" } else { "" };
         format!("warning: {}{known}. {}", finding.text, finding.detail)
     });
-    let skipped = replay.skipped.iter().map(|step| format!("skipped: {}, because {}", step.id, step.reason));
+    let skipped = replay.unknowns.skipped.iter().map(|step| format!("skipped: {}, because {}", step.id, step.reason));
     let approximate =
-        replay.approximate.iter().map(|step| format!("approximate: {}, because {}", step.id, step.reason));
-    let untried =
-        replay.untried.iter().map(|step| format!("not tried: the change of {}, because {}", step.id, step.reason));
+        replay.unknowns.approximate.iter().map(|step| format!("approximate: {}, because {}", step.id, step.reason));
+    let untried = replay
+        .unknowns
+        .untried
+        .iter()
+        .map(|step| format!("not tried: the change of {}, because {}", step.id, step.reason));
     let scope = format!(
         "Replayed in collector {}. Bytes are {}. Receivers and exporters were not tried, and a sample can miss rare records.",
         replay.collector, replay.measure,

@@ -1,7 +1,7 @@
 //! `ampora samples savings`: lists the parts that would save the most bytes of a sample or mask its sensitive values,
 //! and prints one or rolls it out.
 
-use ampora_api_types::replays::{LIST_SAVINGS, Saving, SavingKind, SavingList};
+use ampora_api_types::replays::{LIST_SAVINGS, ReplayCoverage, Saving, SavingKind, SavingList};
 use ampora_api_types::samples::SHOW_SAMPLE;
 
 use super::report::size_change;
@@ -35,10 +35,9 @@ const NO_SEVERITY: &str = "Some logs have no severity. The parts keep the lines 
 
 const LIST: Renderers<SavingList> = Renderers {
     text: |list, options| {
-        let saved = |saving: &Saving| 1.0 - saving.counts.bytes_after as f64 / saving.counts.bytes_before as f64;
         let table = Table::new(&list.items, options)
             .column("NAME", |saving| &saving.name)
-            .column("SAVES", |saving| share(saved(saving)))
+            .column("SAVES", saved_share)
             .wide("BYTES", |saving| size_change(saving.counts))
             .column("DROPS", |saving| format!("{} of {}", saving.counts.dropped, saving.counts.before()))
             .column("ERRORS DROPPED", errors_dropped)
@@ -52,13 +51,20 @@ const LIST: Renderers<SavingList> = Renderers {
         );
         let masks =
             Table::new(&list.masks, options).column("MASK", |mask| &mask.name).column("REPLAY", |mask| &mask.summary);
-        let notes: String = list.notes.iter().map(|note| format!("note: {}\n", cell(note))).collect();
+        let partial = list.items.iter().filter(|saving| saving.coverage != ReplayCoverage::Complete);
+        let notes = partial.map(|saving| &saving.summary).chain(&list.notes);
+        let notes: String = notes.map(|note| format!("note: {}\n", cell(note))).collect();
         let scope = if parts(list).next().is_some() { scope } else { String::new() };
         [table.render("no part was found that saves 2 % of the bytes"), masks.render_as_section(), notes, scope]
             .concat()
     },
     names: |list| parts(list).map(|saving| cell(&saving.name)).collect(),
 };
+
+fn saved_share(saving: &Saving) -> String {
+    let saved = share(1.0 - saving.counts.bytes_after as f64 / saving.counts.bytes_before as f64);
+    if saving.coverage == ReplayCoverage::Complete { saved } else { format!("about {saved}") }
+}
 
 fn errors_dropped(saving: &Saving) -> String {
     match (saving.errors_dropped, saving.possible_errors_dropped) {

@@ -55,13 +55,22 @@ it('counts stages as a delay, but not slow start', () => {
   expect(isDelayed({ ...NONE, starts: [{ ...START, plan: 'slow-start' }] })).toBe(false)
 })
 
+const REPLAY = { group: 'prod', sample: '1', summary: 'revision 2 drops 5', exporters: [], expected_drop: null }
+
+it.each([
+  ['complete', 'ok'],
+  ['partial', 'off'],
+  ['not_replayed', 'off'],
+] as const)('a replay without a warning whose coverage is %s has the tone %s', (coverage, tone) => {
+  expect(replayLines({ replays: [{ ...REPLAY, warns: false, coverage }] })).toMatchObject([{ tone }])
+})
+
 it('a replay names its group only among others, and keeps its drop', () => {
-  const replay = { group: 'prod', sample: '1', summary: 'revision 2 drops 5', warns: true, exporters: [] }
+  const replay = { ...REPLAY, warns: true, coverage: 'partial' as const }
   const replays = [
     { ...replay, expected_drop: { logs: 31, traces: 0 } },
     { ...replay, warns: false, expected_drop: null },
   ]
-  // Without the counts of an exporter, nothing is known to be fine.
   expect(replayLines({ replays: replays.slice(1) })).toEqual([{ tone: 'off', text: 'Revision 2 drops 5.' }])
   const [first] = replayLines({ replays })
   expect(first).toMatchObject({ tone: 'warn', text: 'In prod, revision 2 drops 5.' })

@@ -50,9 +50,8 @@ export function effectLines({ sentences, notes, starts, changed, offline, unmana
 
 /** Returns the verdict of each replay. It names its group if there are several. */
 export const replayLines = ({ replays = [] }: Pick<Effect, 'replays'>): EffectLine[] =>
-  replays.map(({ group, summary, warns, exporters, expected_drop }) => ({
-    // A change that was not replayed has no exporters.
-    tone: warns ? 'warn' : exporters.length ? 'ok' : 'off',
+  replays.map(({ group, summary, warns, coverage, expected_drop }) => ({
+    tone: warns ? 'warn' : coverage === 'complete' ? 'ok' : 'off',
     text: sentence(replays.length > 1 ? `in ${group}, ${summary}` : summary),
     drop: expected_drop ?? undefined,
   }))

@@ -1,6 +1,6 @@
 import type { ChangeRequest } from '~/api/types'
 import { Violations } from '~/changes/Violations'
-import { noteLines, replayLines } from '~/domain/effect'
+import { noteLines, replayLines, validationLines } from '~/domain/effect'
 import { sentence } from '~/domain/format'
 import type { Tone } from '~/domain/tones'
 import { Coded } from '~/ui/Coded'
@@ -11,14 +11,12 @@ import classes from './ChangeRequestPage.module.css'
 
 function checksOf({ effect }: ChangeRequest): [Tone, string][] {
   const { notes = [], failures, policies, destinations, starts } = effect
-  const checks = [...replayLines(effect), ...noteLines({ notes, starts })].map(({ tone, text }): [Tone, string] => [
-    tone,
-    text,
-  ])
+  const trials = [...validationLines(effect), ...replayLines(effect)]
+  const checks = [...trials, ...noteLines({ notes, starts })].map(({ tone, text }): [Tone, string] => [tone, text])
   // The node refuses such a change before it becomes a request.
   if (starts.length) checks.push(['ok', 'The dry run found no missing variable or secret.'])
   if (starts.some(({ to }) => to.parts?.length)) checks.push(['ok', 'The dry run found no conflict between parts.'])
-  if (!notes.length && !failures && !policies && !effect.replays?.some(({ warns }) => warns))
+  if (!notes.length && !failures && !policies && !trials.some(({ tone }) => tone === 'warn' || tone === 'bad'))
     checks.push(['ok', 'The dry run gave no warning.'])
   if (destinations.added.length) checks.push(['off', 'Not checked: whether the new destinations answer.'])
   return checks

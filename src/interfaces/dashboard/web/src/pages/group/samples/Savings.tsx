@@ -68,6 +68,8 @@ interface ListProps {
   onOpen: (saving: Saving) => void
 }
 
+const isPartial = ({ coverage }: Saving) => coverage !== 'complete'
+
 const SavingsTable = ({ items, measure, onOpen }: ListProps & { measure: string }) => (
   <>
     <Table columns={['Part', ...FIGURES]} numbers={FIGURES} hasActions>
@@ -77,6 +79,7 @@ const SavingsTable = ({ items, measure, onOpen }: ListProps & { measure: string 
     </Table>
     <p className={page.remark}>
       Each part was replayed on this sample. Savings may overlap. Bytes are {measure}.
+      {items.some(isPartial) && ' Some steps were skipped or approximated. Open a part to see which.'}
       {items.some((saving) => saving.possible_errors_dropped) &&
         ' Some logs have no severity. The parts keep the lines that mention an error, but cannot recognize other errors.'}
     </p>
@@ -111,6 +114,7 @@ const Row = ({ saving, onOpen }: { saving: Saving; onOpen: () => void }) => (
       <Masked text={capitalize(saving.title)} />
     </td>
     <td className={table.number}>
+      {isPartial(saving) && 'About '}
       <b>{share(1 - saving.bytes_after / saving.bytes_before)}</b>
     </td>
     <td className={table.number}>
