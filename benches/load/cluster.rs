@@ -9,13 +9,17 @@ use std::time::Duration;
 
 use ampora_api_types::agents::ConfigCondition;
 use ampora_api_types::cluster::{NodeRole, SHOW_CLUSTER};
-use ampora_api_types::endpoint::Call;
+use ampora_api_types::endpoint::{Call, Request};
+use ampora_api_types::flow::Switch;
+use ampora_api_types::groups::PutGroup;
 use ampora_api_types::join::{CREATE_JOIN_TOKEN, NewJoinToken};
 use ampora_api_types::summary::SHOW_SUMMARY;
+use ampora_base::net::trust::ServerTrust;
 use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan};
 use ampora_test_kit::{Wait, requests, within};
 use anyhow::Context;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use url::Url;
@@ -42,11 +46,15 @@ pub(crate) fn host(slot: u8) -> String {
 
 /// Starts idle agents. They are spread evenly over the slots, and stay balanced when a node stops.
 pub(crate) async fn start_agents(agents: usize, per_socket: usize, slots: Range<u8>) -> anyhow::Result<SimulatedFleet> {
+    start_idle_agents(urls_of("ws", slots)?, agents, per_socket).await
+}
+
+/// Returns the URLs at which agents reach the nodes in these slots.
+pub(crate) fn urls_of(scheme: &str, slots: Range<u8>) -> Result<Vec<Url>, url::ParseError> {
     // An agent whose node stops connects to the next URL. The list runs through the slots forwards and then backwards,
     // so that the agents of a stopped node are split between both of its neighbours.
     let order = slots.clone().chain([slots.start]).chain(slots.skip(1).rev());
-    let urls = order.map(|slot| format!("ws://{}:4320/v1/opamp", host(slot)).parse());
-    start_idle_agents(urls.collect::<Result<_, _>>()?, agents, per_socket).await
+    order.map(|slot| format!("{scheme}://{}:4320/v1/opamp", host(slot)).parse()).collect()
 }
 
 /// Starts idle agents, whose sockets take the URLs in turn.
@@ -55,7 +63,12 @@ pub(crate) async fn start_idle_agents(
     agents: usize,
     per_socket: usize,
 ) -> anyhow::Result<SimulatedFleet> {
-    let plan = SimulationPlan {
+    start_plan(idle_plan(urls, agents, per_socket), ServerTrust::System).await
+}
+
+/// Returns the plan of idle agents, which connect at half the rate that one node accepts.
+pub(crate) fn idle_plan(urls: Vec<Url>, agents: usize, per_socket: usize) -> SimulationPlan {
+    SimulationPlan {
         urls,
         seed: 1,
         agents,
@@ -68,17 +81,29 @@ pub(crate) async fn start_idle_agents(
         in_flight: 1,
         labels: Vec::new(),
         own_metrics: None,
-    };
-    // On a shared runtime, requests to the API would wait behind thousands of agents.
-    let runtime: &Runtime = Box::leak(Box::new(Runtime::new()?));
-    Ok(runtime.spawn(SimulatedFleet::start(plan)).await??)
+    }
 }
+
+/// Starts agents on a runtime of their own. On a shared one, requests to the API would wait behind thousands of them.
+pub(crate) async fn start_plan(plan: SimulationPlan, trust: ServerTrust) -> anyhow::Result<SimulatedFleet> {
+    let runtime: &Runtime = Box::leak(Box::new(Runtime::new()?));
+    Ok(runtime.spawn(async move { SimulatedFleet::start_secured(plan, &trust, None).await }).await??)
+}
+
+/// A configuration with which a collector runs no pipeline.
+pub(crate) const NO_PIPELINES: &str = "receivers: {nop: }\n";
 
 /// Assigns a configuration of 4 kB to all agents at once, in the group `all`.
 pub(crate) async fn assign_to_all(node: &Server) -> anyhow::Result<()> {
-    let yaml = format!("receivers: {{nop: }}\n{}", "# filler\n".repeat(440));
-    node.call_untyped(requests::create_version("load", &yaml).request).await?;
-    node.call_untyped(requests::put_group("all", &requests::assigning_at_once("load", "*")).request).await.map(drop)
+    assign_padded(node, NO_PIPELINES, None).await
+}
+
+/// Like [`assign_to_all`], for a configuration that starts with `yaml`. Without `flow`, the build's default applies.
+pub(crate) async fn assign_padded(node: &Server, yaml: &str, flow: Option<Switch>) -> anyhow::Result<()> {
+    let padded = format!("{yaml}{}", "# filler\n".repeat(440));
+    node.call_untyped(requests::create_version("load", &padded).request).await?;
+    let group = PutGroup { flow, ..requests::assigning_at_once("load", "*") };
+    node.call_untyped(requests::put_group("all", &group).request).await.map(drop)
 }
 
 impl Cluster {
@@ -139,20 +164,21 @@ impl Cluster {
         Ok(u8::try_from(leader - 1)?)
     }
 
-    async fn wait_for<R: DeserializeOwned, Q>(
-        &self,
-        call: Call<R, Q>,
-        is_met: impl Fn(&R) -> bool,
-    ) -> anyhow::Result<()> {
-        let check = async || self.call(call.clone()).await.map(|body| is_met(&body).then_some(())).transpose();
-        WAIT.until_async(&call.request.target(), check).await?
+    /// Reads the answers without their types, so that older builds can be measured too.
+    async fn wait_for(&self, request: Request, is_met: impl Fn(&Value) -> bool) -> anyhow::Result<()> {
+        let node = self.first()?;
+        let check =
+            async || node.call_untyped(request.clone()).await.map(|body| is_met(&body).then_some(())).transpose();
+        WAIT.until_async(&request.target(), check).await?
     }
 
     /// Waits until all nodes are live voters, and this many agents are connected and healthy.
     pub(crate) async fn wait_until_healthy(&self, agents: usize) -> anyhow::Result<()> {
-        self.wait_for(SHOW_SUMMARY.call(), |summary| summary.agents.healthy == agents).await?;
-        self.wait_for(SHOW_CLUSTER.call(), |view| {
-            view.nodes.iter().filter(|node| node.role == NodeRole::Voter && node.live).count() == self.nodes.len()
+        self.wait_for(SHOW_SUMMARY.call().request, |summary| summary["agents"]["healthy"] == agents).await?;
+        self.wait_for(SHOW_CLUSTER.call().request, |view| {
+            let nodes = view["nodes"].as_array().into_iter().flatten();
+            nodes.filter(|node| node["role"] == NodeRole::Voter.as_str() && node["live"] == true).count()
+                == self.nodes.len()
         })
         .await
     }
@@ -166,6 +192,6 @@ impl Cluster {
     /// Waits until this many agents run the configuration of their group.
     pub(crate) async fn wait_until_current(&self, agents: usize) -> anyhow::Result<()> {
         let current = ConfigCondition::Current.as_str();
-        self.wait_for(SHOW_SUMMARY.call(), |summary| summary.config_reasons.get(current) == Some(&agents)).await
+        self.wait_for(SHOW_SUMMARY.call().request, |summary| summary["config_reasons"][current] == agents).await
     }
 }

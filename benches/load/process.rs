@@ -208,6 +208,16 @@ impl Server {
         cpu_seconds(self.process().pid())
     }
 
+    /// Returns how often the present threads of the server have gone to sleep, and so have had to be woken.
+    pub(crate) fn wakeups(&self) -> anyhow::Result<u64> {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.process().pid()))?;
+        let counts = threads.filter_map(|thread| {
+            let status = std::fs::read_to_string(thread.ok()?.path().join("status")).ok()?;
+            status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?.trim().parse::<u64>().ok()
+        });
+        Ok(counts.sum())
+    }
+
     /// Makes a call once, without an idempotency key, so that its duration is that of one plain request.
     pub(crate) async fn call<R: DeserializeOwned, Q, B>(&self, call: Call<R, Q, B>) -> anyhow::Result<R> {
         Ok(self.node_and_client()?.1.call_once(call, None).await?.body)

@@ -77,8 +77,11 @@ impl Scale {
         let server = Server::with_program(&program, tempfile::tempdir()?, None, &settings).await?;
         let fleet = start_idle_agents(vec![server.agents.clone()], agents, self.fleet.per_socket()).await?;
         let all_known = phase(&server, wait_for_count(&server, "/agents/total", agents)).await?;
+        let mut answered_after = Duration::ZERO;
         let rollout = phase(&server, async {
+            let began_us = SystemClock.micros();
             assign_to_all(&server).await?;
+            answered_after = SystemClock.elapsed(began_us);
             wait_for_count(&server, "/config_reasons/current", agents).await
         });
         let mut rollout_reads_ms = Vec::new();
@@ -105,6 +108,7 @@ impl Scale {
         Ok(json!({
             "agents": agents,
             "all_known": all_known,
+            "assignment_answered_ms": answered_after.as_millis(),
             "all_confirmed": all_confirmed,
             "reads_during_rollout_ms": {"count": rollout_reads_ms.len(), "median": median, "p95": p95, "slowest": slowest},
             "p95_ms": p95_ms,
