@@ -132,7 +132,7 @@ fn a_change_request_shows_that_the_groups_collector_refuses_the_files() {
     );
     let change = json!({"configuration": {"name": "edge"}, "allow_missing": true});
     let request = node.put(&format!("/groups/{GROUP}"), &change).expect_status(202);
-    let shown = run(node, &format!("rollouts show {}", request["id"].as_str().unwrap()));
+    let shown = run(node, &format!("rollouts review {}", request["id"].as_str().unwrap()));
     let refusal = shown.lines().find(|line| line.contains("refuses the files")).expect(&shown);
     assert!(refusal.contains("processors::filter") && !refusal.contains("hidden"), "{refusal}");
 }

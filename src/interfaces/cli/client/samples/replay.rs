@@ -231,7 +231,7 @@ async fn read_locally(context: Option<&CommandContext>, args: &ReplayArgs) -> Re
         return Err(CliError::Usage("with a sample in a file, --part needs --against"));
     }
     Ok(Prepared {
-        new: compose(old.as_ref().filter(|_| args.part), &new)?,
+        new: compose(if args.part { old.as_ref() } else { None }, &new)?,
         old: old.map(|old| compose(None, &old)).transpose()?,
         input: read_sample(Path::new(&args.sample))?.1,
     })
