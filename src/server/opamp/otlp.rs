@@ -283,6 +283,9 @@ async fn read_body(mut body: Incoming, bytes_max: usize, permit: &mut ExportPerm
             return Err(Refusal::TooLarge);
         }
         permit.add(data.len())?;
+        if joined.is_empty() && body.is_end_stream() {
+            return Ok(data);
+        }
         joined.extend_from_slice(&data);
     }
     Ok(joined.freeze())

@@ -24,6 +24,9 @@ const METRIC_SUM: Key = (7, WireType::LengthDelimited);
 const SUM_POINTS: Key = (1, WireType::LengthDelimited);
 const POINT_AS_INT: Key = (6, WireType::SixtyFourBit);
 
+/// The least that a collector needs to encode one count, with its resource and its scope.
+const COUNT_BYTES_MIN: usize = 128;
+
 /// The number of records of one resource that have left the pipelines at one point since the collector's last export.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourceCount<'a> {
@@ -44,7 +47,7 @@ pub struct ResourceCount<'a> {
 /// # Errors
 /// Fails if the request is malformed.
 pub fn decode_counts(body: &[u8]) -> Result<Vec<ResourceCount<'_>>, DecodeError> {
-    let mut counts = Vec::new();
+    let mut counts = Vec::with_capacity(body.len() / COUNT_BYTES_MIN);
     for_each(body, REQUEST_RESOURCES, |resource| {
         let mut names = ResourceNames::default();
         for_each(first(resource, RESOURCE)?, RESOURCE_ATTRIBUTES, |attribute| {
@@ -94,21 +97,39 @@ fn first(mut message: &[u8], key: Key) -> Result<&[u8], DecodeError> {
 
 /// Advances `rest` past the next field with this key, and returns its content.
 #[inline]
-fn next<'a>(rest: &mut &'a [u8], key: Key) -> Result<Option<&'a [u8]>, DecodeError> {
+fn next<'a>(rest: &mut &'a [u8], (tag, wire_type): Key) -> Result<Option<&'a [u8]>, DecodeError> {
     while !rest.is_empty() {
-        let (tag, wire_type) = decode_key(rest)?;
-        let length = match wire_type {
-            WireType::LengthDelimited => usize::try_from(decode_varint(rest)?).unwrap_or(usize::MAX),
-            WireType::SixtyFourBit => size_of::<u64>(),
-            WireType::Varint | WireType::ThirtyTwoBit | WireType::StartGroup | WireType::EndGroup => {
-                skip_field(wire_type, tag, rest, DecodeContext::default())?;
-                continue;
+        // Nearly all fields have a key of one byte, and a short or fixed length.
+        let (key, length) = match **rest {
+            [key @ 8..0x80, length @ 0..0x80, ..] if key & 7 == WireType::LengthDelimited as u8 => {
+                *rest = &rest[2..];
+                (key.into(), length.into())
             }
+            [key @ 8..0x80, ..] if key & 7 == WireType::SixtyFourBit as u8 => {
+                *rest = &rest[1..];
+                (key.into(), size_of::<u64>())
+            }
+            _ => read_header(rest)?,
         };
         let content = rest.split_off(..length).ok_or(DecodeError::Malformed)?;
-        if (tag, wire_type) == key {
+        if key == tag << 3 | wire_type as u32 {
             return Ok(Some(content));
         }
     }
     Ok(None)
+}
+
+/// Reads the start of any field. Returns its encoded key, and the number of its bytes that are left.
+#[inline(never)]
+fn read_header(rest: &mut &[u8]) -> Result<(u32, usize), DecodeError> {
+    let (tag, wire_type) = decode_key(rest)?;
+    let length = match wire_type {
+        WireType::LengthDelimited => usize::try_from(decode_varint(rest)?).unwrap_or(usize::MAX),
+        WireType::SixtyFourBit => size_of::<u64>(),
+        WireType::Varint | WireType::ThirtyTwoBit | WireType::StartGroup | WireType::EndGroup => {
+            skip_field(wire_type, tag, rest, DecodeContext::default())?;
+            0
+        }
+    };
+    Ok((tag << 3 | wire_type as u32, length))
 }

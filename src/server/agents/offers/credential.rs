@@ -4,6 +4,8 @@
 //! cluster's key, the uid and the *basis*: a string that identifies the proof (token, secret or key) with which the
 //! agent connects. Nothing is stored, and every node issues the same credential, even after a restore.
 
+use std::sync::LazyLock;
+
 use ampora_base::access::secrets;
 use ampora_fleet::records::{Principal, Proof};
 use ampora_fleet::state::Fleet;
@@ -49,11 +51,12 @@ pub(super) fn tag(fleet: &Fleet, uid: InstanceUid, principal: Option<&Principal>
 /// Overwrites every credential in an encoded message, wherever the agent has repeated it. The length stays the same, so
 /// the encoding stays valid.
 pub(crate) fn erase(message: Bytes) -> Bytes {
+    static FINDER: LazyLock<memmem::Finder<'_>> = LazyLock::new(|| memmem::Finder::new(PREFIX));
     if message.len() < PREFIX.len() + DIGITS {
         return message;
     }
     let mut erased = None;
-    for start in memmem::find_iter(&message, PREFIX).map(|at| at + PREFIX.len()) {
+    for start in FINDER.find_iter(&message).map(|at| at + PREFIX.len()) {
         let digits = start..start + DIGITS;
         if message.get(digits.clone()).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit)) {
             erased.get_or_insert_with(|| message.to_vec())[digits].fill(b'x');
