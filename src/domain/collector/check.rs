@@ -153,7 +153,7 @@ pub struct CheckReport {
 #[must_use]
 pub fn check(files: &[SourceFile<'_>]) -> CheckReport {
     let mut findings = Findings::default();
-    let mut report = match read_merged(files, &mut findings) {
+    let mut report = match read_merged(files, &mut findings, read_file) {
         Some(root) => check_merged(&root, &mut findings),
         None => CheckReport { unchecked: [Unchecked::Content].into(), ..CheckReport::default() },
     };
@@ -171,19 +171,27 @@ pub fn check(files: &[SourceFile<'_>]) -> CheckReport {
 
 /// Returns the configuration that a collector gets from the files, if any of them has content for a collector.
 pub(crate) fn merged(files: &[SourceFile<'_>]) -> Option<YamlNode> {
-    read_merged(files, &mut Findings::default()).filter(|root| !root.entries().is_empty())
+    // Nobody reads the findings, so the costly search for secrets is left out.
+    read_merged(files, &mut Findings::default(), |body, index, _| {
+        crate::files::tree_of_body(body, index).ok().map(expand_paths)
+    })
+    .filter(|root| !root.entries().is_empty())
 }
 
 /// Merges the files that are meant for a collector. Returns `None` if a file cannot be read, or if the files have
 /// content but none is meant for a collector.
-fn read_merged(files: &[SourceFile<'_>], findings: &mut Findings) -> Option<YamlNode> {
+fn read_merged(
+    files: &[SourceFile<'_>],
+    findings: &mut Findings,
+    read: fn(&[u8], usize, &mut Findings) -> Option<YamlNode>,
+) -> Option<YamlNode> {
     let mut sorted_files: Vec<(usize, &SourceFile<'_>)> = files.iter().enumerate().collect();
     sorted_files.sort_by_key(|(_, file)| merge_order(file.name));
     let mut merged: Option<YamlNode> = None;
     let mut has_unread_file = false;
     let mut has_foreign_file = false;
     for (file_index, file) in sorted_files {
-        match read_file(file.body, file_index, findings) {
+        match read(file.body, file_index, findings) {
             None => has_unread_file = true,
             Some(root) if root.entries().is_empty() => {}
             Some(root) if !purpose::check(&root, findings) => has_foreign_file = true,

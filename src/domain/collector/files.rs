@@ -146,8 +146,13 @@ pub(crate) fn tree(file: &File, index: usize) -> Result<YamlNode, usize> {
 
 /// Like [`tree()`], but keys of the form `a::b` stay as they are written.
 pub(crate) fn written_tree(file: &File, index: usize) -> Result<YamlNode, usize> {
-    let summary = yaml::read(&file.body).map_err(|error| error.line)?;
-    let root = tree::read(&yaml::decode_text(&file.body).map_err(|error| error.line)?, index);
+    tree_of_body(&file.body, index)
+}
+
+/// Like [`written_tree`], for the content of a file.
+pub(crate) fn tree_of_body(body: &[u8], index: usize) -> Result<YamlNode, usize> {
+    let summary = yaml::read(body).map_err(|error| error.line)?;
+    let root = tree::read(&yaml::decode_text(body).map_err(|error| error.line)?, index);
     // A file with only comments has no document.
     root.or_else(|| (!summary.has_content).then(check::empty_root)).ok_or(1)
 }

@@ -16,6 +16,7 @@ pub mod files;
 pub mod generated;
 pub mod inventory;
 pub mod own_metrics;
+mod parse_cache;
 pub mod parts;
 mod pipelines;
 mod references;

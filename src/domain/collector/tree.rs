@@ -7,7 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Span};
 
+use crate::parse_cache::ParseCache;
 use crate::yaml;
+
+thread_local!(static RECENT_TREES: ParseCache<YamlNode> = ParseCache::new());
 
 /// The memory in bytes that the copies for anchors and aliases may take in any file.
 const COPIED_BYTES_BASE: usize = 256 * 1024;
@@ -63,15 +66,38 @@ pub(super) enum YamlValue {
 ///
 /// Returns `None` if this parser rejects the text, or if aliases make it too large.
 pub(super) fn read(text: &str, file: usize) -> Option<YamlNode> {
-    let text = yaml::substitute_for_parser(text);
+    if let Some(mut root) = RECENT_TREES.with(|cache| cache.get(text.as_bytes())) {
+        set_file(&mut root, file);
+        return Some(root);
+    }
+    let substituted = yaml::substitute_for_parser(text);
     let mut reader = TreeReader {
-        events: Parser::new_from_str(&text).map_while(Result::ok),
+        events: Parser::new_from_str(&substituted).map_while(Result::ok),
         file,
         anchors: BTreeMap::new(),
-        copy_budget: COPIED_BYTES_BASE + COPIED_BYTES_PER_BYTE * text.len(),
+        copy_budget: COPIED_BYTES_BASE + COPIED_BYTES_PER_BYTE * substituted.len(),
     };
     let first = reader.events.find(|(event, _)| !matches!(event, Event::StreamStart | Event::DocumentStart(..)))?;
-    reader.read_node(first)
+    let root = reader.read_node(first)?;
+    // With aliases, the size of the text says little about that of the tree.
+    if reader.anchors.is_empty() {
+        RECENT_TREES.with(|cache| cache.insert(text.as_bytes(), &root));
+    }
+    Some(root)
+}
+
+fn set_file(node: &mut YamlNode, file: usize) {
+    node.location.file = file;
+    match &mut node.value {
+        YamlValue::Text(_) => {}
+        YamlValue::List(items) => items.iter_mut().for_each(|item| set_file(item, file)),
+        YamlValue::Map(entries) => {
+            for (key, value) in entries {
+                set_file(key, file);
+                set_file(value, file);
+            }
+        }
+    }
 }
 
 /// Builds nodes from the events of a parser.

@@ -10,7 +10,7 @@ use ampora_fleet::state::Fleet;
 use crate::ChangeError;
 use crate::effect::Comparison;
 use crate::groups::revision_ref;
-use crate::members::visit_members;
+use crate::members::visit_members_in_uid_order;
 
 /// The result of comparing, for each member of a group, the files of a new revision with the files of a blocked
 /// revision.
@@ -64,7 +64,7 @@ async fn find_in_spec<'a>(
     if suspects.is_empty() {
         return None;
     }
-    visit_members(fleet, &group.name, |agent| {
+    visit_members_in_uid_order(fleet, &group.name, |agent| {
         if !agent.can_join_rollout(to) {
             return;
         }
@@ -93,7 +93,7 @@ async fn find_in_temporary_parts<'a>(
 ) -> Option<&'a BlockedRevision> {
     let blocked_revisions = Some(fleet.blocked_revisions(&group.name)).filter(|all| !all.is_empty())?;
     let mut found = None;
-    visit_members(fleet, &group.name, |agent| {
+    visit_members_in_uid_order(fleet, &group.name, |agent| {
         let Some(spec) = fleet.desired(agent).version else { return };
         for new in fleet.due_parts(agent).into_iter().filter(|due| added.contains(&due.as_ref())) {
             let parts = || parts_for_agent(agent, &spec).chain([&new.part]);

@@ -16,7 +16,7 @@ use ampora_packaging::PackageId;
 
 use crate::ChangeError;
 use crate::effect::Comparison;
-use crate::members::visit_members;
+use crate::members::visit_members_in_uid_order;
 use crate::render::Renderer;
 
 /// The number of agents that a note names.
@@ -141,7 +141,7 @@ async fn member_notes(fleet: &Fleet, rollout: &Rollout, collector: &Collector) -
     let mut bytes = 0;
     let mut loses_offsets = false;
     let Collector { package, .. } = collector;
-    visit_members(fleet, &rollout.group, |agent| match agent.package_platform() {
+    visit_members_in_uid_order(fleet, &rollout.group, |agent| match agent.package_platform() {
         _ if agent.has_left() => {}
         None => not_upgradable.add(agent),
         Some(platform) if agent.lacks_file_in(&rollout.to) => {

@@ -22,7 +22,7 @@ use ampora_text::pluralize;
 
 use crate::effect::Comparison;
 use crate::in_use::{COMBINATIONS_MAX, Combination, Members, layers_of, resolve_spec};
-use crate::members::visit_members;
+use crate::members::visit_members_in_uid_order;
 use crate::render::Renderer;
 use crate::{ChangeContext, ChangeError, RequestedChange, secrets};
 
@@ -237,7 +237,7 @@ impl Check<'_, '_> {
         let mut members = 0;
         let mut held = 0;
         let mut first = None;
-        visit_members(comparison.after, group, |agent| {
+        visit_members_in_uid_order(comparison.after, group, |agent| {
             if !agent.accepts_config() || !agent.has_kind_for(to) || agent.missing_label(to).is_some() {
                 return;
             }

@@ -114,7 +114,9 @@ async fn survey(
                 let new = || AgentsWithList { count: 0, examples: Vec::new(), hash, body_node: record.body_node };
                 let entry = lists.entry(hash).or_insert_with(new);
                 entry.count += 1;
-                entry.examples.extend((entry.examples.len() < EXAMPLES_MAX).then_some(record.uid));
+                // Every node names the same agents: those with the lowest uids.
+                entry.examples.insert(entry.examples.partition_point(|uid| *uid < record.uid), record.uid);
+                entry.examples.truncate(EXAMPLES_MAX);
             }
         }
     }

@@ -344,11 +344,8 @@ impl<'a> Reader<'a> {
             let all: Vec<_> = sources.iter().map(|(layer, files)| layer.as_part(files)).collect();
             let (base, added) = all.split_first()?;
             let files = parts::merge_leniently(parts::NO_NAME, base.files, added).ok()?.files;
-            Some(Arc::new(Content {
-                destinations: destinations::of(&files),
-                topology: destinations::outlets(&files).topology,
-                masks: Masks::of(&files),
-            }))
+            let (masks, topology) = Masks::with_topology(&files);
+            Some(Arc::new(Content { destinations: destinations::of(&files), topology, masks }))
         });
         let found = found.await.ok().flatten();
         self.notes.extend(found.is_none().then(|| format!("the destinations of {name} cannot be read")));

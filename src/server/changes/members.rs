@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ampora_api_types::groups::GroupAgents;
 use ampora_fleet::records::{AgentRecord, Group, RevisionSpecRef};
-use ampora_fleet::state::{Fleet, Reason};
+use ampora_fleet::state::{Fleet, Reason, Search};
 use ampora_ids::ConfigHash;
 use ampora_index::index::{AgentIndex, Shortfall};
 use futures_util::future::BoxFuture;
@@ -190,10 +190,23 @@ fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<Revision
     })
 }
 
-/// Visits all members of a group, also those that do not accept remote configuration at present.
-pub async fn visit_members(fleet: &Fleet, group: &str, mut visit: impl FnMut(&AgentRecord)) {
-    let selector = fleet.group(group).map(|group| &group.selector);
-    let mut scan = AgentScan::new(fleet.search(selector));
+/// Visits all members of a group in no particular order, also those that do not accept remote configuration at present.
+pub async fn visit_members(fleet: &Fleet, group: &str, visit: impl FnMut(&AgentRecord)) {
+    visit_by(AgentScan::new, fleet, group, visit).await;
+}
+
+/// Like [`visit_members`], for a caller that names the first agents, which must be the same on every node.
+pub(crate) async fn visit_members_in_uid_order(fleet: &Fleet, group: &str, visit: impl FnMut(&AgentRecord)) {
+    visit_by(AgentScan::in_uid_order, fleet, group, visit).await;
+}
+
+async fn visit_by<'a>(
+    begin: fn(Search<'a>) -> AgentScan<'a>,
+    fleet: &'a Fleet,
+    group: &str,
+    mut visit: impl FnMut(&AgentRecord),
+) {
+    let mut scan = begin(fleet.search(fleet.group(group).map(|group| &group.selector)));
     while let Some(agents) = scan.next().await {
         for agent in agents {
             if fleet.group_of(agent).is_some_and(|own| *own.name == *group) {

@@ -181,6 +181,7 @@ impl ChangeContext<'_> {
                 arrivals.add(before, after, agent);
             }
         }
+        drop(scan);
         let own_edits = change.edits.len();
         change.edits.extend(arrivals.into_edits());
         if change.edits.len() == own_edits { Ok(tried) } else { self.try_change(view, change) }

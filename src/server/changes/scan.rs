@@ -1,11 +1,11 @@
 //! Visits the agents that match a group or that a change may affect, and yields to the runtime between chunks.
 
 use std::collections::BTreeSet;
+use std::iter::from_fn;
 use std::sync::Arc;
 
 use ampora_fleet::records::AgentRecord;
 use ampora_fleet::state::{Fleet, Search};
-use ampora_ids::InstanceUid;
 
 /// The number of records to scan before yielding to other tasks. Scanning them takes a few hundred microseconds.
 pub const STRIDE: usize = 1024;
@@ -14,18 +14,34 @@ pub const STRIDE: usize = 1024;
 /// the results.
 const SELECTORS_MAX: usize = 8;
 
-/// A scan over agents, in UID order.
+type Chunk<'a> = Vec<&'a Arc<AgentRecord>>;
+
+/// A scan over agents.
 pub struct AgentScan<'a> {
-    search: Search<'a>,
-    /// The UID after which the next chunk starts.
-    cursor: Option<InstanceUid>,
-    is_done: bool,
+    chunks: Box<dyn Iterator<Item = Chunk<'a>> + Send + 'a>,
+    has_begun: bool,
 }
 
 impl<'a> AgentScan<'a> {
-    /// Creates a scan over the results of a search.
+    /// Creates a scan over the results of a search, in the order that is fastest, which differs between nodes.
     pub fn new(search: Search<'a>) -> Self {
-        Self { search, cursor: None, is_done: false }
+        let mut examined = search.unordered().peekable();
+        let chunks = from_fn(move || {
+            examined.peek()?;
+            Some(examined.by_ref().take(STRIDE).flatten().collect())
+        });
+        Self { chunks: Box::new(chunks), has_begun: false }
+    }
+
+    /// Like [`Self::new`], for a caller whose result depends on the order. This order jumps through memory.
+    pub fn in_uid_order(search: Search<'a>) -> Self {
+        let mut next_start = Some(None);
+        let chunks = from_fn(move || {
+            let step = search.step(next_start?, STRIDE);
+            next_start = step.next.map(Some);
+            Some(step.agents)
+        });
+        Self { chunks: Box::new(chunks), has_begun: false }
     }
 
     /// Creates a scan for a change from `before` to `after`.
@@ -55,16 +71,11 @@ impl<'a> AgentScan<'a> {
     }
 
     /// Returns the next chunk, which may be empty, or `None` at the end.
-    pub async fn next(&mut self) -> Option<Vec<&'a Arc<AgentRecord>>> {
-        if self.is_done {
-            return None;
-        }
-        if self.cursor.is_some() {
+    pub async fn next(&mut self) -> Option<Chunk<'a>> {
+        let chunk = self.chunks.next()?;
+        if std::mem::replace(&mut self.has_begun, true) {
             tokio::task::yield_now().await;
         }
-        let step = self.search.step(self.cursor, STRIDE);
-        self.cursor = step.next;
-        self.is_done = step.next.is_none();
-        Some(step.agents)
+        Some(chunk)
     }
 }

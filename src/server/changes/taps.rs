@@ -50,7 +50,7 @@ impl<'a> TapSearch<'a> {
         Box::pin(async move {
             let mut found = Vec::new();
             let mut shapes = BTreeMap::<BodyHash, Option<TapShape>>::new();
-            let mut scan = AgentScan::new(self.fleet.search(Some(&self.group.selector)));
+            let mut scan = AgentScan::in_uid_order(self.fleet.search(Some(&self.group.selector)));
             while found.len() < count
                 && let Some(agents) = scan.next().await
             {

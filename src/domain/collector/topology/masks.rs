@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_proto::config::Files;
 
-use super::{hash, table};
+use super::{Topology, hash, table};
 use crate::check::outline::{Id, Outline};
 use crate::components::ComponentKind;
 use crate::destinations::merge_readable_files;
@@ -45,8 +45,17 @@ impl Masks {
     /// Reads the masks of a collector's files. Other files have none. Takes time in proportion to their size.
     #[must_use]
     pub fn of(files: &Files) -> Self {
-        let Some(root) = merge_readable_files(files) else { return Self::default() };
-        let outline = Outline::of(&root);
+        merge_readable_files(files).map(|root| Self::of_tree(&root)).unwrap_or_default()
+    }
+
+    /// Like [`Self::of`], and also returns the topology of the files, which are merged only once.
+    #[must_use]
+    pub fn with_topology(files: &Files) -> (Self, Topology) {
+        merge_readable_files(files).map(|root| (Self::of_tree(&root), Topology::of(&root))).unwrap_or_default()
+    }
+
+    fn of_tree(root: &YamlNode) -> Self {
+        let outline = Outline::of(root);
         let mut digests = BTreeMap::new();
         for (key, settings) in root.get(ComponentKind::Processor.section()).map_or(&[][..], YamlNode::entries) {
             let id = Id::of(key).text;

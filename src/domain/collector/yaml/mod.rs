@@ -15,6 +15,9 @@ mod text;
 use self::decode::{NodeDecoder, NodeSummary};
 pub use self::text::decode as decode_text;
 pub(crate) use self::text::{restore_substituted, substitute_for_parser};
+use crate::parse_cache::ParseCache;
+
+thread_local!(static VALID_FILES: ParseCache<YamlSummary> = ParseCache::new());
 
 /// A summary of a valid YAML file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +46,13 @@ pub struct SyntaxError {
 ///
 /// Returns the first error for which a collector rejects the file.
 pub fn read(file: &[u8]) -> Result<YamlSummary, SyntaxError> {
+    VALID_FILES.with(|cache| match cache.get(file) {
+        Some(summary) => Ok(summary),
+        None => parse(file).inspect(|summary| cache.insert(file, summary)),
+    })
+}
+
+fn parse(file: &[u8]) -> Result<YamlSummary, SyntaxError> {
     let text = text::decode(file)?;
     text::check_version(&text)?;
     let text = substitute_for_parser(&text);

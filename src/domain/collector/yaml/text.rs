@@ -72,6 +72,9 @@ pub(super) fn check_version(text: &str) -> Result<(), SyntaxError> {
 
 /// Rejects deep nesting up front, because the parse time is proportional to both the length and the depth.
 pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
+    if depth_bound(text) <= DEPTH_MAX {
+        return Ok(());
+    }
     let mut depth = 0_usize;
     for event in Parser::new_from_str(text) {
         let (line, column, message) = match event {
@@ -105,6 +108,15 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
     Ok(())
 }
 
+/// Returns an upper bound for the nesting depth, without parsing. A bracket opens at most a list and a map in it, and so
+/// does each column at which a block can begin.
+fn depth_bound(text: &str) -> usize {
+    let brackets = memchr::memchr2_iter(b'[', b'{', text.as_bytes()).count();
+    let indent_of = |line: &[u8]| line.iter().take_while(|byte| b" \t-?:".contains(byte)).count();
+    let indent = text.as_bytes().split(|byte| matches!(byte, b'\n' | b'\r')).map(indent_of).max().unwrap_or(0);
+    2 * (brackets + indent + 1)
+}
+
 /// Replaces characters so that a parser treats them as go-yaml does. [`restore_substituted`] puts them back.
 ///
 /// - In a plain scalar inside brackets, go-yaml reads `:` before a comma or bracket as text.
@@ -115,6 +127,13 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
 ///
 /// In all other contexts, both the originals and their substitutes are ordinary text.
 pub(crate) fn substitute_for_parser(text: &str) -> String {
+    let may_be_hidden = |at: usize| match text.as_bytes()[at..] {
+        [b':', next, ..] => b",?[]{}".contains(&next),
+        _ => true,
+    };
+    if text.is_ascii() && !memchr::memchr3_iter(b':', b'\\', b'$', text.as_bytes()).any(may_be_hidden) {
+        return text.to_owned();
+    }
     let mut substituted = String::with_capacity(text.len());
     let mut previous = ' ';
     let mut is_escaped = false;
@@ -141,6 +160,9 @@ pub(crate) fn substitute_for_parser(text: &str) -> String {
 
 /// Undoes [`substitute_for_parser`] in the value of a scalar. `has_escapes` is set for a scalar in double quotes.
 pub(crate) fn restore_substituted(scalar: &str, has_escapes: bool) -> String {
+    if scalar.is_ascii() {
+        return scalar.to_owned();
+    }
     let restore = |character| match SUBSTITUTES.iter().find(|(_, substitute)| *substitute == character) {
         Some(('\\', _)) if has_escapes => None,
         Some((original, _)) => Some(*original),
@@ -151,7 +173,10 @@ pub(crate) fn restore_substituted(scalar: &str, has_escapes: bool) -> String {
 
 /// Makes the parser reject `?` in a plain scalar inside brackets, as go-yaml does, by replacing it with `[`. In all
 /// other contexts, both characters are ordinary text.
-pub(super) fn forbid_question_marks(text: &str) -> String {
+pub(super) fn forbid_question_marks(text: &str) -> Cow<'_, str> {
+    if !text.contains('?') {
+        return Cow::Borrowed(text);
+    }
     let mut previous = ' ';
     // The last non-blank character of the current line, or a line feed if there is none yet.
     let mut last_non_blank = '\n';

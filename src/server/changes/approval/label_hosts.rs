@@ -46,7 +46,7 @@ pub(crate) async fn of(comparison: &Comparison<'_>, additions: &Additions, route
             }
         }
     };
-    let mut scan = AgentScan::new(fleet.search(None));
+    let mut scan = AgentScan::in_uid_order(fleet.search(None));
     while let Some(agents) = scan.next().await {
         agents.into_iter().for_each(|agent| count(agent));
     }

@@ -182,6 +182,17 @@ impl<'a> Search<'a> {
         SearchStep { agents, next: candidates.next().and(last) }
     }
 
+    /// Examines all candidates in the order of their slots, and yields `None` for each that does not match, so that the
+    /// caller can pause at even intervals. That order reads memory in sequence, but differs between nodes.
+    pub fn unordered(self) -> impl Iterator<Item = Option<&'a Arc<AgentRecord>>> + Send {
+        let slots: Box<dyn Iterator<Item = Slot> + Send> = match self.candidates.clone() {
+            Candidates::All => Box::new(self.fleet.agents.occupied_slots()),
+            Candidates::Sorted(sorted) => Box::new((0..sorted.len()).map(move |at| sorted[at].1)),
+            Candidates::Bitmap(bitmap) => Box::new((0..).zip(bitmap.to_vec()).flat_map(slots_in)),
+        };
+        slots.map(move |slot| self.fleet.agent_at(slot).filter(|record| self.is_match(record)))
+    }
+
     fn is_match(&self, record: &AgentRecord) -> bool {
         self.selectors.as_ref().is_none_or(|selectors| selectors.iter().any(|selector| selector.matches(record)))
     }

@@ -78,6 +78,11 @@ impl Agents {
         pairs_in(&self.slots, (uid.map_or(Unbounded, Excluded), Unbounded)).map(|(uid, slot)| (*uid, *slot))
     }
 
+    /// Iterates over the slots of all agents in ascending order, ignoring the team filter.
+    pub(in crate::state) fn occupied_slots(&self) -> impl Iterator<Item = Slot> {
+        self.records.iter().map(|(slot, _)| slot)
+    }
+
     /// Iterates over the records whose uids are greater than `uid`, or over all records.
     pub(in crate::state) fn after(&self, uid: Option<InstanceUid>) -> impl Iterator<Item = &Arc<AgentRecord>> {
         self.slots_after(uid).filter_map(|(_, slot)| self.at(slot))
