@@ -172,6 +172,11 @@ impl Cluster {
         WAIT.until_async(&request.target(), check).await?
     }
 
+    /// Waits until this many agents are connected and unhealthy.
+    pub(crate) async fn wait_until_unhealthy(&self, agents: usize) -> anyhow::Result<()> {
+        self.wait_for(SHOW_SUMMARY.call().request, |summary| summary["agents"]["unhealthy"] == agents).await
+    }
+
     /// Waits until all nodes are live voters, and this many agents are connected and healthy.
     pub(crate) async fn wait_until_healthy(&self, agents: usize) -> anyhow::Result<()> {
         self.wait_for(SHOW_SUMMARY.call().request, |summary| summary["agents"]["healthy"] == agents).await?;

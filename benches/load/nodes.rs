@@ -52,7 +52,7 @@ pub(crate) struct ClusterSizes {
     /// Number of agents, each with a connection of its own
     #[arg(long, default_value_t = 10_000)]
     agents: usize,
-    /// Behaviour of the agents
+    /// Behaviour of the agents. With `degraded`, one incident covers all of them
     #[arg(long, value_enum, default_value_t)]
     profile: Profile,
     /// Switch flow off, to compare builds whose defaults differ
@@ -102,7 +102,11 @@ impl ClusterSizes {
         let rest_time = plan.own_metrics.map_or(IDLE, |own| own.interval);
         let fleet = start_plan(plan, trust).await?;
         let node = cluster.first()?;
-        let connect = phase(cluster, cluster.wait_until_healthy(self.agents)).await?;
+        let connect = if self.profile == Profile::Degraded {
+            phase(cluster, cluster.wait_until_unhealthy(self.agents)).await?
+        } else {
+            phase(cluster, cluster.wait_until_healthy(self.agents)).await?
+        };
         let idle = phase(cluster, pause(IDLE)).await?;
         let create_token = |number| requests::create_token(&format!("t{number}"), Role::Viewer).request;
         let [write_median_us, ..] = node.time_request(100, create_token).await?;

@@ -14,6 +14,7 @@ pub mod flush;
 mod format;
 pub mod kv;
 pub mod log;
+mod log_tail;
 mod log_thread;
 pub mod parts;
 pub mod replay;

@@ -17,10 +17,12 @@ use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend};
+use parking_lot::Mutex;
 
 use crate::codec::{EnvelopeKind, decode, encode};
 use crate::flush::Flusher;
 use crate::kv::{BATCH_OPS, CrashKv, Kv, Op};
+use crate::log_tail::LogTail;
 use crate::log_thread::LogThread;
 use crate::parts;
 
@@ -66,6 +68,7 @@ pub struct Log {
     kv: Arc<dyn Kv>,
     flusher: Flusher,
     thread: LogThread,
+    tail: Arc<Mutex<LogTail<Arc<Entry>>>>,
 }
 
 fn entry_key(index: u64) -> Vec<u8> {
@@ -89,7 +92,7 @@ pub fn durable_index(disk: &CrashKv) -> Option<u64> {
 impl Log {
     /// Returns the log that `kv` holds.
     pub fn new(kv: Arc<dyn Kv>, flusher: Flusher) -> Self {
-        Self { kv, flusher, thread: LogThread::default() }
+        Self { kv, flusher, thread: LogThread::default(), tail: Arc::default() }
     }
 
     /// Moves openraft's reads and writes to a new thread, so that a slow disk does not delay heartbeats. The thread calls
@@ -191,6 +194,7 @@ impl Log {
 
     fn write_entries(&self, entries: Vec<Entry>) -> io::Result<()> {
         let mut ops = Vec::new();
+        let mut written = Vec::new();
         for entry in entries {
             let bytes = encode(EnvelopeKind::LogEntry, &entry)?;
             if !ops.is_empty() && ops.len() + parts::count(bytes.len()) > BATCH_OPS {
@@ -198,8 +202,28 @@ impl Log {
                 self.kv.batch(std::mem::take(&mut ops))?;
             }
             parts::put_new(&mut ops, &entry_key(entry.index()), &bytes)?;
+            written.push((entry, bytes.len()));
         }
-        self.kv.batch(ops)
+        self.kv.batch(ops)?;
+        // Entries are cached only now, so that a leader whose disk hangs still falls silent; see `Self::with_thread`.
+        let mut tail = self.tail.lock();
+        written.into_iter().for_each(|(entry, bytes)| tail.push(entry.index(), Arc::new(entry), bytes));
+        Ok(())
+    }
+
+    /// Like [`Self::entries`], but prefers the cache. A read that misses it waits for the writes that are queued.
+    async fn read_entries(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
+        let cached = move |log: &Self| {
+            let shared = log.tail.lock().get(from..to)?;
+            Some(Vec::from_iter(shared.into_iter().map(Arc::unwrap_or_clone)))
+        };
+        // Only a job can show that a stall has ended.
+        if !self.thread.is_stalled()
+            && let Some(entries) = cached(self)
+        {
+            return Ok(entries);
+        }
+        self.run(move |log| cached(log).map_or_else(|| log.entries(from, to, bytes_max), Ok)).await
     }
 
     /// Returns the entries from `from` (inclusive) to `to` (exclusive), up to `bytes_max` bytes but at least one. A
@@ -238,6 +262,7 @@ impl Log {
     /// Removes the entries from `from` on, starting with the last one. Each entry is removed atomically, so a crash
     /// leaves a log without gaps and without partial entries.
     fn remove_from(&self, from: u64) -> io::Result<()> {
+        *self.tail.lock() = LogTail::default();
         let mut to = vec![ENTRIES_END];
         let mut ops = Vec::new();
         let mut next = self.last_index(from, &to)?;
@@ -259,6 +284,7 @@ impl Log {
 
     /// Removes the entries before `to`, starting with the first one. Each entry is removed atomically.
     fn remove_before(&self, to: u64) -> io::Result<()> {
+        self.tail.lock().remove_before(to);
         let to = entry_key(to);
         loop {
             let page = self.kv.range(&[ENTRIES], &to, PURGE_OPS)?;
@@ -296,11 +322,11 @@ impl RaftLogReader<TypeConfig> for Log {
             Bound::Excluded(to) => *to,
             Bound::Unbounded => u64::MAX,
         };
-        self.run(move |log| log.entries(from, to, usize::MAX)).await
+        self.read_entries(from, to, usize::MAX).await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        self.run(move |log| log.entries(start, end, READ_BYTES_MAX)).await
+        self.read_entries(start, end, READ_BYTES_MAX).await
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -360,6 +386,8 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 
     async fn purge(&mut self, id: LogId) -> Result<(), io::Error> {
+        // A read of the cache does not wait for the job.
+        self.tail.lock().remove_before(id.index + 1);
         self.submit(move |log| {
             log.write(EnvelopeKind::LogId, PURGED_KEY, &id)?;
             log.remove_before(id.index + 1)

@@ -49,6 +49,11 @@ impl LogThread {
         }
     }
 
+    /// Returns `true` if the last job that a caller has waited for was slow.
+    pub(crate) fn is_stalled(&self) -> bool {
+        !self.stalled.lock().is_zero()
+    }
+
     /// Runs a job after all earlier ones, and returns its result.
     pub(crate) async fn run<T: Send + 'static>(
         &self,

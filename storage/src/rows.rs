@@ -39,7 +39,7 @@ const PENDING_BYTES_MAX: usize = 64 * 1024 * 1024;
 const ROW_BYTES: usize = 2048;
 
 /// How long rows wait for more changes. The log already holds them, and a restart replays it.
-const LINGER: Duration = Duration::from_millis(100);
+const LINGER: Duration = Duration::from_millis(400);
 
 /// Key prefix of rows. The generation follows.
 const ROWS_PREFIX: u8 = b'r';
@@ -181,12 +181,32 @@ impl PendingRows {
     }
 }
 
+/// The room that the changes of an entry take in a segment.
+struct Growth {
+    rows: usize,
+    bytes: usize,
+    ops: usize,
+}
+
+impl Growth {
+    /// A row that `segment` has already takes no further room.
+    fn of(change: &EntryChanges, segment: Option<&Segment>) -> Self {
+        let bytes = change.puts.iter().filter_map(|(_, row)| row.as_ref()).map(disk_only_bytes).sum();
+        let mut growth = Self { rows: change.puts.len(), bytes, ops: 0 };
+        for key in change.dirty.iter().filter(|key| segment.is_none_or(|segment| !segment.dirty.contains_key(key))) {
+            growth.rows += 1;
+            growth.bytes += ROW_BYTES;
+            growth.ops += key.kind().parts_max;
+        }
+        growth
+    }
+}
+
 impl Segment {
-    fn has_space_for(&self, change: &EntryChanges, bytes: usize, ops: usize) -> bool {
-        let rows = change.dirty.len() + change.puts.len();
-        self.dirty.len() + self.puts.len() + rows <= SEGMENT_ROWS_MAX
-            && self.bytes + bytes <= SEGMENT_BYTES_MAX
-            && self.ops + ops < BATCH_OPS
+    fn has_space_for(&self, growth: &Growth) -> bool {
+        self.dirty.len() + self.puts.len() + growth.rows <= SEGMENT_ROWS_MAX
+            && self.bytes + growth.bytes <= SEGMENT_BYTES_MAX
+            && self.ops + growth.ops < BATCH_OPS
     }
 }
 
@@ -316,10 +336,12 @@ impl RowStore for Rows {
 
     fn stage(&self, change: EntryChanges) {
         let mut pending = self.shared.pending.lock();
-        let puts = change.puts.iter().filter_map(|(_, row)| row.as_ref());
-        let put_bytes: usize = puts.map(disk_only_bytes).sum();
-        let bytes = put_bytes + change.dirty.len() * ROW_BYTES;
-        let ops: usize = change.dirty.iter().map(|key| key.kind().parts_max).sum();
+        let in_last = pending
+            .segments
+            .back()
+            .and_then(|last| Some(Growth::of(&change, Some(last))).filter(|growth| last.has_space_for(growth)));
+        let fits_into_last = in_last.is_some();
+        let Growth { bytes, ops, .. } = in_last.unwrap_or_else(|| Growth::of(&change, None));
         pending.bytes += bytes;
         pending.puts.extend(change.puts.iter().cloned());
         let fleet = &change.fleet;
@@ -327,7 +349,7 @@ impl RowStore for Rows {
         let dirty = keys.map(|key| (key.clone(), fleet.row(key)));
         let whole_fleet = pending.is_checkpoint_due.then(|| fleet.clone());
         match pending.segments.back_mut() {
-            Some(last) if last.has_space_for(&change, bytes, ops) => {
+            Some(last) if fits_into_last => {
                 last.state = change.state;
                 last.feature_level = fleet.meta().feature_level;
                 last.dirty.extend(dirty);

@@ -9,9 +9,12 @@ use super::{CodecError, FIELDS_MAX, HAS_GAPS};
 
 type Written = Result<(), CodecError>;
 
+/// Most values, such as the record of an agent, fit into a buffer of this size.
+const USUAL_BYTES: usize = 1024;
+
 /// Returns the encoding of a value, without an envelope.
 pub(crate) fn to_bytes(value: &impl Serialize) -> Result<Vec<u8>, CodecError> {
-    let mut encoder = Encoder { bytes: Vec::new() };
+    let mut encoder = Encoder { bytes: Vec::with_capacity(USUAL_BYTES) };
     value.serialize(&mut encoder)?;
     Ok(encoder.bytes)
 }
@@ -26,6 +29,7 @@ impl Encoder {
         written.map(drop).map_err(CodecError::new)
     }
 
+    #[inline]
     fn begin_struct(&mut self) -> StructEncoder<'_> {
         let header_at = self.bytes.len();
         self.bytes.push(0);
@@ -77,6 +81,7 @@ impl<'a> Serializer for &'a mut Encoder {
         Ok(())
     }
 
+    #[inline]
     fn serialize_none(self) -> Written {
         self.serialize_u8(0)
     }
@@ -213,6 +218,7 @@ struct StructEncoder<'a> {
 }
 
 impl StructEncoder<'_> {
+    #[inline]
     fn note_field(&mut self, is_present: bool) -> Written {
         if self.position == FIELDS_MAX {
             return Err(CodecError::new(format_args!("a struct has more than {FIELDS_MAX} fields")));
@@ -246,6 +252,7 @@ macro_rules! impl_structs {
                 value.serialize(&mut *self.encoder)
             }
 
+            #[inline]
             fn skip_field(&mut self, _: &'static str) -> Written {
                 self.note_field(false)
             }

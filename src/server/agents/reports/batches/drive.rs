@@ -30,39 +30,46 @@ use crate::reports::{Reports, admission};
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
-/// The time between two checks of the queue while a batch is being gathered.
-const GATHER_STEP: Duration = Duration::from_millis(4);
-/// The number of such steps after which a batch is proposed. Together they take only a fraction of `CLAIM_WAIT`.
-const GATHER_STEPS_MAX: u32 = 12;
+/// How a batch is gathered: the queue is checked after each `step`, for as long as it grows.
+struct Gathering {
+    step: Duration,
+    /// The number of steps after which the batch is proposed. Together they must leave a claim time to be committed
+    /// within `CLAIM_WAIT`.
+    steps_max: u32,
+}
+
+const WHILE_QUIET: Gathering = Gathering { step: Duration::from_millis(4), steps_max: 12 };
+const WHILE_BUSY: Gathering = Gathering { step: Duration::from_millis(30), steps_max: 4 };
+
 /// The size of the last batch from which the node counts as busy.
-const BUSY_BATCH_OPS: usize = 16;
+const BUSY_BATCH_OPS: usize = 8;
 
 impl Batcher {
     /// Waits while more operations keep arriving, up to a full batch.
     ///
-    /// A log entry costs as much processor time as dozens of operations in it, and the reports of one agent merge while
-    /// they wait. Nothing waits on a quiet node, because its queue is empty after a commit.
+    /// A log entry costs every node as much processor time as dozens of operations in it, and the reports of one agent
+    /// merge while they wait. Nothing waits on a quiet node, because its queue is empty after a commit.
     pub(super) async fn gather(&self, clock: &dyn Clock) {
         let mut previous_count = (!self.is_busy()).then_some(0);
-        for _ in 0..GATHER_STEPS_MAX {
+        let Gathering { step, steps_max } = if self.is_busy() { WHILE_BUSY } else { WHILE_QUIET };
+        for _ in 0..steps_max {
             let waiting = self.queue.lock().count_waiting(clock.boot_time());
-            if Some(waiting) <= previous_count
-                || waiting >= OPS_PROPOSED_MAX
-                || self.holds_up_gateway.swap(false, Ordering::Relaxed)
-            {
+            if Some(waiting) <= previous_count || waiting >= OPS_PROPOSED_MAX {
                 return;
             }
             previous_count = Some(waiting);
-            tokio::time::sleep(GATHER_STEP).await;
+            if tokio::time::timeout(step, self.holds_up_gateway.notified()).await.is_ok() {
+                return;
+            }
         }
     }
 
     /// Notes that a gateway is about to wait for a claim. The next batch does not wait for more operations.
     pub(crate) fn skip_gathering(&self) {
-        self.holds_up_gateway.store(true, Ordering::Relaxed);
+        self.holds_up_gateway.notify_one();
     }
 
-    /// Returns whether the last batch was large, which means that hundreds of operations arrive per second.
+    /// Returns whether the last batch was large, which means that fifty or more operations arrive per second.
     pub(crate) fn is_busy(&self) -> bool {
         self.last_batch_len.load(Ordering::Relaxed) >= BUSY_BATCH_OPS
     }

@@ -12,7 +12,7 @@ mod session_ops;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use ampora_base::net::limits::QuotaKey;
@@ -62,8 +62,8 @@ pub struct Batcher {
     backlog: AtomicUsize,
     /// The number of operations in the last batch; 0 once there is nothing to propose.
     last_batch_len: AtomicUsize,
-    /// Whether a gateway is waiting for a claim, which also blocks its other agents.
-    holds_up_gateway: AtomicBool,
+    /// Signals that a gateway is waiting for a claim, which also blocks its other agents.
+    holds_up_gateway: Notify,
 }
 
 #[derive(Debug, Default)]

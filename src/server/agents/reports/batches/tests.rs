@@ -158,6 +158,9 @@ async fn a_batch_waits_for_a_while_if_operations_keep_arriving_and_no_gateway_wa
     assert_eq!(gathered(&Batcher::default(), 300).await, 0);
     assert_eq!(gathered(&with_claim(), 10).await, 11);
     assert!((40..70).contains(&gathered(&with_claim(), 300).await));
+    let busy = with_claim();
+    busy.last_batch_len.store(20, std::sync::atomic::Ordering::Relaxed);
+    assert!((110..140).contains(&gathered(&busy, 300).await));
     let of_gateway = with_claim();
     of_gateway.skip_gathering();
     assert_eq!(gathered(&of_gateway, 300).await, 1);
