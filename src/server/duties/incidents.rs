@@ -24,6 +24,9 @@ const PERIOD_PER_AGENT: Duration = Duration::from_micros(50);
 const PERIOD_MIN: Duration = Duration::from_millis(500);
 const PERIOD_MAX: Duration = Duration::from_secs(20);
 
+/// The further time for each agent that an alert is about. Such an agent costs far more than a healthy one.
+const PERIOD_PER_AFFECTED_AGENT: Duration = Duration::from_micros(100);
+
 /// The time between two saves. Pauses are remembered in steps of a quarter of an hour.
 const SAVE_INTERVAL_MS: u64 = 300_000;
 
@@ -41,8 +44,7 @@ pub async fn watch(flow: Arc<Flow>, index: IndexSource, data_dir: PathBuf, stop:
     let mut watches = loading.await.unwrap_or_default();
     let mut saved_at = node.clock.boot_time();
     loop {
-        let agents = u32::try_from(node.consensus.view().fleet.agent_records_len()).unwrap_or(u32::MAX);
-        let pause = tokio::time::sleep(PERIOD_PER_AGENT.saturating_mul(agents).clamp(PERIOD_MIN, PERIOD_MAX));
+        let pause = tokio::time::sleep(period(&flow));
         let current = stop.run_until_cancelled(async { (pause.await, index().await).1 }).await;
         if let Some(Some((index, context))) = current.clone() {
             let cluster_flow = flow.cluster_flow();
@@ -63,6 +65,14 @@ pub async fn watch(flow: Arc<Flow>, index: IndexSource, data_dir: PathBuf, stop:
             return;
         }
     }
+}
+
+/// Returns the time until the next evaluation.
+fn period(flow: &Flow) -> Duration {
+    let agents = u32::try_from(flow.node.consensus.view().fleet.agent_records_len()).unwrap_or(u32::MAX);
+    let alerts = flow.alerts.read();
+    let affected = alerts.all.iter().map(|active| active.alert.agents).fold(0, u32::saturating_add);
+    (PERIOD_PER_AGENT * agents + PERIOD_PER_AFFECTED_AGENT * affected).clamp(PERIOD_MIN, PERIOD_MAX)
 }
 
 fn load(path: &Path) -> SilenceWatches {

@@ -77,10 +77,13 @@ pub(super) fn alerts(context: &AlertContext<'_>) -> Vec<ActiveAlert> {
     losses.chunk_by(are_related).filter_map(|related| alert_for(context, related)).collect()
 }
 
-/// Returns the ages of the connected agents in the groups that have missing agents, in milliseconds and youngest first.
+/// Returns the ages of the connected agents in milliseconds, youngest first. That takes a scan, so it covers only the
+/// groups that would have an alert if none of their missing agents had been replaced.
 fn ages_of_connected_agents(context: &AlertContext<'_>) -> BTreeMap<TeamInGroup, Vec<u64>> {
     let mut ages = BTreeMap::<TeamInGroup, Vec<u64>>::new();
-    let groups: BTreeSet<_> = context.survey.missing.keys().map(|place| place.group.as_deref()).collect();
+    let at_risk =
+        context.survey.missing.iter().filter(|(place, missing)| find_loss(context, place, missing, &[]).is_some());
+    let groups: BTreeSet<_> = at_risk.map(|(place, _)| place.group.as_deref()).collect();
     if groups.is_empty() {
         return ages;
     }

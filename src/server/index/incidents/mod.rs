@@ -84,8 +84,8 @@ impl AlertContext<'_> {
 }
 
 impl Alerts {
-    /// Evaluates all rules, and updates the silence detection in `watches`. Visits every agent of the index, which must
-    /// have the agents of all teams.
+    /// Evaluates all rules, and updates the silence detection in `watches`. The index must have the agents of all
+    /// teams. Takes time in proportion to the groups, and to the agents that have a problem.
     pub fn find(
         index: &AgentIndex,
         cluster_flow: &ClusterFlow,

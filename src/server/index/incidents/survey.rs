@@ -1,13 +1,13 @@
-//! Scans all agents once for the alert rules: counts them, and collects those that have a problem.
+//! Arranges the counts of agents for the alert rules, and sorts the agents that have a problem by its kind.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_api_types::agents::{AgentState, Condition, ConfigCondition, ConfigState};
+use ampora_api_types::agents::AgentState;
 use ampora_api_types::flow::FlowState;
 
 use super::exits::exiting_since;
-use crate::index::{AgentIndex, IndexedAgent};
+use crate::index::{AgentClass, AgentIndex, IndexedAgent, UnrequestedMetrics};
 use crate::state::StateContext;
 
 /// The time after which a missing agent no longer counts toward an alert.
@@ -39,17 +39,6 @@ pub(super) struct AgentCounts {
     pub(super) connected: usize,
 }
 
-/// Whether the agents of a group send their own metrics although Ampora has not asked for them. The highest value of any
-/// agent counts.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum UnrequestedMetrics {
-    #[default]
-    Never,
-    /// An agent may send them, but none have arrived.
-    Possible,
-    Sent,
-}
-
 #[derive(Default)]
 pub(super) struct AgentSurvey<'a> {
     /// By group, and then by team.
@@ -59,7 +48,7 @@ pub(super) struct AgentSurvey<'a> {
     pub(super) troubled: Vec<&'a IndexedAgent>,
     /// The agents that are not disconnected, and whose collector keeps exiting.
     pub(super) exiting: Vec<&'a IndexedAgent>,
-    /// By group.
+    /// The highest value of any member, by group.
     pub(super) unrequested_metrics: BTreeMap<&'a str, UnrequestedMetrics>,
     /// The agents that lose data, by group.
     pub(super) losing: BTreeMap<Option<&'a str>, Vec<&'a IndexedAgent>>,
@@ -68,7 +57,10 @@ pub(super) struct AgentSurvey<'a> {
 impl<'a> AgentSurvey<'a> {
     pub(super) fn of(index: &'a AgentIndex, context: StateContext) -> Self {
         let mut survey = Self::default();
-        for agent in index.unordered() {
+        for (class, agents) in index.count_classes() {
+            survey.count(class, agents);
+        }
+        for agent in index.alert_candidates() {
             survey.add(index, agent, context);
         }
         // The agents that an alert names must be the same on every node.
@@ -81,12 +73,21 @@ impl<'a> AgentSurvey<'a> {
         survey
     }
 
+    fn count(&mut self, class: &'a AgentClass, agents: usize) {
+        let counts = self.counts.entry(class.group.as_deref()).or_default().entry(class.team.as_deref()).or_default();
+        counts.members += agents;
+        if class.is_connected {
+            counts.connected += agents;
+        }
+        if let Some(group) = &class.group {
+            let highest = self.unrequested_metrics.entry(group).or_default();
+            *highest = class.unrequested_metrics.max(*highest);
+        }
+    }
+
     fn add(&mut self, index: &AgentIndex, agent: &'a IndexedAgent, context: StateContext) {
         let group = agent.assignment.group.as_deref();
-        let counts = self.counts.entry(group).or_default().entry(agent.assignment.team.as_deref()).or_default();
-        counts.members += 1;
         if agent.state == AgentState::Connected {
-            counts.connected += 1;
             if agent.flow.state() == FlowState::Losing {
                 self.losing.entry(group).or_default().push(agent);
             }
@@ -101,20 +102,7 @@ impl<'a> AgentSurvey<'a> {
             }
         }
 
-        let has_sent_metrics = agent.flow.state() != FlowState::Off;
-        if let Some(group) = group
-            && !agent.assignment.reports_own_metrics
-            && (has_sent_metrics || !agent.assignment.accepts_config)
-        {
-            let own = if has_sent_metrics { UnrequestedMetrics::Sent } else { UnrequestedMetrics::Possible };
-            let highest = self.unrequested_metrics.entry(group).or_default();
-            *highest = own.max(*highest);
-        }
-
-        let is_troubled = agent.condition == Condition::Unhealthy
-            || matches!(agent.config_state(), ConfigState::Failed | ConfigState::Blocked)
-            || agent.config == ConfigCondition::RemoteConfigUnsupported;
-        if is_troubled && agent.state != AgentState::Disconnected {
+        if agent.is_troubled() && agent.state != AgentState::Disconnected {
             self.troubled.push(agent);
         }
         if agent.state != AgentState::Disconnected && exiting_since(agent, context.fleet_time).is_some() {

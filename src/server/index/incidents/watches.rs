@@ -11,8 +11,9 @@ use ampora_flow::{Activity, SourceWatch};
 use ampora_time::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::survey::{AgentCounts, AgentSurvey, UnrequestedMetrics};
+use super::survey::{AgentCounts, AgentSurvey};
 use crate::flow::{ClusterFlow, SourceKey, SourceRate};
+use crate::index::UnrequestedMetrics;
 
 /// The longest time between two observations. After a longer one, the node was not listening.
 const GAP_MS: u64 = 90_000;

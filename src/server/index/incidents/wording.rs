@@ -26,7 +26,10 @@ pub(super) const NAMED_MAX: usize = 3;
 /// The most affected agents in which a shared label is looked for.
 const AFFECTED_MAX: usize = 20_000;
 
-/// The number of other agents that must lack that label. They are a sample of a larger group.
+/// The number of affected agents in which a label is looked up before it is compared with other agents.
+const PRETESTED: usize = 16;
+
+/// The number of other agents that must lack a shared label. They are a sample of a larger group.
 const COMPARED_MAX: usize = 2000;
 
 /// Returns a sentence that begins with some groups. The verb is given in the singular and in the plural.
@@ -114,14 +117,18 @@ pub(super) fn describe_affected(index: &AgentIndex, affected: &[&IndexedAgent]) 
     let given = first.profile.server_labels.iter().map(|(key, value)| (&**key, &**value));
     let mut shared: Vec<_> = given.chain(reported).collect();
     shared.retain(|(key, value)| key.len() + value.len() <= QUOTED_BYTES_MAX);
-    shared.retain(|label| affected.iter().all(|agent| has_label(agent, *label)));
+    // Most shared labels are those of the whole fleet. Only the few that the others lack are looked up in all agents.
+    shared.retain(|label| affected.iter().take(PRETESTED).all(|agent| has_label(agent, *label)));
     if shared.is_empty() {
         return None;
     }
 
     let groups: BTreeSet<_> = affected.iter().map(|agent| &agent.assignment.group).collect();
-    let uids: BTreeSet<_> = affected.iter().map(|agent| agent.uid()).collect();
     let member_count: usize = groups.iter().copied().flatten().map(|group| index.count_members(group)).sum();
+    if affected.len() == index.total() || affected.len() == member_count && !groups.contains(&None) {
+        return None;
+    }
+    let uids: BTreeSet<_> = affected.iter().map(|agent| agent.uid()).collect();
     let members = index.unordered().filter(|agent| groups.contains(&agent.assignment.group));
     let sample = members.step_by(member_count / COMPARED_MAX + 1);
     let mut has_others = false;
@@ -132,6 +139,9 @@ pub(super) fn describe_affected(index: &AgentIndex, affected: &[&IndexedAgent]) 
             return None;
         }
     }
-    let (key, value) = shared.first()?;
-    has_others.then(|| format!("All have {key}={value}"))
+    if !has_others {
+        return None;
+    }
+    let (key, value) = shared.into_iter().find(|label| affected.iter().all(|agent| has_label(agent, *label)))?;
+    Some(format!("All have {key}={value}"))
 }

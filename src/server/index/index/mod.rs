@@ -4,6 +4,7 @@
 //! reads one consistent state without a lock. [`AgentIndex::advance`] recomputes only the agents that a change can
 //! affect.
 
+mod alert_inputs;
 mod entry;
 mod patterns;
 mod prefetch;
@@ -22,6 +23,8 @@ use ampora_ids::{InstanceUid, NodeId, RevisionSpecId};
 use ampora_time::FleetTime;
 use immutable_chunkmap::map::Map;
 
+use self::alert_inputs::AlertInputs;
+pub(crate) use self::alert_inputs::{AgentClass, UnrequestedMetrics};
 use self::entry::Assignments;
 pub use self::entry::{IndexedAgent, Shortfall};
 pub use self::patterns::error_filter;
@@ -64,6 +67,8 @@ pub struct AgentIndex {
     shown: Arc<Tally>,
     /// The counts of each team that has agents.
     teams: Map<Arc<str>, Arc<Tally>, LEAF_SIZE>,
+    /// Empty if the index is narrowed.
+    alert_inputs: AlertInputs,
 }
 
 /// The changes of groups and rollouts between two states.
@@ -194,6 +199,7 @@ impl AgentIndex {
             if !are_same(old, new.as_ref()) {
                 new.iter().for_each(|new| next.tally(new, 1));
                 old.iter().for_each(|old| next.tally(old, -1));
+                next.alert_inputs.update(slot, old, new.as_ref());
                 next.entries.replace(slot, new);
             }
         }
@@ -212,6 +218,7 @@ impl AgentIndex {
             flow_statuses: FlowStatuses::default(),
             shown: self.teams.get(team).cloned().unwrap_or_default(),
             teams: Map::default(),
+            alert_inputs: AlertInputs::default(),
             entries: self.entries.clone(),
             ..*self
         }
@@ -339,6 +346,16 @@ impl AgentIndex {
             status: *status,
             agents: *count,
         })
+    }
+
+    /// Returns the number of agents in each class. The index must not be narrowed.
+    pub(crate) fn count_classes(&self) -> impl Iterator<Item = (&AgentClass, usize)> {
+        self.alert_inputs.counts.into_iter().map(|(class, count)| (class, *count))
+    }
+
+    /// Iterates over the agents that an alert may be about. The index must not be narrowed.
+    pub(crate) fn alert_candidates(&self) -> impl Iterator<Item = &IndexedAgent> {
+        self.alert_inputs.candidates.iter().filter_map(|(slot, ())| self.entries.get(slot))
     }
 
     /// Returns the number of agents that a node owns.

@@ -47,7 +47,7 @@ impl Tally {
 }
 
 /// Adds `delta` to a count. A count that reaches 0 is removed.
-fn adjust_count<K: Ord + Clone>(counts: &mut Map<K, usize, LEAF_SIZE>, key: &K, delta: isize) {
+pub(super) fn adjust_count<K: Ord + Clone>(counts: &mut Map<K, usize, LEAF_SIZE>, key: &K, delta: isize) {
     let count = match counts.get_mut_cow(key) {
         Some(count) => count,
         None => counts.get_or_insert_cow(key.clone(), usize::default),
