@@ -18,7 +18,7 @@ use ampora_duties::backup::BackupTask;
 use ampora_duties::leases::{self, LeaseGuard};
 use ampora_duties::retention::exported::ExportProgress;
 use ampora_duties::retention::{audit, fleet, postgres, tokens};
-use ampora_duties::{deliveries, export, incidents, latest_state, notifications, rollout, samples};
+use ampora_duties::{deliveries, export, incidents, latest_state, notifications, rebalancing, rollout, samples};
 use ampora_history::postgres::PostgresHandle;
 use ampora_notifications::Sender;
 use ampora_storage::store::Store;
@@ -26,6 +26,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::history::HistoryParts;
+use super::listeners::ListenerCertificates;
 use super::test_panics;
 
 /// Starts all background tasks. Returns the task group that contains the singleton tasks, because a drain stops that
@@ -106,20 +107,38 @@ fn spawn_for<F>(
     tasks.spawn_restarting(name, move |stop| start(&server, stop));
 }
 
-/// Starts the tasks that read through the API: one chooses the taps for samples, and the other detects incidents. The
-/// drain waits for incident detection, because it saves a file.
-pub(super) fn start_api_tasks(config: &Config, server: &Arc<AgentServer>, api: ampora_api::Api) {
+/// Starts the tasks that read through the API: they choose the taps for samples, rebalance agents, and detect
+/// incidents. The drain waits for incident detection, because it saves a file.
+pub(super) fn start_api_tasks(
+    config: &Config,
+    server: &Arc<AgentServer>,
+    api: ampora_api::Api,
+    certificates: ListenerCertificates,
+) {
     let tasks = &server.node.tasks;
     let samples_api = api.clone();
     spawn_for(server, tasks, TaskName::Samples, move |server, stop| {
         samples::watch(server.flow.clone(), samples_api.clone(), stop)
     });
+    let percent_per_minute = config.opamp.rebalance_percent_per_minute;
+    if percent_per_minute > 0 {
+        let server = Arc::clone(server);
+        let api = api.clone();
+        tasks.spawn_restarting(TaskName::Rebalancing, move |stop| {
+            let certificates = certificates.clone();
+            let clock = Arc::clone(&server.node.clock);
+            let is_valid = move || certificates.is_valid_for_agents(clock.wall_time());
+            rebalancing::drive(Arc::clone(&server), index_source(api.clone()), percent_per_minute, is_valid, stop)
+        });
+    }
     let data_dir = config.node.data_dir.clone();
     spawn_for(server, tasks, TaskName::IncidentDetection, move |server, stop| {
-        let api = api.clone();
-        let index: incidents::IndexSource = Box::new(move || Box::pin(api.clone().index_for_alerts()));
-        incidents::watch(server.flow.clone(), index, data_dir.clone(), stop)
+        incidents::watch(server.flow.clone(), index_source(api.clone()), data_dir.clone(), stop)
     });
+}
+
+fn index_source(api: ampora_api::Api) -> incidents::IndexSource {
+    Box::new(move || Box::pin(api.clone().index_for_alerts()))
 }
 
 /// Starts the `backup` task if backups are scheduled.

@@ -53,6 +53,12 @@ impl ListenerCertificates {
         configured.filter_map(|certificates| certificates.date_problem(wall_time)).collect()
     }
 
+    /// Returns `false` if agents would reject the certificate of the OpAMP listener because of its dates.
+    pub(super) fn is_valid_for_agents(&self, wall_time: WallTime) -> bool {
+        let problem = self.opamp.as_ref().and_then(|certificates| certificates.date_problem(wall_time));
+        problem.is_none_or(|(problem, _)| problem == DateProblem::ExpiresSoon)
+    }
+
     /// Returns the acceptor of the OpAMP listener.
     pub(super) fn opamp_acceptor(&self, config: &Config) -> ConnectionAcceptor {
         ConnectionAcceptor::new("opamp", self.opamp.clone(), &config.opamp.trusted_proxies)

@@ -261,7 +261,7 @@ pub async fn run(
     let running_marker = marker.clone();
     tasks.background.spawn_restarting(TaskName::CommitMark, move |stop| running_marker.clone().drive(stop));
     duties::start_backups(&config, &server, &store, &tasks.singletons);
-    duties::start_api_tasks(&config, &server, api);
+    duties::start_api_tasks(&config, &server, api, certificates);
     start_cluster_tasks(&config, &server, &peering, lag, keys, &tasks.background);
     let info = tasks.node_info(node, &config);
     // Signals and readiness probes may arrive as soon as `node.json` exists.

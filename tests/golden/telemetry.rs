@@ -4,7 +4,7 @@
 
 use ampora_agents::flow::{Message, Reply};
 use ampora_flow::{Delivery, Signal, State};
-use ampora_ids::InstanceUid;
+use ampora_ids::{ConfigHash, InstanceUid};
 use ampora_index::flow::{Digest, FlowKey, FlowStatus, SharedLoss};
 use ampora_storage::codec::{EnvelopeKind, encode_message};
 use ampora_time::WallTime;
@@ -79,6 +79,27 @@ fn messages() -> Value {
         "evidence": {"Evidence": [[UID, 2]]},
         "series": {"Series": {"Edge": ["g", "d"]}},
         "traffic": {"Traffic": [UID]},
+        "tracks": {"Tracks": [9, [{"uid": UID, "watched": watched(&log)}]]},
+    })
+}
+
+fn watched(counters: &Value) -> Value {
+    let evidence = evidence();
+    let log = json!({
+        "exporter": "e", "previous": counters, "unread_bytes": 1, "sent_items": 2, "blocked_ms": 3, "has_caught_up": true,
+        "state": {"has_tried": false, "is_repeating": true}, "has_delivered": false,
+    });
+    let track = json!({
+        "watched_since": 1, "interval_ms": 2, "process": evidence["process"], "minutes": evidence["minutes"],
+        "latest": {"start": 1, "at": 2, "began": 3, "arrived": 4, "memory_bytes": 5, "cpu_ms": 6, "cpu_cores": 0.5},
+        "buffers": {"logs": [log]}, "busy_ms": 3, "pinned_past": {"past": evidence["past"], "last_asked": 4},
+        "previous_start": 5, "is_proven": true, "expects_restart": false,
+        "earlier": {"began": 6, "ended": 7, "past": evidence["past"]},
+    });
+    let offer = json!({"hash": ConfigHash([8; 32]), "telemetry": true});
+    json!({
+        "track": track, "since": 1, "was_asked_before": true, "offered_at": [2, 3], "heard_at": 4, "losing_since": 5,
+        "suspected_offer": 6, "group": "g", "process": {"start": 7, "offer": offer, "is_answered": false},
     })
 }
 

@@ -18,6 +18,7 @@ pub(super) async fn serve(server: Arc<AgentServer>, oracle: Oracle, number: u64,
         client: IpAddr::V4(Ipv4Addr::LOCALHOST),
         connection: number,
         can_use_certificate: false,
+        certificate_expiry: None,
         principal: None,
         server_url: None,
     });

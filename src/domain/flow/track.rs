@@ -44,7 +44,9 @@ pub struct AgentTraffic {
 ///
 /// All instants that its methods take and return are times of the owner's clock. The agent's clock only tells
 /// processes apart and measures intervals.
-#[derive(Clone, Debug)]
+///
+/// A track is encoded for the next owner of its agent, without the wiring and the chart of the last hour.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Track {
     watched_since: WallTime,
     interval_ms: u64,
@@ -54,6 +56,7 @@ pub struct Track {
     buffers: Buffers,
     /// The time for which the current process has had traffic.
     busy_ms: u64,
+    #[serde(skip)]
     wiring: Arc<CounterSemantics>,
     pinned_past: Option<Box<PinnedPast>>,
     /// The agent's own start time of the process before the current one; zero if there was none.
@@ -63,11 +66,12 @@ pub struct Track {
     /// Whether the agent has been offered files since its current process began.
     expects_restart: bool,
     earlier: Option<Earlier>,
+    #[serde(skip)]
     hour: Hour,
 }
 
 /// The latest export.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Latest {
     /// The start of the process and the time of the export, by the agent's clock.
     start: WallTime,
@@ -81,14 +85,14 @@ struct Latest {
 }
 
 /// A baseline from the current process, which is kept while the data gate keeps asking for evidence.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct PinnedPast {
     past: Past,
     last_asked: WallTime,
 }
 
 /// A process that has ended.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Earlier {
     began: WallTime,
     ended: WallTime,

@@ -64,6 +64,19 @@ pub fn watched_attempt<'a>(
     Some((rollout, attempt))
 }
 
+/// Returns `true` if a rollout may still act on an agent, or use it as evidence. `busy_ms` is the time for which its
+/// collector has had traffic.
+pub fn is_being_judged(fleet: &Fleet, agent: &AgentRecord, busy_ms: u64, now: FleetTime) -> bool {
+    // The members that a rollout has not reached are its control. An agent also follows the rollout of its attempt
+    // outside its group.
+    let of_group = fleet.group_of(agent).and_then(|group| fleet.rollout(group.rollout?));
+    let of_attempt = agent.attempt().and_then(|attempt| fleet.rollout_of(attempt));
+    of_group.into_iter().chain(of_attempt).any(|rollout| {
+        let is_watched = fleet.remaining_watch(rollout, now).is_some();
+        rollout.is_open() || is_watched && (busy_ms <= WATCHED_TRAFFIC_MS || !rollout.withheld_from.is_empty())
+    })
+}
+
 /// Returns `true` if the owner of an agent should report that it may lose data. `difference` compares the agent's files
 /// before and after the attempt. `now` is `wall_time` on the clock of `track`.
 pub fn is_suspect(

@@ -193,6 +193,6 @@ fn owner(certificate: &[u8]) -> String {
     format!("authority {}", x509::fingerprint(certificate))
 }
 
-fn wall_time(unix_seconds: i64) -> WallTime {
+pub(crate) fn wall_time(unix_seconds: i64) -> WallTime {
     WallTime::from_ms(u64::try_from(unix_seconds).unwrap_or_default().saturating_mul(1_000))
 }

@@ -40,6 +40,11 @@ pub fn fingerprint(der: &[u8]) -> String {
     hex::encode(Sha256::digest(der))
 }
 
+/// Returns the time at which the first certificate of a chain expires; `None` if it has none that can be read.
+pub fn earliest_expiry(chain: &[CertificateDer<'_>]) -> Option<WallTime> {
+    chain.iter().filter_map(|der| Some(crate::authority::wall_time(parse(der)?.validity().not_after.timestamp()))).min()
+}
+
 pub(crate) fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
     X509Certificate::from_der(der).ok().map(|(_, certificate)| certificate)
 }

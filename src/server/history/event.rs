@@ -76,7 +76,7 @@ pub enum DisconnectReason {
     Goodbye,
     /// The connection was closed, or the agent stopped polling.
     Lost,
-    /// The node stopped.
+    /// The node stopped, or sent the agent away because it had more than its share.
     Drained,
     /// Another node took the session.
     Moved,

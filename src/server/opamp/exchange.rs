@@ -14,7 +14,7 @@ use ampora_base::observability::names;
 use ampora_fleet::records::Principal;
 use ampora_ids::InstanceUid;
 use ampora_packages::PackageStore;
-use ampora_time::BootTime;
+use ampora_time::{BootTime, WallTime};
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -31,6 +31,8 @@ pub struct ClientInfo {
     pub principal: Option<Principal>,
     /// Whether a client certificate from the cluster's CA would reach this node, with no proxy ending the TLS.
     pub can_use_certificate: bool,
+    /// The result of [`AgentHandler::certificate_expiry`].
+    pub certificate_expiry: Option<WallTime>,
     /// The URL by which the client reaches the listener, without a path: `opamp.public_url`, or else the one that its
     /// request names.
     pub server_url: Option<Arc<str>>,
@@ -230,6 +232,9 @@ pub trait AgentHandler: Send + Sync + 'static {
     /// # Errors
     /// Fails if the certificate belongs to no agent. A token may still authenticate the connection's requests.
     fn identify_certificate(&self, chain: &[CertificateDer<'_>]) -> CertificateCheck;
+
+    /// Returns the time from which a client can no longer connect with these certificates; `None` if there are none.
+    fn certificate_expiry(&self, chain: &[CertificateDer<'_>]) -> Option<WallTime>;
 
     /// Authenticates a request and returns its principal, or `None` if tokens are not required.
     ///

@@ -17,7 +17,7 @@ use ampora_base::observability::frames::{RejectReason, count_rejected};
 use ampora_base::observability::names;
 use ampora_base::observability::refusals::log_refusal;
 use ampora_base::tasks::Tasks;
-use ampora_time::{BootTime, Clock};
+use ampora_time::{BootTime, Clock, WallTime};
 use http::HeaderMap;
 use parking_lot::Mutex;
 use strum::VariantArray;
@@ -189,6 +189,8 @@ pub(super) struct HttpConnection<A: AgentHandler> {
     pub(super) opened_at: BootTime,
     /// The result of checking the client certificate, if there is one.
     pub(super) certificate_check: Option<CertificateCheck>,
+    /// See [`ClientInfo::certificate_expiry`].
+    pub(super) certificate_expiry: Option<WallTime>,
     state: Mutex<HttpState<A>>,
 }
 
@@ -430,6 +432,7 @@ async fn handshake<A: AgentHandler>(
     let chain = accepted.client_certificates();
     let connection = Arc::new(HttpConnection {
         certificate_check: (!chain.is_empty()).then(|| shared.handler.identify_certificate(chain)),
+        certificate_expiry: shared.handler.certificate_expiry(chain),
         source_address: accepted.client,
         opened_at: SystemClock.boot_time(),
         number: shared.next_connection_number.fetch_add(1, Ordering::Relaxed),

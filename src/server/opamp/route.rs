@@ -86,6 +86,7 @@ async fn respond_in_full<A: AgentHandler>(
         connection: connection.number,
         principal,
         can_use_certificate: connection.can_use_certificate(headers),
+        certificate_expiry: connection.certificate_expiry,
         server_url: connection.server_url(&request),
     };
     let permit = match connection.permit(&info) {

@@ -158,6 +158,23 @@ fn every_node_shows_a_loss_and_the_series_outlive_a_node() {
 }
 
 #[test]
+fn the_rates_of_an_agent_follow_it_to_another_node() {
+    let cluster = AMPORA.cluster_of_three(&[]);
+    switch_on(&cluster[1]);
+    let mut collector = Collector::connected(&cluster[1]);
+    let uid = collector.agent.uid.to_string();
+    cluster[2].until_agent(&uid, "the confirmation", runs_desired);
+    collector.export_until(&cluster[1], "exporter-down-1", FlowState::Flowing);
+    collector.agent.connect(cluster[2].opamp_addr);
+    collector.agent.hello();
+    cluster[2].until("/cluster", "the move", |view| view["nodes"][1]["sessions"] == 1);
+    let is_flowing = |flow: &AgentFlow| flow.state == FlowState::Flowing.into();
+    cluster[2].call_until(&SHOW_AGENT_FLOW.at([&uid]), "the rates without a further export", is_flowing);
+    let flow = collector.export_until(&cluster[2], "exporter-down-2", FlowState::Losing);
+    assert_eq!(flow.exporters[0].destination.as_deref(), Some("backend.example.com:443"));
+}
+
+#[test]
 fn the_series_survive_a_restart_of_the_only_node() {
     let mut node = AMPORA.start(&[]);
     switch_on(&node);

@@ -274,7 +274,7 @@ pub enum ConfigStatus {
 }
 
 /// The content of a revision as one agent receives it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {
     /// The hash of the files.
     pub hash: ConfigHash,
@@ -378,7 +378,7 @@ pub enum ReleaseReason {
     Goodbye,
     /// The connection was lost, or the agent stopped polling.
     Lost,
-    /// The node shut down, and the agent connects to another one.
+    /// The node shut down or had more than its share, and the agent connects to another one.
     Drained,
     /// The owner stopped without releasing the session.
     OwnerDied,

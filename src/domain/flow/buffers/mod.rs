@@ -9,6 +9,8 @@ mod wal;
 
 use std::borrow::Cow;
 
+use serde::{Deserialize, Serialize};
+
 use self::wal::WriteAheadLog;
 use crate::{
     export::{Buffer, MAX_LOGS, Reading},
@@ -20,7 +22,7 @@ use crate::{
 const DRAINED_REQUESTS_MIN: u64 = 200;
 
 /// The write-ahead logs of one process.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Buffers {
     logs: Vec<WriteAheadLog>,
 }

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::{
     export::{LogCounters, Reading},
     packed::whole,
@@ -16,7 +18,7 @@ const BATCH_MAX_MS: u64 = 60_000;
 /// A reader that makes a request this often is working through a large batch. Retries soon back off to longer pauses.
 const REQUEST_PERIOD_MAX_MS: u64 = 1_000;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct WriteAheadLog {
     pub(super) exporter: Arc<str>,
     previous: LogCounters,
@@ -32,7 +34,7 @@ pub(super) struct WriteAheadLog {
     has_delivered: bool,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 struct ReaderState {
     /// Whether the reader has made a request, and nothing shows yet that the request has failed.
     has_tried: bool,

@@ -146,6 +146,9 @@ declare! {
         "Time from the acceptance of a dispatch to its sending";
     OWNERSHIP_ACQUIRES: Counter = "ampora_session_ownership_acquires_total",
         "Claims of session ownership, by outcome";
+    /// Label: `outcome` (`improved`, `unchanged`, `missing`).
+    REBALANCED: Counter = "ampora_opamp_rebalanced_total",
+        "Agents that were asked to reconnect, by whether they reached a node with fewer agents";
     /// Label: `outcome` (`answered`, `claimed`, `refused`).
     POLLS_FORWARDED: Counter = "ampora_opamp_polls_forwarded_total",
         "Polls of agents whose session another node owns, by outcome";

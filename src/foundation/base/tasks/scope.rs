@@ -45,6 +45,8 @@ pub enum TaskName {
     PeerSync,
     PostgresWatch,
     QuorumWatch,
+    /// Asks agents to reconnect while this node has more than its share of them.
+    Rebalancing,
     /// Updates the desired configuration of this node's agents when the replicated state changes.
     Reconciler,
     /// Calls one region periodically, to detect outages.

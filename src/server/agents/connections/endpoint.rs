@@ -20,7 +20,7 @@ use ampora_opamp::{
 use ampora_proto::frame::{self, Incoming, Malformed, MalformedReason};
 use ampora_proto::session::{ConnectionKey, full_state_request};
 use ampora_proto::wire;
-use ampora_time::BootTime;
+use ampora_time::{BootTime, WallTime};
 use bytes::Bytes;
 use http::HeaderMap;
 use rustls::pki_types::CertificateDer;
@@ -51,7 +51,7 @@ const AGENTS_PER_SOCKET_MAX: usize = 4096;
 /// violation).
 const POLICY_VIOLATION: u16 = 1008;
 
-/// Close code for a socket that a node without a lease closes (IANA registry of close codes: try again later).
+/// Close code for a socket whose agents should try another node (IANA registry of close codes: try again later).
 const TRY_AGAIN_LATER: u16 = 1013;
 
 /// The error for an agent behind a gateway whose token is not known.
@@ -83,6 +83,10 @@ impl AgentHandler for AgentEndpoint {
     fn identify_certificate(&self, chain: &[CertificateDer<'_>]) -> CertificateCheck {
         let fleet = &self.server.node.consensus.view().fleet;
         ampora_credentials::certify(fleet, chain, self.server.node.clock.wall_time()).map_err(CertificateRefusal::text)
+    }
+
+    fn certificate_expiry(&self, chain: &[CertificateDer<'_>]) -> Option<WallTime> {
+        ampora_credentials::x509::earliest_expiry(chain)
     }
 
     fn authenticate(
@@ -118,7 +122,7 @@ impl AgentHandler for AgentEndpoint {
     }
 
     fn connect(&self, peer: ClientInfo) -> AgentSocket {
-        let wake = Arc::new(SocketWakeup::new(self.server.node.clock.boot_time()));
+        let wake = Arc::new(SocketWakeup::new(self.server.node.clock.boot_time(), peer.certificate_expiry));
         // Key 0 is reserved for polls.
         let channel = Channel::Socket(ConnectionKey(peer.connection + 1), wake.clone());
         let source = MessageSource {
@@ -140,6 +144,7 @@ impl AgentHandler for AgentEndpoint {
             pending_receipts: Vec::new(),
             must_prompt: false,
             is_restarting: false,
+            is_rebalanced: false,
             admitted_messages: 0,
             uncharged_work: 0,
         }
@@ -260,6 +265,8 @@ pub struct AgentSocket {
     must_prompt: bool,
     /// Whether the last message shows that the agent's collector is restarting.
     is_restarting: bool,
+    /// Whether this node has closed the socket to move its agent, which therefore does not count as lost.
+    is_rebalanced: bool,
     /// How many more messages may be handled before the socket must wait for room in the queue of claims again.
     admitted_messages: u8,
     /// The work that has not been charged yet; see [`WORK_STEP_BYTES`].
@@ -283,6 +290,7 @@ impl AgentSocket {
             }
             self.uncharged_work += ARRIVAL_WORK_BYTES;
             if !self.agents.is_empty() {
+                self.wake.mark_as_gateway();
                 self.server.reports.batches.skip_gathering();
             }
             if self.make_room() { Ok(incoming) } else { Err(too_many_agents(incoming.uid)) }
@@ -317,6 +325,7 @@ impl AgentSocket {
     fn answer_gateway(&mut self, malformed: &Malformed) -> Option<MessageReply> {
         let request = ConnectRequest::parse(malformed.custom_message.as_ref()?)?;
         let address = self.source.client?;
+        self.wake.mark_as_gateway();
         let gateway = self.gateway.get_or_insert_with(|| Gateway::new(address));
         let bytes = gateway.answer(&self.server.identities, &self.source, &request).unwrap_or_default();
         Some(MessageReply { bytes, malformed: false })
@@ -446,6 +455,10 @@ impl AgentConnection for AgentSocket {
             Wakeup::Close(Closing::Shed) => {
                 Some(Push::Close { code: TRY_AGAIN_LATER, reason: "this node cannot reach its cluster" })
             }
+            Wakeup::Close(Closing::Rebalanced) => {
+                self.is_rebalanced = true;
+                Some(Push::Close { code: TRY_AGAIN_LATER, reason: "reconnect: other nodes have fewer agents" })
+            }
             Wakeup::Detached(uid) => {
                 self.agents.remove(uid);
                 self.agents
@@ -485,6 +498,7 @@ impl AgentConnection for AgentSocket {
         let has_ended = |principal| self.server.node.consensus.view().fleet.check_still_valid(principal).is_err();
         let reason = match close_reason {
             _ if self.source.principal.as_ref().is_some_and(has_ended) => ReleaseReason::Revoked,
+            _ if self.is_rebalanced => ReleaseReason::Drained,
             CloseReason::Draining => ReleaseReason::Drained,
             CloseReason::ByPeer
             | CloseReason::Lost

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::messages::{self, Message};
+use super::tracks::handover::Departures;
 use super::{Flow, intake, outlets, tracks};
 use crate::node::LocalNode;
 
@@ -79,23 +80,25 @@ async fn exchange(flow: &Arc<Flow>, fleet: Fleet, was_in_use: bool) -> bool {
         let fleet = fleet.clone();
         heavy(move || {
             flow.volume.sweep(&fleet, flow.node.clock.wall_time());
-            let (digest, mut observations) = tracks::sweep(&flow, &fleet, has_flow);
+            let mut departures = Departures::default();
+            let (digest, mut observations) = tracks::sweep(&flow, &fleet, has_flow, &mut departures);
             observations.refusals = flow.node.refusals.current(flow.node.clock.wall_time());
             let digest = Arc::new(digest);
             let observations = Arc::new(observations);
             flow.observations.insert(flow.node.id, Arc::clone(&observations), flow.node.clock.boot_time());
             flow.digests.insert(flow.node.id, Arc::clone(&digest), flow.node.clock.boot_time());
             publish(&flow, &fleet, has_flow);
-            (digest, observations)
+            (digest, observations, departures)
         })
     };
-    let Ok((digest, observations)) = summing.await else { return was_in_use };
+    let Ok((digest, observations, departures)) = summing.await else { return was_in_use };
     let is_in_use = has_flow || !digest.statuses.is_empty() || !observations.refusals.is_empty();
     if is_in_use || was_in_use {
         let all = [Message::Observations(observations), Message::Digest(digest)];
         let nodes = other_nodes(&flow.node, &fleet);
         join_all(nodes.iter().flat_map(|node| all.iter().map(|message| messages::send(flow, *node, message)))).await;
     }
+    departures.send(flow).await;
     outlets::load_requested(flow, &fleet).await;
     is_in_use
 }

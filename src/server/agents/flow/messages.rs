@@ -14,12 +14,13 @@ use ampora_ids::{InstanceUid, NodeId};
 use ampora_index::flow::{Answer, Archive, Digest, Observations, Question, Subject};
 use ampora_rollouts::kinds::Survey;
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
-use ampora_time::FleetTime;
+use ampora_time::{FleetTime, WallTime};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::archive::Paged;
+use super::tracks::handover::{self, Handover};
 use super::{Flow, intake, samples, tracks};
 
 /// The time that another node has to reply.
@@ -54,6 +55,8 @@ pub enum Message {
     Traffic(Vec<InstanceUid>),
     /// Asks for the page of [`Reply::VolumeHistory`] that follows this step, or for the first page.
     VolumeHistory(Option<Step>),
+    /// The tracks of agents that have moved from the sender to the receiver, with the time on the sender's clock.
+    Tracks(WallTime, Vec<Handover>),
 }
 
 /// The reply to a [`Message`]. New variants belong at the end.
@@ -96,6 +99,7 @@ pub async fn serve(flow: &Arc<Flow>, from: NodeId, message: Bytes) -> Option<Byt
 async fn handle(flow: &Arc<Flow>, from: NodeId, message: Message) -> Option<Reply> {
     match message {
         Message::Exports(samples) => tracks::record(flow, samples).await,
+        Message::Tracks(sent_at, tracks) => handover::adopt(flow, sent_at, tracks).await,
         Message::Lines(uid, lines) => flow.logs.append(uid, lines, flow.node.clock.wall_time()),
         Message::Digest(digest) => flow.digests.insert(from, digest, flow.node.clock.boot_time()),
         Message::Observations(observations) => {

@@ -25,5 +25,7 @@ pub use self::messages::{Message, Reply, ask, evidence, serve, survey};
 pub use self::outlets::difference;
 pub use self::state::{Flow, drive};
 pub(crate) use self::taps::is_tap_open;
+pub use self::tracks::busy_ms;
+pub use self::tracks::handover::Handover;
 pub(crate) use self::tracks::note_offer;
 pub(crate) use self::volume::note_dropped_counts;

@@ -8,16 +8,23 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
 use ampora_ids::InstanceUid;
-use ampora_time::BootTime;
+use ampora_time::{BootTime, WallTime};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
+
+/// The time for which the certificate of a client must remain valid if it is asked to reconnect.
+const RECONNECT_MARGIN_MS: u64 = 600_000;
 
 /// The pending wakeups of one socket.
 #[derive(Debug, Default)]
 pub struct SocketWakeup {
     /// Boot time at which the socket was opened.
     pub(crate) opened_at: BootTime,
+    /// The expiry of the client's certificate, which the socket outlasts.
+    certificate_expiry: Option<WallTime>,
     pending: AtomicBool,
+    /// Whether the socket has announced itself as a gateway, or has had a message of a second agent.
+    is_gateway: AtomicBool,
     state: Mutex<PendingWakeups>,
     waker: AtomicWaker,
     /// Boot time of the last ping or pong. It is stored once for all agents of the socket.
@@ -43,6 +50,8 @@ pub enum Closing {
     Revoked,
     /// This node has no liveness lease, so the agents should try another one.
     Shed,
+    /// This node has more than its share of the agents.
+    Rebalanced,
 }
 
 /// The reason for a wakeup.
@@ -60,8 +69,8 @@ pub enum Wakeup {
 
 impl SocketWakeup {
     /// Creates the wakeups of a socket that is opened now.
-    pub fn new(now: BootTime) -> Self {
-        Self { opened_at: now, ..Self::default() }
+    pub fn new(now: BootTime, certificate_expiry: Option<WallTime>) -> Self {
+        Self { opened_at: now, certificate_expiry, ..Self::default() }
     }
 
     /// Signals that a message for the agent may be ready.
@@ -92,6 +101,22 @@ impl SocketWakeup {
     /// Signals that the socket's agents should try another node.
     pub fn shed(&self) {
         self.signal(|state| state.closing = state.closing.or(Some(Closing::Shed)));
+    }
+
+    /// Signals that the socket's agent should reconnect, which may take it to a node with fewer agents.
+    pub fn rebalance(&self) {
+        self.signal(|state| state.closing = state.closing.or(Some(Closing::Rebalanced)));
+    }
+
+    pub(crate) fn mark_as_gateway(&self) {
+        self.is_gateway.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns `false` if closing the socket may disconnect more than one agent, or if its client may be unable to
+    /// connect again.
+    pub fn can_rebalance(&self, now: WallTime) -> bool {
+        !self.is_gateway.load(Ordering::Relaxed)
+            && self.certificate_expiry.is_none_or(|expiry| now + RECONNECT_MARGIN_MS < expiry)
     }
 
     /// Records a ping or pong from the other end. `pinged_at` is the boot time of the ping that it answers, if any.
@@ -166,6 +191,15 @@ mod tests {
     use ampora_base::tasks::Tasks;
 
     use super::*;
+
+    #[test]
+    fn neither_a_gateway_nor_a_client_whose_certificate_ends_is_rebalanced() {
+        let hour = |count: u64| WallTime::from_ms(count * 3_600_000);
+        let socket = SocketWakeup::new(BootTime::ZERO, Some(hour(2)));
+        assert_eq!([hour(1), hour(2) - 1_000, hour(3)].map(|now| socket.can_rebalance(now)), [true, false, false]);
+        socket.mark_as_gateway();
+        assert!(!socket.can_rebalance(hour(1)));
+    }
 
     #[tokio::test]
     async fn wakeups_are_merged_and_detachments_come_first() {

@@ -83,6 +83,13 @@ pub(crate) fn link_nodes(nodes: &TestNodes) -> [Arc<TestLink>; 2] {
 
 /// Opens a WebSocket from `client`, as the transport would.
 pub(crate) fn open_socket(server: &Arc<AgentServer>, client: IpAddr) -> AgentSocket {
-    let peer = ClientInfo { client, connection: 1, can_use_certificate: false, principal: None, server_url: None };
+    let peer = ClientInfo {
+        client,
+        connection: 1,
+        can_use_certificate: false,
+        certificate_expiry: None,
+        principal: None,
+        server_url: None,
+    };
     AgentEndpoint::new(server.clone()).connect(peer)
 }

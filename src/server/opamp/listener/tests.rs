@@ -52,6 +52,10 @@ impl AgentHandler for HoldingHandler {
         ActiveTeams::default()
     }
 
+    fn certificate_expiry(&self, _: &[rustls::pki_types::CertificateDer<'_>]) -> Option<WallTime> {
+        None
+    }
+
     fn identify_certificate(&self, _: &[rustls::pki_types::CertificateDer<'_>]) -> CertificateCheck {
         unreachable!()
     }
@@ -131,6 +135,7 @@ async fn connect(handler: HoldingHandler, tasks: &Tasks) -> SendRequest<Full<Byt
         number: 1,
         opened_at: ampora_time::BootTime::ZERO,
         certificate_check: None,
+        certificate_expiry: None,
         state: Mutex::new(state),
     });
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();

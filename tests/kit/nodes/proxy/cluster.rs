@@ -23,8 +23,28 @@ pub fn nginx(cluster: &Cluster, dir: &Path) -> (Process, SocketAddr) {
 
 /// Starts `HAProxy`. Returns the proxy and its address for agents.
 pub fn haproxy(cluster: &Cluster, dir: &Path) -> (Process, SocketAddr) {
+    haproxy_with_spares(cluster, dir, &[])
+}
+
+/// The ports of a node that will join later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SpareNode {
+    /// The port for agents.
+    pub opamp: u16,
+    /// The port for operators and health checks.
+    pub admin: u16,
+}
+
+/// Like [`haproxy`], but also sends agents to further nodes as soon as those are ready.
+pub fn haproxy_with_spares(cluster: &Cluster, dir: &Path, spares: &[SpareNode]) -> (Process, SocketAddr) {
     let ports = [free_port(), free_port()];
     let mut replacements = vec![(" ssl crt /etc/ampora/proxy/both.pem alpn h2,http/1.1 ssl-min-ver TLSv1.2", "")];
+    let first_server = "server node1 10.0.0.1:4320 check port";
+    let servers = spares
+        .iter()
+        .map(|SpareNode { opamp, admin }| format!("server spare{opamp} 127.0.0.1:{opamp} check port {admin}\n"));
+    let servers = servers.collect::<String>() + first_server;
+    replacements.push((first_server, &servers));
     let checks = [1, 2, 3].map(|slot| {
         let check = |port| format!("10.0.0.{slot}:4320 check port {port}");
         (check(4321), check(cluster[slot].admin_addr.port()))

@@ -29,7 +29,7 @@ pub fn nginx(dir: &Path, name: &str, port: u16, replacements: &[(&str, &str)]) -
 /// Starts `HAProxy` with the configuration `name`, on these ports for agents and for operators.
 pub fn haproxy(dir: &Path, name: &str, ports: [u16; 2], replacements: &[(&str, &str)]) -> Process {
     let [agents, operators] = ports.map(|port| format!("bind 127.0.0.1:{port}"));
-    let unprivileged = [("maxconn 30000", "maxconn 256"), ("bind :443", &agents), ("bind :8443", &operators)];
+    let unprivileged = [("maxconn 30000", "maxconn 400"), ("bind :443", &agents), ("bind :8443", &operators)];
     let file = write(dir, name, &[&unprivileged, replacements].concat());
     run(dir, &["haproxy", "-db", "-f", &file], &ports)
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ampora_api_types::agents::{Agent, AgentState};
 use ampora_api_types::flow::{FlowState, SHOW_AGENT_FLOW, Switch};
 use ampora_api_types::groups::PutGroup;
+use ampora_test_kit::proxy::cluster::SpareNode;
 use ampora_test_kit::requests::{assigning_at_once, put_group};
 use ampora_test_kit::{Cluster, Node, Process, Program, TIMEOUT, free_port, is_healthy, proxy, runs};
 
@@ -27,6 +28,8 @@ pub(crate) enum Route {
     Nginx,
     /// Like [`Self::Nginx`].
     Haproxy,
+    /// Like [`Self::Haproxy`], with room for two further nodes.
+    HaproxyWithSpares([SpareNode; 2]),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +50,8 @@ pub(crate) struct Site {
     pub(crate) ports: Vec<u16>,
     pub(crate) traffic: Traffic,
     pub(crate) cluster: Cluster,
+    /// The address at which agents connect.
+    pub(crate) opamp: SocketAddr,
     pub(crate) layout: Layout,
     /// The port of a gateway, of Prometheus or of Kafka, if a test starts one.
     pub(crate) service_port: u16,
@@ -79,6 +84,9 @@ impl Site {
             Route::OnlyNode | Route::FirstOfThreeNodes => None,
             Route::Nginx => Some(proxy::cluster::nginx(&cluster, dir.path())),
             Route::Haproxy => Some(proxy::cluster::haproxy(&cluster, dir.path())),
+            Route::HaproxyWithSpares(spares) => {
+                Some(proxy::cluster::haproxy_with_spares(&cluster, dir.path(), &spares))
+            }
         }
         .unzip();
         let (opamp, traffic, service_port) = (address.unwrap_or(cluster[1].opamp_addr), Traffic::start(), free_port());
@@ -95,7 +103,7 @@ impl Site {
         };
         let supervisors = (0..layout.collectors).map(start_supervisor).collect();
         cluster[1].until_agents("all supervisors are connected", |agents| agents.len() == layout.collectors);
-        Self { supervisors, ports, traffic, cluster, layout, service_port, _proxy: proxy, dir }
+        Self { supervisors, ports, traffic, cluster, opamp, layout, service_port, _proxy: proxy, dir }
     }
 
     /// Returns a node that is running.

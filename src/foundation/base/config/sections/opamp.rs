@@ -53,6 +53,9 @@ section! {
         /// Total heartbeat rate of this node's agents. To stay under it, the node offers a longer interval, of at most
         /// two thirds of `heartbeat_window_seconds`.
         heartbeat_budget_per_second: u32 = 2_000 => integer("number", 1..=1_000_000);
+        /// Share of its agents that a node with more than others asks to reconnect in a minute, so that a node that joins
+        /// or returns gets its part. 0 switches rebalancing off.
+        rebalance_percent_per_minute: u32 = 20 => integer("number", 0..=100);
         /// Agent authentication: `token` requires an enrollment token or a credential, `open` accepts every agent.
         auth: Option<Auth> => choice().or("`open` on loopback, otherwise required");
         /// TLS settings.

@@ -16,7 +16,14 @@ fn client(team: &str, rule: &str) -> ClientInfo {
         grant: Some(Box::new(grant)),
     };
     let principal = Some(Principal::Agent(Arc::new(identity)));
-    ClientInfo { client: [127, 0, 0, 1].into(), connection: 1, principal, can_use_certificate: false, server_url: None }
+    ClientInfo {
+        client: [127, 0, 0, 1].into(),
+        connection: 1,
+        principal,
+        can_use_certificate: false,
+        certificate_expiry: None,
+        server_url: None,
+    }
 }
 
 #[test]

@@ -42,6 +42,7 @@ impl Poller {
             client: IpAddr::V4(Ipv4Addr::LOCALHOST),
             connection: 1,
             can_use_certificate: false,
+            certificate_expiry: None,
             principal: None,
             server_url: None,
         };

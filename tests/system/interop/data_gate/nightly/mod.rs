@@ -4,6 +4,7 @@ mod earlier_build;
 mod harm;
 mod outages;
 mod pipelines;
+mod rebalancing;
 mod trials;
 mod upgrades;
 mod verdicts;

@@ -1,5 +1,7 @@
 //! The *tracks* (recent exports and derived rates) of the agents that this node owns. They are kept only in memory, so
-//! a new owner starts without any.
+//! a new owner starts without one unless the previous owner is alive to [hand it over](handover).
+
+pub(super) mod handover;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +21,9 @@ use ampora_index::flow::{AgentFigures, Digest, Figures, FlowStatus, HourSums, Ob
 use ampora_time::{FleetTime, WallTime};
 use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
+use self::handover::Departures;
 use super::names::{ChosenNames, WantedNames};
 use super::suspects::{Suspects, WatchedAttempt};
 use super::{Flow, intake, outlets, queues};
@@ -53,7 +57,7 @@ impl Default for Tracks {
 
 /// The track and related state of an agent that is asked for its metrics, or that cannot be asked and sends them by
 /// itself.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Watched {
     track: Track,
     /// The time at which the track began.
@@ -71,16 +75,18 @@ struct Watched {
     group: GroupKey,
     process: Option<Process>,
     /// For an agent that cannot be asked, the outlets in the effective configuration with this hash.
+    #[serde(skip)]
     reported: Option<Box<(BodyHash, Arc<Outlets>)>>,
 }
 
 /// A collector's process, with the offer that the agent had at the first export of the process.
-#[derive(Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Process {
     start: WallTime,
     offer: Option<Offer>,
     /// Whether the agent had reported that offer's hash. If not, this may still be the process from before the offer.
     is_answered: bool,
+    #[serde(skip)]
     outlets: Arc<Outlets>,
 }
 
@@ -372,8 +378,8 @@ fn count_items(group: Option<&Arc<str>>, counts: &PerSignal<Counts>) {
 }
 
 /// Begins the tracks of new agents, drops those of agents that have gone, and sums up the rest. Takes some microseconds
-/// for each agent.
-pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_flow: bool) -> (Digest, Observations) {
+/// for each agent. The tracks of agents that another node now owns go to `departures`.
+pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_flow: bool, departures: &mut Departures) -> (Digest, Observations) {
     let tracks = &flow.tracks;
     let now = flow.node.clock.wall_time();
     let needs_track = |uid: &InstanceUid| {
@@ -392,11 +398,14 @@ pub(super) fn sweep(flow: &Flow, fleet: &Fleet, has_flow: bool) -> (Digest, Obse
         shard.lock().retain(|uid, watched| {
             let is_watched = |record: &&Arc<AgentRecord>| record.sent_telemetry() || !record.reports_own_metrics();
             let Some(record) = owned_record(&flow.node, fleet, *uid).filter(is_watched) else {
-                let has_left = intake::owner(fleet, *uid).is_some_and(|owner| owner != flow.node.id);
+                if let Some(owner) = intake::owner(fleet, *uid).filter(|owner| *owner != flow.node.id) {
+                    departures.add(owner, *uid, watched, now);
+                    return false;
+                }
                 // The fleet may not have recorded the offer yet, or the agent may be reconnecting.
                 let active_at = watched.asked_at().max(watched.heard_at.unwrap_or_default());
                 queues.extend(flow.sessions.stuck_queues.read().get(uid).map(|queue| (*uid, *queue)));
-                return !has_left && now.abs_diff(active_at) < OFFER_LAG_MS;
+                return now.abs_diff(active_at) < OFFER_LAG_MS;
             };
             let spec = || if record.reports_own_metrics() { outlets::spec_of(fleet, record) } else { None };
             let outlets = || flow.outlets.get_or_request(&spec()?.reference, record);
@@ -485,6 +494,15 @@ pub(super) async fn agent_figures(flow: &Flow, uid: InstanceUid) -> Option<Agent
         losing_since: watched.losing_since,
         hour: watched.track.series(now),
     })
+}
+
+/// Returns the time for which the collector of one of this node's agents has had traffic since its last offer.
+pub fn busy_ms(flow: &Flow, uid: InstanceUid) -> u64 {
+    let fleet = &flow.node.consensus.view().fleet;
+    let offer = fleet.agent_record(uid).and_then(|record| fleet.given_offer(record));
+    // Until the first export after the restart, the track is that of the earlier process.
+    let read = |watched: &Watched| (watched.process.as_ref()?.offer == offer).then(|| watched.track.busy_ms());
+    flow.tracks.read(uid, read).flatten().unwrap_or(0)
 }
 
 /// Returns the traffic of those of some agents whose rates are known.
