@@ -276,8 +276,8 @@ fn authorize(write: &WriteRequest, view: &View, planned: &Planned) -> Result<(),
     Ok(())
 }
 
-/// Stages the new files of a change, and tries it in a collector if it needs approval. If a request for the same change exists
-/// already, only returns its ID.
+/// Stages the new files of a change, and tries it in a collector if it needs approval. If a request for the same change
+/// exists already, only returns its ID.
 async fn prepare(
     api: &Api,
     write: &WriteRequest,

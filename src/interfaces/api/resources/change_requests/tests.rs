@@ -152,8 +152,7 @@ fn declared(text: &str, comment: &str) -> Value {
 #[tokio::test]
 async fn a_change_waits_for_a_second_person_and_is_then_made_as_shown() {
     let site = Site::new("always").await;
-    let mut dry_run = site.call("viewer", "PUT /groups/prod?dry_run=true", version(3)).await.ok(200);
-    dry_run["effect"].as_object_mut().unwrap().remove("validations").expect("only a dry run asks a collector");
+    let dry_run = site.call("viewer", "PUT /groups/prod?dry_run=true", version(3)).await.ok(200);
     let newest = json!({"configuration": {"name": "edge"}});
     let request = site.request("PUT /groups/prod?comment=SEC-1182", newest).await;
     assert_eq!(request["title"], "2 agents will send logs to a new host: logs.example.net:443");

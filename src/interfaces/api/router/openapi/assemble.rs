@@ -7,6 +7,7 @@ use ampora_api_types::problem::{Code, MEDIA_TYPE, ProblemBody};
 use http::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 use utoipa::ToSchema;
+use utoipa::openapi::{Object, RefOr, Schema};
 
 use super::parameters;
 use crate::http::auth::{Access, role_name};
@@ -74,6 +75,7 @@ pub fn document() -> Value {
 fn register_schema(schemas: &mut Schemas, describe: DescribeType, is_response: bool) -> Value {
     let mut named = Vec::new();
     let (name, schema) = describe(&mut named);
+    let schema = merge_flattened(&schema, &mut named).unwrap_or(schema);
     let mut result = json!(schema);
     if result.get("properties").is_some() || result.get("oneOf").is_some() {
         result = json!({"$ref": format!("#/components/schemas/{name}")});
@@ -88,6 +90,26 @@ fn register_schema(schemas: &mut Schemas, describe: DescribeType, is_response: b
         schemas.insert(name, schema);
     }
     result
+}
+
+/// Returns one object for a struct with flattened fields, whose derived schema is an `allOf` of its parts. Removes
+/// those parts from `named`.
+fn merge_flattened(schema: &RefOr<Schema>, named: &mut Vec<(String, RefOr<Schema>)>) -> Option<RefOr<Schema>> {
+    let RefOr::T(Schema::AllOf(parts)) = schema else { return None };
+    let mut whole = Object::new();
+    whole.description.clone_from(&parts.description);
+    let mut others = named.clone();
+    for mut part in parts.items.iter().cloned() {
+        if let RefOr::Ref(reference) = &part {
+            let wanted = reference.ref_location.rsplit('/').next()?;
+            part = others.remove(others.iter().position(|(name, _)| name == wanted)?).1;
+        }
+        let RefOr::T(Schema::Object(part)) = part else { return None };
+        whole.properties.extend(part.properties);
+        whole.required.extend(part.required);
+    }
+    *named = others;
+    Some(whole.into())
 }
 
 fn mark_nullable_as_required(schema: &mut Value) {

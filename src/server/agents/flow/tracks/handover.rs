@@ -11,7 +11,7 @@ use ampora_time::WallTime;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::{Watched, outlets_of, owned_record};
+use super::{Watched, outlets_of};
 use crate::flow::Flow;
 use crate::flow::messages::{self, Message};
 
@@ -70,7 +70,8 @@ pub(in crate::flow) async fn adopt(flow: &Flow, sent_at: WallTime, tracks: Vec<H
         return;
     }
     for Handover { uid, mut watched } in tracks {
-        let Some(record) = owned_record(&flow.node, &fleet, uid) else { continue };
+        // This node may not have applied its own claim yet. If it is not the owner, its next sweep passes the track on.
+        let Some(record) = fleet.agent_record(uid) else { continue };
         if let Some(process) = &mut watched.process {
             process.outlets = outlets_of(flow, &fleet, record, now).await;
             watched.track.set_wiring(&process.outlets.topology.wiring);
