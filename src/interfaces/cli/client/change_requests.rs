@@ -9,6 +9,8 @@ use ampora_api_types::change_requests::{
 };
 use ampora_api_types::client::Reply;
 use ampora_api_types::endpoint::Call;
+use ampora_base::clock::SystemClock;
+use ampora_time::Clock;
 use clap::Subcommand;
 
 use super::CommandContext;
@@ -77,13 +79,23 @@ const ENDED: Renderers<ChangeRequest> =
 pub(super) async fn run(context: &CommandContext, command: ChangeRequestsCommand) -> Result<(), CliError> {
     let fetch = async |id: u64| context.client.call(SHOW_CHANGE_REQUEST.at([&id.to_string()])).await;
     let (endpoint, AnswerArgs { id, comment }) = match command {
-        ChangeRequestsCommand::Review { id, watch: false } => return context.show(&fetch(id).await?, DETAILS),
+        ChangeRequestsCommand::Review { id, watch: false } => return show(context, &fetch(id).await?, DETAILS),
         ChangeRequestsCommand::Review { id, watch: true } => return wait(context, fetch(id).await?).await,
         ChangeRequestsCommand::Approve(args) => (APPROVE_CHANGE_REQUEST, args),
         ChangeRequestsCommand::Reject(args) => (REJECT_CHANGE_REQUEST, args),
         ChangeRequestsCommand::Withdraw(args) => (WITHDRAW_CHANGE_REQUEST, args),
     };
-    context.show(&context.client.call(endpoint.at([&id.to_string()]).body(&Remark { comment })).await?, ENDED)
+    show(context, &context.client.call(endpoint.at([&id.to_string()]).body(&Remark { comment })).await?, ENDED)
+}
+
+/// Prints a change request. Unlike a dry run, it is no failure if a collector has refused its files: the command has
+/// opened, shown or ended the request all the same.
+fn show(
+    context: &CommandContext,
+    request: &Reply<ChangeRequest>,
+    renderers: Renderers<ChangeRequest>,
+) -> Result<(), CliError> {
+    context.output.show(request, renderers, SystemClock.wall_time())
 }
 
 /// Builds the call that lists the open requests or `all`, and only those that concern `group` if there is one.
@@ -97,7 +109,7 @@ pub(super) fn list_call(all: bool, group: Option<String>) -> Call<ChangeRequestL
 /// # Errors
 /// Fails unless the request has been applied.
 pub(super) fn report(context: &CommandContext, request: &Reply<ChangeRequest>) -> Result<(), CliError> {
-    context.show(request, BRIEF)?;
+    show(context, request, BRIEF)?;
     ensure_applied(context, &request.body)
 }
 
@@ -121,7 +133,7 @@ pub(super) async fn wait(context: &CommandContext, mut request: Reply<ChangeRequ
         }
     }
     if request.body.state == ChangeRequestState::Applied || !context.output.is_human_readable() {
-        context.show(&request, ENDED)?;
+        show(context, &request, ENDED)?;
     }
     ensure_applied(context, &request.body)
 }
