@@ -171,7 +171,7 @@ pub fn check(files: &[SourceFile<'_>]) -> CheckReport {
 
 /// Returns the configuration that a collector gets from the files, if any of them has content for a collector.
 pub(crate) fn merged(files: &[SourceFile<'_>]) -> Option<YamlNode> {
-    // Nobody reads the findings, so the costly search for secrets is left out.
+    // This function discards the findings, so it skips the costly search for secrets.
     read_merged(files, &mut Findings::default(), |body, index, _| {
         crate::files::tree_of_body(body, index).ok().map(expand_paths)
     })
