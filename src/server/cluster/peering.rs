@@ -338,10 +338,14 @@ impl Peering {
     pub async fn drive(self: Arc<Self>, consensus: Consensus, stop: CancellationToken) {
         let mut interval = tokio::time::interval(SYNC_INTERVAL);
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        loop {
-            tokio::select! {
-                _ = interval.tick() => self.clone().sync_now(consensus.clone()).await,
-                () = stop.cancelled() => return,
+        let mut synced = None;
+        while stop.run_until_cancelled(interval.tick()).await.is_some() {
+            let status = consensus.status();
+            let inputs =
+                Some((consensus.view().applied_index, status.voters.clone(), status.learners.clone(), self.book.all()));
+            if inputs != synced {
+                self.clone().sync_now(consensus.clone()).await;
+                synced = inputs;
             }
         }
     }

@@ -255,7 +255,7 @@ impl AgentRecord {
     /// match selectors such as `env!=prod` merely because its labels are not known yet.
     pub fn is_described(&self) -> bool {
         // The name of a description is never empty: it is the host, the instance or the uid.
-        !self.description.name().is_empty()
+        self.description.has_name
     }
 }
 

@@ -12,16 +12,25 @@ use std::sync::Arc;
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::AgentKind;
+
 /// The reported description, as selectors match it and the API shows it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Description {
     /// The type, the version, and the key of each label, as [`Texts`]. The flag that is stored with the type is
-    /// `truncated`, and the flag of each key is `scalar`.
-    pub(crate) shape: Arc<str>,
+    /// `truncated`, and the flag of each key is `scalar`. A pointer to a `str` would leave no room for the last fields.
+    pub(crate) shape: Arc<String>,
     /// The name, and the value of each label, as [`Texts`]. A value that equals the name is stored as an empty text
     /// with its flag set.
     values: Box<str>,
+    /// This and the next fields follow from the texts. Every scan of the fleet needs them, and then reads neither string.
+    pub(super) has_name: bool,
+    pub(super) kind: AgentKind,
+    pub(super) is_bridge: bool,
 }
+
+// With its reference counts, a description fills an allocation of 48 bytes. The allocator's next size is 64.
+const _: () = assert!(size_of::<Description>() <= 32);
 
 /// The content of a [`Description`], in the stored order.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -60,6 +69,10 @@ impl<'a> LabelFields<'a> {
     pub fn cut(key: Cow<'a, str>) -> Self {
         Self { key, value: "".into(), scalar: false }
     }
+
+    pub(super) fn as_label(&self) -> Label<'_> {
+        Label { key: &self.key, value: &self.value, scalar: self.scalar }
+    }
 }
 
 /// A reported attribute.
@@ -96,6 +109,9 @@ impl DescriptionFields<'_> {
         Description {
             shape: join([agent_type, agent_version].into_iter().chain(keys)).into(),
             values: join([name].into_iter().chain(values)).into(),
+            has_name: !self.name.is_empty(),
+            kind: self.kind(),
+            is_bridge: self.is_bridge(),
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AgentRecord, Description, RevisionSpecRef};
+use super::{AgentRecord, Description, DescriptionFields, Label, LabelFields, RevisionSpecRef};
 
 /// The `service.name` of the operator's bridge.
 const BRIDGE_TYPE: &str = "io.opentelemetry.operator-opamp-bridge";
@@ -32,7 +32,7 @@ pub enum ConfigKind {
 }
 
 /// The program that an agent is, according to its description.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AgentKind {
     /// The bridge of the Kubernetes operator. It deletes every collector that it manages and that an offer leaves out.
     Bridge,
@@ -57,16 +57,32 @@ impl AgentKind {
 impl Description {
     /// Returns `true` if the agent is a bridge in any mode, so that its health is that of collectors in other pods.
     pub fn is_bridge(&self) -> bool {
-        self.agent_type() == BRIDGE_TYPE || self.label(BRIDGE_MODE_KEY).is_some()
+        self.is_bridge
     }
 
     /// Returns the kind of the agent. Labels that operators set have no influence on it.
     pub fn kind(&self) -> AgentKind {
+        self.kind
+    }
+}
+
+impl DescriptionFields<'_> {
+    fn label(&self, key: &str) -> Option<Label<'_>> {
+        self.labels.iter().find(|label| label.key == key).map(LabelFields::as_label)
+    }
+
+    /// Computes [`Description::is_bridge`].
+    pub(super) fn is_bridge(&self) -> bool {
+        self.agent_type == BRIDGE_TYPE || self.label(BRIDGE_MODE_KEY).is_some()
+    }
+
+    /// Computes [`Description::kind`].
+    pub(super) fn kind(&self) -> AgentKind {
         let value = |key: &str| self.label(key).filter(|label| !label.is_cut()).map(|label| label.value);
         let is_bridge = match value(BRIDGE_MODE_KEY) {
             // In this mode, the bridge represents one collector, accepts ordinary collector files, and deletes nothing.
             Some(mode) => mode != "standalone",
-            None => self.agent_type() == BRIDGE_TYPE,
+            None => self.agent_type == BRIDGE_TYPE,
         };
         if is_bridge {
             return AgentKind::Bridge;

@@ -11,6 +11,7 @@ use ampora_ids::{ChangeRequestId, DispatchId, InstanceUid, RolloutId};
 use immutable_chunkmap::map::{Map, NodeRef};
 
 use super::{Fleet, Slot};
+use crate::records::AgentRecord;
 
 /// Returns the sorted keys whose values were added, removed or replaced, even by an equal value.
 pub(super) fn changed_keys<K: Ord + Clone, V, const N: usize>(
@@ -82,6 +83,12 @@ impl Fleet {
         let mut uids = union(uids, self.silences.changed_since(&old.silences));
         uids.retain(|uid| self.scope().is_none() || old.agent_record(*uid).or(self.agent_record(*uid)).is_some());
         uids
+    }
+
+    /// Returns the record that an agent of this fleet had in `old`. Most changes alter no record, so that a scan which
+    /// compares all agents need not look each of them up.
+    pub fn earlier_record<'a>(&self, old: &'a Self, agent: &'a AgentRecord) -> Option<&'a AgentRecord> {
+        if self.agents.is_same(&old.agents) { Some(agent) } else { old.agent(agent.uid).map(Arc::as_ref) }
     }
 
     /// Like [`Self::changed_agents`], for the slots of agents, in any order and in all teams.

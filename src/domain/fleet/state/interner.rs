@@ -21,6 +21,7 @@ const HISTORIES_MAX: usize = 4 * VALUES_MAX;
 #[derive(Clone, Debug, Default)]
 pub struct Interner {
     texts: Cache<str, VALUES_MAX>,
+    shapes: Cache<String, VALUES_MAX>,
     profiles: Cache<Profile, VALUES_MAX>,
     configs: Cache<ConfigState, VALUES_MAX>,
     histories: Cache<RolloutHistory, HISTORIES_MAX>,
@@ -41,7 +42,7 @@ impl Interner {
     /// Interns the parts in which a record differs from `old`, the record that it replaces.
     pub(super) fn intern_record(&mut self, record: &mut AgentRecord, old: Option<&AgentRecord>) {
         if old.is_none_or(|old| !Arc::ptr_eq(&old.description, &record.description)) {
-            self.texts.intern(&mut Arc::make_mut(&mut record.description).shape, None);
+            self.shapes.intern(&mut Arc::make_mut(&mut record.description).shape, None);
         }
         if let Some(health) = &mut record.health {
             let old = old.and_then(|old| old.health.as_ref());

@@ -30,7 +30,7 @@ pub struct AgentImpact {
 impl AgentImpact {
     /// Compares an agent of `after` with the same agent in `before`, where its labels may differ.
     pub fn of(before: &Fleet, after: &Fleet, agent: &AgentRecord) -> Self {
-        let earlier = before.agent(agent.uid).map(Arc::as_ref);
+        let earlier = after.earlier_record(before, agent);
         let old = earlier.map(|earlier| desired_on_return(before, earlier)).unwrap_or_default();
         let new = desired_on_return(after, agent);
         let from_group = group_name(&old);

@@ -70,8 +70,8 @@ pub struct Switch {
 
 impl Switch {
     /// Returns the switch of an agent that gets the revision `to`.
-    fn of(before: &Fleet, agent: &AgentRecord, impact: &AgentImpact, to: &RevisionSpecRef) -> Self {
-        let earlier = before.agent(agent.uid).map_or(agent, Arc::as_ref);
+    fn of(before: &Fleet, after: &Fleet, agent: &AgentRecord, impact: &AgentImpact, to: &RevisionSpecRef) -> Self {
+        let earlier = after.earlier_record(before, agent).unwrap_or(agent);
         let from = before.spec_of(earlier);
         let from_spec = from.and_then(|id| before.revision_spec(id));
         let from_parts = from_spec.map(|spec| PartSet::of(spec.reference.parts(), earlier)).unwrap_or_default();
@@ -130,7 +130,7 @@ impl Impact {
             *self.reached_by_group.entry(Arc::clone(group)).or_default() += 1;
         }
         if let Some(spec) = impact.revision() {
-            *self.switches.entry(Switch::of(before, agent, &impact, spec)).or_default() += 1;
+            *self.switches.entry(Switch::of(before, after, agent, &impact, spec)).or_default() += 1;
             self.offline += usize::from(!is_connected && !agent.has_left());
             if agent.description.is_bridge() {
                 self.secrets_in_config_maps.extend(agent.secrets_of(spec).map(|(name, _)| Arc::clone(name)));

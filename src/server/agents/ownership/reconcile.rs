@@ -115,7 +115,7 @@ async fn apply(owner: &Arc<Owner>, changes: SessionChanges) -> bool {
 async fn scan(owner: &Arc<Owner>, backlog: &mut Backlog) -> bool {
     let mut unpaced = if std::mem::take(&mut backlog.by_group).is_empty() { UNPACED_OFFERS } else { 0 };
     let mut is_scan_due = false;
-    for chunk in owner.sessions.registry.uids_by_connection().chunks(AGENTS_PER_YIELD) {
+    for chunk in owner.sessions.registry.uids_by_connection().await.chunks(AGENTS_PER_YIELD) {
         for &uid in chunk {
             match group_of_new_offer(&owner.sessions, uid) {
                 Some(group) if unpaced == 0 => backlog.by_group.entry(group).or_default().push_back(uid),

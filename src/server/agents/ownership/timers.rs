@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Owner, transitions};
 use crate::offers::{Offers, connection_settings, delivery, own_telemetry, packages};
 use crate::sessions::Sessions;
-use crate::sessions::agent::{ConnectionState, POLLS};
+use crate::sessions::agent::{Agent, ConnectionState, POLLS};
 use crate::sessions::registry::pause_after_scan;
 use crate::sessions::undescribed::UndescribedTracker;
 
@@ -53,8 +53,7 @@ pub async fn drive(owner: Arc<Owner>, stop: CancellationToken) {
         ticks = ticks.wrapping_add(1);
         until_sweep = until_sweep.saturating_sub(TICK);
         if until_sweep.is_zero() {
-            release_silent_polling_agents(&owner);
-            abandon_stranded_deliveries(&owner.offers);
+            sweep(&owner).await;
             owner.reports.batches.forget_quiet_agents(owner.node.clock.boot_time());
             until_sweep = pause_after_scan(SWEEP_INTERVAL, owner.sessions.registry.count());
         }
@@ -128,8 +127,8 @@ fn request_deferred_full_states(sessions: &Sessions) {
     }
 }
 
-/// Releases polling agents that have been silent for two heartbeat windows.
-pub(crate) fn release_silent_polling_agents(owner: &Owner) {
+/// Releases polling agents that have been silent for two heartbeat windows, and ends stranded deliveries.
+pub(crate) async fn sweep(owner: &Owner) {
     let now = owner.node.clock.boot_time();
     let window_ms = owner.node.settings.heartbeat_window_ms;
     let is_silent = |state: &mut ConnectionState| {
@@ -137,30 +136,33 @@ pub(crate) fn release_silent_polling_agents(owner: &Owner) {
             && state.ownership.is_connected()
             && now.ms_since(state.last_seen) > state.intervals.window_ms(window_ms).saturating_mul(2)
     };
-    // An agent may have polled since the registry was searched.
-    for agent in owner.sessions.registry.select(is_silent).filter(|agent| agent.with(is_silent)) {
-        transitions::leave(owner, &agent, POLLS, ReleaseReason::Lost);
+    for agent in owner.sessions.registry.find(|state| is_silent(state) || has_stranded_deliveries(state)).await {
+        // The agent may have polled since the registry was searched.
+        if agent.with(is_silent) {
+            transitions::leave(owner, &agent, POLLS, ReleaseReason::Lost);
+        }
+        abandon_stranded_deliveries(&owner.offers, &agent, now);
     }
 }
 
-/// Ends the queued deliveries of agents that have moved or stay disconnected.
+fn has_stranded_deliveries(state: &ConnectionState) -> bool {
+    state.ownership.is_absent() && !state.session.is_idle()
+}
+
+/// Ends the queued deliveries of an agent that has moved or stays disconnected.
 ///
 /// The fleet already records these deliveries as `Sent`, so no other node would send or end them. The check is
 /// periodic because this node is not notified when another node claims a session that it has released.
-fn abandon_stranded_deliveries(offers: &Offers) {
-    let now = offers.node.clock.boot_time();
-    let is_stranded = |state: &mut ConnectionState| state.ownership.is_absent() && !state.session.is_idle();
-    for agent in offers.sessions.registry.select(is_stranded) {
-        let mut state = agent.lock();
-        if !is_stranded(&mut state) {
-            continue;
-        }
-        let moved = offers.node.owned_elsewhere(agent.uid).is_some();
-        if moved || now.ms_since(state.last_seen) > DELIVERY_TTL_MS {
-            let events = state.session.abandon_deliveries(moved);
-            delivery::finish(offers, agent.uid, &state, events);
-            drop(state);
-            transitions::drop_if_idle(&offers.sessions, agent.uid);
-        }
+fn abandon_stranded_deliveries(offers: &Offers, agent: &Agent, now: BootTime) {
+    let mut state = agent.lock();
+    if !has_stranded_deliveries(&state) {
+        return;
+    }
+    let moved = offers.node.owned_elsewhere(agent.uid).is_some();
+    if moved || now.ms_since(state.last_seen) > DELIVERY_TTL_MS {
+        let events = state.session.abandon_deliveries(moved);
+        delivery::finish(offers, agent.uid, &state, events);
+        drop(state);
+        transitions::drop_if_idle(&offers.sessions, agent.uid);
     }
 }

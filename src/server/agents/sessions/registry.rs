@@ -18,6 +18,9 @@ use super::agent::{Agent, ConnectionState, POLLS};
 /// The number of shards: enough to make contention rare, and few enough to iterate quickly.
 const SHARDS: usize = 64;
 
+/// The number of visited agents after which a scan lets other tasks run, at the end of a shard.
+const AGENTS_PER_YIELD: usize = 4096;
+
 /// The pause between two periodic scans, per agent that they visit. A visit takes about half a microsecond.
 const PAUSE_PER_AGENT: Duration = Duration::from_micros(30);
 
@@ -152,10 +155,31 @@ impl Registry {
         })
     }
 
+    /// Visits all agents in no particular order. If they are many, other tasks run in between.
+    async fn visit(&self, mut visit: impl FnMut(Arc<Agent>)) {
+        let mut since_yield = 0;
+        for agents in self.by_shard() {
+            since_yield += agents.len();
+            agents.into_iter().for_each(&mut visit);
+            if since_yield >= AGENTS_PER_YIELD {
+                since_yield = 0;
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    /// Like [`Self::select`], for a test that few agents satisfy. Other tasks can run during the search.
+    pub async fn find(&self, test: impl Fn(&mut ConnectionState) -> bool) -> Vec<Arc<Agent>> {
+        let mut found = Vec::new();
+        self.visit(|agent| found.extend(agent.with(&test).then_some(agent))).await;
+        found.sort_unstable_by_key(|agent| agent.uid);
+        found
+    }
+
     /// Returns all uids, so that those of one connection are neighbors.
-    pub fn uids_by_connection(&self) -> Vec<InstanceUid> {
-        let agents = self.by_shard().flatten();
-        let mut keys: Vec<_> = agents.map(|agent| (agent.with(|state| state.last_connection), agent.uid)).collect();
+    pub async fn uids_by_connection(&self) -> Vec<InstanceUid> {
+        let mut keys = Vec::new();
+        self.visit(|agent| keys.push((agent.with(|state| state.last_connection), agent.uid))).await;
         keys.sort_unstable();
         keys.into_iter().map(|(_, uid)| uid).collect()
     }

@@ -53,8 +53,8 @@ async fn propose_changes(sessions: &Sessions, check_all_agents: bool) {
     if check_all_agents {
         let now = sessions.node.clock.boot_time();
         let window_ms = sessions.node.settings.heartbeat_window_ms;
-        let silent = sessions.registry.select(|state| Presence::of(state, now, window_ms).is_silent(window_ms));
-        uids.extend(silent.map(|agent| agent.uid).filter(|uid| fleet.recorded_silence(*uid).is_none()));
+        let silent = sessions.registry.find(|state| Presence::of(state, now, window_ms).is_silent(window_ms)).await;
+        uids.extend(silent.iter().map(|agent| agent.uid).filter(|uid| fleet.recorded_silence(*uid).is_none()));
     }
     let mut notes = Vec::new();
     for uids in uids.chunks(OPS_MAX) {

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use ampora_agents::flow::Flow;
 use ampora_changes::returns::target_to_refuse;
+use ampora_changes::scan::AgentScan;
 use ampora_fleet::proposal::{MoveRollouts, RolloutMove, Step};
 use ampora_fleet::state::Fleet;
 use ampora_fleet::state::limits::ROLLOUT_MOVES_MAX;
@@ -47,9 +48,6 @@ const PAUSE_FACTOR: u32 = 20;
 
 /// The minimum interval between entries that only record progress, and the delay before a step is proposed again.
 const INTERVAL_MS: u64 = 1_000;
-
-/// The number of records counted before yielding, which takes a few hundred microseconds.
-const RECORDS_PER_YIELD: usize = 1024;
 
 /// The state carried from one round to the next.
 struct RolloutTask {
@@ -135,15 +133,10 @@ fn owner_reports(flow: &Flow) -> OwnerReports {
 }
 
 async fn take_census(fleet: &Fleet, mut censuses: Censuses<'_>) -> Vec<Census> {
-    let mut after = None;
-    let mut has_more = !censuses.is_empty();
-    while has_more {
-        let chunk: Vec<_> = fleet.agents(after).take(RECORDS_PER_YIELD).collect();
-        chunk.iter().for_each(|agent| censuses.add(agent));
-        after = chunk.last().map(|agent| agent.uid);
-        has_more = chunk.len() == RECORDS_PER_YIELD;
-        if has_more {
-            tokio::task::yield_now().await;
+    if !censuses.is_empty() {
+        let mut scan = AgentScan::in_uid_order(fleet.search(None));
+        while let Some(agents) = scan.next().await {
+            agents.into_iter().for_each(|agent| censuses.add(agent));
         }
     }
     censuses.finish().collect()

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use ampora_changes::scan::{AgentScan, STRIDE};
 use ampora_fleet::records::AgentRecord;
 use ampora_fleet::state::Fleet;
 use ampora_rollouts::overlays::OverlayPlanner;
 use ampora_time::FleetTime;
 
-use super::RECORDS_PER_YIELD;
 use crate::leases::LeaseGuard;
 
 /// Returns the agents whose overlay is not the one that is due. Visits only the agents that have or may need one.
@@ -15,7 +15,7 @@ pub(super) async fn find_outdated(fleet: &Fleet) -> Vec<&AgentRecord> {
     let mut outdated = BTreeMap::new();
     for (count, agent) in (1..).zip(fleet.agents_with_overlay().collect::<Vec<_>>()) {
         outdated.extend((!fleet.has_due_parts(agent)).then_some((agent.uid, &**agent)));
-        if count % RECORDS_PER_YIELD == 0 {
+        if count % STRIDE == 0 {
             tokio::task::yield_now().await;
         }
     }
@@ -30,17 +30,10 @@ pub(super) async fn find_outdated(fleet: &Fleet) -> Vec<&AgentRecord> {
             selectors.push(&group.selector);
         }
     }
-    let mut after = None;
-    let mut has_more = !selectors.is_empty();
-    let search = fleet.search_any(selectors);
-    while has_more {
-        let step = search.step(after, RECORDS_PER_YIELD);
-        outdated.extend(
-            step.agents.into_iter().filter(|agent| !fleet.has_due_parts(agent)).map(|agent| (agent.uid, &**agent)),
-        );
-        after = step.next;
-        has_more = step.next.is_some();
-        tokio::task::yield_now().await;
+    let mut scan = AgentScan::new(fleet.search_any(selectors));
+    while let Some(agents) = scan.next().await {
+        outdated
+            .extend(agents.into_iter().filter(|agent| !fleet.has_due_parts(agent)).map(|agent| (agent.uid, &**agent)));
     }
     outdated.into_values().collect()
 }

@@ -59,14 +59,13 @@ pub(super) struct AlertInputs {
 }
 
 impl AlertInputs {
+    /// Adds an agent `delta` times to the count of its class.
+    pub(super) fn count(&mut self, agent: &IndexedAgent, delta: isize) {
+        adjust_count(&mut self.counts, &AgentClass::of(agent), delta);
+    }
+
     /// Notes that the entry in a slot is replaced.
-    pub(super) fn update(&mut self, slot: Slot, old: Option<&IndexedAgent>, new: Option<&IndexedAgent>) {
-        let old_class = old.map(AgentClass::of);
-        let new_class = new.map(AgentClass::of);
-        if old_class != new_class {
-            new_class.inspect(|class| adjust_count(&mut self.counts, class, 1));
-            old_class.inspect(|class| adjust_count(&mut self.counts, class, -1));
-        }
+    pub(super) fn update_candidate(&mut self, slot: Slot, old: Option<&IndexedAgent>, new: Option<&IndexedAgent>) {
         let is_candidate = new.is_some_and(IndexedAgent::may_raise_alert);
         if is_candidate != old.is_some_and(IndexedAgent::may_raise_alert) {
             self.candidates.replace(slot, is_candidate.then_some(()));

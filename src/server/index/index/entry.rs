@@ -195,6 +195,14 @@ impl IndexedAgent {
         Arc::ptr_eq(&self.record, &other.record) && self == other
     }
 
+    /// Returns `true` if the entries differ only in their records, which no count of the index may read.
+    pub(super) fn counts_like(&self, other: &Self) -> bool {
+        let Self { trigrams: _, name_prefix: _, record: _, redacted: _, assignment, state, condition, config, flow } =
+            self;
+        (*state, *condition, *config, *flow) == (other.state, other.condition, other.config, other.flow)
+            && *assignment == other.assignment
+    }
+
     /// Returns the state of the agent's configuration.
     pub fn config_state(&self) -> ConfigState {
         self.config.state(self.assignment.is_stranded || self.assignment.runs_expired_part)

@@ -7,7 +7,6 @@
 mod alert_inputs;
 mod entry;
 mod patterns;
-mod prefetch;
 mod redaction;
 mod tally;
 mod trigrams;
@@ -29,9 +28,8 @@ use self::entry::Assignments;
 pub use self::entry::{IndexedAgent, Shortfall};
 pub use self::patterns::error_filter;
 pub(crate) use self::patterns::message_pattern;
-pub(crate) use self::prefetch::prefetched;
 pub use self::redaction::redacted;
-use self::tally::Tally;
+use self::tally::{Run, Tally};
 pub use self::trigrams::Trigrams;
 use crate::flow::{FlowStatus, FlowStatuses};
 use crate::state::StateContext;
@@ -186,9 +184,11 @@ impl AgentIndex {
         slots.sort();
         slots.dedup();
         let mut assignments = Assignments::default();
-        for slot in slots {
+        let mut added = Run::default();
+        let mut removed = Run::default();
+        for (&slot, record) in slots.iter().zip(fleet.agents_at(slots.iter().copied())) {
             let old = self.entries.get(slot);
-            let new = fleet.agent_at(slot).map(|record| {
+            let new = record.map(|record| {
                 let previous = old.filter(|old| old.uid() == record.uid && old.record.has_labels_of(record));
                 let group = match previous.filter(|old| !group_changes.may_change_group(old)) {
                     Some(old) => old.assignment.group.as_ref().and_then(|name| fleet.group(name)),
@@ -197,12 +197,18 @@ impl AgentIndex {
                 IndexedAgent::new(fleet, record, previous, group, context, flow_statuses, &mut assignments)
             });
             if !are_same(old, new.as_ref()) {
-                new.iter().for_each(|new| next.tally(new, 1));
-                old.iter().for_each(|old| next.tally(old, -1));
-                next.alert_inputs.update(slot, old, new.as_ref());
+                if let Some(ended) = added.push(new.as_ref()) {
+                    next.tally(&ended, 1);
+                }
+                if let Some(ended) = removed.push(old) {
+                    next.tally(&ended, -1);
+                }
+                next.alert_inputs.update_candidate(slot, old, new.as_ref());
                 next.entries.replace(slot, new);
             }
         }
+        next.tally(&added, 1);
+        next.tally(&removed, -1);
         next
     }
 
@@ -224,8 +230,11 @@ impl AgentIndex {
         }
     }
 
-    /// Adds an agent `delta` times to the counts of the fleet and of its team.
-    fn tally(&mut self, agent: &IndexedAgent, delta: isize) {
+    /// Adds agents to the counts of the fleet and of their team, or subtracts them if `sign` is -1.
+    fn tally(&mut self, run: &Run, sign: isize) {
+        let Some(agent) = &run.first else { return };
+        let delta = sign * run.length;
+        self.alert_inputs.count(agent, delta);
         Arc::make_mut(&mut self.shown).add(agent, delta);
         if let Some(team) = &agent.assignment.team {
             let tally = Arc::make_mut(self.teams.get_or_insert_cow(Arc::clone(team), Arc::default));

@@ -46,6 +46,26 @@ impl Tally {
     }
 }
 
+/// Consecutive agents that count alike. A change of a group alters most of its members in the same way, so they are
+/// counted together.
+#[derive(Default)]
+pub(super) struct Run {
+    pub(super) first: Option<IndexedAgent>,
+    pub(super) length: isize,
+}
+
+impl Run {
+    /// Adds an agent, if there is one. If the agent begins a new run, returns the one that has ended.
+    pub(super) fn push(&mut self, agent: Option<&IndexedAgent>) -> Option<Self> {
+        let agent = agent?;
+        if self.first.as_ref().is_some_and(|first| first.counts_like(agent)) {
+            self.length += 1;
+            return None;
+        }
+        Some(std::mem::replace(self, Self { first: Some(agent.clone()), length: 1 }))
+    }
+}
+
 /// Adds `delta` to a count. A count that reaches 0 is removed.
 pub(super) fn adjust_count<K: Ord + Clone>(counts: &mut Map<K, usize, LEAF_SIZE>, key: &K, delta: isize) {
     let count = match counts.get_mut_cow(key) {

@@ -5,10 +5,11 @@ use std::collections::BinaryHeap;
 
 use ampora_fleet::records::Role;
 use ampora_fleet::selector::{Field, Key, ReservedKey};
+use ampora_fleet::state::prefetched;
 use ampora_ids::InstanceUid;
 
 use super::Column;
-use crate::index::{AgentIndex, IndexedAgent, prefetched};
+use crate::index::{AgentIndex, IndexedAgent};
 
 /// Only this many leading bytes of a value and a name are compared, so that a sort key fits in a continuation token.
 const VALUE_BYTES_MAX: usize = 150;

@@ -12,7 +12,7 @@ use crate::records::{AgentRecord, TEAM_LABEL};
 use crate::selector::{Expr, Field, Key, Selector, Term, Test};
 use crate::state::tables::Agents;
 use crate::state::tables::postings::{Postings, TermHash, Word, field_hash, label_hash, slots_in, word_of};
-use crate::state::{Derived, Fleet, Slot};
+use crate::state::{Derived, Fleet, Slot, prefetched};
 
 /// Up to this many candidates are sorted by uid. For more, the search instead filters the sorted uids of all agents,
 /// which takes a few milliseconds for a million.
@@ -83,6 +83,13 @@ impl Fleet {
     ) -> impl Iterator<Item = Slot> + use<'_> {
         let candidates = self.candidates(selector.and_then(|selector| SearchPlan::of(selector.expr())));
         candidates.after(&self.agents, after).map(|(_, slot)| slot)
+    }
+
+    /// Returns [`Self::agent_at`] for each slot. In a large fleet, that is several times as fast as single calls.
+    pub fn agents_at(&self, slots: impl Iterator<Item = Slot>) -> impl Iterator<Item = Option<&Arc<AgentRecord>>> {
+        let records = slots.map(|slot| self.agents.at(slot));
+        let loaded = prefetched(records, |record| record.map_or(0, |record| record.touch()));
+        loaded.map(|record| record.filter(|record| record.is_described()))
     }
 
     /// Returns the candidates of a plan. If the fleet has a team filter, the agents of other teams are skipped.
@@ -173,12 +180,10 @@ impl<'a> Search<'a> {
     /// Performs one step of the search, starting after the uid `after`. Examines at most `scan_limit` records.
     pub fn step(&self, after: Option<InstanceUid>, scan_limit: usize) -> SearchStep<'a> {
         let mut candidates = self.candidates.clone().after(&self.fleet.agents, after);
-        let mut agents = Vec::new();
-        let mut last = None;
-        for (uid, slot) in candidates.by_ref().take(scan_limit) {
-            agents.extend(self.fleet.agent_at(slot).filter(|record| self.is_match(record)));
-            last = Some(uid);
-        }
+        let examined: Vec<_> = candidates.by_ref().take(scan_limit).collect();
+        let last = examined.last().map(|(uid, _)| *uid);
+        let records = self.fleet.agents_at(examined.into_iter().map(|(_, slot)| slot));
+        let agents = records.flatten().filter(|record| self.is_match(record)).collect();
         SearchStep { agents, next: candidates.next().and(last) }
     }
 
@@ -190,7 +195,7 @@ impl<'a> Search<'a> {
             Candidates::Sorted(sorted) => Box::new((0..sorted.len()).map(move |at| sorted[at].1)),
             Candidates::Bitmap(bitmap) => Box::new((0..).zip(bitmap.to_vec()).flat_map(slots_in)),
         };
-        slots.map(move |slot| self.fleet.agent_at(slot).filter(|record| self.is_match(record)))
+        self.fleet.agents_at(slots).map(move |record| record.filter(|record| self.is_match(record)))
     }
 
     fn is_match(&self, record: &AgentRecord) -> bool {

@@ -88,6 +88,12 @@ impl Agents {
         self.slots_after(uid).filter_map(|(_, slot)| self.at(slot))
     }
 
+    /// Returns `true` if one container is an unchanged clone of the other.
+    pub(in crate::state) fn is_same(&self, other: &Self) -> bool {
+        let [own_team, other_team] = [self, other].map(|table| table.filter.as_ref().map(|filter| &filter.team));
+        self.records.is_same(&other.records) && own_team == other_team
+    }
+
     /// Calls `visit` with the old and the new record of each slot that has changed since `old`.
     pub(in crate::state) fn compare<'a>(
         &'a self,

@@ -10,7 +10,7 @@ use prost::Message as _;
 
 use super::*;
 use crate::connections::endpoint::AgentEndpoint;
-use crate::ownership::timers::release_silent_polling_agents;
+use crate::ownership::timers;
 use crate::ownership::transitions::drop_if_idle;
 use crate::testing::link::{TestLink, link_nodes};
 use crate::testing::{TestNodes, run, until};
@@ -226,7 +226,7 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
             // The first timeout comes after three minutes, and the node estimates the interval from the time of it.
             let checked_after_ms = if iteration == 0 { 200_000 } else { 600_000 };
             nodes.advance(checked_after_ms);
-            release_silent_polling_agents(&server.owner);
+            timers::sweep(&server.owner).await;
             let presence = server.sessions.presence(agent.uid);
             let is_connected = presence.is_some_and(|presence| presence.connected && presence.silent_ms < 90_000);
             assert_eq!(is_connected, iteration > 0, "after poll {iteration}: {presence:?}");
@@ -239,7 +239,7 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
         }
         // The agent does time out after three of its intervals, which is 30 minutes.
         nodes.advance(1_300_000);
-        release_silent_polling_agents(&server.owner);
+        timers::sweep(&server.owner).await;
         until(|| nodes.owner(agent.uid).is_none()).await;
     });
 }
