@@ -35,8 +35,8 @@ pub struct PendingReports {
 
 #[derive(Debug)]
 struct PendingUpdate {
-    /// A configuration failure that a later status in `update` has replaced. It is proposed before `update`, so that
-    /// the fleet still records the failure.
+    /// A status that shows a failure, and that a later one in `update` has replaced. It is proposed before `update`, so
+    /// that the fleet still records the failure.
     failed: Option<ConfigReport>,
     /// An unhealthy report that arrived before the offer recorded in `update`. It is proposed before `update`, so that
     /// a rollout does not count it as a failure of the offered configuration.
@@ -85,9 +85,11 @@ impl PendingReports {
         let (failed, unhealthy, update) = match earlier {
             Some(earlier) => {
                 self.due.remove(earlier.due_at, uid);
-                let overwritten = overwritten_failure(&earlier.update, &update);
+                let failed = overwritten_failure(&earlier.update, &update)
+                    .or(earlier.failed)
+                    .or_else(|| abandoned_attempt(&earlier.update, &update));
                 let unhealthy = unhealthy_before_offer(&earlier.update, &update).or(earlier.unhealthy);
-                (overwritten.or(earlier.failed), unhealthy, merge(earlier.update, update))
+                (failed, unhealthy, merge(earlier.update, update))
             }
             None => (None, None, update),
         };
@@ -245,6 +247,14 @@ fn overwritten_failure(earlier: &AgentUpdate, later: &AgentUpdate) -> Option<Con
     let is_overwritten =
         failed.status == ConfigStatus::Failed && later.config.as_ref().is_some_and(|config| config != failed);
     is_overwritten.then(|| failed.clone())
+}
+
+/// Returns the status *applying* in `earlier`, if the agent has another configuration in `later`. Only the two together
+/// show that it went back without reporting a failure.
+fn abandoned_attempt(earlier: &AgentUpdate, later: &AgentUpdate) -> Option<ConfigReport> {
+    let applying = earlier.config.as_ref().filter(|config| config.status == ConfigStatus::Applying)?;
+    let applied = later.config.as_ref().filter(|config| config.status == ConfigStatus::Applied)?;
+    (applied.hash != applying.hash).then(|| applying.clone())
 }
 
 /// Returns the bad health in `earlier`, if `later` records a new offer.

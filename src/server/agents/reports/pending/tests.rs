@@ -266,3 +266,17 @@ fn an_agent_is_forgotten_only_once_nothing_throttles_it() {
         assert_eq!(reports.last_proposed.contains_key(&UID), is_kept, "{is_committed} {now_ms}");
     }
 }
+
+#[test]
+fn applying_is_merged_away_unless_the_agent_goes_back_to_another_configuration() {
+    use ConfigStatus::{Applied, Applying};
+    for (applied_hash, expected) in [(1, &[Applied][..]), (2, &[Applying, Applied])] {
+        let mut reports = PendingReports::default();
+        let config = Some(ConfigReport::new(vec![applied_hash], Applied, ""));
+        for update in [status_update(Applying), AgentUpdate { config, ..AgentUpdate::default() }] {
+            reports.add(UID, quota_key(), update, Some(&record()), BootTime::ZERO);
+        }
+        let proposed = std::iter::from_fn(|| reports.take_next_due(BootTime::ZERO));
+        assert_eq!(Vec::from_iter(proposed.map(|(_, update)| update.config.unwrap().status)), expected);
+    }
+}
