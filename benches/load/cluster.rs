@@ -137,9 +137,9 @@ impl Cluster {
 
     /// Adds an empty node.
     pub(crate) async fn join(&mut self, slot: u8, program: &Path) -> anyhow::Result<()> {
-        let created =
-            self.call(CREATE_JOIN_TOKEN.call().body(&NewJoinToken { max_uses: None, ttl_seconds: None })).await?;
-        self.start(slot, program, tempfile::tempdir()?, created.token.as_deref()).await
+        let call = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { max_uses: None, ttl_seconds: None });
+        let created = self.first()?.call_untyped(call.request).await?;
+        self.start(slot, program, tempfile::tempdir()?, created["token"].as_str()).await
     }
 
     /// Drains a node and returns its home.
@@ -159,7 +159,8 @@ impl Cluster {
 
     /// Returns the slot of the leader, provided that the nodes have joined in the order of their slots.
     pub(crate) async fn leader_slot(&self) -> anyhow::Result<u8> {
-        let leader = self.call(SHOW_CLUSTER.call()).await?.leader_id.context("there is no leader")?;
+        let cluster = self.first()?.call_untyped(SHOW_CLUSTER.call().request).await?;
+        let leader = cluster["leader_id"].as_u64().context("there is no leader")?;
         // Nodes are numbered from 1.
         Ok(u8::try_from(leader - 1)?)
     }

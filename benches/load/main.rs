@@ -21,6 +21,7 @@ mod idle;
 mod incidents;
 mod latest_state;
 mod nodes;
+mod old_api;
 mod operator;
 mod parts;
 mod policies;
@@ -47,6 +48,9 @@ use clap::{Parser, Subcommand};
 struct Arguments {
     #[command(subcommand)]
     benchmark: Benchmark,
+    /// Use the REST API of version 0.4.0, to measure that version with `nodes`, `commits` or `scale`
+    #[arg(long, global = true)]
+    old_api: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -120,7 +124,11 @@ fn main() -> anyhow::Result<()> {
 
 #[tokio::main]
 async fn measure() -> anyhow::Result<()> {
-    let results = match Arguments::parse().benchmark {
+    let arguments = Arguments::parse();
+    if arguments.old_api {
+        old_api::enable();
+    }
+    let results = match arguments.benchmark {
         Benchmark::Idle(idle) => idle.run().await?,
         Benchmark::Throughput(throughput) => throughput.run().await?,
         Benchmark::Assign(assign) => assign.run().await?,

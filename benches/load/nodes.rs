@@ -21,9 +21,6 @@ use serde_json::{Value, json};
 use super::cluster::{Cluster, NO_PIPELINES, assign_padded, host, idle_plan, start_plan, urls_of};
 use super::process::Server;
 
-/// The duration of each phase without a change: one heartbeat interval.
-const IDLE: Duration = Duration::from_secs(30);
-
 /// The time after a change in which the nodes still record its throttled reports.
 const SETTLING_TIME: Duration = Duration::from_secs(10);
 
@@ -55,6 +52,9 @@ pub(crate) struct ClusterSizes {
     /// Behaviour of the agents. With `degraded`, one incident covers all of them
     #[arg(long, value_enum, default_value_t)]
     profile: Profile,
+    /// Duration of each phase without a change. The default is one heartbeat interval
+    #[arg(long, default_value_t = 30)]
+    idle_seconds: u64,
     /// Switch flow off, to compare builds whose defaults differ
     #[arg(long)]
     no_flow: bool,
@@ -99,7 +99,8 @@ impl ClusterSizes {
         trust: ServerTrust,
         yaml: &str,
     ) -> anyhow::Result<Value> {
-        let rest_time = plan.own_metrics.map_or(IDLE, |own| own.interval);
+        let idle_time = Duration::from_secs(self.idle_seconds);
+        let rest_time = plan.own_metrics.map_or(idle_time, |own| own.interval);
         let fleet = start_plan(plan, trust).await?;
         let node = cluster.first()?;
         let connect = if self.profile == Profile::Degraded {
@@ -107,7 +108,7 @@ impl ClusterSizes {
         } else {
             phase(cluster, cluster.wait_until_healthy(self.agents)).await?
         };
-        let idle = phase(cluster, pause(IDLE)).await?;
+        let idle = phase(cluster, pause(idle_time)).await?;
         let create_token = |number| requests::create_token(&format!("t{number}"), Role::Viewer).request;
         let [write_median_us, ..] = node.time_request(100, create_token).await?;
         let assign = phase(cluster, async {

@@ -219,13 +219,16 @@ impl Server {
     }
 
     /// Makes a call once, without an idempotency key, so that its duration is that of one plain request.
-    pub(crate) async fn call<R: DeserializeOwned, Q, B>(&self, call: Call<R, Q, B>) -> anyhow::Result<R> {
+    pub(crate) async fn call<R: DeserializeOwned, Q, B>(&self, mut call: Call<R, Q, B>) -> anyhow::Result<R> {
+        super::old_api::translate_request(&mut call.request)?;
         Ok(self.node_and_client()?.1.call_once(call, None).await?.body)
     }
 
     /// Like [`Self::call`], but returns the JSON of the response, whose fields may differ in another build.
     pub(crate) async fn call_untyped(&self, request: Request) -> anyhow::Result<Value> {
-        self.call(Call::<Value>::from(request)).await
+        let mut response = self.call(Call::<Value>::from(request)).await?;
+        super::old_api::translate_response(&mut response);
+        Ok(response)
     }
 
     /// Repeats a request and returns the median, 95th and 99th percentile of its latency in microseconds.
