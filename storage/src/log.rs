@@ -38,6 +38,9 @@ const COMMITTED_KEY: &[u8] = b"m:committed";
 /// Maximum total size of the entries that one read for replication returns.
 const READ_BYTES_MAX: usize = 4 * 1024 * 1024;
 
+// A read from the cache does not check that limit.
+const _: () = assert!(crate::log_tail::STORED_BYTES_MAX <= READ_BYTES_MAX);
+
 /// Number of changes in one batch of a purge. The largest entry fits into a batch, and rows and appends can still be
 /// written between batches.
 const PURGE_OPS: usize = 512;

@@ -10,7 +10,7 @@ use std::ops::Range;
 const ENTRIES_MAX: usize = 64;
 
 /// The maximum size of the entries as they are stored. Decoded, they take several times as much.
-const STORED_BYTES_MAX: usize = 512 * 1024;
+pub(crate) const STORED_BYTES_MAX: usize = 512 * 1024;
 
 /// Consecutive entries that have been written to the store.
 #[derive(Debug)]

@@ -81,9 +81,8 @@ fn a_replay_matches_spans_and_points_and_names_the_steps_that_it_cannot_trust() 
     ];
     let replay = place.replay(&with_processors(&SIGNALS, &processors), &with_processors(&SIGNALS, &[]));
     assert_eq!(outcomes(&replay), [[15, 0, 5, 0], [6, 6, 4, 0]]);
-    let ids = [&replay.unknowns.skipped, &replay.unknowns.approximate]
-        .map(|steps| Vec::from_iter(steps.iter().map(|it| &*it.id)));
-    assert_eq!(ids, [["k8s_attributes"], ["attributes"]]);
+    assert_eq!(Vec::from_iter(replay.unknowns.skipped.iter().map(|step| &*step.id)), ["k8s_attributes"]);
+    assert_eq!(Vec::from_iter(replay.unknowns.approximate.iter().map(|step| &*step.id)), ["attributes"]);
     let drop = replay.expected_drop.unwrap();
     assert_eq!((drop.traces, drop.metrics, drop.logs), (Some(25), Some(25), None));
 }
