@@ -30,16 +30,13 @@ use crate::reports::{Reports, admission};
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
-/// How a batch is gathered: the queue is checked after each `step`, for as long as it grows.
-struct Gathering {
-    step: Duration,
-    /// The number of steps after which the batch is proposed. Together they must leave a claim time to be committed
-    /// within `CLAIM_WAIT`.
-    steps_max: u32,
-}
+/// The pauses in which a batch is gathered, in milliseconds. It is proposed after a pause in which it has not grown.
+const PAUSES_WHILE_QUIET_MS: &[u64] = &[4; 12];
+const PAUSES_WHILE_BUSY_MS: &[u64] = &[30, 30, 60, 120, 120, 120];
 
-const WHILE_QUIET: Gathering = Gathering { step: Duration::from_millis(4), steps_max: 12 };
-const WHILE_BUSY: Gathering = Gathering { step: Duration::from_millis(30), steps_max: 4 };
+/// The time after which only a batch of nothing but reports is gathered further. Neither this time nor a pause may use
+/// up `CLAIM_WAIT`, in which a claim must also be committed.
+const CLAIM_GATHERING_MS_MAX: u64 = 120;
 
 /// The size of the last batch from which the node counts as busy.
 const BUSY_BATCH_OPS: usize = 8;
@@ -51,14 +48,16 @@ impl Batcher {
     /// merge while they wait. Nothing waits on a quiet node, because its queue is empty after a commit.
     pub(super) async fn gather(&self, clock: &dyn Clock) {
         let mut previous_count = (!self.is_busy()).then_some(0);
-        let Gathering { step, steps_max } = if self.is_busy() { WHILE_BUSY } else { WHILE_QUIET };
-        for _ in 0..steps_max {
+        let mut waited_ms = 0;
+        for &pause_ms in if self.is_busy() { PAUSES_WHILE_BUSY_MS } else { PAUSES_WHILE_QUIET_MS } {
             let waiting = self.queue.lock().count_waiting(clock.boot_time());
-            if Some(waiting) <= previous_count || waiting >= OPS_PROPOSED_MAX {
+            let is_overdue = waited_ms >= CLAIM_GATHERING_MS_MAX && self.backlog_len() > 0;
+            if Some(waiting) <= previous_count || waiting >= OPS_PROPOSED_MAX || is_overdue {
                 return;
             }
             previous_count = Some(waiting);
-            if tokio::time::timeout(step, self.holds_up_gateway.notified()).await.is_ok() {
+            waited_ms += pause_ms;
+            if tokio::time::timeout(Duration::from_millis(pause_ms), self.holds_up_gateway.notified()).await.is_ok() {
                 return;
             }
         }

@@ -165,3 +165,25 @@ async fn a_batch_waits_for_a_while_if_operations_keep_arriving_and_no_gateway_wa
     of_gateway.skip_gathering();
     assert_eq!(gathered(&of_gateway, 300).await, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_node_gathers_reports_for_longer_unless_a_claim_arrives() {
+    for (claims_after, expected) in [(None, 46..50), (Some(15), 22..26)] {
+        let batcher = Batcher::default();
+        batcher.last_batch_len.store(20, std::sync::atomic::Ordering::Relaxed);
+        let mut reports = 0;
+        let arriving = async {
+            loop {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+                reports += 1;
+                let uid = InstanceUid::from_u128(reports);
+                batcher.queue.lock().reports.add(uid, token("a"), AgentUpdate::default(), None, BootTime::ZERO);
+                if claims_after == Some(reports) {
+                    claim(&batcher, 0, "a");
+                }
+            }
+        };
+        tokio::select! { biased; () = batcher.gather(&ampora_base::clock::SystemClock) => {}, () = arriving => {} }
+        assert!(expected.contains(&reports), "{reports} reports");
+    }
+}
