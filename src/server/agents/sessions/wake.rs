@@ -15,6 +15,10 @@ use parking_lot::Mutex;
 /// The time for which the certificate of a client must remain valid if it is asked to reconnect.
 const RECONNECT_MARGIN_MS: u64 = 600_000;
 
+/// The age below which a socket is not closed for balance. If few agents may move, the same ones would otherwise be
+/// asked again and again.
+const REBALANCE_AGE_MIN_MS: u64 = 60_000;
+
 /// The pending wakeups of one socket.
 #[derive(Debug, Default)]
 pub struct SocketWakeup {
@@ -112,11 +116,12 @@ impl SocketWakeup {
         self.is_gateway.store(true, Ordering::Relaxed);
     }
 
-    /// Returns `false` if closing the socket may disconnect more than one agent, or if its client may be unable to
-    /// connect again.
-    pub fn can_rebalance(&self, now: WallTime) -> bool {
-        !self.is_gateway.load(Ordering::Relaxed)
-            && self.certificate_expiry.is_none_or(|expiry| now + RECONNECT_MARGIN_MS < expiry)
+    /// Returns `false` if the socket is new, if closing it may disconnect more than one agent, or if its client may be
+    /// unable to connect again.
+    pub fn can_rebalance(&self, now: BootTime, wall_time: WallTime) -> bool {
+        now.ms_since(self.opened_at) >= REBALANCE_AGE_MIN_MS
+            && !self.is_gateway.load(Ordering::Relaxed)
+            && self.certificate_expiry.is_none_or(|expiry| wall_time + RECONNECT_MARGIN_MS < expiry)
     }
 
     /// Records a ping or pong from the other end. `pinged_at` is the boot time of the ping that it answers, if any.
@@ -193,12 +198,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neither_a_gateway_nor_a_client_whose_certificate_ends_is_rebalanced() {
+    fn neither_a_gateway_nor_a_new_socket_nor_a_client_whose_certificate_ends_is_rebalanced() {
         let hour = |count: u64| WallTime::from_ms(count * 3_600_000);
         let socket = SocketWakeup::new(BootTime::ZERO, Some(hour(2)));
-        assert_eq!([hour(1), hour(2) - 1_000, hour(3)].map(|now| socket.can_rebalance(now)), [true, false, false]);
+        assert!(!socket.can_rebalance(BootTime::ZERO + 10_000, hour(1)));
+        let later = BootTime::ZERO + 60_000;
+        assert_eq!(
+            [hour(1), hour(2) - 1_000, hour(3)].map(|now| socket.can_rebalance(later, now)),
+            [true, false, false]
+        );
         socket.mark_as_gateway();
-        assert!(!socket.can_rebalance(hour(1)));
+        assert!(!socket.can_rebalance(later, hour(1)));
     }
 
     #[tokio::test]

@@ -121,11 +121,8 @@ fn closable_socket(server: &AgentServer, uid: InstanceUid) -> Option<Arc<SocketW
     }
     let agent = server.sessions.registry.get(uid)?;
     let state = agent.lock();
-    let wall_time = server.node.clock.wall_time();
-    state
-        .socket
-        .clone()
-        .filter(|socket| socket.can_rebalance(wall_time) && state.ownership.is_owned() && state.session.is_idle())
+    let socket = state.socket.clone().filter(|_| state.ownership.is_owned() && state.session.is_idle())?;
+    socket.can_rebalance(server.node.clock.boot_time(), server.node.clock.wall_time()).then_some(socket)
 }
 
 /// Waits until all agents have an owner again, for at most a minute.
@@ -163,7 +160,8 @@ fn report(Results { improved, unchanged, missing }: Results, pause_ms: Option<u6
         tracing::info!(
             minutes,
             "rebalancing pauses, because agents do not reach the nodes that lack them; check that the load balancer has \
-             all nodes and no sticky sessions, or set opamp.rebalance_percent_per_minute to 0"
+             all nodes and no sticky sessions, and that `ampora cluster capacity` shows no full node, or set \
+             opamp.rebalance_percent_per_minute to 0"
         );
     }
 }
