@@ -125,13 +125,23 @@ impl Incident {
     }
 
     /// Returns `true` if agents lose data. That includes a rollout that a gate has paused because of loss, since its
-    /// agents keep the revision, and an incident about reverts that has turned into one about a loss.
+    /// agents keep the revision, and any incident about a revision that has turned into one about a loss.
     pub(crate) fn is_loss(&self) -> bool {
-        let may_become_loss = matches!(self.opened_as, AlertCode::RolloutPaused | AlertCode::AgentsReverted);
+        let may_become_loss = matches!(
+            self.opened_as,
+            AlertCode::RolloutPaused
+                | AlertCode::AgentsReverted
+                | AlertCode::RevisionBlocked
+                | AlertCode::TeamsLeftOut
+                | AlertCode::CollectorExits
+                | AlertCode::ConfigFailed
+                | AlertCode::Unhealthy
+        );
         self.opened_as == AlertCode::DataLoss || may_become_loss && !self.alert.signals.is_empty()
     }
 
-    /// Returns the kinds of the other notices that announce the same start or end, the most specific first.
+    /// Returns the kinds of the other notices that announce the same start or end, in their order of precedence.
+    /// Nothing takes the place of the notice of a loss, which can begin during a pause and go on after it.
     #[expect(clippy::wildcard_enum_match_arm, reason = "nothing else has a notice of its own")]
     pub(super) fn equivalent_notices(&self) -> impl Iterator<Item = NoticeKind> + use<> {
         let specific = match self.opened_as {
@@ -144,6 +154,6 @@ impl Incident {
         };
         let loss = self.is_loss().then_some((NoticeKind::DataLoss, NoticeKind::DataLossEnded));
         let is_open = self.until.is_none();
-        specific.into_iter().chain(loss).map(move |(start, end)| if is_open { start } else { end })
+        loss.into_iter().chain(specific).map(move |(start, end)| if is_open { start } else { end })
     }
 }

@@ -99,8 +99,20 @@ fn a_loss_behind_a_paused_rollout_reaches_every_receiver_once() {
         assert_eq!(log.backlog("losses"), ["data_loss", "data_loss.ended"]);
         let told = ["incident.opened", "data_loss", "data_loss.ended"];
         assert_eq!(log.backlog("both"), told[usize::from(starts_as_loss)..]);
-        // This receiver hears of the pause from the rollout.
-        assert!(log.backlog("all").is_empty());
+        // This receiver hears of the pause from the rollout, whose next message does not say whether the loss is over.
+        assert_eq!(log.backlog("all"), ["data_loss", "data_loss.ended"]);
+    }
+}
+
+#[test]
+fn any_trouble_with_a_revision_that_turns_into_a_loss_is_announced_as_one() {
+    for code in [AlertCode::RevisionBlocked, AlertCode::CollectorExits, AlertCode::ConfigFailed, AlertCode::Unhealthy] {
+        let mut log = Log::notifying();
+        log.subscribe("losses", "data_loss.*", None);
+        let id = log.open_incident(alert(code, &["edge".into()]));
+        log.continue_incident(id, loss("edge"));
+        log.close_incident(id);
+        assert_eq!(log.backlog("losses"), ["data_loss", "data_loss.ended"], "{code:?}");
     }
 }
 
