@@ -85,7 +85,7 @@ impl Fleet {
         candidates.after(&self.agents, after).map(|(_, slot)| slot)
     }
 
-    /// Returns [`Self::agent_at`] for each slot. In a large fleet, that is several times as fast as single calls.
+    /// Returns [`Self::agent_at`] for each slot. The records are [`prefetched`].
     pub fn agents_at(&self, slots: impl Iterator<Item = Slot>) -> impl Iterator<Item = Option<&Arc<AgentRecord>>> {
         let records = slots.map(|slot| self.agents.at(slot));
         let loaded = prefetched(records, |record| record.map_or(0, |record| record.touch()));
