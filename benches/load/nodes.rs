@@ -27,12 +27,12 @@ const SETTLING_TIME: Duration = Duration::from_secs(10);
 /// The configuration of a run with `--production`.
 const PIPELINES: &str = "
 receivers: {otlp: {protocols: {grpc: }}}
-exporters: {otlp_http: {endpoint: 'https://backend.example.com'}}
+exporters: {otlphttp: {endpoint: 'https://backend.example.com'}}
 service:
   pipelines:
-    traces: {receivers: [otlp], exporters: [otlp_http]}
-    metrics: {receivers: [otlp], exporters: [otlp_http]}
-    logs: {receivers: [otlp], exporters: [otlp_http]}
+    traces: {receivers: [otlp], exporters: [otlphttp]}
+    metrics: {receivers: [otlp], exporters: [otlphttp]}
+    logs: {receivers: [otlp], exporters: [otlphttp]}
 ";
 
 const OWN_METRICS: OwnMetrics =
@@ -121,7 +121,9 @@ impl ClusterSizes {
         let incidents = node.call_untyped(LIST_INCIDENTS.call().request).await?;
         let titles = incidents["items"].as_array().into_iter().flatten().map(|incident| &incident["title"]);
         let mut dropped_events = 0;
+        let mut used_exports = 0.0;
         for node in cluster.nodes.values() {
+            used_exports += node.metric(r#"ampora_flow_exports_total{outcome="used"}"#).await?;
             dropped_events += node.dropped_events().await?.values().sum::<u64>();
         }
         Ok(json!({
@@ -134,6 +136,7 @@ impl ClusterSizes {
             "rest": rest,
             "incidents": Vec::from_iter(titles),
             "write_median_us": write_median_us,
+            "exports_used": used_exports,
             "history_events_dropped": dropped_events,
             "connections_lost": fleet.stop().await.connections_lost,
         }))
