@@ -8,6 +8,7 @@ use ampora_api_types::sentences::{agents, enumerated};
 use ampora_fleet::records::{Alert, AlertCode, Cause, Rollout};
 use ampora_fleet::state::Fleet;
 use ampora_flow::{MAX_DESTINATIONS, Rates, Signal};
+use ampora_ids::RolloutId;
 use ampora_text::pluralize;
 
 use super::wording::{self, NAMED_MAX, describe_affected, quoted, sentences};
@@ -135,9 +136,13 @@ fn alert_for(context: &AlertContext<'_>, losses: &Losses<'_>) -> Alert {
     } else {
         format!("on the way to {}", enumerated(&destinations[..destinations.len().min(NAMED_MAX)]))
     };
-    // The gate may yet blame an open rollout.
-    let open = groups.iter().copied().flatten().filter_map(|group| context.index.fleet.open_rollout(group));
-    causes.extend(open.map(|rollout| rollouts::cause_of(rollout)));
+    // The gate may yet blame an open rollout. One that it has paused can succeed as soon as it is resumed, and its
+    // incident must not end while the loss goes on.
+    let fleet = &context.index.fleet;
+    let latest = groups.iter().copied().flatten().filter_map(|group| rollouts::latest_rollout(fleet, group));
+    let paused = rollouts_with_incident_of_pause(fleet);
+    let related = latest.filter(|rollout| rollout.is_open() || paused.contains(&rollout.id));
+    causes.extend(related.map(|rollout| rollouts::cause_of(rollout)));
 
     let subject = agents(losses.agents());
     let verb = pluralize(losses.agents(), "loses", "lose");
@@ -153,7 +158,6 @@ fn alert_for(context: &AlertContext<'_>, losses: &Losses<'_>) -> Alert {
         .unwrap_or_else(|| LostShare { figure: subject.as_str().into(), baseline: Arc::default() });
     let since = losses.by_signal.values().map(|loss| loss.since).min().unwrap_or_default();
     // Of the revisions that came before the loss, the newest is its likeliest cause.
-    let fleet = &context.index.fleet;
     let last_rollouts = groups.iter().copied().flatten().filter_map(|group| last_revision::rollout_in(fleet, group));
     let suspect = last_rollouts.filter(|rollout| rollout.started_at <= since).max_by_key(|rollout| rollout.id);
     let without_revert = suspect.filter(|rollout| losing.iter().any(|agent| cannot_revert(fleet, rollout, agent)));
@@ -177,6 +181,11 @@ fn alert_for(context: &AlertContext<'_>, losses: &Losses<'_>) -> Alert {
         since,
         ..Alert::new(AlertCode::DataLoss)
     }
+}
+
+fn rollouts_with_incident_of_pause(fleet: &Fleet) -> BTreeSet<RolloutId> {
+    let pauses = fleet.open_incidents().filter(|incident| incident.alert.code == AlertCode::RolloutPaused);
+    pauses.filter_map(|incident| incident.alert.rollout).collect()
 }
 
 /// Returns `true` if an agent runs the revision of a rollout, and lost data does not make it go back by itself.

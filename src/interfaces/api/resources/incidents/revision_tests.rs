@@ -1,7 +1,7 @@
 //! Tests what users see of reverts, of the watch after a success, and of the revision behind a loss or repeated exits.
 
-use ampora_fleet::proposal::{LosingAgent, Step};
-use ampora_fleet::records::{ConfigStatus, RevertOutcome};
+use ampora_fleet::proposal::{IncidentStep, LosingAgent, NoteIncidents, Step};
+use ampora_fleet::records::{self, Alert, AlertCode, ConfigStatus, RevertOutcome};
 use ampora_flow::{Cause, Loss, MeasuredLoss, Signal};
 use ampora_index::flow::{ClusterFlow, FlowKey, FlowStatus, FlowStatuses, SharedLoss};
 use http::Method;
@@ -195,6 +195,28 @@ async fn a_later_loss_names_the_last_revision_and_offers_the_rollback_if_no_agen
         assert!(detail.contains(revision), "{detail}");
         assert_eq!(detail.contains(ROLLBACK), offers_rollback, "{detail}");
     }
+}
+
+#[tokio::test]
+async fn the_incident_of_a_pause_goes_on_if_its_loss_outlasts_the_rollout() {
+    let mut node = after_success(pausing_plan()).await;
+    let fleet = node.app.memory.view().fleet.clone();
+    let succeeded = fleet.rollout(fleet.group("prod").unwrap().rollout.unwrap()).unwrap();
+    let paused = Alert {
+        causes: vec![records::Cause::RevisionSpec { group: "prod".into(), spec: succeeded.to.id }],
+        rollout: Some(succeeded.id),
+        ..Alert::new(AlertCode::RolloutPaused)
+    };
+    node.app.apply(NoteIncidents { steps: vec![IncidentStep::Open(Box::new(paused))] }.into());
+    let id = node.app.memory.view().fleet.open_incidents().next().unwrap().id;
+
+    let mut cluster_flow = losing_first_agent(&node);
+    let place = FlowKey { destination: Some("gw:443".into()), signal: Signal::Logs, group: Some("prod".into()) };
+    cluster_flow.figures.losses.insert(place, SharedLoss { agents: 1, since: node.app.memory.now().wall_time });
+    node.app.set_flow(cluster_flow);
+    node.run(300);
+    assert_eq!(only_incident(&node).await["kind"], "data_loss");
+    assert_eq!(node.app.memory.view().fleet.open_incidents().next().unwrap().id, id);
 }
 
 #[tokio::test]
