@@ -121,7 +121,10 @@ fn closable_socket(server: &AgentServer, uid: InstanceUid) -> Option<Arc<SocketW
     }
     let agent = server.sessions.registry.get(uid)?;
     let state = agent.lock();
-    let socket = state.socket.clone().filter(|_| state.ownership.is_owned() && state.session.is_idle())?;
+    if !state.ownership.is_owned() || !state.session.is_idle() {
+        return None;
+    }
+    let socket = state.socket.clone()?;
     socket.can_rebalance(server.node.clock.boot_time(), server.node.clock.wall_time()).then_some(socket)
 }
 
